@@ -243,8 +243,12 @@ impl Store {
             Command::Open(shard) => self.open(groups, shard).await,
             Command::Destroy(shard, replica) => {
                 if groups.destroy(replica).await.is_ok() {
-                    self.machines.lock().remove(&shard);
-                    self.placed.lock().remove(&shard);
+                    // While a slow disk syncs that, the group's next replica may have come here.
+                    let mut placed = self.placed.lock();
+                    if placed.get(&shard).is_some_and(|placed| placed.replica == replica) {
+                        self.machines.lock().remove(&shard);
+                        placed.remove(&shard);
+                    }
                     self.answer(Done::Destroyed(replica));
                 }
             }

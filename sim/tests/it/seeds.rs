@@ -87,3 +87,13 @@ fn nodes_keep_their_promises_in_every_seed() {
 fn groups_keep_their_promises_in_every_seed() {
     hold(1, 150, &["--storm", "20"]);
 }
+
+#[test]
+fn a_replica_that_comes_while_the_last_is_destroyed_stays() {
+    hold(1234, 1, &["--storm", "20"]);
+}
+
+#[test]
+fn a_leader_may_sync_a_later_vote_before_it_tells_that_it_follows() {
+    hold(1322, 1, &["--storm", "20"]);
+}
