@@ -101,8 +101,11 @@ impl Ledger {
         if let Some(kind) = state.failed {
             return Err(io::Error::new(kind, "the ledger could not be written"));
         }
+        // With something to write already, the thread is at it or waits for its interval to end.
+        if state.synced == state.written {
+            changed.notify_one();
+        }
         state.synced = state.synced.max(sequence);
-        changed.notify_one();
         Ok(())
     }
 }

@@ -1,17 +1,15 @@
 //! The threads that apply: beside tokio's, so that heartbeats never wait for a slice of apply.
 
-use parking_lot::Mutex;
-use std::sync::{Arc, mpsc};
 use std::{fmt, io};
 use tokio::sync::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A fixed set of threads. Each group has at most one job in it, which bounds the queue.
+/// A fixed set of threads. Each group has at most one job in it, which bounds the queue. A job wakes one thread alone.
 #[derive(Clone)]
 pub(crate) struct ApplyPool {
     /// None in a simulation: there jobs run where they come from.
-    jobs: Option<Arc<Mutex<mpsc::Sender<Job>>>>,
+    jobs: Option<flume::Sender<Job>>,
 }
 
 impl fmt::Debug for ApplyPool {
@@ -26,19 +24,13 @@ impl ApplyPool {
         if model::threads::are_inline() {
             return Ok(Self { jobs: None });
         }
-        let (jobs, queue) = mpsc::channel::<Job>();
-        let queue = Arc::new(Mutex::new(queue));
+        let (jobs, queue) = flume::unbounded::<Job>();
         for number in 0..threads.max(1) {
-            let queue = Arc::clone(&queue);
+            let queue = queue.clone();
             #[allow(clippy::disallowed_methods, reason = "a thread that blocks, and none in a simulation")]
-            std::thread::Builder::new().name(format!("raft-apply-{number}")).spawn(move || {
-                loop {
-                    let Ok(job) = queue.lock().recv() else { return };
-                    job();
-                }
-            })?;
+            std::thread::Builder::new().name(format!("raft-apply-{number}")).spawn(move || queue.iter().for_each(|job| job()))?;
         }
-        Ok(Self { jobs: Some(Arc::new(Mutex::new(jobs))) })
+        Ok(Self { jobs: Some(jobs) })
     }
 
     /// Runs `job` on one of the threads.
@@ -49,7 +41,7 @@ impl ApplyPool {
         let Some(jobs) = &self.jobs else { return Ok(job()) };
         let (sender, receiver) = oneshot::channel();
         let job: Job = Box::new(move || drop(sender.send(job())));
-        jobs.lock().send(job).map_err(|_| io::Error::other("the apply threads are gone"))?;
+        jobs.send(job).map_err(|_| io::Error::other("the apply threads are gone"))?;
         receiver.await.map_err(|_| io::Error::other("apply panicked"))
     }
 }
