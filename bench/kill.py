@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Writes at full speed to all three nodes of a local cluster while nodes are killed with SIGKILL, one after another or all at once, and then
-reads back on every node what was acknowledged, bit for bit.
+reads back on every node what was acknowledged, bit for bit. With --graceful they get SIGTERM instead: a rolling restart.
 
-    bench/kill.py --flotilla PATH --tsload PATH --profile FILE [--instances 10] [--steps 960] [--all]
+    bench/kill.py --flotilla PATH --tsload PATH --profile FILE [--instances 10] [--steps 960] [--rate N] [--all] [--graceful]
 
 Prints tsload's lines; exit 1 if a request failed for good or a sample is missing, wrong or was never sent.
 """
@@ -26,6 +26,8 @@ def main():
     p.add_argument("--steps", type=int, default=960)
     p.add_argument("--every", default="23", help="check every Nth series on each node")
     p.add_argument("--all", action="store_true", help="kill all three at once instead of one after another")
+    p.add_argument("--graceful", action="store_true", help="stop nodes with SIGTERM")
+    p.add_argument("--rate", default="0", help="samples a second; 0 for as many as go")
     a = p.parse_args()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="kill-"))
     end = int(time.time()) // 60 * 60 - 60
@@ -40,13 +42,14 @@ def main():
             ready(port)
         urls = ",".join(f"http://127.0.0.1:{port}/api/v1/write" for port in ports)
         acks = str(directory / "acks")
-        write = subprocess.Popen([a.tsload, "write", *data, "--url", urls, "--connections", "6", "--acks", acks], stdout=subprocess.PIPE, text=True)
+        write = subprocess.Popen([a.tsload, "write", *data, "--url", urls, "--connections", "6", "--rate", a.rate, "--acks", acks],
+                                 stdout=subprocess.PIPE, text=True)
         kills, turn = 0, 0
         time.sleep(1)
         while write.poll() is None:
             victims = [1, 2, 3] if a.all else [turn % 3 + 1]
             for node in victims:
-                os.kill(int((directory / "data" / f"node-{node}" / "pid").read_text()), signal.SIGKILL)
+                os.kill(int((directory / "data" / f"node-{node}" / "pid").read_text()), signal.SIGTERM if a.graceful else signal.SIGKILL)
             kills += len(victims)
             turn += 1
             time.sleep(0.5)
