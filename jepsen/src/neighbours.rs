@@ -136,11 +136,17 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
     }
     tokio::time::sleep(RAMP).await;
     let (mut alone, mut beside, mut flood) = (Seen::default(), Seen::default(), Seen::default());
-    for _ in 0..TURNS {
-        alone.add(quiet.measure(plan.time / TURNS).await);
+    // A disk that stalls shows in one turn, a flood that disturbs in all.
+    let mut text = String::new();
+    for turn in 1..=TURNS {
+        let before = quiet.measure(plan.time / TURNS).await;
         loud.is_resting.store(false, Relaxed);
         let (of_quiet, of_loud) = tokio::join!(quiet.measure(plan.time / TURNS), loud.measure(plan.time / TURNS));
         loud.is_resting.store(true, Relaxed);
+        let p99 = |seen: &Seen| format!("{:.2} / {:.2} ms", percentile(&seen.writes, 99), percentile(&seen.queries, 99));
+        let _infallible =
+            writeln!(text, "turn {turn}: p99 of writes / queries {} alone, {} beside the flood", p99(&before), p99(&of_quiet));
+        alone.add(before);
         beside.add(of_quiet);
         flood.add(of_loud);
     }
@@ -150,7 +156,8 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
     let findings = Findings::default();
     cluster.reap(&findings).await;
     cluster.stop_all().await;
-    let (mut text, passed) = report(plan.limit, &alone, &beside, &flood);
+    let (figures, passed) = report(plan.limit, &alone, &beside, &flood);
+    text += &figures;
     for line in findings.evidence() {
         let _infallible = write!(text, "\n{line}");
     }

@@ -27,6 +27,7 @@ use crate::query::active::ActiveQueries;
 use crate::query::admit::QuerySlots;
 use crate::query::cache::ResultCache;
 use crate::query::log::{self as query_log, QueryLog};
+use crate::query::pace::Pace;
 use crate::rpc::client::Peers;
 use crate::rpc::server::{NodeService, ProbeOnly, probe_reply};
 use crate::shard::{ShardRegistry, compactor, keeper, scrubber};
@@ -323,6 +324,7 @@ fn open<H: Host>(
         meta_machine: parking_lot::Mutex::default(),
         peers,
         write_room: WriteRoom::new(shares.write_room),
+        pace: Pace::default(),
         slots: QuerySlots::new(config.query.max_concurrency),
         active: ActiveQueries::default(),
         results: ResultCache::new(shares.results, config.query.cache_min_time),

@@ -28,6 +28,7 @@ const HALTED_REPLICAS: &str = "flotilla_halted_replicas";
 const BACKGROUND_ERRORS: &str = "flotilla_chunkdb_background_errors";
 const QUERY_SECONDS: &str = "flotilla_query_seconds";
 const FOLDED_AUDIT_RECORDS: &str = "flotilla_audit_folded_requests_total";
+const PACED_QUERIES: &str = "flotilla_paced_queries_total";
 const REFUSED_QUERIES: &str = "flotilla_refused_queries_total";
 const LOST_QUERY_LOG_LINES: &str = "flotilla_query_log_lost_lines_total";
 const QUERY_CACHE: &str = "flotilla_query_cache_slices_total";
@@ -89,6 +90,7 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     describe_gauge!(BACKGROUND_ERRORS, "Failed flushes and compactions of the chunk database since the start; must be 0.");
     describe_histogram!(QUERY_SECONDS, "Time to answer a query.");
     describe_counter!(FOLDED_AUDIT_RECORDS, "Reads and denied requests without an audit record of their own.");
+    describe_counter!(PACED_QUERIES, "Queries after which their place rested for the sake of other workspaces, by workspace.");
     describe_counter!(REFUSED_QUERIES, "Queries that got no place to run, by workspace and reason.");
     describe_counter!(LOST_QUERY_LOG_LINES, "Expensive queries that could not be logged.");
     describe_counter!(
@@ -263,6 +265,11 @@ pub fn count_folded_audit_records(count: u64) {
 /// Counts a query that got no place to run.
 pub fn count_refused_query(workspace: &str, reason: &'static str) {
     counter!(REFUSED_QUERIES, "workspace" => workspace.to_owned(), "reason" => reason).increment(1);
+}
+
+/// Counts a query after which its place rests.
+pub fn count_paced_query(workspace: &str) {
+    counter!(PACED_QUERIES, "workspace" => workspace.to_owned()).increment(1);
 }
 
 /// Counts expensive queries that are missing in their log.

@@ -20,6 +20,7 @@ use crate::query::active::ActiveQueries;
 use crate::query::admit::QuerySlots;
 use crate::query::cache::ResultCache;
 use crate::query::log::QueryLog;
+use crate::query::pace::Pace;
 use crate::rpc::client::Peers;
 use crate::shard::{LocalShard, ShardRegistry};
 use crate::task::Tasks;
@@ -100,6 +101,8 @@ pub struct Node {
     pub write_room: WriteRoom,
     /// Places for queries.
     pub slots: QuerySlots,
+    /// How long places of workspaces rest that ask for more than they may.
+    pub pace: Pace,
     /// Queries that wait or run.
     pub active: ActiveQueries,
     /// Expensive queries that are yet to be logged.

@@ -21,6 +21,7 @@ pub mod fragment_service;
 pub mod frames;
 pub mod frontend;
 pub mod log;
+pub mod pace;
 pub mod result;
 pub mod scatter;
 pub mod storage;

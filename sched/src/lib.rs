@@ -16,6 +16,16 @@ pub fn go_behind(niceness: i32, slice: Duration) -> io::Result<()> {
     set(&attributes(niceness, slice))
 }
 
+/// How long the calling thread has been ready to run and has had no core, since it began: the second number of its `schedstat`.
+///
+/// # Errors
+/// The kernel keeps no such count, or `/proc` cannot be read.
+pub fn waited() -> io::Result<Duration> {
+    let counts = std::fs::read_to_string("/proc/thread-self/schedstat")?;
+    let nanos = counts.split(' ').nth(1).and_then(|nanos| nanos.parse().ok());
+    nanos.map(Duration::from_nanos).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
 fn attributes(niceness: i32, slice: Duration) -> libc::sched_attr {
     libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,

@@ -231,6 +231,9 @@ async fn data_plane(
     request: Request<Body>,
     granted: &Granted,
 ) -> Response {
+    if let Some(first) = workspaces.members().first() {
+        node.pace.serves(first.id());
+    }
     if let (Endpoint::RemoteWrite, Some(only)) = (endpoint, workspaces.only()) {
         return remote_write::handle(node, &only.workspace, &granted.writes, request).await;
     }

@@ -86,10 +86,42 @@ pub struct Place {
     reads: Arc<[Reads]>,
 }
 
+impl Place {
+    /// Whether the query's first workspace runs as many queries as its own limit allows and more of them wait.
+    #[must_use]
+    pub fn is_beyond_limit(&self) -> bool {
+        let (Some(first), Some(slots)) = (self.reads.first(), &self.slots) else { return false };
+        let queue = slots.queue.lock();
+        !queue.has_room(first) && queue.waiters.contains_key(&first.workspace)
+    }
+
+    /// Gives the place back to the node and to all workspaces but the first, which has it again when the result is dropped.
+    #[must_use]
+    pub fn rest(mut self) -> Option<Resting> {
+        let (first, others) = self.reads.split_first()?;
+        let slots = self.slots.take()?;
+        slots.release(|queue| queue.end(others));
+        Some(Resting { slots, of: first.clone() })
+    }
+}
+
+/// A place that counts for the limit of its workspace though no query has it.
+#[derive(Debug)]
+pub struct Resting {
+    slots: QuerySlots,
+    of: Reads,
+}
+
+impl Drop for Resting {
+    fn drop(&mut self) {
+        self.slots.release(|queue| queue.end_of(&self.of));
+    }
+}
+
 impl Drop for Place {
     fn drop(&mut self) {
         if let Some(slots) = self.slots.take() {
-            slots.release(&self.reads);
+            slots.release(|queue| queue.end(&self.reads));
         }
     }
 }
@@ -143,9 +175,10 @@ impl QuerySlots {
         Place { slots: Some(self.clone()), reads }
     }
 
-    fn release(&self, reads: &[Reads]) {
+    /// Lets those run that may after `end`.
+    fn release(&self, end: impl FnOnce(&mut Queue)) {
         let mut queue = self.queue.lock();
-        queue.end(reads);
+        end(&mut queue);
         while let Some(Waiter { reads, place, .. }) = queue.next() {
             queue.begin(&reads);
             // Where the waiter has just gone, the place is given back here, not by its own drop, which would take the lock again.
@@ -164,8 +197,11 @@ fn first(reads: &[Reads]) -> Arc<str> {
 
 impl Queue {
     fn has_place(&self, reads: &[Reads]) -> bool {
-        let has_room = |one: &Reads| self.running.get(&one.workspace).is_none_or(|running| *running < one.running_max);
-        self.free > 0 && reads.iter().all(has_room)
+        self.free > 0 && reads.iter().all(|one| self.has_room(one))
+    }
+
+    fn has_room(&self, one: &Reads) -> bool {
+        self.running.get(&one.workspace).is_none_or(|running| *running < one.running_max)
     }
 
     fn begin(&mut self, reads: &[Reads]) {
@@ -175,12 +211,14 @@ impl Queue {
 
     fn end(&mut self, reads: &[Reads]) {
         self.free += 1;
-        for one in reads {
-            let running = self.running.get_mut(&one.workspace).expect("what ends has begun");
-            *running -= 1;
-            if *running == 0 {
-                self.running.remove(&one.workspace);
-            }
+        reads.iter().for_each(|one| self.end_of(one));
+    }
+
+    fn end_of(&mut self, one: &Reads) {
+        let running = self.running.get_mut(&one.workspace).expect("what ends has begun");
+        *running -= 1;
+        if *running == 0 {
+            self.running.remove(&one.workspace);
         }
     }
 
@@ -256,142 +294,4 @@ impl Drop for Waiting<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use tokio::sync::mpsc;
-
-    /// A query of these workspaces, of which so many may run at once.
-    fn of(workspaces: &[&str], running_max: usize) -> Arc<[Reads]> {
-        workspaces.iter().map(|workspace| Reads { workspace: (*workspace).into(), running_max }).collect()
-    }
-
-    fn one(workspace: &str) -> Arc<[Reads]> {
-        of(&[workspace], usize::MAX)
-    }
-
-    /// Starts a query that tells its name when it has a place, and gives the place back at once.
-    fn start(slots: &QuerySlots, workspace: &'static str, name: String, order: &mpsc::Sender<String>) -> tokio::task::JoinHandle<()> {
-        let (slots, order) = (slots.clone(), order.clone());
-        tokio::spawn(async move {
-            let _place = slots.acquire(one(workspace)).await.unwrap();
-            order.send(name).await.unwrap();
-        })
-    }
-
-    async fn until_waiting(slots: &QuerySlots, count: usize) {
-        while slots.waiting() != count {
-            tokio::task::yield_now().await;
-        }
-    }
-
-    #[tokio::test]
-    async fn workspaces_take_turns_and_each_is_served_in_order() {
-        let slots = QuerySlots::new(1);
-        let held = slots.acquire(one("a")).await.unwrap();
-        let (order, mut served) = mpsc::channel(16);
-        for (i, workspace) in ["a", "a", "a", "b", "b", "c"].into_iter().enumerate() {
-            start(&slots, workspace, format!("{workspace}{i}"), &order);
-            until_waiting(&slots, i + 1).await;
-        }
-        drop((held, order));
-        let mut names = Vec::new();
-        while let Some(name) = served.recv().await {
-            names.push(name);
-        }
-        assert_eq!(names, ["a0", "b3", "c5", "a1", "b4", "a2"]);
-        assert_eq!((slots.waiting(), slots.queue.lock().free), (0, 1));
-    }
-
-    #[tokio::test]
-    async fn who_gives_up_waiting_leaves_the_queue_and_no_place_is_lost() {
-        let slots = QuerySlots::new(1);
-        let held = slots.acquire(one("a")).await.unwrap();
-        let (order, mut served) = mpsc::channel(16);
-        let gone = start(&slots, "b", "gone".to_owned(), &order);
-        until_waiting(&slots, 1).await;
-        start(&slots, "a", "stays".to_owned(), &order);
-        until_waiting(&slots, 2).await;
-        gone.abort();
-        until_waiting(&slots, 1).await;
-        drop((held, order));
-        assert_eq!(served.recv().await.unwrap(), "stays");
-        assert_eq!(served.recv().await, None);
-        // Given up in the moment between the place being sent and taken: it goes on to the next.
-        let held = slots.acquire(one("a")).await.unwrap();
-        let mut late = Box::pin(slots.acquire(one("b")));
-        assert!(futures::poll!(late.as_mut()).is_pending());
-        drop(held);
-        drop(late);
-        assert_eq!(slots.queue.lock().free, 1);
-        slots.acquire(one("c")).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn the_queue_is_bounded_for_a_workspace_and_for_the_node() {
-        let slots = QuerySlots::new(1);
-        let _held = slots.acquire(one("a")).await.unwrap();
-        let names: Vec<String> = (0..6).map(|i| format!("w{i}")).collect();
-        let mut waiting = Vec::new();
-        for name in &names[..5] {
-            for _ in 0..WAITING_PER_WORKSPACE {
-                let mut one = Box::pin(slots.acquire(one(name)));
-                assert!(futures::poll!(one.as_mut()).is_pending());
-                waiting.push(one);
-            }
-            let expected = if waiting.len() == WAITING_PER_PLACE {
-                TooManyQueries::Node { waiting_max: WAITING_PER_PLACE }
-            } else {
-                TooManyQueries::Workspace { waiting_max: WAITING_PER_WORKSPACE }
-            };
-            assert_eq!(slots.acquire(one(name)).await.unwrap_err(), expected);
-        }
-        assert_eq!(slots.acquire(one(&names[5])).await.unwrap_err(), TooManyQueries::Node { waiting_max: WAITING_PER_PLACE });
-        waiting.clear();
-        let queue = slots.queue.lock();
-        assert_eq!((queue.waiting, queue.turns.len(), queue.waiters.len()), (0, 0, 0));
-    }
-
-    #[tokio::test]
-    async fn a_workspace_that_runs_as_many_queries_as_it_may_waits_and_keeps_no_other_waiting() {
-        let slots = QuerySlots::new(3);
-        let limited = |name: &str| of(&[name], 1);
-        let first = slots.acquire(limited("a")).await.unwrap();
-        let mut second = Box::pin(slots.acquire(limited("a")));
-        assert!(futures::poll!(second.as_mut()).is_pending(), "there is a place, but not for this workspace");
-        let other = slots.acquire(limited("b")).await.unwrap();
-        drop(other);
-        assert!(futures::poll!(second.as_mut()).is_pending());
-        drop(first);
-        let second = second.await.unwrap();
-        let mut waiting = Vec::new();
-        for _ in 0..WAITING_PER_WORKSPACE {
-            let mut one = Box::pin(slots.acquire(limited("a")));
-            assert!(futures::poll!(one.as_mut()).is_pending());
-            waiting.push(one);
-        }
-        let full = TooManyQueries::Workspace { waiting_max: WAITING_PER_WORKSPACE };
-        assert_eq!(slots.acquire(limited("a")).await.unwrap_err(), full, "what may run least may wait least");
-        drop((waiting, second));
-        let queue = slots.queue.lock();
-        assert_eq!((queue.free, queue.waiting, queue.running.len(), queue.turns.len()), (3, 0, 0, 0));
-    }
-
-    #[tokio::test]
-    async fn a_query_of_several_workspaces_counts_in_each() {
-        let slots = QuerySlots::new(4);
-        let of_b = slots.acquire(of(&["b"], 1)).await.unwrap();
-        let mut of_both = Box::pin(slots.acquire(of(&["a", "b"], 1)));
-        assert!(futures::poll!(of_both.as_mut()).is_pending());
-        let of_a = slots.acquire(of(&["a"], 1)).await.unwrap();
-        drop(of_b);
-        assert!(futures::poll!(of_both.as_mut()).is_pending(), "now the other one is busy");
-        drop(of_a);
-        let of_both = of_both.await.unwrap();
-        for name in ["a", "b"] {
-            let mut one = Box::pin(slots.acquire(of(&[name], 1)));
-            assert!(futures::poll!(one.as_mut()).is_pending(), "{name}");
-        }
-        drop(of_both);
-        assert_eq!(slots.queue.lock().free, 4);
-    }
-}
+mod tests;

@@ -86,7 +86,7 @@ pub async fn run(node: &Node, workspaces: &Federation, request: QueryRequest) ->
     let prepared = began.elapsed();
     let deadline = began + request.timeout;
     let active = node.active.enter(info(node, workspaces, &request));
-    let _place = wait(node, workspaces, &active, deadline).await?;
+    let place = wait(node, workspaces, &active, deadline).await?;
     let queued = began.elapsed() - prepared;
     active.runs();
     let own_max = node.config.query.max_samples as u64;
@@ -98,8 +98,10 @@ pub async fn run(node: &Node, workspaces: &Federation, request: QueryRequest) ->
         () = active.handle().cancelled() => return Err(EvalError::Cancelled.into()),
         // What kept a read is told before, see `engine::patience`.
         () = tokio::time::sleep_until(deadline) => return Err(EvalError::TimedOut.into()),
-        answer = query.answer(plan) => answer?,
+        answer = query.answer(plan) => answer,
     };
+    give_back(node, workspaces, place);
+    let answer = answer?;
     metrics::observe_query(began.elapsed());
     let Answered { result, shards, is_partial } = answer;
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
@@ -154,13 +156,34 @@ async fn wait(node: &Node, workspaces: &Federation, active: &Active, deadline: I
         },
     };
     let reason = match &place {
-        Err(QueryError::TooMany(TooManyQueries::Workspace { .. })) => "workspace_queue_full",
+        Err(QueryError::TooMany(TooManyQueries::Workspace { .. })) => {
+            workspaces.members().iter().for_each(|member| node.pace.overflowed(member.id(), Instant::now()));
+            "workspace_queue_full"
+        }
         Err(QueryError::TooMany(TooManyQueries::Node { .. })) => "node_queue_full",
         Err(QueryError::QueueTimeout) => "queue_timeout",
         _ => return place,
     };
     workspaces.members().iter().for_each(|member| metrics::count_refused_query(member.id(), reason));
     place
+}
+
+/// Gives a place back, after a rest where its workspace floods the node: see [`super::pace`].
+fn give_back(node: &Node, workspaces: &Federation, place: Place) {
+    let Some(workspace) = workspaces.members().first().map(Member::id) else { return };
+    if !place.is_beyond_limit() {
+        return node.pace.caught_up(workspace);
+    }
+    let time = node.pace.rest(workspace);
+    if time.is_zero() {
+        return;
+    }
+    metrics::count_paced_query(workspace);
+    let resting = place.rest();
+    node.tasks.spawn("rest of a place", async move {
+        tokio::time::sleep(time).await;
+        drop(resting);
+    });
 }
 
 /// Samples that shards read of each workspace.

@@ -5,6 +5,7 @@ use crate::local::{Up, eventually};
 use crate::senders::wait_level;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// A cluster of one node with a workspace that holds three series of 400 samples.
@@ -24,6 +25,14 @@ async fn world(dir: &tempfile::TempDir) -> (Up, Caller, String, i64) {
     (up, caller, id, t)
 }
 
+async fn limit(caller: &Caller, id: &str, limits: &Value) {
+    eventually_async("the cluster's level allows limits", || async {
+        let answer = caller.client.put(format!("{}/workspaces/{id}/limits", caller.urls[0])).json(limits).send().await.unwrap();
+        (answer.status() == StatusCode::OK).then_some(())
+    })
+    .await;
+}
+
 fn path(workspace: &str, rest: &str) -> String {
     format!("/workspaces/{workspace}/api/v1/{rest}")
 }
@@ -31,13 +40,9 @@ fn path(workspace: &str, rest: &str) -> String {
 #[tokio::test]
 async fn queries_that_look_at_more_than_their_workspace_lets_them_are_refused_and_others_are_not() {
     let dir = tempfile::tempdir().unwrap();
-    let (up, caller, id, t) = world(&dir).await;
+    let (_up, caller, id, t) = world(&dir).await;
     let limits = json!({"max_query_range_ms": 3_600_000, "max_samples_per_query": 1000, "max_query_concurrency": 1});
-    eventually_async("the cluster's level allows limits", || async {
-        let answer = caller.client.put(format!("{}/workspaces/{id}/limits", up.urls()[0])).json(&limits).send().await.unwrap();
-        (answer.status() == StatusCode::OK).then_some(())
-    })
-    .await;
+    limit(&caller, &id, &limits).await;
     let (now, earlier) = ((t / 1000).to_string(), (t / 1000 - 7200).to_string());
     let ask = async |workspace: &str, query: &str| caller.get(0, &path(workspace, "query"), &[("query", query), ("time", &now)]).await;
     let too_long = "the query time range exceeds the limit (query length: 2h, limit: 1h)";
@@ -60,6 +65,31 @@ async fn queries_that_look_at_more_than_their_workspace_lets_them_are_refused_an
     // One at a time, and none is lost.
     let many = futures::future::join_all((0..8).map(|_| ask(&id, "sum(rate(m[5m]))"))).await;
     assert!(many.iter().all(|(status, _)| *status == StatusCode::OK));
+}
+
+#[tokio::test]
+async fn a_flood_of_queries_gives_way_where_cores_are_scarce_and_none_of_it_is_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let (up, caller, id, _) = world(&dir).await;
+    limit(&caller, &id, &json!({"max_query_concurrency": 1})).await;
+    // On one core the node's threads wait for each other, however large the machine is.
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let core = status.split_once("Cpus_allowed_list:").unwrap().1.trim().split(['-', ',', '\n']).next().unwrap();
+    let pinned = Command::new("taskset").args(["-apc", core, &up.node_pid(1).as_raw_nonzero().to_string()]).output();
+    assert!(pinned.is_ok(), "{pinned:?}");
+    let ask = async |workspace: &str| {
+        for _ in 0..20 {
+            assert_eq!(caller.get(0, &path(workspace, "query"), &[("query", "sum(rate(m[5m]))")]).await.0, StatusCode::OK);
+        }
+    };
+    let paced = |workspace: &str| format!("flotilla_paced_queries_total{{workspace=\"{workspace}\"}}");
+    let metrics = eventually_async("places of the flood rest", || async {
+        futures::future::join_all([id.as_str(), "default"].repeat(4).into_iter().map(&ask)).await;
+        let metrics = caller.client.get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
+        metrics.contains(&paced(&id)).then_some(metrics)
+    })
+    .await;
+    assert!(!metrics.contains(&paced("default")), "it has no limit to be beyond");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
