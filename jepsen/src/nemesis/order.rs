@@ -16,6 +16,8 @@ pub(super) struct Order {
     waiting: VecDeque<Fault>,
     /// How many others came since one of those was tried.
     others: usize,
+    /// Whether one that must be alone was tried since the last of the others.
+    is_alone_tried: bool,
 }
 
 fn take_alone(from: &mut VecDeque<Fault>) -> Option<Fault> {
@@ -35,16 +37,16 @@ impl Order {
         first.sort_by_key(|i| !mixed[*i].needs_whole());
         dice.shuffle(&mut rest);
         let due = first.into_iter().chain(rest).map(|i| mixed[i]).collect();
-        Self { kinds: mixed, due, waiting: VecDeque::new(), others: RETRY_BEHIND }
+        Self { kinds: mixed, due, waiting: VecDeque::new(), others: RETRY_BEHIND, is_alone_tried: false }
     }
 
-    /// The next kind: one that must be alone as soon as it `can_be_alone`.
+    /// The next kind: one that must be alone as soon as it `can_be_alone`. That is the best moment for others that wait, too.
     pub(super) fn next(&mut self, can_be_alone: bool, dice: &mut Dice) -> Option<Fault> {
         if can_be_alone
-            && self.others > 0
+            && !self.is_alone_tried
             && let Some(alone) = take_alone(&mut self.waiting).or_else(|| take_alone(&mut self.due))
         {
-            self.others = 0;
+            self.is_alone_tried = true;
             return Some(alone);
         }
         if self.due.is_empty() {
@@ -52,13 +54,15 @@ impl Order {
             dice.shuffle(&mut again);
             self.due.extend(again);
         }
-        if (self.others >= RETRY_BEHIND || self.due.is_empty())
+        let behind = if can_be_alone { 1 } else { RETRY_BEHIND };
+        if (self.others >= behind || self.due.is_empty())
             && let Some(waiting) = self.waiting.pop_front()
         {
             self.others = 0;
             return Some(waiting);
         }
         self.others += 1;
+        self.is_alone_tried = false;
         self.due.pop_front()
     }
 
@@ -105,6 +109,18 @@ mod tests {
             let waits: Vec<Fault> = first.into_iter().filter(|fault| fault.needs_whole()).collect();
             assert!(waits.len() == 1 && waits[0].class() == Class::Files, "{waits:?}");
         }
+    }
+
+    #[test]
+    fn a_kind_that_must_be_alone_and_never_happens_takes_no_turn_of_those_that_wait() {
+        let mut dice = Dice::new(3, 3);
+        let mut order = Order::new(&[Fault::Pause], &mut dice);
+        order.postpone(Fault::DiskFull);
+        order.postpone(Fault::PowerAll);
+        assert_eq!(order.next(true, &mut dice), Some(Fault::DiskFull));
+        order.postpone(Fault::DiskFull);
+        assert_eq!(order.next(true, &mut dice), Some(Fault::PowerAll));
+        assert_eq!(order.next(true, &mut dice), Some(Fault::Pause));
     }
 
     #[test]
