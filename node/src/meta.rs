@@ -25,7 +25,7 @@ pub use view::MetaView;
 
 /// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
-pub const LEVEL: u32 = LEVEL_QUERY_RATE;
+pub const LEVEL: u32 = LEVEL_SILENT;
 
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
@@ -49,3 +49,6 @@ pub const LEVEL_USAGE: u32 = 4;
 
 /// The level from which on workspaces have a rate of queries.
 pub const LEVEL_QUERY_RATE: u32 = 5;
+
+/// The level from which on the meta group knows which stores are silent, and places new shards elsewhere.
+pub const LEVEL_SILENT: u32 = 6;

@@ -243,6 +243,7 @@ async fn round(node: &Arc<Node>, store: StoreId, reported: &mut Option<Instant>,
         if node.gate.is_on() && meta.level >= meta::LEVEL_SERVICE && meta.directory.session_keys.is_empty() {
             propose(node, MetaCommand::Access { command: access::admin::session_key(node) }).await?;
         }
+        tell_silent(node, &meta, since).await?;
         begin_changes(node, &meta, since).await?;
         scaler::keep_up(node, &meta).await?;
         let level = meta.stores.values().map(|store| store.report.level).min().unwrap_or(0);
@@ -262,6 +263,15 @@ async fn tell_disk(node: &Node, meta: &MetaState, store: StoreId) -> Result<(), 
     };
     let Ok(now_ms) = node.time.now() else { return Ok(()) };
     propose(node, MetaCommand::ReportDisk { store_id: store.0, disk, now_ms }).await?;
+    Ok(())
+}
+
+/// Tells the meta group who does not answer. A dead store is the emptiest and would get every new shard; with two of them none had a majority.
+async fn tell_silent(node: &Node, meta: &MetaState, led_since: Instant) -> Result<(), MetaError> {
+    let stores: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| node.is_silent(*store)).collect();
+    if meta.level >= meta::LEVEL_SILENT && led_since.elapsed() >= SETTLE && stores != meta.silent {
+        propose(node, MetaCommand::ReportSilent { stores }).await?;
+    }
     Ok(())
 }
 

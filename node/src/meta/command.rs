@@ -142,6 +142,11 @@ pub enum MetaCommand {
         /// Its estimate of cluster time.
         now_ms: i64,
     },
+    /// Who does not answer the group's leader; from the level [`LEVEL_SILENT`](super::LEVEL_SILENT) on.
+    ReportSilent {
+        /// All of these stores.
+        stores: BTreeSet<u64>,
+    },
     /// Creates a workspace with its first generation.
     CreateWorkspace {
         /// `default`, `system` or `ws-<uuid>`.

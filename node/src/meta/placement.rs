@@ -2,6 +2,7 @@
 
 use super::state::{MetaState, ReplicaRecord, ReplicaRole, StoreRecord};
 use model::ShardId;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Changes of replicas under way in the whole cluster at most, whoever asked for them: each copies a shard.
@@ -63,23 +64,33 @@ pub fn led(state: &MetaState) -> BTreeMap<u64, usize> {
     led
 }
 
+/// Stores that take replicas of new shards: those that are kept and answer. Where these are too few for one shard, silent ones fill up, the
+/// fullest first: an empty one has been replaced.
+fn takers(state: &MetaState) -> Vec<&StoreRecord> {
+    let kept = state.stores.values().filter(|store| !store.is_draining);
+    let (mut silent, mut takers): (Vec<_>, Vec<_>) = kept.partition(|store| state.silent.contains(&store.store_id));
+    silent.sort_by_key(|store| Reverse(held(state, store.store_id)));
+    silent.truncate(replication_target(kept_stores(state)).saturating_sub(takers.len()));
+    takers.extend(silent);
+    takers
+}
+
 /// Replicas that the stores can still take, the meta group's own replica on each set aside.
 #[must_use]
 pub fn room(state: &MetaState) -> usize {
     let held = state.shards.values().map(|s| s.replicas.len()).sum::<usize>();
-    let kept = state.stores.values().filter(|store| !store.is_draining);
-    kept.map(|store| (store.report.groups_max as usize).saturating_sub(1)).sum::<usize>().saturating_sub(held)
+    takers(state).iter().map(|store| (store.report.groups_max as usize).saturating_sub(1)).sum::<usize>().saturating_sub(held)
 }
 
 /// Chooses stores for one new shard: those with room on their disks first, then zones not yet used, then the least loaded store, then the lowest id.
-/// The first store chosen is the preferred leader and is the one that leads least. O(stores log stores).
+/// The first store chosen is the preferred leader and is the one that answers and leads least. O(stores log stores).
 #[must_use]
 pub fn choose_stores(state: &MetaState, replicas: usize) -> Vec<u64> {
-    let candidates: BTreeSet<u64> = state.stores.values().filter(|s| !s.is_draining).map(|s| s.store_id).collect();
+    let candidates: BTreeSet<u64> = takers(state).iter().map(|s| s.store_id).collect();
     let mut chosen = choose_more(state, &candidates, &[], replicas);
     let led = led(state);
     let count = |store: u64| led.get(&store).copied().unwrap_or(0);
-    if let Some(leader) = (0..chosen.len()).min_by_key(|i| (count(chosen[*i]), chosen[*i])) {
+    if let Some(leader) = (0..chosen.len()).min_by_key(|i| (state.silent.contains(&chosen[*i]), count(chosen[*i]), chosen[*i])) {
         chosen.swap(0, leader);
     }
     chosen

@@ -9,7 +9,7 @@ use super::keys::Shredding;
 use auth::Directory;
 use model::{ReplicaId, ShardId, StoreId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The replica ids of the meta group are the founders' store ids; all others begin here.
 pub const FIRST_ALLOCATED_REPLICA: u64 = 1024;
@@ -26,6 +26,10 @@ pub struct MetaState {
     pub level: u32,
     /// Known stores by id.
     pub stores: BTreeMap<u64, StoreRecord>,
+    /// Stores that did not answer the group's leader when it told last. Empty before the cluster's level is
+    /// [`LEVEL_SILENT`](super::LEVEL_SILENT).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub silent: BTreeSet<u64>,
     /// Workspaces by id.
     pub workspaces: BTreeMap<String, WorkspaceRecord>,
     /// Shards of all workspaces by id.

@@ -45,7 +45,7 @@ impl Caller {
         }
     }
 
-    async fn write_once(&self, node: usize, path: &str, timeseries: Vec<TimeSeries>) -> (StatusCode, String) {
+    pub(crate) async fn write_once(&self, node: usize, path: &str, timeseries: Vec<TimeSeries>) -> (StatusCode, String) {
         let body = snap::raw::Encoder::new().compress_vec(&WriteRequest { timeseries, metadata: vec![] }.encode_to_vec()).unwrap();
         let request = self
             .client

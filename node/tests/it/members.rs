@@ -248,3 +248,31 @@ async fn a_move_that_hangs_is_cancelled_and_can_be_asked_for_again() {
         assert_eq!(asked.result(node, "count_over_time(kept[1m])", t + 1000).await[0]["value"][1], "2");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workspace_that_is_made_beside_two_dead_nodes_takes_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(3, &dir, &["--cluster.replace-after=8s"]);
+    up.wait_ready();
+    let (url, asked) = (up.urls()[0].clone(), Caller::new(&up));
+    let mut doomed = ["four", "five"].map(|name| Joined::start(name, &dir, up.port + 1));
+    eventually("the meta group has all five", || placed(&url).filter(|placed| placed[0].len() == 5));
+    for (name, node) in ["four", "five"].into_iter().zip(&mut doomed) {
+        let id = id_of(&url, name);
+        node.kill();
+        eventually("it is silent and has no shard", || {
+            let is_silent = ctl(&url, &["nodes"]).ok()?.as_array()?.iter().any(|node| node["id"] == id && node["state"] == "silent");
+            placed(&url).filter(|placed| is_silent && placed[1..].iter().all(|stores| !stores.contains(&id)))
+        });
+    }
+    // The meta group hears of the silence a moment later than this node.
+    eventually_async("a new workspace takes a write", || async {
+        let made = asked.client.post(format!("{url}/workspaces")).json(&serde_json::json!({})).send().await.ok()?;
+        let path = format!("/workspaces/{}", made.json::<Value>().await.ok()?["workspaceId"].as_str()?);
+        let rows = vec![series(&[("__name__", "kept")], &[(now_ms(), 1.0)])];
+        let (status, _) = asked.write_once(0, &format!("{path}/api/v1/write"), rows).await;
+        asked.client.delete(format!("{url}{path}")).send().await.ok()?;
+        (status == StatusCode::NO_CONTENT).then_some(())
+    })
+    .await;
+}

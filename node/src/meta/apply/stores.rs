@@ -3,6 +3,7 @@
 use crate::meta::command::MetaResponse;
 use crate::meta::disk::{DiskRecord, DiskReport};
 use crate::meta::state::{FIRST_ALLOCATED_REPLICA, MetaState, StoreRecord};
+use std::collections::BTreeSet;
 
 impl MetaState {
     pub(super) fn register_store(&mut self, mut record: StoreRecord) -> MetaResponse {
@@ -68,6 +69,12 @@ impl MetaState {
         }
     }
 
+    pub(super) fn report_silent(&mut self, stores: BTreeSet<u64>) -> MetaResponse {
+        self.revision += u64::from(self.silent != stores);
+        self.silent = stores;
+        MetaResponse::Done
+    }
+
     pub(super) fn report_disk(&mut self, store_id: u64, report: DiskReport, now_ms: i64) -> MetaResponse {
         let Some(store) = self.stores.get_mut(&store_id) else { return MetaResponse::NotFound { id: store_id.to_string() } };
         let disk = Some(DiskRecord::after(store.disk.as_ref(), report, now_ms));
@@ -85,7 +92,26 @@ mod tests {
     use crate::meta::MetaCommand;
     use crate::meta::command::{decode, encode};
     use crate::meta::state::StoreReport;
-    use crate::meta::testing::{founded, make_known};
+    use crate::meta::testing::{GROUPS_MAX, created, founded, make_known, register, workspace};
+
+    #[test]
+    fn new_shards_go_to_silent_stores_only_where_too_few_answer_and_are_not_led_there() {
+        let mut state = founded(&["", "", ""]);
+        workspace(&mut state, "old", 3);
+        (4..=5).for_each(|store| register(&mut state, store, ""));
+        assert!(!String::from_utf8_lossy(&encode(&state)).contains("silent"), "an older binary can read it");
+        for (id, silent) in [("two", vec![4, 5]), ("three", vec![3, 4, 5])] {
+            state.apply(MetaCommand::ReportSilent { stores: silent.iter().copied().collect() });
+            workspace(&mut state, id, 3);
+            for shard in state.shards.values().filter(|shard| shard.workspace == id) {
+                assert_eq!(shard.replicas.iter().map(|replica| replica.store).collect::<BTreeSet<_>>(), BTreeSet::from([1, 2, 3]));
+                assert!(!silent.contains(&shard.replicas[0].store), "{shard:?}");
+            }
+        }
+        assert!(matches!(state.apply(created("large", GROUPS_MAX, None)), MetaResponse::Full { .. }), "their room is none");
+        state.apply(MetaCommand::ReportSilent { stores: BTreeSet::new() });
+        workspace(&mut state, "large", GROUPS_MAX);
+    }
 
     #[test]
     fn c12_a_wiped_disk_cannot_take_a_founders_id() {
