@@ -1,6 +1,6 @@
 //! Answers requests of other nodes.
 
-use crate::cluster::{admin, loads};
+use crate::cluster::{admin, loads, operator};
 use crate::ingest::route::{reply_of, write_local};
 use crate::ingest::twins::Twin;
 use crate::limits::{leases, series, usage};
@@ -100,9 +100,14 @@ impl NodeRpc for NodeService {
     async fn propose_meta(&self, request: Request<ProposeMetaRequest>) -> Result<Response<ProposeMetaReply>, Status> {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
-        let group = self.node.groups.group(ShardId::META).ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
         // What cannot be read must not get into the log: every replica would stop at it.
-        decode::<MetaCommand>(&request.command).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let command = decode::<MetaCommand>(&request.command).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        // Who joins has no id yet, and may know no node but this one. Members find the leader by themselves, so nothing goes in circles.
+        if request.header.as_ref().is_some_and(|header| header.from_store == 0) {
+            let answer = operator::propose(&self.node, command).await.map_err(|e| Status::unavailable(e.to_string()))?;
+            return Ok(Response::new(ProposeMetaReply { response: encode(&answer) }));
+        }
+        let group = self.node.groups.group(ShardId::META).ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
         let answer = tokio::time::timeout(left, group.propose(request.command, None)).await;
         match answer {
             Ok(Ok(response)) => Ok(Response::new(ProposeMetaReply { response })),

@@ -250,12 +250,13 @@ async fn a_move_that_hangs_is_cancelled_and_can_be_asked_for_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_workspace_that_is_made_beside_two_dead_nodes_takes_writes() {
+async fn two_nodes_join_through_any_node_and_once_they_are_dead_a_new_workspace_takes_writes() {
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::start_with(3, &dir, &["--cluster.replace-after=8s"]);
     up.wait_ready();
     let (url, asked) = (up.urls()[0].clone(), Caller::new(&up));
-    let mut doomed = ["four", "five"].map(|name| Joined::start(name, &dir, up.port + 1));
+    // Each knows another node, so one at least does not know the leader of the meta group.
+    let mut doomed = [("four", 1), ("five", 3)].map(|(name, rpc)| Joined::start(name, &dir, up.port + rpc));
     eventually("the meta group has all five", || placed(&url).filter(|placed| placed[0].len() == 5));
     for (name, node) in ["four", "five"].into_iter().zip(&mut doomed) {
         let id = id_of(&url, name);
