@@ -77,18 +77,21 @@ async fn a_flood_of_queries_gives_way_where_cores_are_scarce_and_none_of_it_is_l
     let core = status.split_once("Cpus_allowed_list:").unwrap().1.trim().split(['-', ',', '\n']).next().unwrap();
     let pinned = Command::new("taskset").args(["-apc", core, &up.node_pid(1).as_raw_nonzero().to_string()]).output();
     assert!(pinned.is_ok(), "{pinned:?}");
-    let ask = async |workspace: &str| {
-        for _ in 0..20 {
-            assert_eq!(caller.get(0, &path(workspace, "query"), &[("query", "sum(rate(m[5m]))")]).await.0, StatusCode::OK);
-        }
+    let keep_asking = async |(workspace, query): (&str, &str)| {
+        while caller.get(0, &path(workspace, "query"), &[("query", query)]).await.0 == StatusCode::OK {}
     };
+    // Queries of the flood take long enough that its queue never runs empty.
+    let askers = [(id.as_str(), "sum(sum_over_time(m[5m:10ms]))"), ("default", "m")].repeat(8);
     let paced = |workspace: &str| format!("flotilla_paced_queries_total{{workspace=\"{workspace}\"}}");
-    let metrics = eventually_async("places of the flood rest", || async {
-        futures::future::join_all([id.as_str(), "default"].repeat(4).into_iter().map(&ask)).await;
+    let rests = eventually_async("places of the flood rest", || async {
         let metrics = caller.client.get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
-        metrics.contains(&paced(&id)).then_some(metrics)
-    })
-    .await;
+        let count: u64 = metrics.lines().find_map(|line| line.strip_prefix(&paced(&id)))?.trim().parse().unwrap();
+        (count >= 10).then_some(metrics)
+    });
+    let metrics = tokio::select! {
+        metrics = rests => metrics,
+        _ = futures::future::select_all(askers.into_iter().map(|asker| Box::pin(keep_asking(asker)))) => panic!("a query was refused"),
+    };
     assert!(!metrics.contains(&paced("default")), "it has no limit to be beyond");
 }
 
