@@ -136,6 +136,11 @@ impl Inbox {
     /// itself first.
     fn wakes_refusing(&self, group: &Group, body: &Body) -> bool {
         let is_use = matches!(body, Body::Append(append) if !append.entries.is_empty());
+        // The request to sleep may overtake the leader's last heartbeat. Followers woken by that would hear no more, and elect another.
+        let is_heartbeat = matches!(body, Body::Append(_)) && !is_use;
+        if is_heartbeat && group.asleep_for().is_some_and(|slept| slept < group.inner.config.heartbeat) {
+            return false;
+        }
         if !group.wake(is_use) || !matches!(body, Body::Vote(request) if request.pre_vote) {
             return false;
         }

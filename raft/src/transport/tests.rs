@@ -1,10 +1,12 @@
 use super::inbox::EXPIRED;
 use super::*;
+use crate::config::RaftConfig;
 use crate::testing::{TestCluster, fast_config};
 use model::ReplicaId;
 use proto::raft::entry::Payload;
 use proto::raft::frame::Body;
-use proto::raft::{Append, LogId, Vote, VoteRequest};
+use proto::raft::{Append, IdleGroup, LogId, Member, Membership, Vote, VoteRequest, Voters};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
@@ -105,6 +107,27 @@ async fn refusal_of_a_full_disk_overtakes_no_answer() {
     // What followed in that exchange has no answer, and an exchange that begins with a refusal has one.
     assert!(matches!(wire.ask(2, 0, append(1, Some(0), written()), soon()).await, Body::Rejected(_)));
     assert_eq!(cluster.group(StoreId(1)).status().last_log_index, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c17_a_heartbeat_that_the_request_to_sleep_overtook_wakes_nobody() {
+    // No interval ends, however slow the machine is.
+    let config = RaftConfig { heartbeat: PATIENCE, election_min: PATIENCE * 4, election_max: PATIENCE * 8, ..fast_config() };
+    let cluster = TestCluster::start(1, config).await.unwrap();
+    let (group, mut wire) = (cluster.group(StoreId(1)), Wire::to(&cluster, StoreId(1)));
+    let members = [1, 9].map(|id| Member { replica_id: id, store_id: id }).to_vec();
+    let membership = Membership { configs: vec![Voters { replica_ids: vec![1, 9] }], members };
+    wire.ask(1, 0, append(0, None, Payload::Membership(membership)), soon()).await;
+    let (vote, last) = (Some(Vote { term: 3, leader: 9, committed: true }), Some(LogId { term: 3, leader: 9, index: 0 }));
+    let heartbeat = || Body::Append(Append { vote, prev: last, entries: Vec::new(), commit: last });
+    wire.ask(2, 0, heartbeat(), soon()).await;
+    tokio::time::timeout(PATIENCE, group.watch().wait_for(|status| status.commit_index == Some(0))).await.unwrap().unwrap();
+    assert!(group.agree(&IdleGroup { to_replica: 1, from_replica: 9, term: 3, last_index: 0 }, Duration::ZERO, &BTreeSet::new()));
+
+    assert!(matches!(wire.ask(3, 0, heartbeat(), soon()).await, Body::AppendAnswer(_)));
+    assert!(group.is_asleep());
+    wire.ask(1, 1, append(1, Some(0), Payload::Blank(true)), soon()).await;
+    assert!(!group.is_asleep());
 }
 
 #[test]
