@@ -3,7 +3,8 @@
 //! RocksDB's point-in-time recovery stops silently at a damaged record, which also drops the acknowledged ones behind it. A log that ends
 //! before the ledger's number has lost acknowledged records, and none of the replicas it held then may vote: see [`super::loss`].
 //!
-//! Form: `magic [8] | sequence number u64le | crc32c u32le`. Written beside and renamed over, synced with its directory.
+//! Form: `magic [8] | sequence number u64le | crc32c u32le`. The first is written beside and renamed, synced with its directory. Later ones
+//! overwrite it: they lie within one sector, which a disk writes whole or not at all, as PostgreSQL trusts for `pg_control`.
 
 use crate::error::OpenError;
 use parking_lot::{Condvar, Mutex};
@@ -43,7 +44,15 @@ fn parse(bytes: &[u8]) -> Result<u64, &'static str> {
 
 /// Replaces the ledger, durably.
 pub(super) fn write(directory: &Path, sequence: u64) -> io::Result<()> {
-    replace_file(directory, FILE, &encode(sequence))
+    let bytes = encode(sequence);
+    // A new file costs two syncs, and a discard where the file system trims: the log's own syncs would wait behind them ten times a second.
+    match File::options().write(true).open(directory.join(FILE)) {
+        Ok(mut file) if file.metadata()?.len() == LENGTH as u64 => {
+            file.write_all(&bytes)?;
+            file.sync_data()
+        }
+        _ => replace_file(directory, FILE, &bytes),
+    }
 }
 
 fn encode(sequence: u64) -> Vec<u8> {
@@ -190,6 +199,19 @@ mod tests {
         bytes[9] ^= 1;
         fs::write(&path, bytes).unwrap();
         assert!(matches!(read(directory.path()), Err(OpenError::LedgerDamaged { reason: "checksum differs", .. })));
+    }
+
+    #[test]
+    fn a_ledger_stays_the_same_file_unless_its_length_is_wrong() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
+        write(directory.path(), 1).unwrap();
+        fs::hard_link(directory.path().join(FILE), &link).unwrap();
+        write(directory.path(), 2).unwrap();
+        assert_eq!(parse(&fs::read(&link).unwrap()), Ok(2));
+        fs::write(&link, [0; 2 * LENGTH]).unwrap();
+        write(directory.path(), 3).unwrap();
+        assert_eq!(read(directory.path()).unwrap(), Some(3));
     }
 
     #[test]
