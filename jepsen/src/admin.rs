@@ -51,7 +51,7 @@ pub struct Status {
     /// Groups of which this node has a replica and knows no leader.
     pub leaderless: u64,
     /// Stores that do not answer.
-    pub silent: u64,
+    pub silent: Vec<u64>,
 }
 
 impl Client {
@@ -62,13 +62,13 @@ impl Client {
     pub async fn status(&self, node: usize) -> Result<Status, String> {
         let data = self.data(node, "/cluster/status").await?;
         let number = |name: &str| data[name].as_u64().ok_or_else(|| format!("/cluster/status has no {name}: {data}"));
-        let list = |name: &str| data[name].as_array().map(|all| all.len() as u64).unwrap_or_default();
+        let list = |name: &str| data[name].as_array().map(Vec::as_slice).unwrap_or_default();
         Ok(Status {
             groups: number("groups")?,
             groups_at_target: number("groupsAtTarget")?,
             changes: number("changes")?,
-            leaderless: list("groupsWithoutLeaderHere"),
-            silent: list("silentNodes"),
+            leaderless: list("groupsWithoutLeaderHere").len() as u64,
+            silent: list("silentNodes").iter().filter_map(Value::as_u64).collect(),
         })
     }
 

@@ -18,10 +18,12 @@ pub(super) struct Order {
     others: usize,
     /// Whether one that must be alone was tried since the last of the others.
     is_alone_tried: bool,
+    /// The same of one that waits only for nodes to run.
+    is_ordinary_tried: bool,
 }
 
-fn take_alone(from: &mut VecDeque<Fault>) -> Option<Fault> {
-    let at = from.iter().position(|fault| fault.is_alone())?;
+fn take_first(from: &mut VecDeque<Fault>, is_wanted: fn(Fault) -> bool) -> Option<Fault> {
+    let at = from.iter().copied().position(is_wanted)?;
     from.remove(at)
 }
 
@@ -37,14 +39,14 @@ impl Order {
         first.sort_by_key(|i| !mixed[*i].needs_whole());
         dice.shuffle(&mut rest);
         let due = first.into_iter().chain(rest).map(|i| mixed[i]).collect();
-        Self { kinds: mixed, due, waiting: VecDeque::new(), others: RETRY_BEHIND, is_alone_tried: false }
+        Self { kinds: mixed, due, waiting: VecDeque::new(), others: RETRY_BEHIND, is_alone_tried: false, is_ordinary_tried: false }
     }
 
     /// The next kind: one that must be alone as soon as it `can_be_alone`. That is the best moment for others that wait, too.
     pub(super) fn next(&mut self, can_be_alone: bool, dice: &mut Dice) -> Option<Fault> {
         if can_be_alone
             && !self.is_alone_tried
-            && let Some(alone) = take_alone(&mut self.waiting).or_else(|| take_alone(&mut self.due))
+            && let Some(alone) = take_first(&mut self.waiting, Fault::is_alone).or_else(|| take_first(&mut self.due, Fault::is_alone))
         {
             self.is_alone_tried = true;
             return Some(alone);
@@ -61,8 +63,15 @@ impl Order {
             self.others = 0;
             return Some(waiting);
         }
+        // Those that need a whole cluster are many, and may wait for minutes: no other stands in line behind them.
+        if !self.is_ordinary_tried
+            && let Some(ordinary) = take_first(&mut self.waiting, |fault| !fault.needs_whole())
+        {
+            self.is_ordinary_tried = true;
+            return Some(ordinary);
+        }
         self.others += 1;
-        self.is_alone_tried = false;
+        (self.is_alone_tried, self.is_ordinary_tried) = (false, false);
         self.due.pop_front()
     }
 
@@ -121,6 +130,17 @@ mod tests {
         order.postpone(Fault::DiskFull);
         assert_eq!(order.next(true, &mut dice), Some(Fault::PowerAll));
         assert_eq!(order.next(true, &mut dice), Some(Fault::Pause));
+    }
+
+    #[test]
+    fn an_ordinary_kind_does_not_wait_behind_those_that_need_a_whole_cluster() {
+        let mut dice = Dice::new(3, 3);
+        let mut order = Order::new(&[Fault::Pause], &mut dice);
+        Fault::ALL.into_iter().filter(|fault| fault.needs_whole()).for_each(|fault| order.postpone(fault));
+        order.postpone(Fault::PowerAll);
+        assert!((0..2).any(|_| order.next(false, &mut dice) == Some(Fault::PowerAll)));
+        order.postpone(Fault::PowerAll);
+        assert_eq!(order.next(false, &mut dice), Some(Fault::Pause));
     }
 
     #[test]
