@@ -19,6 +19,7 @@ use crate::keys::external::External;
 use crate::keys::{self, KeysError, NodeKeys};
 use crate::limits::leases::Leases;
 use crate::limits::ledger::{self, Ledger};
+use crate::limits::precedence::Precedence;
 use crate::limits::{report, series};
 use crate::memory::{Shares, WriteRoom};
 use crate::meta::MetaView;
@@ -325,6 +326,7 @@ fn open<H: Host>(
         peers,
         write_room: WriteRoom::new(shares.write_room),
         pace: Pace::default(),
+        precedence: Precedence::default(),
         slots: QuerySlots::new(config.query.max_concurrency),
         active: ActiveQueries::default(),
         results: ResultCache::new(shares.results, config.query.cache_min_time),

@@ -12,6 +12,7 @@ use crate::ingest::split::Splitters;
 use crate::keys::NodeKeys;
 use crate::limits::leases::Leases;
 use crate::limits::ledger::Ledger;
+use crate::limits::precedence::Precedence;
 use crate::memory::{HeadRoom, Shares, WriteRoom};
 use crate::meta::MetaView;
 use crate::meta::disk::DiskReport;
@@ -103,6 +104,8 @@ pub struct Node {
     pub slots: QuerySlots,
     /// How long places of workspaces rest that ask for more than they may.
     pub pace: Pace,
+    /// Which workspaces give way, because they send more than they may.
+    pub precedence: Precedence,
     /// Queries that wait or run.
     pub active: ActiveQueries,
     /// Expensive queries that are yet to be logged.

@@ -113,6 +113,7 @@ async fn store(
     writes: &Scope,
     request: Request<Body>,
 ) -> Result<(Written, Result<StatusCode, WriteError>), WriteError> {
+    node.precedence.give_way(&workspace.record.id).await;
     let (head, body) = request.into_parts();
     let limits = ReadLimits { bytes: REMOTE_WRITE_COMPRESSED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
     let no_room = || WriteError::NoRoom { retry_after: RETRY_AFTER };
@@ -159,6 +160,8 @@ async fn write_by_newest_map(
         let split = split(node, &workspace, body.clone(), admit, Some(&node.known)).await?;
         if !std::mem::replace(&mut is_charged, true) {
             charge(node, &workspace, &split).await?;
+            // The leader of the meta group may have been asked since the last lull.
+            node.precedence.give_way(&workspace.record.id).await;
         }
         let outcomes = write_parts(node, &workspace, body, admit, &split, deadline).await?;
         if !outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::StaleMap(_))) || Instant::now() + patience >= deadline {
@@ -175,6 +178,7 @@ async fn write_by_newest_map(
 async fn charge(node: &Node, workspace: &Workspace, split: &SplitRequest) -> Result<(), WriteError> {
     let SplitRequest { samples, metadata, .. } = *split;
     let Err(retry_after) = leases::take(node, &workspace.record, Metered::Samples, samples).await else { return Ok(()) };
+    node.precedence.refused(&workspace.record.id);
     discard(node, &workspace.record.id, "rate_limited", samples);
     let limit = workspace.record.quotas.ingestion_rate.unwrap_or(0.0);
     Err(WriteError::RateLimited { limit, samples, metadata, retry_after })

@@ -231,9 +231,10 @@ async fn data_plane(
     request: Request<Body>,
     granted: &Granted,
 ) -> Response {
-    if let Some(first) = workspaces.members().first() {
+    let _serving = workspaces.members().first().and_then(|first| {
         node.pace.serves(first.id());
-    }
+        node.precedence.serve(first.id())
+    });
     if let (Endpoint::RemoteWrite, Some(only)) = (endpoint, workspaces.only()) {
         return remote_write::handle(node, &only.workspace, &granted.writes, request).await;
     }

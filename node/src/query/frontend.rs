@@ -155,6 +155,9 @@ async fn wait(node: &Node, workspaces: &Federation, active: &Active, deadline: I
             Err(_) => Err(QueryError::QueueTimeout),
         },
     };
+    if let (Ok(_), Some(only)) = (&place, workspaces.only()) {
+        node.precedence.give_way(only.id()).await;
+    }
     let reason = match &place {
         Err(QueryError::TooMany(TooManyQueries::Workspace { .. })) => {
             workspaces.members().iter().for_each(|member| node.pace.overflowed(member.id(), Instant::now()));

@@ -128,6 +128,7 @@ impl NodeRpc for NodeService {
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
+        let _serving = self.node.precedence.serve(&request.workspace);
         let parts = join_all(request.parts.into_iter().map(|part| async move {
             let outcome = match <[u8; 16]>::try_from(part.batch_id.as_ref()) {
                 Ok(id) => {
@@ -148,6 +149,7 @@ impl NodeRpc for NodeService {
         let request = request.into_inner();
         let local = self.replica(request.shard, &request.workspace)?;
         let spec = from_wire(&request)?;
+        let _serving = self.node.precedence.serve(&request.workspace);
         let cancel = CancelOnDrop::default();
         let found =
             read_local(&self.node, local, spec, Instant::now() + left, Arc::clone(&cancel.cancelled)).await.map_err(|e| status_of(&e))?;
@@ -160,6 +162,7 @@ impl NodeRpc for NodeService {
         let request = request.into_inner();
         let local = self.replica(request.shard, &request.workspace)?;
         let spec = spec_of(&request)?;
+        let _serving = self.node.precedence.serve(&request.workspace);
         let deadline = Instant::now() + left;
         let cancel = CancelOnDrop::default();
         let frames = execute_local(&self.node, local, spec, deadline, Arc::clone(&cancel.cancelled)).await.map_err(|e| status_of(&e))?;
