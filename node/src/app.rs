@@ -121,9 +121,9 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
     let tls = Tls::open(&config)?;
     up::write_pid_file(&config.node.data).map_err(io_error("pid file"))?;
     let _certificates = AbortOnDropHandle::new(tokio::spawn(tls.clone().watch()));
-    let Doors { rpc, shared, http, http_stop } = open_doors(&config, &System, &tls).await?;
+    let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
     let started = tokio::select! {
-        started = start(config, &System, (rpc, tls), &shared, exposition) => started?,
+        started = start(config, &System, tls, &shared, exposition) => started?,
         signal = signals.next() => {
             tracing::info!(signal, "stopping before the node joined");
             return Ok(());
@@ -146,32 +146,33 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
 pub async fn run_on<H: Host>(config: Config, host: &H, ready: impl FnOnce(Arc<Node>)) -> Result<(), AppError> {
     std::fs::create_dir_all(&config.node.data).map_err(|source| AppError::Io { what: "data directory", source })?;
     let tls = Tls::open(&config)?;
-    let Doors { rpc, shared, http, http_stop: _open } = open_doors(&config, host, &tls).await?;
-    let started = start(config, host, (rpc, tls), &shared, None).await?;
+    let Door { shared, http, http_stop: _open } = open_door(&config, host, &tls).await?;
+    let started = start(config, host, tls, &shared, None).await?;
     ready(Arc::clone(&started.node));
     let _ = http.await;
     Ok(())
 }
 
-/// Both sockets; HTTP says already that the node starts.
-struct Doors<L> {
-    rpc: RpcServer<L>,
+/// The socket of clients; it says already that the node starts.
+struct Door {
     shared: Shared,
     http: tokio::task::JoinHandle<Drained>,
     http_stop: CancellationToken,
 }
 
-async fn open_doors<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Doors<H::Listener>, AppError> {
-    let io_error = |what| move |source| AppError::Io { what, source };
-    let http = host.bind(&config.web.listen_address).await.map_err(io_error("HTTP listener"))?;
-    let rpc = host.bind(&config.rpc.listen_address).await.map_err(io_error("RPC listener"))?;
-    let rpc = RpcServer::new(rpc, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor)));
+async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door, AppError> {
+    let http = host.bind(&config.web.listen_address).await.map_err(|source| AppError::Io { what: "HTTP listener", source })?;
     let shared = Shared::new(config.web.cors_origin.clone());
     let http_stop = CancellationToken::new();
     let limits = ServeLimits { drain: HTTP_DRAIN, ..ServeLimits::default() };
     let http = (http, tls.web.clone());
     let http = tokio::spawn(serve(http, router::build(shared.clone()), limits, http_stop.clone().cancelled_owned()));
-    Ok(Doors { rpc, shared, http, http_stop })
+    Ok(Door { shared, http, http_stop })
+}
+
+async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<RpcServer<H::Listener>, AppError> {
+    let listener = host.bind(&config.rpc.listen_address).await.map_err(|source| AppError::Io { what: "RPC listener", source })?;
+    Ok(RpcServer::new(listener, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor))))
 }
 
 /// A node that serves.
@@ -183,14 +184,16 @@ struct Started<L> {
 async fn start<H: Host>(
     config: Config,
     host: &H,
-    (rpc, tls): (RpcServer<H::Listener>, Tls),
+    tls: Tls,
     shared: &Shared,
     exposition: Option<PrometheusHandle>,
 ) -> Result<Started<H::Listener>, AppError> {
     let mut identity = Identity::open(&config.node.data)?;
     let dialer = tls.rpc.as_ref().map_or_else(|| host.dialer(), |rpc| rpc.connector.dialer());
     let peers = Peers::dialling(dialer.clone());
+    let mut bound = None;
     if identity.membership.is_none() {
+        let rpc = bound.insert(bind_rpc(&config, host, &tls).await?);
         let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity) });
         let membership = bootstrap::find_place(&config, &identity, &peers, |reason| shared.waiting(reason)).await;
         tracing::info!(store = membership.store_id, founding = !membership.founders.is_empty(), "place in the cluster found");
@@ -203,6 +206,11 @@ async fn start<H: Host>(
     }
     shared.waiting("opening what is stored");
     let heard = remembered(&config, &identity, &peers).await;
+    // Only now: nodes that start together would each wait for the answer of a socket that nobody serves yet.
+    let rpc = match bound {
+        Some(rpc) => rpc,
+        None => bind_rpc(&config, host, &tls).await?,
+    };
     let (node, raft_service) = open(config, host, identity, (peers, dialer, heard), exposition)?;
     rpc.serve(NodeService::new(Arc::clone(&node)), raft_service);
     operator::refresh_peers(&node);

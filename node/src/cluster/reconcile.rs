@@ -106,9 +106,18 @@ async fn reconcile(node: &Arc<Node>, meta: &MetaState, confirmed: &mut Option<u6
     if meta.cluster_id.is_none() {
         return true;
     }
-    let mut done = remove_strays(node, meta, confirmed).await;
-    let mut openings = Vec::new();
-    for record in meta.records() {
+    // After a start strays wait for the meta group, which may have no leader yet: only their own successors wait with them.
+    let strays = strays(node, meta);
+    let (successors, others) = meta.records().partition(|record| strays.iter().any(|stray| stray.shard.0 == record.shard));
+    let mut done = open_all(node, meta, others).await;
+    done &= remove_strays(node, meta, strays, confirmed).await;
+    done & open_all(node, meta, successors).await
+}
+
+/// Opens the replicas of these groups that `meta` puts here; answers whether all are open.
+async fn open_all(node: &Arc<Node>, meta: &MetaState, records: Vec<&ShardRecord>) -> bool {
+    let (mut done, mut openings) = (true, Vec::new());
+    for record in records {
         let Some(replica) = meta.replica_on(ShardId(record.shard), node.store_id()) else { continue };
         // A lost replica waits to be replaced: trying again changes nothing.
         if replica.is_lost || node.groups.lost().iter().any(|lost| lost.replica.0 == replica.replica) {
@@ -186,8 +195,7 @@ pub fn is_quorum(record: &ShardRecord, counts: impl Fn(&ReplicaRecord) -> bool) 
 
 /// Destroys what `meta` does not put here; answers whether nothing of it is left. It waits for a state that is no older than one that was
 /// confirmed since the start: a replica that is behind may show a state from before its own replicas were made.
-async fn remove_strays(node: &Node, meta: &MetaState, confirmed: &mut Option<u64>) -> bool {
-    let strays = strays(node, meta);
+async fn remove_strays(node: &Node, meta: &MetaState, strays: Vec<ShardIdentity>, confirmed: &mut Option<u64>) -> bool {
     if strays.is_empty() {
         return true;
     }
@@ -216,7 +224,7 @@ pub(crate) fn strays(node: &Node, meta: &MetaState) -> Vec<ShardIdentity> {
     node.db.shards().into_iter().filter(|identity| !is_listed(identity)).collect()
 }
 
-/// The revision that everything decided before the call has led to, if the meta group answers soon: replicas wait to be opened meanwhile.
+/// The revision that everything decided before the call has led to, if the meta group answers soon: successors wait to be opened meanwhile.
 async fn confirm(node: &Node) -> Option<u64> {
     match tokio::time::timeout(CONFIRMATION, operator::propose(node, MetaCommand::Confirm)).await {
         Ok(Ok(MetaResponse::Revision { revision })) => Some(revision),

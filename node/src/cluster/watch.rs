@@ -109,7 +109,8 @@ pub async fn meta(node: Arc<Node>) {
         let first = round / MEMBER_ROUNDS % addresses.len().max(1);
         addresses.rotate_left(first);
         for address in addresses {
-            if fetch(&node, &address, &mut is_told).await.is_some() {
+            // One that has just started, too, may know nothing yet.
+            if fetch(&node, &address, &mut is_told).await.is_some() && node.meta.get().cluster_id.is_some() {
                 break;
             }
         }
