@@ -182,8 +182,9 @@ impl Cluster {
             }
         };
         self.pids.set(node, None);
-        *process = Process::default();
-        ended
+        // One that another fault had sent SIGKILL before did not end by our signal.
+        let was_doomed = std::mem::take(&mut *process).doomed;
+        ended.filter(|_| !was_doomed)
     }
 
     /// The process id of a node that runs.
