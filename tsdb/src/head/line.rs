@@ -115,6 +115,31 @@ pub(crate) fn content_at(samples: &Samples, t: Timestamp) -> Option<Content> {
     samples.records.get(at).map(|record| record.value.content())
 }
 
+/// The chunk of one line that was looked into last: a request that comes again asks for its samples one after another.
+#[derive(Debug, Default)]
+pub(crate) struct Decoded {
+    /// Its log index, first and last time. Two chunks of a line have the same times only with a delete between their entries.
+    of: Option<(u64, Timestamp, Timestamp)>,
+    samples: Samples,
+}
+
+impl Decoded {
+    /// To be called before another line is looked into.
+    pub(crate) fn forget(&mut self) {
+        self.of = None;
+    }
+
+    fn samples_of(&mut self, chunk: &HeadChunk, log_index: u64) -> Result<&Samples, Corruption> {
+        let wanted = Some((log_index, chunk.first_ms(), chunk.last_ms()));
+        if self.of.take() != wanted {
+            self.samples.clear();
+            chunk.decode(&mut self.samples)?;
+        }
+        self.of = wanted;
+        Ok(&self.samples)
+    }
+}
+
 impl Line {
     /// Reads what an append is going to read; the answer means nothing.
     #[inline]
@@ -262,7 +287,7 @@ impl Line {
     }
 
     /// Looks up the sample at `t`, newest places first, among what was written by entry `since` or later.
-    pub(crate) fn find(&self, t: Timestamp, since: u64, scratch: &mut Samples) -> Result<Found, Corruption> {
+    pub(crate) fn find(&self, t: Timestamp, since: u64, scratch: &mut Decoded) -> Result<Found, Corruption> {
         match self.newest {
             None => return Ok(Found::Absent),
             Some((newest, content)) if newest == t => {
@@ -273,10 +298,8 @@ impl Line {
         }
         let open = self.open.iter().map(|open| (open, self.open_index));
         let chunks = open.chain(self.sealed.iter().rev().map(|sealed| (&sealed.chunk, sealed.min_index)));
-        for (chunk, _) in chunks.filter(|(c, log_index)| *log_index >= since && c.first_ms() <= t && t <= c.last_ms()) {
-            scratch.clear();
-            chunk.decode(scratch)?;
-            if let Some(content) = content_at(scratch, t) {
+        for (chunk, log_index) in chunks.filter(|(c, log_index)| *log_index >= since && c.first_ms() <= t && t <= c.last_ms()) {
+            if let Some(content) = content_at(scratch.samples_of(chunk, log_index)?, t) {
                 return Ok(Found::Content(content));
             }
         }

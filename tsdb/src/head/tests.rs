@@ -27,7 +27,7 @@ fn contents(line: &Line) -> BTreeMap<i64, u64> {
 proptest! {
     #[test]
     fn line_holds_and_finds_every_sample(samples in vec((0i64..3 * DAY, any::<u64>()), 1..400), dense: bool) {
-        let (mut line, mut model, mut scratch) = (Line::default(), BTreeMap::new(), Samples::default());
+        let (mut line, mut model, mut scratch) = (Line::default(), BTreeMap::new(), Decoded::default());
         let mut bytes = 0u64;
         for (n, (t, bits)) in samples.into_iter().enumerate() {
             let t = if dense { DAY - 200 * 15_000 + n as i64 * 15_000 - (t % 40_000) } else { t };
@@ -57,7 +57,7 @@ proptest! {
 
 #[test]
 fn a_chunk_is_sealed_by_the_sample_that_fills_it() {
-    let (mut line, mut scratch, mut bytes) = (Line::default(), Samples::default(), 0);
+    let (mut line, mut scratch, mut bytes) = (Line::default(), Decoded::default(), 0);
     for n in 0..SEAL_SAMPLES as i64 {
         assert_eq!((line.sealed.len(), line.open.is_some()), (0, n > 0), "before sample {n}");
         bytes += line.append(Sample { timestamp_ms: n * 1000, value: n as f64 }, 7);
@@ -77,7 +77,7 @@ fn a_chunk_is_sealed_by_the_sample_that_fills_it() {
 #[test]
 fn listed_chunks_are_looked_up_in_parts_once_they_are_dropped() {
     let mut line = Line::default();
-    let mut scratch = Samples::default();
+    let mut scratch = Decoded::default();
     for n in 0..300 {
         line.append(Sample { timestamp_ms: n * 1000, value: n as f64 }, n as u64);
     }
@@ -179,5 +179,25 @@ fn c16_pages_that_are_copied_beside_a_checkpoint_take_what_was_accounted_for_the
         assert!(head.line_mut(0).is_some());
         assert_eq!(head.sample_bytes, held(&head), "each checkpoint would add to the difference until the head is full by it");
         drop(frozen);
+    }
+}
+
+#[test]
+fn a_chunk_is_decoded_anew_when_it_has_grown_or_another_has_its_times() {
+    let (mut line, mut scratch) = (Line::default(), Decoded::default());
+    let sample = |timestamp_ms, value| Sample { timestamp_ms, value };
+    line.append(sample(1, 1.0), 1);
+    for t in 2..=4 {
+        line.append(sample(t, 1.0), 1);
+        assert_eq!(line.find(t - 1, 0, &mut scratch).unwrap(), float(1f64.to_bits()));
+    }
+    // Entry 2 deleted the first and the last, and entry 3 writes them anew.
+    line.seal_open();
+    line.append(sample(5, 1.0), 3);
+    line.insert(sample(1, 2.0), 3);
+    line.insert(sample(4, 2.0), 3);
+    line.seal_out_of_order();
+    for (t, since, value) in [(1, 2, 2f64), (2, 0, 1.0), (4, 2, 2.0)] {
+        assert_eq!(line.find(t, since, &mut scratch).unwrap(), float(value.to_bits()));
     }
 }

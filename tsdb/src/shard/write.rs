@@ -5,9 +5,8 @@ mod newcomers;
 use super::Shard;
 use super::apply::Fault;
 use super::judge::{Decision, judge, newest_of, settled};
-use crate::chunk::Samples;
 use crate::entry::{Created, EntryError, SeriesRef, WriteRow, WriteRows};
-use crate::head::{Head, Line, Series, join};
+use crate::head::{Decoded, Head, Line, Series, join};
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
@@ -52,7 +51,7 @@ pub(super) struct Writer<'a> {
     written: Option<(Timestamp, Timestamp)>,
     /// Samples written into one day, until one of another comes.
     in_day: Option<(Day, u64)>,
-    scratch: Samples,
+    scratch: Decoded,
 }
 
 impl<'a> Writer<'a> {
@@ -67,7 +66,7 @@ impl<'a> Writer<'a> {
             verdict: PartVerdict::default(),
             written: None,
             in_day: None,
-            scratch: Samples::default(),
+            scratch: Decoded::default(),
         }
     }
 
@@ -247,6 +246,7 @@ impl<'a> Writer<'a> {
 
     /// Writes a row of a series that has a slot.
     fn row(&mut self, state: &mut Replicated, head: &mut Head, rows: &mut WriteRows<'_>, row: WriteRow, slot: u32) -> Result<(), Fault> {
+        self.scratch.forget();
         for _ in 0..row.samples {
             let sample = rows.next_sample().map_err(EntryError::from)?;
             let Some((series, line)) = head.slot_mut(slot) else { continue };
@@ -362,12 +362,9 @@ impl Shard {
         series: &Series,
         line: &Line,
         t: Timestamp,
-        scratch: &mut Samples,
+        scratch: &mut Decoded,
     ) -> Result<Option<Content>, Fault> {
-        let deleted_before = match tombstones.iter().any(|tombstone| tombstone.meets(t, t)) {
-            true => tombstones.of(&self.labels_of_series(series)).before(t),
-            false => 0,
-        };
+        let deleted_before = tombstones.before(t, || self.labels_of_series(series));
         match settled(line.find(t, deleted_before, scratch)?) {
             Some(found) => Ok(found),
             None => Ok(self.find_stored(series.sid, series.metric, t, deleted_before)?),

@@ -8,6 +8,7 @@ use crate::error::Corruption;
 use crate::record::Record;
 use crate::wire::{Reader, put_varint};
 use model::{Labels, Matcher, Timestamp};
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 /// One delete of the series that satisfy all matchers.
@@ -95,6 +96,12 @@ impl Tombstones {
     /// Whether a delete lies between two entries.
     pub(crate) fn separate(&self, a: u64, b: u64) -> bool {
         self.iter().any(|tombstone| (a <= tombstone.log_index) != (b <= tombstone.log_index))
+    }
+
+    /// As [`Deleted::before`] for a single time: only deletes that meet it are matched, and `labels` are made only if there is one.
+    pub(crate) fn before(&self, t: Timestamp, labels: impl FnOnce() -> Labels) -> u64 {
+        let labels = LazyCell::new(labels);
+        self.iter().rfind(|tombstone| tombstone.meets(t, t) && tombstone.covers(&labels)).map_or(0, |tombstone| tombstone.log_index)
     }
 
     /// What is deleted of the series with these labels.
