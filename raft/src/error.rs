@@ -114,8 +114,8 @@ pub enum LossCause {
         /// Last sequence number known to be synced.
         ledger: u64,
     },
-    /// The checkpoint, or what apply needs of it, cannot be read: the state that the log goes on from is gone.
-    #[error("what it has stored cannot be read")]
+    /// The checkpoint, or what apply needs of it, cannot be read, or the replica has diverged: the state that the log goes on from is gone.
+    #[error("what it has stored cannot be read, or differs from its group")]
     CheckpointDamaged,
     /// There is a checkpoint, but neither a vote nor an entry: the log was removed.
     #[error("its log is gone, its checkpoint is at {durable}")]

@@ -1,6 +1,7 @@
 //! The handle of one group on this node.
 
 mod checkpoint;
+mod diverged;
 mod membership;
 mod probes;
 mod propose;

@@ -24,6 +24,7 @@ mod checkpoint;
 mod codec;
 mod engine;
 mod fair;
+mod journal;
 mod keys;
 mod ledger;
 mod loss;

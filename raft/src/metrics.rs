@@ -65,6 +65,11 @@ pub(crate) fn observe_fsync(took: Duration) {
     histogram!(FSYNC_SECONDS).record(took.as_secs_f64());
 }
 
+/// Counts among the broken rules of all crates.
+pub(crate) fn count_diverged() {
+    counter!("flotilla_invariant_violations_total", "rule" => "C12").increment(1);
+}
+
 pub(crate) fn count_expired() {
     counter!(EXPIRED_REQUESTS).increment(1);
 }

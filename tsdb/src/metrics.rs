@@ -35,7 +35,7 @@ pub fn describe() {
         "Matchers looked up in the index of stored days, by whether the answer was kept in memory."
     );
     describe_gauge!(INDEX_CACHE_BYTES, Unit::Bytes, "Bytes of kept answers of matchers over the index of stored days.");
-    for rule in ["C1", "C4"] {
+    for rule in ["C1", "C4", "C12"] {
         counter!(INVARIANT_VIOLATIONS, "rule" => rule).absolute(0);
     }
     describe_counter!(

@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     committed_unsaved: bool,
+    /// Where the checkpoint stood at the start: it may be ahead of what was saved as committed.
+    restored: Option<LogId>,
     pub(super) purged: Option<LogId>,
     pub(super) last: Option<LogId>,
     /// Index of the first entry; a log normally begins at 0 or behind its purged point, but nothing forbids another start.
@@ -140,6 +142,13 @@ impl ReplicaLog {
             || state.last.is_some_and(|last| last.leader_id == id.leader_id && reaches(last))
     }
 
+    /// The last entry known as committed, which the leader of `term` must hold; none for a leader that is deposed, and need not.
+    pub(crate) fn committed_for(&self, term: u64) -> Option<LogId> {
+        let state = self.state.lock();
+        let is_current = state.vote.is_some_and(|vote| vote.leader_id.term <= term);
+        state.committed.max(state.purged).max(state.restored).filter(|_| is_current)
+    }
+
     /// The last purged entry.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.state.lock().purged
@@ -191,6 +200,7 @@ impl LogStore {
     pub(crate) fn follow_checkpoint(&self, durable: LogPoint) -> io::Result<()> {
         let (log, durable) = (&self.log, log_id_of(durable));
         let mut state = log.state.lock();
+        state.restored = Some(durable);
         if !checkpoint::supersedes(&*log.engine, &log.codec, (state.purged, state.last), durable)? {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! The engine of production: one dedicated RocksDB, `raftdb`.
 
 use super::engine::{LogEngine, LogOp};
+use super::journal::Journal;
 use super::keys::{self, CF_LOG, CF_STATE, StateTag};
 use super::ledger::{self, Ledger};
 use super::loss::{self, LogLoss};
@@ -41,6 +42,7 @@ impl Default for RocksOptions {
 /// A [`LogEngine`] over RocksDB.
 pub struct RocksEngine {
     db: DB,
+    journal: Journal,
     ledger: Ledger,
     loss: Option<LogLoss>,
     /// What [`LogEngine::synced`] had reached before the last loss.
@@ -97,7 +99,8 @@ impl RocksEngine {
         let ledger = Ledger::start(directory.to_owned(), latest.min(noted)).map_err(file_error)?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
-        Ok(Self { db, ledger, loss, counted_before, unflushed: AtomicU64::new(0), synced, unsynced: WriteOptions::default() })
+        let journal = Journal::of(directory).map_err(file_error)?;
+        Ok(Self { db, journal, ledger, loss, counted_before, unflushed: AtomicU64::new(0), synced, unsynced: WriteOptions::default() })
     }
 
     fn family(&self, name: &str) -> io::Result<&ColumnFamily> {
@@ -215,6 +218,7 @@ impl LogEngine for RocksEngine {
         self.unflushed.fetch_add(batch.size_in_bytes() as u64, Ordering::Relaxed);
         self.db.write_opt(batch, options).map_err(io::Error::other)?;
         if sync {
+            self.journal.confirm()?;
             self.ledger.synced(self.db.latest_sequence_number())?;
         }
         self.drop_files(ops)
@@ -303,3 +307,6 @@ impl LogEngine for RocksEngine {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -266,6 +266,7 @@ async fn refuse(appends: &mut Pipelines, answer: &Answer, reason: &str) {
 /// Hands an append to its group's pipeline; the first of a stream id starts one.
 fn deliver_append(appends: &mut Pipelines, group: &Group, append: Append, answer: &Answer) -> Result<(), String> {
     let request = convert::append_from_proto(append).map_err(|error| error.to_string())?;
+    group.halt_if_diverged(&request)?;
     if request.vote.committed {
         group.note_leader();
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use model::{LogPoint, ReplicaId, StoreId, limits};
 use raft::testing::{TestCluster, fast_config, steady_config};
-use raft::{GroupError, Halt, HaltedReplica, ProposeError, RaftConfig, Role};
+use raft::{GroupError, Halt, HaltedReplica, LogEngine, LogOp, ProposeError, RaftConfig, Role, WaitError};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -192,4 +192,39 @@ async fn replica_that_cannot_read_an_entry_stops_alone_and_goes_on_under_a_binar
     cluster.group(old).wait_applied(index, soon()).await.unwrap();
     assert_eq!(cluster.machine(old).get("new").as_deref(), Some("1"));
     assert_eq!(cluster.machine(old).get("b").as_deref(), Some("2"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c12_replica_that_applied_what_its_group_has_lost_stops_alone() {
+    for restarts in [false, true] {
+        let mut cluster = TestCluster::founded(3, fast_config()).await.unwrap();
+        let (behind, liar, witness) = (StoreId(1), StoreId(2), StoreId(3));
+        let (_, index) = cluster.confirmed().await;
+        cluster.group(behind).wait_applied(index, soon()).await.unwrap();
+        cluster.crash(behind, 0).await;
+        cluster.put("lost", "1").await;
+        let (_, index) = cluster.confirmed().await;
+        cluster.group(witness).wait_applied(index, soon()).await.unwrap();
+        cluster.isolate(witness);
+        if restarts {
+            cluster.machine(witness).checkpoint().unwrap();
+            cluster.crash(witness, 0).await;
+            cluster.run(witness).await.unwrap();
+        }
+
+        cluster.crash(liar, 0).await;
+        cluster.nodes[&liar].engine.write(&[LogOp::Truncate { replica: ReplicaId(liar.0), index }], true).unwrap();
+        cluster.run(liar).await.unwrap();
+        cluster.run(behind).await.unwrap();
+        cluster.put("later", "2").await;
+        let (_, later) = cluster.confirmed().await;
+        cluster.network.heal();
+
+        let group = cluster.group(witness);
+        let stopped = group.wait_applied(later, soon()).await;
+        assert!(matches!(group.halted(), Some(HaltedReplica { halt: Halt::Damage, .. })), "{stopped:?} {:?}", group.status());
+        assert_eq!((stopped, cluster.machine(witness).get("later")), (Err(WaitError::Stopped), None));
+        cluster.put("the others", "go on").await;
+        cluster.nodes[&witness].groups.as_ref().unwrap().close(group.shard()).await.unwrap();
+    }
 }
