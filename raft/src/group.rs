@@ -27,8 +27,8 @@ use crate::state_machine::{Halted, StateMachine};
 use crate::types::{Raft, TypeConfig};
 use model::planted::{self, Bug};
 use model::{LogPoint, ReplicaId, ShardId, StoreId};
-use openraft::ReadPolicy;
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::{RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
@@ -192,8 +192,17 @@ impl Group {
     /// # Errors
     /// The deadline passed (without a leader a replica does not recover) or the group was closed.
     pub async fn wait_recovered(&self, deadline: Instant) -> Result<(), WaitError> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match self.inner.raft.wait_for_recovery(Some(left)).await {
+        let raft = &self.inner.raft;
+        let wait = || raft.wait(Some(deadline.saturating_duration_since(Instant::now())));
+        // openraft's `wait_for_recovery` wants a moment at which the whole log is committed: under steady writes none comes.
+        let held = self.inner.store.log.last().map(|last| last.index);
+        let committed = |seen: &RaftMetrics<TypeConfig>| seen.cluster_committed.map(|id| id.index);
+        let covers = |seen: &RaftMetrics<TypeConfig>| committed(seen).is_some() && committed(seen) >= held.min(seen.last_log_index);
+        let recovered = async {
+            let seen = wait().metrics(covers, "what was held is committed or truncated").await?;
+            wait().applied_index_at_least(committed(&seen), "what is committed is applied").await
+        };
+        match recovered.await {
             Ok(_) => Ok(()),
             Err(openraft::metrics::WaitError::Timeout(..)) => Err(WaitError::Timeout),
             Err(openraft::metrics::WaitError::ShuttingDown) => Err(WaitError::Stopped),

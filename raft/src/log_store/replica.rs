@@ -149,6 +149,11 @@ impl ReplicaLog {
         state.committed.max(state.purged).max(state.restored).filter(|_| is_current)
     }
 
+    /// The last entry, synced or not.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.state.lock().last
+    }
+
     /// The last purged entry.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.state.lock().purged

@@ -228,3 +228,25 @@ async fn c12_replica_that_applied_what_its_group_has_lost_stops_alone() {
         cluster.nodes[&witness].groups.as_ref().unwrap().close(group.shard()).await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_recovers_although_entries_are_in_flight_all_the_time() {
+    let cluster = TestCluster::founded(3, steady_config()).await.unwrap();
+    let leader = cluster.group(cluster.leader().await);
+    cluster.nodes.values().for_each(|node| node.engine.set_sync_delay(Duration::from_millis(200)));
+    let writes = async {
+        loop {
+            let leader = leader.clone();
+            tokio::spawn(async move { leader.propose(Bytes::from_static(b"a=1"), None).await });
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let recovery = async {
+        leader.wait_applied(10, soon()).await.unwrap();
+        leader.wait_recovered(soon()).await
+    };
+    tokio::select! {
+        () = writes => {}
+        recovered = recovery => assert_eq!(recovered, Ok(())),
+    }
+}
