@@ -1,7 +1,8 @@
 //! Do all replicas hold the same (I12)? Each node tells a hash over its replica of a shard and the last log entry that it covers.
 
 use crate::check::Breach;
-use crate::client::Client;
+use crate::client::{Client, sum_metric};
+use crate::cluster::Cluster;
 use crate::load::Shared;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -47,7 +48,7 @@ fn judge(told: &[Digest], replicas: usize) -> Verdict {
 }
 
 /// Compares all replicas of all shards while nothing is written; how many digests were compared, 0 if the nodes tell none.
-pub async fn compare(shared: &Shared, stage: &str) -> u64 {
+pub async fn compare(cluster: &Cluster, shared: &Shared, stage: &str) -> u64 {
     let mut compared = 0;
     for shard in shared.client.shards().await.unwrap_or_default() {
         let deadline = Instant::now() + PATIENCE;
@@ -73,11 +74,25 @@ pub async fn compare(shared: &Shared, stage: &str) -> u64 {
                     });
                     break;
                 }
-                _ => tokio::time::sleep(RETRY_DELAY).await,
+                _ => {
+                    restart_if_asked(cluster, shared).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
             }
         }
     }
     compared
+}
+
+/// Does what an operator is told to, if the node whose files were damaged has found one that goes only with a restart.
+async fn restart_if_asked(cluster: &Cluster, shared: &Shared) {
+    let Some(node) = cluster.damaged() else { return };
+    if shared.client.metrics(node).await.is_ok_and(|text| sum_metric(&text, "flotilla_chunkdb_awaits_restart") > 0.0) {
+        cluster.kill(node).await;
+        if let Err(error) = cluster.start(node).await {
+            shared.findings.note(Breach::NotRecovered, node as u64, 2, || format!("node-{}: {error}", node + 1));
+        }
+    }
 }
 
 /// How many replicas a shard has to tell of: none if it is gone by now, and more than there can be if nobody says.

@@ -255,7 +255,7 @@ async fn whole(shared: &Shared, healed: Instant) -> Option<Duration> {
 async fn examine(cluster: &Cluster, shared: &Shared, figures: &mut Figures) -> Result<bool, RunError> {
     check_invariants(shared).await;
     figures.points_audited += audit::read_all(shared, "at the end").await;
-    figures.digests += digests::compare(shared, "at the end").await;
+    figures.digests += digests::compare(cluster, shared, "at the end").await;
 
     cluster.reap(&shared.findings).await;
     let nodes: Vec<usize> = (0..cluster.specs().len()).collect();
@@ -274,7 +274,7 @@ async fn examine(cluster: &Cluster, shared: &Shared, figures: &mut Figures) -> R
     let Some(took) = restart(cluster, shared, stage).await? else { return Ok(false) };
     figures.restart_killed = took;
     figures.points_audited += audit::read_all(shared, stage).await;
-    figures.digests += digests::compare(shared, stage).await;
+    figures.digests += digests::compare(cluster, shared, stage).await;
 
     cluster.reap(&shared.findings).await;
     for (node, ended) in cluster.stop_all().await {

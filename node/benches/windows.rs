@@ -12,6 +12,7 @@ mod shard;
 
 use model::{Labels, ShardId};
 use node::query::storage::ShardSeries;
+use node::shard::scrubber::Suspicion;
 use promql::{Budget, EvalError, Options, Plan, QueryParams, Select, SeriesSet, SeriesSource, SourceError, Thin, Visitor, parse_with};
 use shard::{Fed, T0};
 use std::sync::atomic::AtomicBool;
@@ -88,7 +89,8 @@ fn main() {
     ] {
         let plan = Plan::new(&parse_with(&text, Options::ALL).expect("a query"), params).expect("a plan");
         let (budget, cancelled) = (Budget::default(), AtomicBool::new(false));
-        let series = ShardSeries::new(fed.shard.read_view(), ShardId(1), &budget, &cancelled);
+        let suspicion = Suspicion::new(ShardId(1));
+        let series = ShardSeries::new(fed.shard.read_view(), &suspicion, &budget, &cancelled);
         let measure = |source: &dyn SeriesSource| {
             let rounds = (0..ROUNDS).map(|_| {
                 let before = cpu_time::now();

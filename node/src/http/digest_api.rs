@@ -40,7 +40,7 @@ async fn of_samples(node: &Arc<Node>, shard: ShardId) -> Result<(u64, u64), ApiE
     for _ in 0..ATTEMPTS {
         let replica = Arc::clone(&local.shard);
         let settled = task::blocking(move || replica.settled_digest()).await.map_err(|error| unavailable(&error))?;
-        if let Some(settled) = settled.map_err(|error| unavailable(&error))? {
+        if let Some(settled) = settled.inspect_err(|error| local.suspicion.note(error)).map_err(|error| unavailable(&error))? {
             return Ok(settled);
         }
     }

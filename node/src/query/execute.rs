@@ -95,7 +95,7 @@ impl Execution {
         let began = Instant::now();
         let mut report = Report { queued: began - ready_since, evaluated: Duration::ZERO, is_leader, applied };
         let (budget, cancelled) = (&budget, &*cancelled);
-        let storage = ShardSeries::new(local.shard.read_view(), local.id, budget, cancelled);
+        let storage = ShardSeries::new(local.shard.read_view(), &local.suspicion, budget, cancelled);
         let mut send = |frame: Frame| {
             // An answer that failed because of storage is no answer: another replica may give one.
             let outcome = match storage.take_failure() {

@@ -10,9 +10,10 @@ use crate::compute::ComputeError;
 use crate::metrics;
 use crate::node::Node;
 use crate::shard::LocalShard;
+use crate::shard::scrubber::Suspicion;
 use bytes::Bytes;
 use model::planted::{self, Bug};
-use model::{Matcher, ShardId, StoreId};
+use model::{Matcher, StoreId};
 use promql::source::{HistogramSample, RawSeries};
 use raft::BarrierError;
 use std::collections::BTreeSet;
@@ -87,12 +88,12 @@ pub(crate) async fn ready(node: &Node, local: &LocalShard, known: KnownMap, dead
 }
 
 fn read(local: &LocalShard, spec: &ReadSpec, cancelled: &AtomicBool) -> Result<Found, ReadError> {
-    let shard = local.id;
+    let suspicion = &local.suspicion;
     let view = local.shard.read_view();
     let all = [Vec::new()];
     let sets: &[Vec<Matcher>] = if spec.matcher_sets.is_empty() { &all } else { &spec.matcher_sets };
     let found = match &spec.kind {
-        ReadKind::Samples { samples_max } => return samples(&view, shard, sets, spec, *samples_max, cancelled),
+        ReadKind::Samples { samples_max } => return samples(&view, suspicion, sets, spec, *samples_max, cancelled),
         ReadKind::Series => {
             let found = each(sets, cancelled, |set| view.series(set, inclusive(spec), spec.limit.unwrap_or(usize::MAX)));
             found.map(|f| Found::Series(f.into_iter().collect::<BTreeSet<_>>().into_iter().collect()))
@@ -123,7 +124,7 @@ fn read(local: &LocalShard, spec: &ReadSpec, cancelled: &AtomicBool) -> Result<F
         ReadKind::Changes => unreachable!("it is answered without a view"),
     };
     found
-        .map_err(|e| storage_error(shard, &e))
+        .map_err(|e| storage_error(suspicion, &e))
         .and_then(|f| if cancelled.load(Ordering::Relaxed) { Err(ReadError::Cancelled) } else { Ok(f) })
 }
 
@@ -180,7 +181,7 @@ pub(super) fn histogram_sample(record: &Record) -> Option<HistogramSample> {
 
 fn samples(
     view: &ReadView,
-    shard: ShardId,
+    suspicion: &Suspicion,
     sets: &[Vec<Matcher>],
     spec: &ReadSpec,
     samples_max: u64,
@@ -205,7 +206,7 @@ fn samples(
         if let Some(error) = stopped.take() {
             return Err(error);
         }
-        outcome.map_err(|e| storage_error(shard, &e))?;
+        outcome.map_err(|e| storage_error(suspicion, &e))?;
     }
     Ok(Found::Samples(series))
 }
@@ -218,7 +219,9 @@ fn histogram_weight(record: &Record) -> usize {
     }
 }
 
-pub(super) fn storage_error(shard: ShardId, error: &StorageError) -> ReadError {
+pub(super) fn storage_error(suspicion: &Suspicion, error: &StorageError) -> ReadError {
+    let shard = suspicion.shard;
+    suspicion.note(error);
     if error.is_retriable() {
         ReadError::Unavailable { shard, reason: error.to_string() }
     } else if error.is_unknown_format() {

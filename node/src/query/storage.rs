@@ -4,7 +4,8 @@
 mod tests;
 
 use super::fragment_service::{ReadError, histogram_sample, raw_series, storage_error};
-use model::{Labels, Matcher, ShardId};
+use crate::shard::scrubber::Suspicion;
+use model::{Labels, Matcher};
 use promql::source::{HistogramSample, RawSeries, Select, SeriesSet, SeriesSource, SeriesView, SourceError, Thin, Visitor};
 use promql::{Budget, EvalError};
 use std::cell::RefCell;
@@ -20,17 +21,17 @@ const PROBE_BYTES: u64 = 4 << 20;
 #[derive(Debug)]
 pub struct ShardSeries<'a> {
     view: ReadView,
-    shard: ShardId,
+    suspicion: &'a Suspicion,
     budget: &'a Budget,
     cancelled: &'a AtomicBool,
     failed: RefCell<Option<ReadError>>,
 }
 
 impl<'a> ShardSeries<'a> {
-    /// Reads `view`, a view of `shard`, within `budget` and until `cancelled` is true.
+    /// Reads `view` within `budget` and until `cancelled` is true; damage raises the `suspicion` of its replica.
     #[must_use]
-    pub fn new(view: ReadView, shard: ShardId, budget: &'a Budget, cancelled: &'a AtomicBool) -> Self {
-        Self { view, shard, budget, cancelled, failed: RefCell::default() }
+    pub fn new(view: ReadView, suspicion: &'a Suspicion, budget: &'a Budget, cancelled: &'a AtomicBool) -> Self {
+        Self { view, suspicion, budget, cancelled, failed: RefCell::default() }
     }
 
     /// Why storage failed, if it did; told once.
@@ -105,7 +106,7 @@ impl SeriesSource for ShardSeries<'_> {
         }
         if let Err(error) = outcome {
             let message = error.to_string();
-            *self.failed.borrow_mut() = Some(storage_error(self.shard, &error));
+            *self.failed.borrow_mut() = Some(storage_error(self.suspicion, &error));
             return Err(SourceError::Storage { message });
         }
         series.sort_by(|a, b| a.labels.cmp(&b.labels));
@@ -127,7 +128,7 @@ impl SeriesSource for ShardSeries<'_> {
         ended?;
         outcome.map_err(|error| {
             let message = error.to_string();
-            *self.failed.borrow_mut() = Some(storage_error(self.shard, &error));
+            *self.failed.borrow_mut() = Some(storage_error(self.suspicion, &error));
             EvalError::Source(SourceError::Storage { message })
         })
     }

@@ -1,6 +1,7 @@
 //! The replicas that are open on this node.
 
 use super::runner::WriteQueue;
+use super::scrubber::Suspicion;
 use crate::limits::series::Desk;
 use model::{ReplicaId, ShardId, WorkspaceId};
 use parking_lot::RwLock;
@@ -27,6 +28,8 @@ pub struct LocalShard {
     pub queue: WriteQueue,
     /// What it is to have of its workspace's limits of series.
     pub desk: Desk,
+    /// Whether reads have met damage.
+    pub suspicion: Suspicion,
     /// Ends the replica's tasks.
     pub closed: CancellationToken,
     recovered: AtomicBool,
@@ -37,7 +40,7 @@ impl LocalShard {
     #[must_use]
     pub fn new(id: ShardId, replica: ReplicaId, workspace: WorkspaceId, shard: Arc<Shard>, group: raft::Group, queue: WriteQueue) -> Self {
         let (closed, recovered) = (CancellationToken::new(), AtomicBool::new(false));
-        Self { id, replica, workspace, shard, group, queue, desk: Desk::default(), closed, recovered }
+        Self { id, replica, workspace, shard, group, queue, desk: Desk::default(), suspicion: Suspicion::new(id), closed, recovered }
     }
 
     /// Whether it votes and has applied what was committed when the node started.

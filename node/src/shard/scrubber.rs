@@ -1,20 +1,75 @@
-//! Reads all stored parts of this node once in a period, at a steady rate, to find damage before somebody needs them.
+//! Reads all stored parts of this node once in a period, at a steady rate, to find damage before somebody needs them; and those of a replica at
+//! once when a read has met damage there.
 
 use super::LocalShard;
 use crate::metrics;
 use crate::node::Node;
 use crate::task;
+use model::ShardId;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::time::Instant;
 use tsdb::error::StoreError;
 use tsdb::shard::{ScrubPlace, Scrubbed};
+use tsdb::view::ReadError;
 
 /// Shortest and longest pause after a part; the longest also notices new parts of a node that has few.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// How often suspicions are looked for.
+const SUSPICION_ROUND: Duration = Duration::from_secs(2);
+/// The rest after following them, in times of what it took: reads may go on meeting damage that no quarantine covers.
+const SUSPICION_REST: u32 = 10;
+
+/// Where the reads of one replica tell that they have met damage.
+#[derive(Debug)]
+pub struct Suspicion {
+    /// Whose it is.
+    pub shard: ShardId,
+    is_raised: AtomicBool,
+}
+
+impl Suspicion {
+    /// None so far.
+    #[must_use]
+    pub fn new(shard: ShardId) -> Self {
+        Self { shard, is_raised: AtomicBool::new(false) }
+    }
+
+    /// Has the replica checked soon, if a read failed on damage that is not quarantined yet.
+    pub fn note(&self, error: &ReadError) {
+        if error.is_damage() && !matches!(error, ReadError::Store(StoreError::Quarantined { .. })) {
+            self.is_raised.store(true, Ordering::Relaxed);
+        }
+    }
+}
 
 /// Goes over all replicas again and again until dropped; a pass takes about `period`.
 pub async fn run(node: Arc<Node>, period: Duration) {
+    tokio::join!(follow_suspicions(&node), pass_steadily(Arc::clone(&node), period));
+}
+
+async fn follow_suspicions(node: &Arc<Node>) {
+    loop {
+        let began = Instant::now();
+        let mut suspects = node.shards.all();
+        suspects.retain(|local| local.suspicion.is_raised.swap(false, Ordering::Relaxed));
+        for local in &suspects {
+            let mut place = None;
+            while let Some(scrubbed) = next(node, local, place).await {
+                place = Some(scrubbed.place);
+            }
+        }
+        if !suspects.is_empty() {
+            scrub_records(node).await;
+        }
+        show_damage(node);
+        tokio::time::sleep(SUSPICION_ROUND.max(began.elapsed() * SUSPICION_REST)).await;
+    }
+}
+
+async fn pass_steadily(node: Arc<Node>, period: Duration) {
     loop {
         let mut total: u64 = 0;
         for local in node.shards.all() {
@@ -27,7 +82,6 @@ pub async fn run(node: Arc<Node>, period: Duration) {
             while let Some(scrubbed) = next(&node, &local, place).await {
                 has_parts = true;
                 place = Some(scrubbed.place);
-                metrics::count_scrubbed(scrubbed.bytes, scrubbed.is_damaged);
                 show_damage(&node);
                 tokio::time::sleep(pace.after(scrubbed.bytes)).await;
             }
@@ -46,7 +100,7 @@ async fn next(node: &Arc<Node>, local: &Arc<LocalShard>, place: Option<ScrubPlac
     }
     let (shard, stop) = (Arc::clone(&local.shard), Arc::clone(node));
     match task::blocking(move || shard.scrub_next(place, &stop.draining)).await {
-        Ok(Ok(scrubbed)) => scrubbed,
+        Ok(Ok(scrubbed)) => scrubbed.inspect(|part| metrics::count_scrubbed(part.bytes, part.is_damaged)),
         Ok(Err(error)) => {
             tracing::warn!(shard = %local.id, %error, "stored parts not checked");
             None

@@ -54,8 +54,17 @@ pub(crate) async fn metric(caller: &Caller, node: usize, line: &str) -> Option<f
 
 #[tokio::test]
 async fn damaged_files_of_one_node_are_found_and_replaced_while_every_node_goes_on_answering() {
+    damage_is_repaired("--storage.scrub-period=1s").await;
+}
+
+#[tokio::test]
+async fn damage_that_a_query_meets_is_repaired_long_before_the_scrubber_would_come_by() {
+    damage_is_repaired("--storage.scrub-period=14d").await;
+}
+
+async fn damage_is_repaired(scrub_period: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--web.enable-admin-api=true", "--storage.scrub-period=1s", "--self-metrics.interval=0s"]);
+    let mut up = Up::start_with(3, &dir, &["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"]);
     up.wait_ready();
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;

@@ -3,7 +3,7 @@
 use super::*;
 use model::sample::stale_nan;
 use model::seal::Seal;
-use model::{Generation, LogPoint, ReplicaId, Sample, WorkspaceId, hash};
+use model::{Generation, LogPoint, ReplicaId, Sample, ShardId, WorkspaceId, hash};
 use promql::ast::ValueType;
 use promql::functions::FUNCTIONS;
 use promql::{Options, Plan, QueryParams, parse_with};
@@ -121,7 +121,8 @@ impl SeriesSource for Counted<'_> {
 /// Asserts that a query is answered alike, what is counted included; gives the number of samples it looked at and of those that came.
 fn compare(replica: &Replica, text: &str, params: QueryParams) -> (u64, usize) {
     let (budget, cancelled) = (Budget::default(), AtomicBool::new(false));
-    let series = ShardSeries::new(replica.shard.read_view(), SHARD, &budget, &cancelled);
+    let suspicion = Suspicion::new(SHARD);
+    let series = ShardSeries::new(replica.shard.read_view(), &suspicion, &budget, &cancelled);
     let counted = Counted::new(&series, true);
     let plan = Plan::new(&parse_with(text, Options::ALL).unwrap(), params).unwrap();
     let [thinned, whole] = [&counted, &Counted::new(&series, false)].map(|source| {
