@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 /// The line that tells how long a heal took to show; nothing happens then.
 pub const RECOVERED: &str = "Recovered";
+/// What the nemesis notes of each new reason for which a node is not ready after a heal.
+pub const NOT_READY: &str = "NotReady";
 
 /// How an operation ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

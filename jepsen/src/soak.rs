@@ -22,7 +22,7 @@ pub struct Soak {
     pub duration: Duration,
     /// The seed of the first episode; each has the next one.
     pub seed: u64,
-    /// Where the sum goes, and the directories of episodes that did not pass.
+    /// Where the sum goes, and the directories of episodes that did not pass or in which a heal missed a goal.
     pub out: PathBuf,
     /// Arguments of each run but `--seed` and `--out`.
     pub arguments: Vec<String>,
@@ -45,13 +45,14 @@ pub async fn soak(plan: &Soak, say: impl Fn(&str)) -> Result<Tally, RunError> {
         arguments.extend(plan.arguments.iter().cloned());
         arguments.extend(["--seed".to_string(), seed.to_string(), "--out".to_string(), out.to_string_lossy().into_owned()]);
         let (code, text) = start(&arguments).await?;
-        match code {
-            Some(0 | 1) => sum.add(&tally_of(&out)?),
-            _ => sum.without_verdict += 1,
-        }
+        let episode = match code {
+            Some(0 | 1) => tally_of(&out)?,
+            _ => Tally { without_verdict: 1, ..Tally::default() },
+        };
+        sum.add(&episode);
         keep(&plan.out, &sum)?;
         say(&format!("seed {seed}: {}", text.lines().last().unwrap_or("no output")));
-        if code == Some(0) {
+        if code == Some(0) && !episode.has_slow_heal() {
             let _left = std::fs::remove_dir_all(&out);
         } else {
             say(&text);

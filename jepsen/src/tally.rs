@@ -154,6 +154,12 @@ impl Tally {
         late.map(|(what, took, goal)| format!("{what} came back after {took} ms, {goal} ms allowed")).collect()
     }
 
+    /// Whether any one heal took longer to show than its goal.
+    #[must_use]
+    pub fn has_slow_heal(&self) -> bool {
+        [&self.leader_ms, &self.write_ms, &self.equal_ms].into_iter().zip(GOALS_MS).any(|(ms, goal)| ms.iter().any(|took| *took > goal))
+    }
+
     /// How many samples were lost, there twice, there although nobody wrote them, and other than written.
     #[must_use]
     pub fn broken_samples(&self) -> [u64; 4] {
@@ -274,6 +280,13 @@ mod tests {
         tally.write_ms.push(100);
         tally.leader_ms[8..10].fill(3001);
         assert_eq!(tally.late(), ["leaders came back after 3001 ms, 3000 ms allowed", "writes came back after 9000 ms, 5000 ms allowed"]);
+    }
+
+    #[test]
+    fn one_heal_beyond_its_goal_is_slow() {
+        let in_time = Tally { leader_ms: vec![3000], write_ms: vec![7, 5000], equal_ms: vec![60_000], ..Tally::default() };
+        assert!(!in_time.has_slow_heal());
+        assert!(Tally { write_ms: vec![7, 5001], ..in_time }.has_slow_heal());
     }
 
     #[test]

@@ -55,8 +55,9 @@ pub struct OverloadArgs {
     /// The cluster.
     #[command(flatten)]
     pub cluster: ClusterArgs,
-    /// How long capacity, overload and recovery are each measured.
-    #[arg(long, default_value = "20s", value_parser = parse_time)]
+    /// How long capacity, overload and recovery are each measured, and the load before them lasts. In less than a minute no checkpoint may be due, and
+    /// the capacity is then one that no cluster keeps up.
+    #[arg(long, default_value = "60s", value_parser = parse_time)]
     pub time: Duration,
 }
 

@@ -3,7 +3,7 @@
 use super::{Fault, Nemesis};
 use crate::admin::{by_group, has_caught_up, highest};
 use crate::check::Breach;
-use crate::history::RECOVERED;
+use crate::history::{NOT_READY, RECOVERED};
 use crate::load;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -105,9 +105,12 @@ impl Nemesis {
     }
 
     async fn first_ready(&self, node: usize, began: Instant, give_up: &impl Fn() -> bool) -> Option<Duration> {
+        let mut told = String::new();
         while !give_up() {
-            if self.shared.client.ready(node).await.is_ok() {
-                return Some(began.elapsed());
+            let Err(why) = self.shared.client.ready(node).await else { return Some(began.elapsed()) };
+            if why != told {
+                self.record(self.shared.history.now_us(), NOT_READY, json!({ "node": node + 1, "why": why }));
+                told = why;
             }
             tokio::time::sleep(RECOVERY_POLL).await;
         }
