@@ -171,7 +171,9 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
 }
 
 async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<RpcServer<H::Listener>, AppError> {
-    let listener = host.bind(&config.rpc.listen_address).await.map_err(|source| AppError::Io { what: "RPC listener", source })?;
+    let failed = |source| AppError::Io { what: "RPC listener", source };
+    let listener = host.bind(&config.rpc.listen_address).await.map_err(failed)?;
+    listener.limit_stalls().map_err(failed)?;
     Ok(RpcServer::new(listener, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor))))
 }
 

@@ -4,7 +4,7 @@ use crate::config::Address;
 use crate::up;
 use model::Clock;
 use model::clock::SystemClock;
-use raft::transport::Dialer;
+use raft::transport::{Dialer, limit_stalls};
 use raft::{FatalHandler, LogEngine, OpenError, RocksEngine, RocksOptions};
 use std::future::Future;
 use std::io;
@@ -25,6 +25,14 @@ pub trait Listen: Send + Sync + 'static {
     /// # Errors
     /// See `accept(2)`.
     fn accept(&self) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>> + Send;
+
+    /// Lets connections end that make no progress, where there is a kernel to do it.
+    ///
+    /// # Errors
+    /// See [`limit_stalls`].
+    fn limit_stalls(&self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Listen for TcpListener {
@@ -35,6 +43,10 @@ impl Listen for TcpListener {
         // Requests are small and waited for. A socket that refuses the option is closed already; serving it finds out.
         let _ = stream.set_nodelay(true);
         Ok((stream, peer))
+    }
+
+    fn limit_stalls(&self) -> io::Result<()> {
+        limit_stalls(self)
     }
 }
 

@@ -26,7 +26,7 @@ mod tonic_server;
 #[cfg(test)]
 mod tests;
 
-pub use dial::{Dialer, Target, Wire, connect_tcp};
+pub use dial::{Dialer, Target, Wire, connect_tcp, limit_stalls};
 pub use gather::Arrived;
 pub use hello::{Identity, PROTOCOL_MAX, PROTOCOL_MIN, Proven};
 pub use inbox::Inbox;

@@ -60,7 +60,6 @@ fn endpoint(address: &str) -> Result<Endpoint, BadAddress> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|e| BadAddress { address: address.to_owned(), detail: e.to_string() })?;
     Ok(endpoint
-        .tcp_nodelay(true)
         .connect_timeout(Duration::from_secs(2))
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(Duration::from_secs(3))

@@ -2,13 +2,20 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use model::StoreId;
+use socket2::SockRef;
+use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Uri};
+
+/// How long a peer's kernel may take nothing of what is sent to it.
+const STALL_MAX: Duration = Duration::from_secs(3);
 
 /// What a connection is made of.
 pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -38,7 +45,18 @@ impl fmt::Debug for Dialer {
     }
 }
 
-/// Connects over TCP; what is small goes at once.
+/// Lets the kernel end a connection that makes no progress (`TCP_USER_TIMEOUT`); a listener hands that on to those that it accepts.
+///
+/// TCP doubles its pauses during a cut, and keeps to them when the cut is over; a new connection works at once. A shorter keep-alive would also end
+/// connections that are only slow.
+///
+/// # Errors
+/// The socket is none of TCP.
+pub fn limit_stalls(socket: &impl AsFd) -> io::Result<()> {
+    SockRef::from(socket).set_tcp_user_timeout(Some(STALL_MAX))
+}
+
+/// Connects over TCP; what is small goes at once, and [stalls are limited](limit_stalls).
 ///
 /// # Errors
 /// Nobody listens there, or the host is unknown.
@@ -47,7 +65,17 @@ pub async fn connect_tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
+    limit_stalls(&stream)?;
     Ok(stream)
+}
+
+/// The same for channels in the clear.
+fn connector(endpoint: &Endpoint) -> HttpConnector {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(endpoint.get_connect_timeout());
+    connector.set_tcp_user_timeout(Some(STALL_MAX));
+    connector
 }
 
 impl Dialer {
@@ -64,12 +92,37 @@ impl Dialer {
     /// A channel to a store, if it is known to which, that connects when it is first used, and again by itself.
     #[must_use]
     pub fn channel(&self, endpoint: &Endpoint, store: Option<StoreId>) -> Channel {
-        let Some(connect) = &self.0 else { return endpoint.connect_lazy() };
+        let Some(connect) = &self.0 else { return endpoint.connect_with_connector_lazy(connector(endpoint)) };
         let connect = Arc::clone(connect);
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
             let host = uri.host().unwrap_or_default().to_owned();
             let port = uri.port_u16().unwrap_or_default();
             connect(Target { host, port, store }).map(|connected| connected.map(TokioIo::new))
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tower::ServiceExt;
+
+    async fn end_of_writing(mut stream: TcpStream) -> io::ErrorKind {
+        tokio::io::copy(&mut tokio::io::repeat(0), &mut stream).await.unwrap_err().kind()
+    }
+
+    #[tokio::test]
+    #[allow(clippy::disallowed_methods, reason = "what the kernel does is tested")]
+    async fn i14_a_connection_whose_peer_takes_nothing_ends_on_either_side() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        limit_stalls(&listener).unwrap();
+        let address = listener.local_addr().unwrap();
+        let _deaf = TcpStream::connect(address).await.unwrap();
+        let accepted = listener.accept().await.unwrap().0;
+        let dialled = connect_tcp("127.0.0.1", address.port()).await.unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        let of_channel = connector(&endpoint).oneshot(endpoint.uri().clone()).await.unwrap().into_inner();
+        let ends = futures::future::join_all([accepted, dialled, of_channel].map(end_of_writing));
+        assert_eq!(tokio::time::timeout(20 * STALL_MAX, ends).await.unwrap(), [io::ErrorKind::TimedOut; 3]);
     }
 }

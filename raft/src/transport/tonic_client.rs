@@ -88,7 +88,6 @@ impl Inner {
 
 fn endpoint(address: &str, lane: Lane) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
-        .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(if lane == Lane::Control { CONTROL_SILENCE } else { SILENCE })
         .keep_alive_timeout(ANSWER)
