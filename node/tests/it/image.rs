@@ -1,6 +1,7 @@
 //! An older image of a node's disk is no member of its groups: what it has forgotten must not count for a majority.
 
-use crate::cluster::{eventually_async, now_ms, series};
+use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::integrity::metric;
 use crate::local::{Up, eventually, free_ports};
 use crate::members::{Joined, caller, ctl, id_of, wait_placed};
 use node::rpc::client::{Peers, header, request};
@@ -14,6 +15,12 @@ use std::time::Duration;
 
 fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+/// Puts the folder `image` in place of a node's.
+fn restore(dir: &Path, node: &str) {
+    std::fs::remove_dir_all(dir.join(node)).unwrap();
+    std::fs::rename(dir.join("image"), dir.join(node)).unwrap();
 }
 
 /// Ids of the replicas on a store.
@@ -66,8 +73,7 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
         eventually_async("others have heard how far its log is synced", has_heard).await;
     }
     two.kill();
-    std::fs::remove_dir_all(dir.path().join("two")).unwrap();
-    std::fs::rename(dir.path().join("image"), dir.path().join("two")).unwrap();
+    restore(dir.path(), "two");
 
     two = start();
     eventually("every replica of the old disk is replaced", || {
@@ -101,4 +107,73 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
     std::fs::write(dir.path().join("two/chunkdb/rocks/CURRENT"), b"garbage").unwrap();
     let mut alone = start();
     assert!(!alone.wait().success(), "where nobody answers the disk is all there is");
+}
+
+/// The terms of the meta group and of the shard of `default`, once both have a leader that answers.
+async fn terms(asked: &Caller) -> [f64; 2] {
+    let reads = [("/workspaces", &[][..]), ("/api/v1/query", &[("query", "kept")])];
+    for (path, query) in reads {
+        eventually_async(path, || async { (asked.get(0, path, query).await.0 == StatusCode::OK).then_some(()) }).await;
+    }
+    let term = async |group: u64| metric(asked, 0, &format!("flotilla_raft_term{{group=\"{group}\"}}")).await.unwrap();
+    [term(0).await, term(1).await]
+}
+
+/// Nobody is left who knows better when the image starts, so it is a disk that has lied about its syncs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c12_a_replica_that_applied_what_a_lying_disk_has_lost_is_replaced() {
+    let (dir, port, t) = (tempfile::tempdir().unwrap(), free_ports(6), now_ms());
+    let start = |at: u16, name: &str| Joined::start_with(port + 2 * at, name, &dir, port + 1, &["--self-metrics.interval=0"]);
+    let write = async |node: &Joined, name: &str, t: i64| {
+        let rows = vec![series(&[("__name__", name)], &[(t, 1.0)])];
+        assert_eq!(caller(&[&node.url]).write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+    };
+    let wait_ready = |node: &Joined| eventually("it is ready", || (ctl(&node.url, &["status"]).ok()?["ready"] == true).then_some(()));
+    let mut behind = start(0, "behind");
+    wait_ready(&behind);
+    let (mut liar, mut witness) = (start(1, "liar"), start(2, "witness"));
+    let witness_id = id_of(&behind.url, "witness");
+    let all = [1, id_of(&behind.url, "liar"), witness_id];
+    wait_placed(&behind.url, &all);
+    write(&behind, "kept", t).await;
+    let before = replicas(&behind.url, witness_id);
+    behind.kill();
+
+    // Terms tell what was lost from what comes later, so the image must have the term in which it is written.
+    let asked = caller(&[&witness.url]);
+    loop {
+        let known = terms(&asked).await;
+        let _first = std::fs::remove_dir_all(dir.path().join("image"));
+        liar.frozen(|| copy(&dir.path().join("liar"), &dir.path().join("image")));
+        // That the first is committed goes to the disk with the second.
+        for step in 0..2 {
+            write(&witness, &format!("lost_{}", now_ms()), t + step).await;
+            terms(&asked).await;
+        }
+        if terms(&asked).await == known {
+            break;
+        }
+    }
+    liar.kill();
+    witness.kill();
+    restore(dir.path(), "liar");
+
+    (behind, liar) = (start(0, "behind"), start(1, "liar"));
+    wait_ready(&behind);
+    for step in 0..20 {
+        write(&behind, "later", t + step).await;
+    }
+    witness = start(2, "witness");
+    let is_told = || async { metric(&asked, 0, "flotilla_invariant_violations_total{rule=\"C12\"}").await.filter(|told| *told >= 1.0) };
+    eventually_async("the witness tells what it has found", is_told).await;
+    eventually("its replica is replaced", || (!replicas(&behind.url, witness_id).is_superset(&before)).then_some(()));
+    wait_placed(&behind.url, &all);
+    wait_ready(&witness);
+    let reader = caller(&[&behind.url, &liar.url, &witness.url]);
+    let everything = "{__name__=~\".+\"}[1m]";
+    let expected = reader.result(0, everything, t + 1000).await;
+    assert!(expected.to_string().contains("later"), "{expected}");
+    for node in 1..3 {
+        assert_eq!(reader.result(node, everything, t + 1000).await, expected, "node {node}");
+    }
 }

@@ -3,7 +3,7 @@
 use crate::cluster::{Caller, eventually_async, now_ms, series};
 use crate::local::{Up, eventually, free_ports};
 use reqwest::StatusCode;
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -57,6 +57,15 @@ impl Joined {
         if self.child.try_wait().unwrap().is_some() {
             *self = start();
         }
+    }
+
+    /// Has something done to its disk while it stands still.
+    pub(crate) fn frozen(&self, work: impl FnOnce()) {
+        let pid = Pid::from_child(&self.child);
+        kill_process(pid, Signal::STOP).unwrap();
+        waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
+        work();
+        kill_process(pid, Signal::CONT).unwrap();
     }
 
     pub(crate) fn kill(&mut self) {
