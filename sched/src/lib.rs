@@ -56,9 +56,10 @@ mod tests {
     #[test]
     fn a_thread_goes_behind_alone_and_keeps_what_it_had_where_the_kernel_refuses() {
         let before = getpriority_process(None).expect("a thread has a niceness");
+        let behind = (before + 3).min(19);
         let of_another = std::thread::scope(|scope| {
             let other = || {
-                go_behind(before + 3, Duration::from_millis(10)).expect("a larger niceness is everybody's to choose");
+                go_behind(behind, Duration::from_millis(10)).expect("a larger niceness is everybody's to choose");
                 let unknown = libc::sched_attr { sched_policy: 1000, ..attributes(before + 5, Duration::ZERO) };
                 assert_eq!(set(&unknown).map_err(|error| error.raw_os_error()), Err(Some(libc::EINVAL)));
                 getpriority_process(None).expect("a thread has a niceness")
@@ -66,6 +67,6 @@ mod tests {
             scope.spawn(other).join().expect("it ends")
         });
         assert_eq!(getpriority_process(None).ok(), Some(before));
-        assert_eq!(of_another, before + 3);
+        assert_eq!(of_another, behind);
     }
 }

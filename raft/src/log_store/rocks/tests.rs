@@ -1,4 +1,4 @@
-//! The engine on an ext4 that fails under it. Where no loop device can be mounted these tests show nothing.
+//! The engine on an ext4 that fails under it. Where no loop device can be mounted these tests show nothing, and say so.
 
 use super::*;
 use std::io::{BufRead, BufReader, Write};
@@ -21,6 +21,15 @@ struct Ext4 {
 
 impl Ext4 {
     fn mounted() -> Option<Self> {
+        let disk = Self::try_mount();
+        if disk.is_none() {
+            // Past the test's captured output, so that everybody sees what this machine did not test.
+            writeln!(io::stderr(), "\nskipped {}: no loop device can be mounted", std::thread::current().name().unwrap()).unwrap();
+        }
+        disk
+    }
+
+    fn try_mount() -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh"]).current_dir(folder.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
