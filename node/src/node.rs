@@ -1,5 +1,6 @@
 //! What all parts of the process share: handles, no behaviour.
 
+use crate::cluster::bootstrap;
 use crate::cluster::identity::Identity;
 use crate::cluster::loads::Loads;
 use crate::cluster::second_look::SecondLook;
@@ -192,17 +193,32 @@ impl Node {
         self.raft_identity.store()
     }
 
-    /// RPC addresses of the other stores: where they answered last, else as the meta group knows them, else as they were founded.
+    /// RPC addresses of the other stores that were not removed: where they answered last, else as the meta group knows them, else as they were
+    /// founded.
     #[must_use]
     pub fn others(&self) -> BTreeMap<StoreId, String> {
         let mut known: BTreeMap<StoreId, String> = BTreeMap::new();
         if let Some(membership) = &self.identity.read().membership {
             known.extend(membership.founders.keys().enumerate().map(|(i, address)| (StoreId(i as u64 + 1), address.clone())));
         }
-        known.extend(self.meta.get().stores.values().map(|s| (StoreId(s.store_id), s.report.rpc_address.clone())));
+        let meta = self.meta.get();
+        known.extend(meta.stores.values().map(|s| (StoreId(s.store_id), s.report.rpc_address.clone())));
         known.extend(self.heard.read().iter().map(|(store, address)| (*store, address.clone())));
-        known.remove(&self.store_id());
+        known.retain(|store, _| *store != self.store_id() && !meta.removed_stores.contains_key(&store.0));
         known
+    }
+
+    /// Every RPC address at which another node may be, those first that answer: of the [other stores](Self::others), the configured ones, and
+    /// those remembered from before the start, since all that were configured may be gone.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let others = self.others();
+        let mut all: BTreeSet<String> = others.values().cloned().chain(bootstrap::initial_nodes(&self.config)).collect();
+        all.extend(self.identity.read().membership.iter().flat_map(|membership| membership.peers.iter().cloned()));
+        all.remove(&self.config.rpc.advertise_address.to_string());
+        let answers = |address: &String| others.iter().any(|(store, known)| known == address && !self.is_silent(store.0));
+        let (answering, rest): (Vec<String>, Vec<String>) = all.into_iter().partition(answers);
+        [answering, rest].concat()
     }
 
     /// How far the log of another store was synced at least: what this node heard itself, or what the meta group was told, whichever is more.

@@ -146,16 +146,12 @@ async fn propose_once(node: &Node, command: Bytes, deadline: Instant) -> Result<
             Err(ProposeError::NotLeader { leader: Some((_, store)) }) if store != node.store_id() => {
                 return forward(node, &node.others().remove(&store).into_iter().collect::<Vec<_>>(), command, deadline).await;
             }
-            // A replica that was removed from the group knows no leader for ever.
-            Err(ProposeError::NotLeader { leader: None }) => {}
+            // A replica that was removed from the group, or has stopped, knows no leader for ever.
+            Err(ProposeError::NotLeader { leader: None } | ProposeError::Stopped) => {}
             Err(e) => return Err((e.to_string(), e == ProposeError::Unknown)),
         }
     }
-    let known: BTreeSet<String> = node.others().into_values().collect();
-    let initial: BTreeSet<String> = node.config.cluster.initial_nodes.iter().map(ToString::to_string).collect();
-    let own = node.config.rpc.advertise_address.to_string();
-    let others: Vec<String> = known.union(&initial).filter(|a| **a != own).cloned().collect();
-    forward(node, &others, command, deadline).await
+    forward(node, &node.addresses(), command, deadline).await
 }
 
 async fn forward(node: &Node, addresses: &[String], command: Bytes, deadline: Instant) -> Result<Bytes, (String, bool)> {
@@ -196,13 +192,16 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// Tells Raft and cluster time which other stores there are and where.
+/// Tells Raft where the other stores are, and cluster time whose clocks count.
 pub fn refresh_peers(node: &Node) {
     let others = node.others();
     for (store, address) in &others {
         node.groups.set_peer(*store, address);
     }
-    node.time.set_peers(&others.into_keys().collect::<Vec<_>>());
+    // Before the meta state is known, all that are known of.
+    let voting = node.meta.get().voting_stores();
+    let counted: Vec<StoreId> = others.into_keys().filter(|store| voting.is_empty() || voting.contains(store)).collect();
+    node.time.set_peers(&counted);
 }
 
 async fn round(node: &Arc<Node>, store: StoreId, reported: &mut Option<Instant>, led_since: Option<Instant>) -> Result<(), MetaError> {

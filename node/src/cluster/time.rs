@@ -1,5 +1,6 @@
 //! Cluster time (`core.md` C5): an estimate of the median clock of a majority of nodes, and what a leader may stamp.
 
+use model::limits::FUTURE_MS_MAX;
 use model::{Clock, StoreId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -15,6 +16,9 @@ const READING_AGE_MAX: Duration = Duration::from_secs(5);
 /// How far a new leader may move time ahead of the entry before, beside what its own monotonic clock has seen.
 const ELECTION_STEP_MS: i64 = 5_000;
 
+/// How far an entry's time may be behind cluster time. Further back, samples of the present would be refused for good as too far in the future.
+const LAG_MS_MAX: i64 = FUTURE_MS_MAX / 2;
+
 /// Why a node may not stamp entries now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoTime {
@@ -23,7 +27,7 @@ pub enum NoTime {
     NoMajority {
         /// Fresh readings, the own clock included.
         known: usize,
-        /// Nodes of the cluster.
+        /// Nodes whose clocks count.
         nodes: usize,
         /// A majority.
         needed: usize,
@@ -33,6 +37,18 @@ pub enum NoTime {
     ClockOff {
         /// Own clock minus median.
         offset_ms: i64,
+    },
+    /// Half of the known clocks say one thing and half another.
+    #[error("the known clocks are {apart_ms} ms apart, and none has a majority")]
+    Split {
+        /// Between the two in the middle.
+        apart_ms: i64,
+    },
+    /// A shard's time cannot reach the present in one step, as after a long outage.
+    #[error("the shard's time is {lag_ms} ms behind, until a majority of nodes has confirmed the present")]
+    Unconfirmed {
+        /// Cluster time minus what could be stamped.
+        lag_ms: i64,
     },
 }
 
@@ -45,7 +61,8 @@ pub struct ClusterTime {
 
 #[derive(Debug, Default)]
 struct Readings {
-    nodes: usize,
+    /// The other stores whose clocks count.
+    peers: Vec<StoreId>,
     /// The other's clock less our monotonic one, which does not jump with ours, and when it was read.
     offsets: BTreeMap<StoreId, (i64, Duration)>,
 }
@@ -54,7 +71,7 @@ impl ClusterTime {
     /// Starts without any reading, for a cluster of one.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, readings: Mutex::new(Readings { nodes: 1, ..Readings::default() }) }
+        Self { clock, readings: Mutex::default() }
     }
 
     /// The clock behind it.
@@ -63,11 +80,9 @@ impl ClusterTime {
         &self.clock
     }
 
-    /// Tells which stores other than this one make up the cluster.
+    /// Tells whose clocks count beside the own one.
     pub fn set_peers(&self, peers: &[StoreId]) {
-        let mut readings = self.readings.lock();
-        readings.nodes = peers.len() + 1;
-        readings.offsets.retain(|store, _| peers.contains(store));
+        peers.clone_into(&mut self.readings.lock().peers);
     }
 
     /// Notes that `store`'s clock read `their_ms` when our monotonic clock read `at` (the middle of the round trip).
@@ -78,16 +93,18 @@ impl ClusterTime {
     /// What a majority of clocks, the own one among them, say that the time is: also where the own one is off.
     ///
     /// # Errors
-    /// [`NoTime::NoMajority`].
+    /// [`NoTime::NoMajority`], [`NoTime::Split`].
     pub fn estimate(&self) -> Result<Timestamp, NoTime> {
         let (own, monotonic) = (self.clock.now_ms(), self.clock.monotonic());
         let readings = self.readings.lock();
-        let fresh = readings.offsets.values().filter(|(_, at)| monotonic.saturating_sub(*at) <= READING_AGE_MAX);
+        let counted = readings.peers.iter().filter_map(|store| readings.offsets.get(store));
+        let fresh = counted.filter(|(_, at)| monotonic.saturating_sub(*at) <= READING_AGE_MAX);
         let mut offsets: Vec<i64> = fresh.map(|(offset, _)| *offset).collect();
         offsets.push(own.saturating_sub(millis(monotonic)));
-        let needed = readings.nodes / 2 + 1;
+        let nodes = readings.peers.len() + 1;
+        let needed = nodes / 2 + 1;
         if offsets.len() < needed {
-            return Err(NoTime::NoMajority { known: offsets.len(), nodes: readings.nodes, needed });
+            return Err(NoTime::NoMajority { known: offsets.len(), nodes, needed });
         }
         offsets.sort_unstable();
         let median = if offsets.len() % 2 == 1 {
@@ -95,7 +112,11 @@ impl ClusterTime {
         } else {
             let (a, b) = (offsets[offsets.len() / 2 - 1], offsets[offsets.len() / 2]);
             // Two clocks cannot outvote each other: the middle is off from both by half of what they differ.
-            a.saturating_add(b.saturating_sub(a) / 2)
+            let apart_ms = b.saturating_sub(a);
+            if apart_ms / 2 > OFFSET_MS_MAX {
+                return Err(NoTime::Split { apart_ms });
+            }
+            a.saturating_add(apart_ms / 2)
         };
         Ok(median.saturating_add(millis(monotonic)))
     }
@@ -143,7 +164,10 @@ impl Stamp {
 
     /// The time of the next entry: never back, never ahead of what twice the monotonic time since the one before allows,
     /// unless `confirmed_ms` says that a majority of nodes have been there.
-    pub fn next(&mut self, estimate_ms: Timestamp, at: Duration, confirmed_ms: Option<Timestamp>) -> Timestamp {
+    ///
+    /// # Errors
+    /// [`NoTime::Unconfirmed`]: that is too far behind `estimate_ms` to judge samples by.
+    pub fn next(&mut self, estimate_ms: Timestamp, at: Duration, confirmed_ms: Option<Timestamp>) -> Result<Timestamp, NoTime> {
         let passed = i64::try_from(at.saturating_sub(self.previous_at).as_millis()).unwrap_or(i64::MAX);
         let reach = self.previous_ms.saturating_add(passed.saturating_mul(2)).saturating_add(self.allowance_ms);
         let reach = reach.max(confirmed_ms.unwrap_or(i64::MIN));
@@ -153,7 +177,8 @@ impl Stamp {
             self.previous_at = at;
             self.allowance_ms = 0;
         }
-        next
+        let lag_ms = estimate_ms.saturating_sub(next);
+        if lag_ms > LAG_MS_MAX { Err(NoTime::Unconfirmed { lag_ms }) } else { Ok(next) }
     }
 }
 
@@ -201,6 +226,22 @@ mod tests {
     }
 
     #[test]
+    fn c5_a_right_and_a_wrong_clock_do_not_meet_in_the_middle() {
+        let (clock, time) = three(1_000_000);
+        time.observe(StoreId(3), 31_537_000_000, clock.monotonic());
+        assert_eq!((time.estimate(), time.latest()), (Err(NoTime::Split { apart_ms: 31_536_000_000 }), 1_000_000));
+    }
+
+    #[test]
+    fn c5_only_the_clocks_of_peers_count() {
+        let (clock, time) = three(1_000_000);
+        time.observe(StoreId(4), 1_000_000, clock.monotonic());
+        assert_eq!(time.now(), Err(NoTime::NoMajority { known: 1, nodes: 3, needed: 2 }));
+        time.set_peers(&[StoreId(2), StoreId(4)]);
+        assert_eq!(time.now(), Ok(1_000_000));
+    }
+
+    #[test]
     fn the_latest_time_is_not_before_the_own_clock_unless_that_is_wrong() {
         let (clock, time) = three(1_000_000);
         assert_eq!(time.latest(), 1_000_000, "alone");
@@ -227,12 +268,20 @@ mod tests {
     #[test]
     fn c5_entry_time_never_goes_back_and_jumps_only_when_confirmed() {
         let mut stamp = Stamp::elected(100_000, Duration::ZERO);
-        assert_eq!(stamp.next(90_000, Duration::from_secs(1), None), 100_000);
+        assert_eq!(stamp.next(90_000, Duration::from_secs(1), None), Ok(100_000));
         let mut stamp = Stamp::elected(100_000, Duration::ZERO);
-        assert_eq!(stamp.next(10_000_000, Duration::from_secs(1), None), 107_000);
-        assert_eq!(stamp.next(10_000_000, Duration::from_secs(2), None), 109_000);
-        assert_eq!(stamp.next(10_000_000, Duration::from_secs(3), Some(9_000_000)), 9_000_000);
-        assert_eq!(stamp.next(9_000_500, Duration::from_secs(3), None), 9_000_000);
-        assert_eq!(stamp.next(9_000_500, Duration::from_secs(4), None), 9_000_500);
+        assert_eq!(stamp.next(300_000, Duration::from_secs(1), None), Ok(107_000));
+        assert_eq!(stamp.next(300_000, Duration::from_secs(2), None), Ok(109_000));
+        assert_eq!(stamp.next(9_100_000, Duration::from_secs(3), Some(9_000_000)), Ok(9_000_000));
+        assert_eq!(stamp.next(9_000_500, Duration::from_secs(3), None), Ok(9_000_000));
+        assert_eq!(stamp.next(9_000_500, Duration::from_secs(4), None), Ok(9_000_500));
+    }
+
+    #[test]
+    fn c5_after_a_long_outage_nothing_is_stamped_until_the_present_is_confirmed() {
+        let (before_ms, now_ms) = (100_000, 3_700_000);
+        let mut stamp = Stamp::elected(before_ms, Duration::ZERO);
+        assert_eq!(stamp.next(now_ms, Duration::ZERO, Some(before_ms)), Err(NoTime::Unconfirmed { lag_ms: 3_595_000 }));
+        assert_eq!(stamp.next(now_ms, Duration::ZERO, Some(now_ms - 500)), Ok(now_ms - 500));
     }
 }

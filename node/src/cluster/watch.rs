@@ -32,10 +32,7 @@ pub async fn clocks(node: Arc<Node>) {
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
-        let mut addresses: BTreeSet<String> = node.others().into_values().collect();
-        addresses.extend(super::bootstrap::initial_nodes(&node.config));
-        addresses.remove(&node.config.rpc.advertise_address.to_string());
-        join_all(addresses.iter().map(|address| ping(&node, address))).await;
+        join_all(node.addresses().iter().map(|address| ping(&node, address))).await;
         crate::metrics::set_stamping(node.time.now().is_ok());
     }
 }
@@ -100,12 +97,8 @@ pub async fn meta(node: Arc<Node>) {
         if node.groups.group(ShardId::META).is_some() && round % MEMBER_ROUNDS != 0 {
             continue;
         }
-        let mut known: BTreeSet<String> = node.others().into_values().collect();
-        if known.is_empty() {
-            known.extend(super::bootstrap::initial_nodes(&node.config));
-            known.remove(&node.config.rpc.advertise_address.to_string());
-        }
-        let mut addresses: Vec<String> = known.into_iter().collect();
+        let known: BTreeSet<String> = node.others().into_values().collect();
+        let mut addresses = if known.is_empty() { node.addresses() } else { known.into_iter().collect() };
         let first = round / MEMBER_ROUNDS % addresses.len().max(1);
         addresses.rotate_left(first);
         for address in addresses {

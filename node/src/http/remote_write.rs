@@ -122,9 +122,9 @@ async fn store(
     // Decoded, and once more as rows on their way to the shards.
     let decoded = claimed_bytes(&body).min(REMOTE_WRITE_DECODED_BYTES_MAX);
     let _room = node.write_room.grow(room, 2 * decoded).await.ok_or_else(no_room)?;
-    // What a node alone thinks of the time expires nothing (`core.md` C5): then the shard judges.
+    // A sender drops what is refused, so only a time that a majority has reached expires anything (`core.md` C5); the shard judges the rest.
     let retention_ms = workspace.record.limits.retention_ms;
-    let oldest_ms = node.time.estimate().map_or(i64::MIN, |now_ms| now_ms.saturating_sub(retention_ms));
+    let oldest_ms = node.meta.confirmed_ms().map_or(i64::MIN, |now_ms| now_ms.saturating_sub(retention_ms));
     let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
     let body = Sent { version, body, writes: writes.clone() };
     let id = &workspace.record.id;

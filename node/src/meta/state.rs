@@ -4,6 +4,7 @@ mod workspace;
 
 pub use workspace::{GenerationRecord, Limits, PendingGeneration, ScaleReason, WorkspaceRecord};
 
+use super::LEVEL_VOTERS;
 use super::disk::DiskRecord;
 use super::keys::Shredding;
 use auth::Directory;
@@ -222,10 +223,19 @@ pub struct TokenRecord {
 }
 
 impl MetaState {
-    /// The highest time that a majority of the known stores have reported, if any has.
+    /// The stores that vote in any group: those whose clocks count. One that was replaced stays listed until it is removed, and enough of them
+    /// would outnumber the living. O(replicas).
+    #[must_use]
+    pub fn voting_stores(&self) -> BTreeSet<StoreId> {
+        self.records().flat_map(ShardRecord::voting_stores).collect()
+    }
+
+    /// The highest time that a majority of the [voting stores](Self::voting_stores) have reported, if any has.
     #[must_use]
     pub fn confirmed_ms(&self) -> Option<i64> {
-        let mut reported: Vec<i64> = self.stores.values().map(|s| s.reported_ms).collect();
+        let voting = self.voting_stores();
+        let counted = self.stores.values().filter(|s| self.level < LEVEL_VOTERS || voting.contains(&StoreId(s.store_id)));
+        let mut reported: Vec<i64> = counted.map(|s| s.reported_ms).collect();
         reported.sort_unstable_by(|a, b| b.cmp(a));
         reported.get(reported.len() / 2).copied().filter(|ms| *ms > 0)
     }
@@ -300,5 +310,14 @@ mod tests {
         assert_eq!(with(&[10, i64::MAX, 20]), Some(20));
         assert_eq!(with(&[10]), Some(10));
         assert_eq!(with(&[10, 20]), Some(10));
+    }
+
+    #[test]
+    fn c5_stores_that_were_replaced_do_not_hold_time_back() {
+        let mut state = crate::meta::testing::founded(&["", "", ""]);
+        state.stores = [(1, 90), (2, 80), (3, 70), (4, 5), (5, 5), (6, 5)].map(|(id, reported_ms)| store(id, reported_ms)).into();
+        assert_eq!(state.confirmed_ms(), Some(5), "as the binary before applies it");
+        state.level = LEVEL_VOTERS;
+        assert_eq!(state.confirmed_ms(), Some(80));
     }
 }

@@ -9,7 +9,7 @@ mod queue;
 pub use queue::WriteQueue;
 
 use super::registry::LocalShard;
-use crate::cluster::time::{ClusterTime, Stamp};
+use crate::cluster::time::{ClusterTime, NoTime, Stamp};
 use crate::ingest::twins::Twin;
 use crate::memory::HeadRoom;
 use crate::meta::view::Workspace;
@@ -157,14 +157,14 @@ impl Runner {
     }
 
     /// The time for the next entry, or why there is none.
-    fn stamp(&mut self, term: u64) -> Result<i64, Outcome> {
-        let estimate = self.time.now().map_err(|e| Outcome::Unavailable(e.to_string()))?;
+    fn stamp(&mut self, term: u64) -> Result<i64, NoTime> {
+        let estimate = self.time.now()?;
         let at = self.time.clock().monotonic();
         if self.stamp.as_ref().is_none_or(|(t, _)| *t != term) {
             self.stamp = Some((term, Stamp::elected(self.local.shard.time_ms(), at)));
         }
         let confirmed = self.meta.confirmed_ms();
-        Ok(self.stamp.as_mut().map_or(estimate, |(_, stamp)| stamp.next(estimate, at, confirmed)))
+        self.stamp.as_mut().map_or(Ok(estimate), |(_, stamp)| stamp.next(estimate, at, confirmed))
     }
 
     fn may_lead(&self) -> Result<u64, Outcome> {
@@ -198,7 +198,7 @@ impl Runner {
     }
 
     fn propose_waiting(&mut self) -> Option<BoxFuture<'static, Completion>> {
-        let ready = self.may_lead().and_then(|term| Ok((term, self.stamp(term)?)));
+        let ready = self.may_lead().and_then(|term| Ok((term, self.stamp(term).map_err(|e| Outcome::Unavailable(e.to_string()))?)));
         let (term, time_ms) = match ready {
             Ok(ready) => ready,
             Err(outcome) => {

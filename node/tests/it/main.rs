@@ -31,6 +31,7 @@ mod scale;
 mod sealed;
 mod senders;
 mod shipped;
+mod succession;
 mod tls;
 mod tsdb_status;
 mod up;

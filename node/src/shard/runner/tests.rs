@@ -1,4 +1,5 @@
 use super::*;
+use crate::meta::{MetaCommand, testing};
 use crate::shard::machine::ShardMachine;
 use model::clock::SystemClock;
 use model::{Clock, Generation, ReplicaId, ShardId, WorkspaceId};
@@ -48,18 +49,45 @@ async fn shard(dir: &Path, engine: &Arc<MemoryEngine>, clock: &Arc<dyn Clock>) -
     (groups, Arc::new(LocalShard::new(id, replica, workspace, shard, group, WriteQueue::default())))
 }
 
+/// Lets a cluster of one store confirm the present.
+fn confirm(meta: &MetaView, clock: &dyn Clock) {
+    let mut state = testing::founded(&[""]);
+    state.apply(MetaCommand::ReportTime { store_id: 1, now_ms: clock.now_ms(), synced: None });
+    meta.publish(Arc::new(state));
+}
+
+fn part(batch_id: u128) -> Part {
+    Part { batch_id, generation: 1, rows: Bytes::new(), twin: None }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c5_a_shard_whose_time_is_far_behind_judges_nothing_and_lets_senders_come_again() {
+    let (dir, meta) = (tempfile::tempdir().unwrap(), MetaView::default());
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
+    let (groups, local) = shard(dir.path(), &MemoryEngine::new(), &clock).await;
+    let time = Arc::new(ClusterTime::new(Arc::clone(&clock)));
+    let runner = tokio::spawn(Runner::new(Arc::clone(&local), time, meta.clone(), Arc::default()).run());
+    let outcome = local.queue.write(part(1)).await;
+    assert!(matches!(&outcome, Outcome::Unavailable(why) if why.contains("ms behind")), "{outcome:?}");
+    confirm(&meta, &*clock);
+    assert!(matches!(local.queue.write(part(1)).await, Outcome::Applied(_)));
+    runner.abort();
+    groups.shutdown().await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c12_on_a_full_disk_nobody_waits_for_entries_that_do_not_commit() {
     let (dir, engine) = (tempfile::tempdir().unwrap(), MemoryEngine::new());
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let (groups, local) = shard(dir.path(), &engine, &clock).await;
-    let disk_full = Arc::<AtomicBool>::default();
+    let (disk_full, meta) = (Arc::<AtomicBool>::default(), MetaView::default());
+    confirm(&meta, &*clock);
     let time = Arc::new(ClusterTime::new(clock));
-    let runner = tokio::spawn(Runner::new(Arc::clone(&local), time, MetaView::default(), Arc::clone(&disk_full)).run());
+    let runner = tokio::spawn(Runner::new(Arc::clone(&local), time, meta, Arc::clone(&disk_full)).run());
     engine.set_sync_delay(Duration::from_secs(3));
     let write = |batch_id| {
-        let (queue, part) = (local.queue.clone(), Part { batch_id, generation: 1, rows: Bytes::new(), twin: None });
-        tokio::spawn(async move { queue.write(part).await })
+        let queue = local.queue.clone();
+        tokio::spawn(async move { queue.write(part(batch_id)).await })
     };
     let mut proposed = Vec::new();
     for batch_id in 0..IN_FLIGHT_EAGER {
