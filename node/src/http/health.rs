@@ -53,6 +53,8 @@ pub fn missing(node: &Node) -> Option<String> {
     if let Some(halted) = node.groups.halted().first() {
         return Some(halted.to_string());
     }
+    // On a full disk a replica does not get what it lacks until there is room, and others answer for it.
+    let can_catch_up = !node.reserve_spent.load(Ordering::Relaxed);
     for id in [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM] {
         let Some(workspace) = meta.workspaces.get(id) else { return Some(format!("workspace {id} does not exist yet")) };
         for shard in workspace.generations.iter().flat_map(|g| &g.shards).map(|s| ShardId(*s)) {
@@ -60,13 +62,13 @@ pub fn missing(node: &Node) -> Option<String> {
                 continue;
             }
             let Some(local) = node.shards.get(shard) else { return Some(format!("the replica of shard {shard} is not open")) };
-            if !local.is_recovered() {
+            if can_catch_up && !local.is_recovered() {
                 return Some(format!("the replica of shard {shard} has not applied what was committed"));
             }
             if local.group.status().leader.is_none() {
                 return Some(format!("shard {shard} has no known leader"));
             }
-            if !local.shard.has_map() || local.shard.limits().version < workspace.limits.version {
+            if can_catch_up && (!local.shard.has_map() || local.shard.limits().version < workspace.limits.version) {
                 return Some(format!("shard {shard} has not taken its map and limits"));
             }
         }

@@ -277,6 +277,26 @@ async fn c12_a_full_disk_refuses_writes_and_goes_on_reading_also_on_other_ports(
     assert_eq!(caller.result(0, "new", t).await, json!([]));
 }
 
+#[tokio::test]
+async fn c12_a_node_that_cannot_catch_up_on_its_full_disk_is_ready_and_lets_others_answer() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start(3, &dir);
+    up.wait_ready();
+    let (t, behind) = (now_ms(), up.node_pid(2));
+    kill_process(behind, Signal::STOP).unwrap();
+    let written = Caller::new(&up).write(0, "/api/v1/write", vec![series(&[("__name__", "kept")], &[(t, 1.0)])]).await;
+    assert_eq!(written.0, StatusCode::NO_CONTENT);
+    // The others purge their logs as they stop, and a full disk takes no copy of a shard.
+    kill_process(up.pid(), Signal::TERM).unwrap();
+    up.line("SIGTERM: stopping all nodes");
+    kill_process(behind, Signal::KILL).unwrap();
+    up.wait_exit();
+
+    let mut up = Up::start_with(3, &dir, &["--storage.min-free=4096TiB"]);
+    up.wait_ready();
+    assert_eq!(Caller::new(&up).result(1, "kept", t).await[0]["value"][1], "1");
+}
+
 pub(crate) async fn eventually_async<T, F: Future<Output = Option<T>>>(what: &str, mut ask: impl FnMut() -> F) -> T {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
