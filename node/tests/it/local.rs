@@ -69,6 +69,8 @@ impl Up {
     fn readiness(&self) -> Vec<String> {
         let ask = |port: u16| -> std::io::Result<String> {
             let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+            // One that a test has stopped takes connections and never answers.
+            stream.set_read_timeout(Some(Duration::from_secs(5)))?;
             stream.write_all(b"GET /-/ready HTTP/1.0\r\n\r\n")?;
             let mut answer = String::new();
             stream.read_to_string(&mut answer)?;
