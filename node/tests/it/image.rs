@@ -109,14 +109,15 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
     assert!(!alone.wait().success(), "where nobody answers the disk is all there is");
 }
 
-/// The terms of the meta group and of the shard of `default`, once both have a leader that answers.
-async fn terms(asked: &Caller) -> [f64; 2] {
-    let reads = [("/workspaces", &[][..]), ("/api/v1/query", &[("query", "kept")])];
+/// The terms of the meta group and of the shards of `default` and `system`, once each has a leader that answers.
+async fn terms(asked: &Caller) -> [f64; 3] {
+    let kept = &[("query", "kept")][..];
+    let reads = [("/workspaces", &[][..]), ("/api/v1/query", kept), ("/workspaces/system/api/v1/query", kept)];
     for (path, query) in reads {
         eventually_async(path, || async { (asked.get(0, path, query).await.0 == StatusCode::OK).then_some(()) }).await;
     }
     let term = async |group: u64| metric(asked, 0, &format!("flotilla_raft_term{{group=\"{group}\"}}")).await.unwrap();
-    [term(0).await, term(1).await]
+    [term(0).await, term(1).await, term(2).await]
 }
 
 /// Nobody is left who knows better when the image starts, so it is a disk that has lied about its syncs.
@@ -139,7 +140,7 @@ async fn c12_a_replica_that_applied_what_a_lying_disk_has_lost_is_replaced() {
     let before = replicas(&behind.url, witness_id);
     behind.kill();
 
-    // Terms tell what was lost from what comes later, so the image must have the term in which it is written.
+    // Terms tell what was lost from what comes later, so the image must have the term in which it is written, of every group.
     let asked = caller(&[&witness.url]);
     loop {
         let known = terms(&asked).await;
