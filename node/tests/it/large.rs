@@ -1,6 +1,7 @@
 //! Write requests as large as they may be, and as many as a node has room for.
 
-use crate::cluster::{Caller, now_ms, series};
+use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::integrity::metric;
 use crate::local::Up;
 use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REMOTE_WRITE_DECODED_BYTES_MAX};
 use prost::Message;
@@ -111,33 +112,27 @@ async fn the_largest_requests_go_through_three_nodes_and_one_byte_more_is_refuse
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c7_a_node_without_room_for_more_requests_answers_503_and_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    // With so little memory there is room for 256 MiB of requests.
+    // With so little memory the largest request needs all the room that there is.
     let mut up = Up::start_with(1, &dir, &["--storage.memory=64MiB"]);
     up.wait_ready();
     let (caller, t) = (Caller::new(&up), now_ms());
     let request = |n: i64| snap::raw::Encoder::new().compress_vec(&piece("kept", n as usize, 0, t)).unwrap();
     assert_eq!(post(&caller, 0, request(0)).await.status(), StatusCode::NO_CONTENT);
 
-    // Sixteen of these take all the room by what they say they will need; the others find none.
-    let slow: Vec<TcpStream> = (0..24).map(|_| announce(&up, REMOTE_WRITE_COMPRESSED_BYTES_MAX)).collect();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    let mut sent = 1;
-    let refused = loop {
-        let answer = post(&caller, 0, request(sent)).await;
-        if answer.status() == StatusCode::SERVICE_UNAVAILABLE {
-            break answer;
-        }
-        assert!(answer.status() == StatusCode::NO_CONTENT && Instant::now() < deadline, "{answer:?}");
-        sent += 1;
-    };
+    // One of these takes all the room by what it says it will need; the other finds none.
+    let slow: Vec<TcpStream> = (0..2).map(|_| announce(&up, REMOTE_WRITE_COMPRESSED_BYTES_MAX)).collect();
+    // A request that came in between would keep both out.
+    let no_room = || metric(&caller, 0, "flotilla_refused_writes_total{reason=\"no_room\"}");
+    eventually_async("both have come", || async { (no_room().await == Some(1.0)).then_some(()) }).await;
+    let refused = post(&caller, 0, request(1)).await;
+    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(refused.headers()["retry-after"], "1");
     assert_eq!(refused.text().await.unwrap(), "too many inflight push requests\n");
     let counted = caller.result(0, "count(kept)", t).await;
-    assert_eq!(counted[0]["value"][1], sent.to_string(), "it goes on reading");
-    let metrics = caller.client.get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
-    assert!(metrics.contains("flotilla_refused_writes_total{reason=\"no_room\"}"), "{metrics}");
+    assert_eq!(counted[0]["value"][1], "1", "it goes on reading");
+    assert_eq!(no_room().await, Some(2.0));
 
     drop(slow);
-    assert_eq!(post_until_taken(&caller, 0, request(sent)).await, StatusCode::NO_CONTENT);
-    assert_eq!(caller.result(0, "count(kept)", t).await[0]["value"][1], (sent + 1).to_string());
+    assert_eq!(post_until_taken(&caller, 0, request(1)).await, StatusCode::NO_CONTENT);
+    assert_eq!(caller.result(0, "count(kept)", t).await[0]["value"][1], "2");
 }
