@@ -282,7 +282,7 @@ fn silent_stores(node: &Node, meta: &MetaState, led_since: Instant) -> BTreeSet<
     meta.stores.keys().copied().filter(|store| *store != node.store_id().0 && silence(*store) >= patience).collect()
 }
 
-/// Begins the changes of replicas that the cluster needs now.
+/// Begins the changes of replicas that the cluster needs now, and forgets the disks that these have made needless.
 async fn begin_changes(node: &Arc<Node>, meta: &MetaState, led_since: Instant) -> Result<(), MetaError> {
     // While others are starting, what they hold looks like more or less than it is.
     if led_since.elapsed() < SETTLE {
@@ -294,6 +294,10 @@ async fn begin_changes(node: &Arc<Node>, meta: &MetaState, led_since: Instant) -
     for shard in planner::hopeless(meta, &seen.silent) {
         tracing::warn!(shard, "change of replicas cancelled: a node that should get one is silent or has no room");
         propose(node, MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
+    }
+    for store_id in planner::superseded(meta, &seen.silent) {
+        tracing::info!(store = store_id, "a lost disk is removed: its node has another");
+        propose(node, MetaCommand::RemoveStore { store_id }).await?;
     }
     for Wanted { shard, conf_ver, add, remove, reason } in planner::plan(meta, &seen) {
         tracing::info!(shard, ?add, ?remove, ?reason, "change of replicas begins");

@@ -83,6 +83,14 @@ pub fn hopeless(state: &MetaState, silent: &BTreeSet<u64>) -> Vec<u64> {
     state.changes.values().filter(cannot_end).map(|change| change.shard).collect()
 }
 
+/// Stores to forget: disks that were lost, whose nodes have others, and whose replicas are elsewhere. Listed, they would hold the feature level
+/// back and count for the replicas of new workspaces. They must be `silent` too: an address may have gone to another node for a moment.
+#[must_use]
+pub fn superseded(state: &MetaState, silent: &BTreeSet<u64>) -> Vec<u64> {
+    let is_gone = |store: &&StoreRecord| silent.contains(&store.store_id) && is_replaced(state, store) && held(state, store.store_id) == 0;
+    state.stores.values().filter(is_gone).map(|store| store.store_id).collect()
+}
+
 fn is_free(state: &MetaState, record: &ShardRecord) -> bool {
     !state.changes.contains_key(&record.shard) && !state.is_resting(record.shard)
 }

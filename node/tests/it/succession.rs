@@ -56,6 +56,10 @@ async fn c5_writes_go_on_when_every_node_has_lost_its_disk_in_turn() {
         wait_placed(&urls[at], &stores);
         takes_and_keeps(&up, 1 + i64::from(number)).await;
     }
+    eventually("the lost disks are forgotten", || {
+        let listed: Vec<u64> = ctl(&urls[0], &["nodes"]).ok()?.as_array()?.iter().filter_map(|node| node["id"].as_u64()).collect();
+        (listed == stores).then_some(())
+    });
 }
 
 #[tokio::test]

@@ -111,6 +111,7 @@ fn a_lost_disk_whose_node_has_another_is_planned_with_no_more() {
     let address = state.stores[&2].report.rpc_address.clone();
     let again = StoreReport { rpc_address: address, ..report("disk-5", "") };
     assert!(matches!(state.apply(MetaCommand::RegisterStore { store_id: None, report: again }), MetaResponse::Store { .. }));
+    assert_eq!(superseded(&state, &BTreeSet::from([2])), [0_u64; 0], "it holds replicas");
     // Whether it is known to be silent yet, or not.
     for silent in [BTreeSet::new(), BTreeSet::from([2])] {
         settle(&mut state, &silent);
@@ -118,6 +119,9 @@ fn a_lost_disk_whose_node_has_another_is_planned_with_no_more() {
     }
     assert_eq!(state.record(ShardId::META).unwrap().replicas.len(), 3, "four nodes are too few for five");
     assert!(state.records().all(|r| !stores_of(r).contains(&2)));
+    assert_eq!(superseded(&state, &BTreeSet::new()), [0_u64; 0], "it may answer at another address");
+    settle(&mut state, &BTreeSet::from([2, 3]));
+    assert_eq!((held(&state, 3), superseded(&state, &BTreeSet::from([2, 3]))), (0, vec![2]), "a node that is only silent may come back");
 }
 
 #[test]
