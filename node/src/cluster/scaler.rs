@@ -120,11 +120,11 @@ async fn carry_on(node: &Arc<Node>, local: Arc<LocalShard>) {
     let Some(workspace) = node.meta.workspace(local.workspace.as_str()) else { return };
     let (shard, record) = (local.id, &workspace.record);
     let Some(step) = next_step(record, shard.0, &local.shard.map_state()) else { return };
-    let now_ms = node.time.now().unwrap_or(0);
     let id = record.id.clone();
     let entry = match &step {
         Step::Open(map) => tsdb::entry::open(record.placement_key, map),
-        Step::Fence(generation) => tsdb::entry::fence(now_ms, generation),
+        // Only the shard's runner moves its time, within the bounds of `core.md` C5.
+        Step::Fence(generation) => tsdb::entry::fence(local.shard.time_ms(), generation),
         Step::Unfence { generation, rev } => tsdb::entry::unfence(*generation, *rev),
         Step::Accept { rev } => return tell(node, shard, &step, MetaCommand::AcceptFence { id, rev: *rev, shard: shard.0 }).await,
         Step::Refuse { rev } => return tell(node, shard, &step, MetaCommand::AbortScale { id, rev: *rev }).await,
