@@ -151,7 +151,8 @@ async fn take(node: &Arc<Node>, group: &Group, shard: ShardId, step: Step) -> Re
             let voters = voters.into_iter().map(|replica| replica.0).collect();
             let finished = propose(node, MetaCommand::FinishChange { shard: shard.0, voters }).await?;
             if let MetaResponse::Conflict { reason, .. } = finished {
-                tracing::error!(%shard, reason, "the meta group does not take the end of a change");
+                // This node's view may be of the change before; the next round has a newer one.
+                tracing::warn!(%shard, reason, "the meta group does not take the end of a change");
             }
         }
     }
