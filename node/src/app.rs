@@ -45,7 +45,7 @@ use raft::transport::Dialer;
 use raft::{Groups, RaftConfig, RocksOptions, TonicTransport};
 use rand::RngExt;
 use rpc_serve::{RaftServer, RpcServer};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -226,10 +226,7 @@ async fn start<H: Host>(
 async fn remembered(config: &Config, identity: &Identity, peers: &Peers) -> Option<u64> {
     let membership = identity.membership.as_ref()?;
     let cluster_id = membership.cluster_id.as_ref()?;
-    let known = membership.founders.keys().chain(&membership.peers).cloned();
-    let mut addresses: BTreeSet<String> = known.chain(bootstrap::initial_nodes(config)).collect();
-    addresses.remove(&config.rpc.advertise_address.to_string());
-    watch::synced_elsewhere(peers, addresses, cluster_id, StoreId(membership.store_id)).await
+    watch::synced_elsewhere(peers, bootstrap::known_nodes(config, identity), cluster_id, StoreId(membership.store_id)).await
 }
 
 /// How this store shows itself to other stores' groups. Each start has another name: by it a store tells whose copy it holds in part.
@@ -463,6 +460,7 @@ async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn each_start_shows_itself_to_other_stores_under_another_name() {

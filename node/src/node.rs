@@ -208,14 +208,15 @@ impl Node {
         known
     }
 
-    /// Every RPC address at which another node may be, those first that answer: of the [other stores](Self::others), the configured ones, and
-    /// those remembered from before the start, since all that were configured may be gone.
+    /// Every RPC address at which another node may be, those first that answer: of the [other stores](Self::others), and
+    /// [`bootstrap::known_nodes`].
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let others = self.others();
-        let mut all: BTreeSet<String> = others.values().cloned().chain(bootstrap::initial_nodes(&self.config)).collect();
-        all.extend(self.identity.read().membership.iter().flat_map(|membership| membership.peers.iter().cloned()));
-        all.remove(&self.config.rpc.advertise_address.to_string());
+        let mut all = bootstrap::known_nodes(&self.config, &self.identity.read());
+        // A store whose disk was lost had this node's address.
+        let own = self.config.rpc.advertise_address.to_string();
+        all.extend(others.values().filter(|address| **address != own).cloned());
         let answers = |address: &String| others.iter().any(|(store, known)| known == address && !self.is_silent(store.0));
         let (answering, rest): (Vec<String>, Vec<String>) = all.into_iter().partition(answers);
         [answering, rest].concat()

@@ -88,6 +88,15 @@ pub fn initial_nodes(config: &Config) -> Vec<String> {
     nodes
 }
 
+/// RPC addresses of other nodes that are known before any has answered: the configured ones, and those remembered from before the start, since
+/// all that were configured may be gone.
+#[must_use]
+pub fn known_nodes(config: &Config, identity: &Identity) -> BTreeSet<String> {
+    let remembered = identity.membership.iter().flat_map(|membership| membership.founders.keys().chain(&membership.peers));
+    let own = config.rpc.advertise_address.to_string();
+    remembered.cloned().chain(initial_nodes(config)).filter(|address| *address != own).collect()
+}
+
 /// Asks around until this node may found or has joined; `tell` hears what it waits for.
 pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, tell: impl Fn(&str)) -> Membership {
     let own = config.rpc.advertise_address.to_string();
