@@ -1,6 +1,9 @@
 //! Runs the built `jepsen`: against fake nodes, honest and lying, and against the real node.
 
 #![allow(clippy::unwrap_used, reason = "a failed test")]
+#![allow(clippy::disallowed_methods, reason = "tests have real clocks and processes")]
+
+mod time;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -97,8 +97,3 @@ fn a_replica_that_comes_while_the_last_is_destroyed_stays() {
 fn a_leader_may_sync_a_later_vote_before_it_tells_that_it_follows() {
     hold(1322, 1, &["--storm", "20"]);
 }
-
-#[test]
-fn c5_a_clock_that_is_a_year_ahead_expires_nothing_while_the_third_is_not_known() {
-    hold(317, 1, &["--storm", "10", "--nodes"]);
-}
