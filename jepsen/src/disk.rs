@@ -91,17 +91,21 @@ impl Disk {
     /// # Errors
     /// If the free space cannot be read or the filler not be made.
     pub fn fill(&self, leave: u64) -> Result<(), ToolError> {
-        let free = call("stat", &["-f", "-c", "%a %S", &text(&self.mount)])?;
-        let numbers: Vec<u64> = free.split_whitespace().filter_map(|n| n.parse().ok()).collect();
-        let bytes = numbers.iter().product::<u64>().saturating_sub(leave);
-        let filler = self.mount.join(FILLER);
-        let filled = call("fallocate", &["-l", &bytes.to_string(), &text(&filler)]);
+        let filler = text(&self.mount.join(FILLER));
+        let take = || {
+            let free = call("stat", &["-f", "-c", "%a %S", &text(&self.mount)])?;
+            let numbers = free.split_whitespace().filter_map(|n| n.parse::<u64>().ok());
+            call("fallocate", &["-l", &numbers.product::<u64>().saturating_sub(leave).to_string(), &filler]).map(drop)
+        };
+        let filled = take();
         if leave > 0 {
-            return filled.map(drop);
+            // A node that runs may take more than `leave` between the two programs.
+            let again = |_| self.empty().and_then(|()| take());
+            return filled.or_else(again).or_else(again);
         }
         // The space for the filler's own extents is not in the figure: the rest goes block by block.
         let rest = "dd if=/dev/zero of=\"$1\" bs=4096 oflag=append conv=notrunc 2>/dev/null; test -s \"$1\"";
-        call("sh", &["-c", rest, "sh", &text(&filler)]).map(drop)
+        call("sh", &["-c", rest, "sh", &filler]).map(drop)
     }
 
     /// Frees what [`Disk::fill`] took.
