@@ -37,16 +37,22 @@ async fn offer(client: &Client, node: usize, t_ms: i64) -> bool {
     answer.code == 204
 }
 
-/// Sends it until it is acknowledged, and reads it back.
+/// Sends it until it is acknowledged; the first complete answer after that must show it.
 async fn deliver(client: &Client, node: usize, t_ms: i64) {
-    let is_there = async || {
-        let answer = client.query(node, "present[1ms]", &seconds(t_ms)).await;
-        matches!(answer, QueryAnswer::Rows { rows, .. } if rows.iter().any(|row| row.points == [(t_ms, "1".to_string())]))
-    };
     let deadline = Instant::now() + PATIENCE;
-    while !(offer(client, node, t_ms).await && is_there().await) {
-        assert!(Instant::now() < deadline, "node-{} does not take the sample, or does not show it", node + 1);
+    let pause = async |what: &str| {
+        assert!(Instant::now() < deadline, "node-{} does not {what}", node + 1);
         tokio::time::sleep(PAUSE).await;
+    };
+    while !offer(client, node, t_ms).await {
+        pause("take the sample").await;
+    }
+    loop {
+        if let QueryAnswer::Rows { rows, flagged: false } = client.query(node, "present[1ms]", &seconds(t_ms)).await {
+            let points: Vec<_> = rows.into_iter().flat_map(|row| row.points).collect();
+            return assert_eq!(points, [(t_ms, "1".to_string())], "node-{}", node + 1);
+        }
+        pause("answer").await;
     }
 }
 
