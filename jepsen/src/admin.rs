@@ -49,7 +49,7 @@ pub struct Status {
     /// Changes of membership under way.
     pub changes: u64,
     /// Groups of which this node has a replica and knows no leader.
-    pub leaderless: u64,
+    pub leaderless: Vec<u64>,
     /// Stores that do not answer.
     pub silent: Vec<u64>,
 }
@@ -62,13 +62,13 @@ impl Client {
     pub async fn status(&self, node: usize) -> Result<Status, String> {
         let data = self.data(node, "/cluster/status").await?;
         let number = |name: &str| data[name].as_u64().ok_or_else(|| format!("/cluster/status has no {name}: {data}"));
-        let list = |name: &str| data[name].as_array().map(Vec::as_slice).unwrap_or_default();
+        let ids = |name: &str| data[name].as_array().into_iter().flatten().filter_map(Value::as_u64).collect();
         Ok(Status {
             groups: number("groups")?,
             groups_at_target: number("groupsAtTarget")?,
             changes: number("changes")?,
-            leaderless: list("groupsWithoutLeaderHere").len() as u64,
-            silent: list("silentNodes").iter().filter_map(Value::as_u64).collect(),
+            leaderless: ids("groupsWithoutLeaderHere"),
+            silent: ids("silentNodes"),
         })
     }
 

@@ -4,7 +4,7 @@
 //! the cluster for two election timeouts before it or while it went on. At least 99 of 100 such operations must succeed, and where a fault
 //! only takes nodes away, which others then stand in for, the 99th percentile of writes must be at most ten times what it is without faults.
 
-use crate::history::{NOT_READY, RECOVERED};
+use crate::history::{NO_LEADER, NOT_READY, RECOVERED};
 use crate::nemesis::LEFT_ALONE;
 use serde::Deserialize;
 use std::collections::{BTreeSet, VecDeque};
@@ -44,7 +44,7 @@ const UNTIMED: [&str; 15] = [
     "Replace",
 ];
 /// What is recorded and changes nothing.
-const NOT_DONE: [&str; 3] = ["ScaleRefused", NOT_READY, RECOVERED];
+const NOT_DONE: [&str; 4] = ["ScaleRefused", NO_LEADER, NOT_READY, RECOVERED];
 const EVIDENCE_MAX: usize = 5;
 
 /// What a run's history says.

@@ -12,6 +12,8 @@ use tokio::time::Instant;
 pub const RECOVERED: &str = "Recovered";
 /// What the nemesis notes of each new reason for which a node is not ready after a heal.
 pub const NOT_READY: &str = "NotReady";
+/// What the nemesis notes of the groups whose leader a node does not know after a heal, whenever they are others than before.
+pub const NO_LEADER: &str = "NoLeader";
 
 /// How an operation ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -3,7 +3,7 @@
 use super::{Fault, Nemesis};
 use crate::admin::{by_group, has_caught_up, highest};
 use crate::check::Breach;
-use crate::history::{NOT_READY, RECOVERED};
+use crate::history::{NO_LEADER, NOT_READY, RECOVERED};
 use crate::load;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -117,9 +117,19 @@ impl Nemesis {
         None
     }
 
+    /// Groups that were founded after the heal count too: the history tells which were waited for.
     async fn first_led(&self, began: Instant, give_up: &impl Fn() -> bool) -> Option<Duration> {
         for node in 0..self.cluster.specs().len() {
-            while self.is_at_hand(node) && !self.shared.client.status(node).await.is_ok_and(|status| status.leaderless == 0) {
+            let mut told = Vec::new();
+            while self.is_at_hand(node) {
+                match self.shared.client.status(node).await.map(|status| status.leaderless) {
+                    Ok(groups) if groups.is_empty() => break,
+                    Ok(groups) if groups != told => {
+                        self.record(self.shared.history.now_us(), NO_LEADER, json!({ "node": node + 1, "groups": groups }));
+                        told = groups;
+                    }
+                    Ok(_) | Err(_) => {}
+                }
                 if give_up() {
                     return None;
                 }
