@@ -5,6 +5,7 @@ mod rpc_serve;
 
 use crate::access::Gate;
 use crate::client::ClientError;
+use crate::cluster::horizon::Horizon;
 use crate::cluster::identity::{Identity, IdentityError, Membership};
 use crate::cluster::reconcile::ReconcileError;
 use crate::cluster::second_look::SecondLook;
@@ -296,9 +297,9 @@ fn open<H: Host>(
     let clock = host.clock();
     let key_file = config.storage.encryption_key_file.as_deref();
     let keys = NodeKeys::open(&config.node.data, key_file, StoreId(membership.store_id))?.asking(External::new(&config, &clock)?);
-    let log = log_options(&shares, heard);
-    let chunks = chunk_options(&config, &shares, &keys);
-    let (engine, db) = databases::open(host, &config.node.data.join("raftdb"), log, &chunks, heard.is_some())?;
+    let (log_folder, chunks) = (config.node.data.join("raftdb"), chunk_options(&config, &shares, &keys));
+    let (engine, db) = databases::open(host, &log_folder, log_options(&shares, heard), &chunks, heard.is_some())?;
+    let horizon = Horizon::open(&log_folder, engine.loss());
     let in_use = raft::boots_in_use(&*engine).map_err(|source| AppError::Io { what: "keys in use", source })?;
     keys.retire_boots(&in_use)?;
     let transport = TonicTransport::dialling(raft_identity.clone(), dialer);
@@ -328,6 +329,7 @@ fn open<H: Host>(
         started: rand::rng().random(),
         heard_starts: RwLock::default(),
         heard_synced: RwLock::default(),
+        horizon,
         loads: parking_lot::Mutex::default(),
         meta_machine: parking_lot::Mutex::default(),
         peers,

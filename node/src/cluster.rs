@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod bootstrap;
+pub mod horizon;
 pub mod identity;
 pub mod loads;
 pub mod mover;

@@ -1,6 +1,7 @@
 //! What all parts of the process share: handles, no behaviour.
 
 use crate::cluster::bootstrap;
+use crate::cluster::horizon::Horizon;
 use crate::cluster::identity::Identity;
 use crate::cluster::loads::Loads;
 use crate::cluster::second_look::SecondLook;
@@ -91,6 +92,8 @@ pub struct Node {
     pub heard_starts: RwLock<BTreeMap<StoreId, u64>>,
     /// How far the logs of stores were synced, as they told; never goes back.
     pub heard_synced: RwLock<BTreeMap<StoreId, u64>>,
+    /// Which replicas this store may have held and forgotten.
+    pub horizon: Horizon,
     /// What shards have to do, while this node leads the meta group.
     pub loads: Mutex<Loads>,
     /// This node's replica of the meta group, if it has one.

@@ -95,18 +95,19 @@ impl Identity {
     /// # Errors
     /// The file system refused; the old file stays.
     pub fn store(&self, dir: &Path) -> Result<(), IdentityError> {
-        let path = dir.join(FILE);
-        let write = || -> io::Result<()> {
-            let temporary = dir.join(format!("{FILE}.new"));
-            let mut file = File::create(&temporary)?;
-            serde_json::to_writer_pretty(&mut file, self)?;
-            file.write_all(b"\n")?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)?;
-            File::open(dir)?.sync_all()
-        };
-        write().map_err(|source| IdentityError::Io { path: path.clone(), source })
+        replace_json(dir, FILE, self).map_err(|source| IdentityError::Io { path: dir.join(FILE), source })
     }
+}
+
+/// Replaces the file `name` of `dir`, atomically and durably.
+pub(super) fn replace_json(dir: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
+    let temporary = dir.join(format!("{name}.new"));
+    let mut file = File::create(&temporary)?;
+    serde_json::to_writer_pretty(&mut file, value)?;
+    file.write_all(b"\n")?;
+    file.sync_all()?;
+    fs::rename(&temporary, dir.join(name))?;
+    File::open(dir)?.sync_all()
 }
 
 /// 128 random bits as text: incarnations, cluster ids, request ids.

@@ -231,7 +231,8 @@ async fn round(node: &Arc<Node>, store: StoreId, reported: &mut Option<Instant>,
         *reported = Some(Instant::now());
     }
     tell_disk(node, &meta, store).await?;
-    for lost in node.groups.lost() {
+    // Successors that got their ids before the horizon is set would count as lost, too.
+    for lost in node.groups.lost().into_iter().filter(|_| node.horizon.is_known()) {
         let listed = meta.record(lost.shard).and_then(|record| record.replicas.iter().find(|r| r.replica == lost.replica.0));
         if listed.is_some_and(|replica| !replica.is_lost) {
             propose(node, MetaCommand::MarkLost { shard: lost.shard.0, replica: lost.replica.0 }).await?;

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tsdb::config::ShardConfig;
-use tsdb::db::ShardIdentity;
+use tsdb::db::{Db, ShardIdentity};
 use tsdb::error::StoreError;
 use tsdb::shard::Shard;
 
@@ -106,12 +106,25 @@ async fn reconcile(node: &Arc<Node>, meta: &MetaState, confirmed: &mut Option<u6
     if meta.cluster_id.is_none() {
         return true;
     }
+    let mut done = set_horizon(node, meta, confirmed).await;
     // After a start strays wait for the meta group, which may have no leader yet: only their own successors wait with them.
     let strays = strays(node, meta);
     let (successors, others) = meta.records().partition(|record| strays.iter().any(|stray| stray.shard.0 == record.shard));
-    let mut done = open_all(node, meta, others).await;
+    done &= open_all(node, meta, others).await;
     done &= remove_strays(node, meta, strays, confirmed).await;
     done & open_all(node, meta, successors).await
+}
+
+/// After a loss of the log's end, notes which replicas there were until then; answers whether that is known.
+async fn set_horizon(node: &Arc<Node>, meta: &MetaState, confirmed: &mut Option<u64>) -> bool {
+    if !node.horizon.is_known() && is_confirmed(node, meta, confirmed).await {
+        let (of, first_new) = (Arc::clone(node), ReplicaId(meta.next_replica));
+        match task::blocking(move || of.horizon.set(first_new)).await.unwrap_or_else(|aborted| Err(aborted.into())) {
+            Ok(()) => tracing::warn!(%first_new, "the log has lost its end: replicas with lower ids are replaced"),
+            Err(error) => tracing::error!(%error, "not noted which replicas the log may have lost"),
+        }
+    }
+    node.horizon.is_known()
 }
 
 /// Opens the replicas of these groups that `meta` puts here; answers whether all are open.
@@ -121,6 +134,10 @@ async fn open_all(node: &Arc<Node>, meta: &MetaState, records: Vec<&ShardRecord>
         let Some(replica) = meta.replica_on(ShardId(record.shard), node.store_id()) else { continue };
         // A lost replica waits to be replaced: trying again changes nothing.
         if replica.is_lost || node.groups.lost().iter().any(|lost| lost.replica.0 == replica.replica) {
+            continue;
+        }
+        if !node.horizon.is_known() && !is_stored(&node.db, ShardId(record.shard), ReplicaId(replica.replica)) {
+            done = false;
             continue;
         }
         if record.shard == ShardId::META.0 {
@@ -146,6 +163,10 @@ async fn open_all(node: &Arc<Node>, meta: &MetaState, records: Vec<&ShardRecord>
     let cores = if model::threads::are_inline() { 1 } else { compute::cores() };
     let opened = so_many_at_once(cores, openings).await;
     done && opened.into_iter().all(|is_open| is_open)
+}
+
+fn is_stored(db: &Db, shard: ShardId, replica: ReplicaId) -> bool {
+    db.shards().iter().any(|stored| stored.shard == shard && stored.replica == replica)
 }
 
 /// Does all of `work`, `count` at a time; answers in its order.
@@ -199,10 +220,7 @@ async fn remove_strays(node: &Node, meta: &MetaState, strays: Vec<ShardIdentity>
     if strays.is_empty() {
         return true;
     }
-    if confirmed.is_none() {
-        *confirmed = confirm(node).await;
-    }
-    if confirmed.is_none_or(|revision| meta.revision < revision) {
+    if !is_confirmed(node, meta, confirmed).await {
         return false;
     }
     let mut done = true;
@@ -224,6 +242,14 @@ pub(crate) fn strays(node: &Node, meta: &MetaState) -> Vec<ShardIdentity> {
     node.db.shards().into_iter().filter(|identity| !is_listed(identity)).collect()
 }
 
+/// Whether `meta` holds everything that was decided before this node started; `confirmed` keeps the revision that tells.
+async fn is_confirmed(node: &Node, meta: &MetaState, confirmed: &mut Option<u64>) -> bool {
+    if confirmed.is_none() {
+        *confirmed = confirm(node).await;
+    }
+    confirmed.is_some_and(|revision| revision <= meta.revision)
+}
+
 /// The revision that everything decided before the call has led to, if the meta group answers soon: successors wait to be opened meanwhile.
 async fn confirm(node: &Node) -> Option<u64> {
     match tokio::time::timeout(CONFIRMATION, operator::propose(node, MetaCommand::Confirm)).await {
@@ -241,7 +267,7 @@ async fn confirm(node: &Node) -> Option<u64> {
 /// # Errors
 /// See [`ReconcileError`].
 pub async fn open_meta(node: &Arc<Node>, replica: ReplicaId) -> Result<raft::Group, ReconcileError> {
-    let known = node.db.shards().iter().any(|s| s.shard == ShardId::META && s.replica == replica);
+    let known = is_stored(&node.db, ShardId::META, replica);
     let workspace = WorkspaceId::new("");
     let store = if known {
         node.db.open_shard(ShardId::META, replica)?
@@ -249,7 +275,7 @@ pub async fn open_meta(node: &Arc<Node>, replica: ReplicaId) -> Result<raft::Gro
         node.db.create_shard(ShardIdentity { shard: ShardId::META, replica, workspace: workspace.clone() })?
     };
     let machine = MetaMachine::open(store, node.meta.clone())?;
-    let spec = GroupSpec { shard: ShardId::META, replica, workspace, is_new: !known };
+    let spec = GroupSpec { shard: ShardId::META, replica, workspace, is_new: !known && node.horizon.is_before(replica) };
     let group = node.groups.create(spec, Arc::clone(&machine) as Arc<dyn raft::StateMachine>).await?;
     *node.meta_machine.lock() = Some(machine);
     tracing::info!(%replica, "replica of the meta group open");
@@ -264,13 +290,13 @@ async fn open(node: &Arc<Node>, record: &ShardRecord, replica: ReplicaId) -> Res
     let config = shard_config(node);
     let (known, shard) = task::blocking(move || -> Result<(bool, Arc<Shard>), StoreError> {
         // Waits for others that are being opened, which may have much to delete.
-        let known = db.shards().iter().any(|s| s.shard == id && s.replica == replica);
+        let known = is_stored(&db, id, replica);
         let store = if known { db.open_shard(id, replica)? } else { db.create_shard(identity)? };
         Ok((known, Shard::open(store, config)?))
     })
     .await??;
     let machine = Arc::new(ShardMachine::new(Arc::clone(&shard)));
-    let spec = GroupSpec { shard: id, replica, workspace: workspace.clone(), is_new: !known };
+    let spec = GroupSpec { shard: id, replica, workspace: workspace.clone(), is_new: !known && node.horizon.is_before(replica) };
     let group = node.groups.create(spec, machine).await?;
     if !group.is_initialized() && record.conf_ver == 1 {
         let founded = group.initialize(voters(record)).await;

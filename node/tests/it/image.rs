@@ -7,7 +7,7 @@ use crate::members::{Joined, caller, ctl, id_of, wait_placed};
 use node::rpc::client::{Peers, header, request};
 use proto::node::{PingReply, PingRequest};
 use reqwest::StatusCode;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -64,6 +64,12 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
     for step in 1..=20 {
         assert_eq!(writer.write(0, "/api/v1/write", rows(t + step * 100)).await.0, StatusCode::NO_CONTENT);
     }
+    // Of this workspace's replicas the image holds nothing, not even that they were there.
+    let created = writer.client.post(format!("{one}/workspaces")).json(&json!({})).send().await.unwrap();
+    let later = format!("/workspaces/{}/api/v1", created.json::<Value>().await.unwrap()["workspaceId"].as_str().unwrap());
+    let is_taken =
+        || async { (writer.write(0, &format!("{later}/remote_write"), rows(t)).await.0 == StatusCode::NO_CONTENT).then_some(()) };
+    eventually_async("the later workspace takes writes", is_taken).await;
     let before = replicas(&one, two_id);
     // The others are a majority without it: were nothing of that on its disk, the image would lack nothing.
     let has_more = || async { ping(port + 1, 0).await.filter(|reply| reply.synced > old) };
@@ -86,6 +92,8 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
         let reader = caller(&[&one, &two.url, &three.url]);
         for node in 0..3 {
             assert_eq!(reader.result(node, "sum(count_over_time(kept[1m]))", t + 3000).await[0]["value"][1], (50 * 21).to_string());
+            let (_, body) = reader.get(node, &format!("{later}/query"), &[("query", "count(last_over_time(kept[1h]))")]).await;
+            assert_eq!(body["data"]["result"][0]["value"][1], "50", "{body}");
         }
     };
     whole(&two).await;
