@@ -5,6 +5,7 @@ pub mod process;
 
 pub use process::Ended;
 
+use crate::check::Findings;
 use crate::clock;
 use crate::disk::Disk;
 use crate::net::Links;
@@ -229,6 +230,18 @@ impl Cluster {
             self.start(*node).await.map_err(|e| e.to_string())?;
         }
         Ok(refused)
+    }
+
+    /// Starts every node that has ended by itself, where no nemesis does so any more.
+    ///
+    /// # Errors
+    /// As [`Self::replace_refused`].
+    pub async fn revive(&self, findings: &Findings) -> Result<(), String> {
+        for node in self.reap(findings).await {
+            // A node that cannot even be started again shows as one that never answers.
+            let _reported = self.start(node).await;
+        }
+        self.replace_refused().await.map(drop)
     }
 
     /// Empties the data directory of a node that is down.

@@ -84,9 +84,12 @@ pub async fn compare(cluster: &Cluster, shared: &Shared, stage: &str) -> u64 {
     compared
 }
 
-/// Does what an operator is told to, if the node whose files were damaged has found one that goes only with a restart.
+/// Does what an operator is told to, if the node whose files were damaged has found one that goes only with a restart, or has ended over it.
 async fn restart_if_asked(cluster: &Cluster, shared: &Shared) {
     let Some(node) = cluster.damaged() else { return };
+    if let Err(error) = cluster.revive(&shared.findings).await {
+        shared.findings.note(Breach::NotRecovered, node as u64, 2, || format!("node-{}: {error}", node + 1));
+    }
     if shared.client.metrics(node).await.is_ok_and(|text| sum_metric(&text, "flotilla_chunkdb_awaits_restart") > 0.0) {
         cluster.kill(node).await;
         if let Err(error) = cluster.start(node).await {

@@ -323,14 +323,7 @@ async fn first_ready(cluster: &Cluster, client: &Client) -> Result<(), RunError>
 }
 
 async fn all_ready(cluster: &Cluster, shared: &Shared, stage: &str) -> bool {
-    let waited = wait_ready(&shared.client, RECOVER_MAX, async || {
-        for node in cluster.reap(&shared.findings).await {
-            // A node that cannot even be started again shows as one that never becomes ready.
-            let _reported = cluster.start(node).await;
-        }
-        cluster.replace_refused().await.err()
-    })
-    .await;
+    let waited = wait_ready(&shared.client, RECOVER_MAX, async || cluster.revive(&shared.findings).await.err()).await;
     if let Err(missing) = &waited {
         shared.findings.note(Breach::NotRecovered, u64::MAX, 0, || format!("{stage}: {missing}"));
     }
