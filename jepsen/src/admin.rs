@@ -54,6 +54,16 @@ pub struct Status {
     pub silent: Vec<u64>,
 }
 
+impl Status {
+    /// Whether every group has all of its replicas, and none of them on a silent store: those of a wiped disk count for their groups until they
+    /// are replaced. A silent store without replicas may stay on the list for ever.
+    #[must_use]
+    pub fn is_whole(&self, stores: &[Store]) -> bool {
+        let is_replaced = |id: &u64| stores.iter().any(|store| store.id == *id && store.replicas == 0);
+        self.groups_at_target == self.groups && self.changes == 0 && self.silent.iter().all(is_replaced)
+    }
+}
+
 impl Client {
     /// What one node says about the cluster.
     ///
@@ -170,5 +180,16 @@ mod tests {
         assert_eq!(committed, BTreeMap::from([(3, 9), (10, 1000)]));
         assert!(!has_caught_up(&committed, &[first, second.clone()]));
         assert!(has_caught_up(&committed, &[second]));
+    }
+
+    #[test]
+    fn a_cluster_is_not_whole_while_a_silent_store_holds_replicas() {
+        let status = Status { groups: 4, groups_at_target: 4, changes: 0, leaderless: Vec::new(), silent: vec![3] };
+        let wiped = |replicas| [Store { id: 3, name: "node-3".to_string(), state: "silent".to_string(), replicas }];
+        assert!(!status.is_whole(&wiped(1)));
+        assert!(!status.is_whole(&[]), "nobody told what it holds");
+        assert!(status.is_whole(&wiped(0)));
+        assert!(!Status { changes: 1, ..status.clone() }.is_whole(&wiped(0)));
+        assert!(!Status { groups_at_target: 3, ..status }.is_whole(&wiped(0)));
     }
 }

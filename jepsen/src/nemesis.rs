@@ -335,12 +335,9 @@ impl Nemesis {
     async fn take_fragile(&self) -> Result<OwnedSemaphorePermit, NotInjected> {
         let permit = Arc::clone(&self.fragile).try_acquire_owned().map_err(|_| NotInjected::NotNow)?;
         let stores = self.shared.client.stores().await.unwrap_or_default();
-        // A store that was replaced stays on the list, silent for ever.
-        let is_replaced = |id: &u64| stores.iter().any(|store| store.id == *id && store.replicas == 0);
         for node in 0..self.cluster.specs().len() {
             if let Ok(status) = self.shared.client.status(node).await {
-                let whole = status.groups_at_target == status.groups && status.changes == 0 && status.silent.iter().all(is_replaced);
-                return if whole { Ok(permit) } else { Err(NotInjected::NotNow) };
+                return if status.is_whole(&stores) { Ok(permit) } else { Err(NotInjected::NotNow) };
             }
         }
         Err(NotInjected::NotNow)

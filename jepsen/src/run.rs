@@ -231,13 +231,14 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     Ok(figures)
 }
 
-/// Waits until every group has all of its replicas; how long after the heal that was.
+/// Waits until every group has all of its replicas on stores that answer; how long after the heal that was.
 async fn whole(shared: &Shared, healed: Instant) -> Option<Duration> {
     let deadline = Instant::now() + WHOLE_MAX;
     loop {
+        let stores = shared.client.stores().await.unwrap_or_default();
         let status = shared.client.status(0).await;
         match status {
-            Ok(status) if status.groups_at_target == status.groups && status.changes == 0 => return Some(healed.elapsed()),
+            Ok(status) if status.is_whole(&stores) => return Some(healed.elapsed()),
             _ if Instant::now() >= deadline => {
                 shared.findings.note(Breach::NotRecovered, u64::MAX, 1, || {
                     format!("{WHOLE_MAX:?} after the last heal not every group has its replicas: {status:?}")
