@@ -97,9 +97,14 @@ impl WriteQueue {
         self.queue.lock().closed = true;
     }
 
-    /// Answers all parts that wait with `outcome`.
+    /// Answers the parts that wait now with `outcome`. One that comes meanwhile stays: the reason may be gone by then.
     pub(super) fn refuse_all(&self, outcome: &Outcome) {
-        for waiting in std::iter::from_fn(|| Some(self.take()).filter(|t| !t.is_empty())).flatten() {
+        let refused = {
+            let mut queue = self.queue.lock();
+            queue.bytes = 0;
+            std::mem::take(&mut queue.parts)
+        };
+        for waiting in refused {
             let _ = waiting.reply.send(outcome.clone());
         }
     }
@@ -109,6 +114,8 @@ impl WriteQueue {
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use futures::FutureExt;
+    use std::task::{Context, Poll, Wake, Waker};
 
     fn part(bytes: usize) -> Part {
         Part { batch_id: 1, generation: 1, rows: Bytes::from(vec![0; bytes]), twin: None }
@@ -134,5 +141,26 @@ mod tests {
         queue.refuse_all(&Outcome::Overloaded);
         assert_eq!(still.await.unwrap(), Outcome::Overloaded);
         assert!(matches!(queue.write(part(1)).await, Outcome::Unavailable(_)));
+    }
+
+    /// A sender that is back with another part the moment it is answered.
+    struct ComesAgain(WriteQueue);
+
+    impl Wake for ComesAgain {
+        fn wake(self: Arc<Self>) {
+            assert_eq!(self.0.write(part(7)).now_or_never(), None);
+        }
+    }
+
+    #[test]
+    fn a_sender_that_comes_again_at_once_is_not_refused_for_the_same_reason() {
+        let queue = WriteQueue::default();
+        let waker = Waker::from(Arc::new(ComesAgain(queue.clone())));
+        let mut context = Context::from_waker(&waker);
+        let mut first = std::pin::pin!(queue.write(part(100)));
+        assert!(first.as_mut().poll(&mut context).is_pending());
+        queue.refuse_all(&Outcome::NotLeader(None));
+        assert_eq!(first.poll(&mut context), Poll::Ready(Outcome::NotLeader(None)));
+        assert_eq!((queue.waiting_bytes(), queue.take().len()), (7, 1));
     }
 }

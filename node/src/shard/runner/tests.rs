@@ -70,7 +70,8 @@ async fn c5_a_shard_whose_time_is_far_behind_judges_nothing_and_lets_senders_com
     let outcome = local.queue.write(part(1)).await;
     assert!(matches!(&outcome, Outcome::Unavailable(why) if why.contains("ms behind")), "{outcome:?}");
     confirm(&meta, &*clock);
-    assert!(matches!(local.queue.write(part(1)).await, Outcome::Applied(_)));
+    let outcome = local.queue.write(part(1)).await;
+    assert!(matches!(outcome, Outcome::Applied(_)), "{outcome:?}");
     runner.abort();
     groups.shutdown().await.unwrap();
 }
