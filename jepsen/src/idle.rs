@@ -130,7 +130,7 @@ async fn until_led(client: &Client) -> Result<u64, RunError> {
     while node < client.nodes() {
         let status = client.status(node).await;
         match status {
-            Ok(status) if status.groups_at_target == status.groups && status.changes == 0 && status.leaderless.is_empty() => {
+            Ok(status) if status.is_settled() && status.leaderless.is_empty() => {
                 groups = status.groups;
                 node += 1;
             }

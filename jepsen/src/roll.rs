@@ -191,7 +191,7 @@ async fn is_whole(shared: &Shared) -> bool {
     let (mut committed, mut applied) = (Vec::new(), Vec::new());
     for node in 0..shared.client.nodes() {
         let Ok(status) = shared.client.status(node).await else { return false };
-        if status.groups_at_target < status.groups || status.changes > 0 || !status.leaderless.is_empty() || !status.silent.is_empty() {
+        if !status.is_settled() || !status.leaderless.is_empty() || !status.silent.is_empty() {
             return false;
         }
         let Ok(text) = shared.client.metrics(node).await else { return false };

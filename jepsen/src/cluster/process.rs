@@ -257,14 +257,24 @@ fn send(process: &Process, signal: Signal) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::Setup;
+    use std::path::Path;
+
+    /// A node that refuses to start as long as there is what it stored, unless that holds `wait`.
+    const REFUSES: &str = "[ -e \"$3\" ] || exec sleep 60\n[ -e \"$3/wait\" ] && exec sleep 60\necho Corruption; exit 1";
+
+    /// A cluster whose nodes are a shell script, with the data directory as `$3`.
+    async fn scripted(dir: &Path, nodes: usize, script: &str) -> Cluster {
+        let (text, binary) = (dir.join("node.sh"), dir.join("node"));
+        std::fs::write(&text, format!("#!/bin/sh\n{script}\n")).unwrap();
+        // A file that this process writes is busy, and cannot be run, while a child that another test has forked still holds it open.
+        assert!(Command::new("install").arg(text).arg(&binary).status().await.unwrap().success());
+        Cluster::prepare(Setup { nodes, binary, out: dir.into(), ..Setup::default() }).await.unwrap()
+    }
 
     #[tokio::test]
     async fn a_node_that_ends_by_itself_is_a_finding_and_a_killed_one_is_not() {
         let dir = tempfile::tempdir().unwrap();
-        let script = dir.path().join("node");
-        std::fs::write(&script, "#!/bin/sh\necho started \"$@\"\ncase \"$3\" in *node-1/data) exit 7;; esac\nexec sleep 60\n").unwrap();
-        std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-        let cluster = Cluster::prepare(Setup { nodes: 2, binary: script, out: dir.path().into(), ..Setup::default() }).await.unwrap();
+        let cluster = scripted(dir.path(), 2, "echo started \"$@\"\ncase \"$3\" in *node-1/data) exit 7;; esac\nexec sleep 60").await;
         let findings = Findings::default();
         for node in 0..2 {
             cluster.start(node).await.unwrap();
@@ -288,15 +298,7 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_refuses_damaged_files_is_no_finding_and_gets_an_empty_disk_even_if_it_was_started_again() {
         let dir = tempfile::tempdir().unwrap();
-        let script = dir.path().join("node");
-        // Refuses as long as there is what it stored.
-        std::fs::write(
-            &script,
-            "#!/bin/sh\n[ -e \"$3\" ] || exec sleep 60\n[ -e \"$3/wait\" ] && exec sleep 60\necho Corruption; exit 1\n",
-        )
-        .unwrap();
-        std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-        let cluster = Cluster::prepare(Setup { nodes: 1, binary: script, out: dir.path().into(), ..Setup::default() }).await.unwrap();
+        let cluster = scripted(dir.path(), 1, REFUSES).await;
         let (findings, data) = (Findings::default(), cluster.specs()[0].data.clone());
         std::fs::create_dir(&data).unwrap();
         cluster.note_damage(0, true);
@@ -315,5 +317,27 @@ mod tests {
         assert_eq!(cluster.replace_refused().await, Ok(vec![0]));
         assert!(!data.exists() && cluster.damaged().is_none() && findings.is_clean());
         assert!(cluster.is_running(0).await && cluster.pid(0).await != early);
+    }
+
+    #[tokio::test]
+    async fn nodes_that_crashed_or_refused_their_files_are_revived() {
+        let dir = tempfile::tempdir().unwrap();
+        let crashes_once = r#"case "$3" in *node-2/data) mkdir "$3" && exit 7; exec sleep 60;; esac"#;
+        let cluster = scripted(dir.path(), 2, &format!("{crashes_once}\n{REFUSES}")).await;
+        let (findings, data) = (Findings::default(), [0, 1].map(|node| &cluster.specs()[node].data));
+        std::fs::create_dir(data[0]).unwrap();
+        cluster.note_damage(0, true);
+        for node in 0..2 {
+            cluster.start(node).await.unwrap();
+        }
+        let both_ended = async {
+            while cluster.excused_ends(0) == 0 || findings.is_clean() {
+                cluster.revive(&findings).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(STOP_GRACE, both_ended).await.unwrap();
+        assert!(cluster.is_running(0).await && cluster.is_running(1).await);
+        assert_eq!((data.map(|data| data.exists()), findings.count(Breach::Crash)), ([false, true], 1));
     }
 }

@@ -150,7 +150,7 @@ impl Nemesis {
         let gone = lost.is_none_or(|lost| at_home.contains(&lost) || stores.iter().all(|s| s.id != lost || s.replicas == 0));
         let joined = at_home.iter().all(|id| stores.iter().any(|s| s.id == *id));
         let Ok(status) = self.shared.client.status(0).await else { return false };
-        gone && joined && status.groups_at_target == status.groups && status.changes == 0
+        gone && joined && status.is_settled()
     }
 
     async fn move_replica(self: &Arc<Self>, dice: &mut Dice) -> Attempt {
