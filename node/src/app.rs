@@ -256,6 +256,7 @@ fn raft_config<H: Host>(config: &Config, host: &H, shares: &Shares, (seal, disk_
         election_min: config.cluster.heartbeat * 2,
         election_max: config.cluster.heartbeat * 4,
         fatal: host.fatal(),
+        tap: host.tap(),
         hibernate_after: config.cluster.hibernate_after,
         ..RaftConfig::default()
     }

@@ -5,7 +5,7 @@ use crate::up;
 use model::Clock;
 use model::clock::SystemClock;
 use raft::transport::{Dialer, limit_stalls};
-use raft::{FatalHandler, LogEngine, OpenError, RocksEngine, RocksOptions};
+use raft::{FatalHandler, LogEngine, MachineTap, OpenError, RocksEngine, RocksOptions};
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -75,6 +75,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// What happens when it is no longer known what is durable.
     fn fatal(&self) -> FatalHandler;
+
+    /// Who watches the state machines: nobody, outside of a simulation.
+    fn tap(&self) -> MachineTap {
+        MachineTap::default()
+    }
 }
 
 /// The machine that this process runs on.

@@ -1,6 +1,8 @@
 //! Settings of all groups of a process. Plain values; who reads flags and files is `node`.
 
 use crate::error::{FatalError, GroupError};
+use crate::groups::GroupSpec;
+use crate::state_machine::StateMachine;
 use model::limits;
 use model::planted::{self, Bug};
 use model::seal::Seal;
@@ -40,6 +42,32 @@ impl fmt::Debug for FatalHandler {
     }
 }
 
+type Wrap = dyn Fn(&GroupSpec, Arc<dyn StateMachine>) -> Arc<dyn StateMachine> + Send + Sync;
+
+/// What stands between each group and its state machine: by default nothing. A simulation sees through it what is applied.
+#[derive(Clone, Default)]
+pub struct MachineTap(Option<Arc<Wrap>>);
+
+impl MachineTap {
+    /// Has `wrap` called whenever a replica is opened, before its log is touched; the group drives what it returns.
+    pub fn new(wrap: impl Fn(&GroupSpec, Arc<dyn StateMachine>) -> Arc<dyn StateMachine> + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(wrap)))
+    }
+
+    pub(crate) fn around(&self, spec: &GroupSpec, machine: Arc<dyn StateMachine>) -> Arc<dyn StateMachine> {
+        match &self.0 {
+            Some(wrap) => wrap(spec, machine),
+            None => machine,
+        }
+    }
+}
+
+impl fmt::Debug for MachineTap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("MachineTap")
+    }
+}
+
 /// Settings shared by all groups of a process.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
@@ -71,6 +99,8 @@ pub struct RaftConfig {
     pub snapshot_bytes_per_second: u64,
     /// What to do when durability is no longer known.
     pub fatal: FatalHandler,
+    /// What stands between each group and its state machine.
+    pub tap: MachineTap,
     /// Seals and opens what the log stores.
     pub seal: Seal,
     /// Set by the owner while the disk has too little room: entries of leaders elsewhere are then refused before anything is written.
@@ -94,6 +124,7 @@ impl Default for RaftConfig {
             apply_threads: std::thread::available_parallelism().map_or(1, usize::from),
             snapshot_bytes_per_second: 32 << 20,
             fatal: FatalHandler::default(),
+            tap: MachineTap::default(),
             disk_full: Arc::default(),
             seal: Seal::identity(),
         }

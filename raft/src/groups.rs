@@ -208,6 +208,7 @@ impl Groups {
             }
             opening.push(spec.shard);
         }
+        let state_machine = self.config.tap.around(&spec, state_machine);
         let opened = self.start(spec, state_machine).await;
         match &opened {
             Ok(group) => {

@@ -41,7 +41,7 @@ pub mod transport;
 mod types;
 
 pub use barrier::Barrier;
-pub use config::{FatalHandler, RaftConfig};
+pub use config::{FatalHandler, MachineTap, RaftConfig};
 pub use error::{
     BarrierError, FatalError, GroupError, Halt, HaltedReplica, HelloError, Leader, LossCause, LostReplica, MembershipError, OpenError,
     ProposeError, StateMachineError, TransportError, WaitError,

@@ -3,12 +3,12 @@
 use crate::random::Random;
 use crate::watch::{Event, Watch};
 use bytes::Bytes;
-use model::{ReplicaId, ShardId, StoreId};
+use model::{ReplicaId, StoreId};
 use parking_lot::Mutex;
 use raft::{LogEngine, LogLoss, LogOp, MemoryEngine, StateTag};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 /// How long syncs take.
 #[derive(Clone, Debug)]
@@ -22,23 +22,10 @@ struct Pace {
 /// The disk of one store's log.
 #[derive(Debug)]
 pub struct LogDisk {
-    store: StoreId,
-    watch: Watch,
+    pub(crate) store: StoreId,
+    pub(crate) watch: Watch,
     engine: Arc<MemoryEngine>,
     pace: Arc<Mutex<Pace>>,
-    /// Tells the group of a replica that the watcher does not know yet.
-    groups: Option<Groups>,
-}
-
-type GroupOf = dyn Fn(ReplicaId) -> ShardId + Send + Sync;
-
-#[derive(Clone)]
-struct Groups(Arc<GroupOf>);
-
-impl fmt::Debug for Groups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Groups")
-    }
 }
 
 impl LogDisk {
@@ -46,14 +33,7 @@ impl LogDisk {
     #[must_use]
     pub fn new(store: StoreId, watch: Watch, random: Random, usual_ms: u64) -> Arc<Self> {
         let pace = Pace { random, usual_ms, slow_ms: None };
-        Arc::new(Self { store, watch, engine: MemoryEngine::new(), pace: Arc::new(Mutex::new(pace)), groups: None })
-    }
-
-    /// The same for a store whose replicas are not registered: `group_of` tells their groups.
-    #[must_use]
-    pub fn with_groups(self: Arc<Self>, group_of: impl Fn(ReplicaId) -> ShardId + Send + Sync + 'static) -> Arc<Self> {
-        let (watch, engine, pace) = (self.watch.clone(), Arc::clone(&self.engine), Arc::clone(&self.pace));
-        Arc::new(Self { store: self.store, watch, engine, pace, groups: Some(Groups(Arc::new(group_of))) })
+        Arc::new(Self { store, watch, engine: MemoryEngine::new(), pace: Arc::new(Mutex::new(pace)) })
     }
 
     /// Cuts the power: a random number of the batches that were not synced survive. Returns what the next start finds.
@@ -70,15 +50,14 @@ impl LogDisk {
             watcher.world.crashed(self.store, kept);
             watcher.see(&Event::Crashed(self.store));
         });
-        Arc::new(Self { store: self.store, watch: self.watch.clone(), engine, pace: Arc::clone(&self.pace), groups: self.groups.clone() })
+        Arc::new(Self { store: self.store, watch: self.watch.clone(), engine, pace: Arc::clone(&self.pace) })
     }
 
     /// Another disk in its place, with nothing on it.
     #[must_use]
     pub fn replaced(&self) -> Arc<Self> {
         self.watch.with(|watcher| watcher.world.emptied(self.store));
-        let (watch, pace, groups) = (self.watch.clone(), Arc::clone(&self.pace), self.groups.clone());
-        Arc::new(Self { store: self.store, watch, engine: MemoryEngine::new(), pace, groups })
+        Arc::new(Self { store: self.store, watch: self.watch.clone(), engine: MemoryEngine::new(), pace: Arc::clone(&self.pace) })
     }
 
     /// Makes syncs take up to `slow_ms`; `None` makes them usual again.
@@ -100,29 +79,9 @@ impl LogDisk {
     }
 }
 
-fn replica_of(op: &LogOp) -> ReplicaId {
-    match op {
-        LogOp::PutEntry { replica, .. }
-        | LogOp::Truncate { replica, .. }
-        | LogOp::Purge { replica, .. }
-        | LogOp::PutState { replica, .. }
-        | LogOp::Destroy { replica } => *replica,
-    }
-}
-
 impl LogEngine for LogDisk {
     fn write(&self, ops: &[LogOp], sync: bool) -> io::Result<()> {
         self.engine.write(ops, sync)?;
-        if let Some(Groups(group_of)) = &self.groups {
-            let unknown: Vec<ReplicaId> = self.watch.with(|watcher| {
-                let replicas = ops.iter().map(replica_of);
-                replicas.filter(|replica| !watcher.world.groups.contains_key(replica)).collect()
-            });
-            for replica in unknown {
-                let shard = group_of(replica);
-                self.watch.with(|watcher| watcher.world.register(replica, shard, self.store));
-            }
-        }
         self.watch.with(|watcher| {
             if !ops.is_empty() {
                 watcher.write(self.store, ops);

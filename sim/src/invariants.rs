@@ -34,15 +34,6 @@ pub trait Invariant: fmt::Debug + Send {
 /// All rules, fresh.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Invariant>> {
-    let mut all = of_logs();
-    all.push(Box::<monotone_state::MonotoneState>::default());
-    all.push(Box::<purge_behind_checkpoint::PurgeBehindCheckpoint>::default());
-    all
-}
-
-/// Those that need no word of the state machines.
-#[must_use]
-pub fn of_logs() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<election_safety::ElectionSafety>::default(),
         Box::<log_matching::LogMatching>::default(),
@@ -56,5 +47,7 @@ pub fn of_logs() -> Vec<Box<dyn Invariant>> {
         Box::<leader_vote_is_durable::LeaderVoteIsDurable>::default(),
         Box::<log_is_contiguous::LogIsContiguous>::default(),
         Box::<membership_steps::MembershipSteps>::default(),
+        Box::<monotone_state::MonotoneState>::default(),
+        Box::<purge_behind_checkpoint::PurgeBehindCheckpoint>::default(),
     ]
 }

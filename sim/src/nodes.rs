@@ -5,6 +5,7 @@ mod client;
 mod control;
 mod host;
 mod http;
+mod machine;
 pub mod oracle;
 mod requests;
 mod rest;

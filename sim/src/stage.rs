@@ -140,5 +140,9 @@ pub fn run(scenario: &mut impl Scenario) -> Report {
         scenario.converge();
     }
     let told = scenario.told();
+    let watch = &scenario.stage().watch;
+    if told.acknowledged > 0 && watch.with(|watcher| watcher.applied_count) == 0 {
+        watch.fail("coverage: writes were acknowledged, and no entry was seen applied".to_owned());
+    }
     scenario.stage().report(told, &faults)
 }

@@ -5,8 +5,9 @@ use crate::trace::Trace;
 use crate::world::{Change, World};
 use model::{LogPoint, ReplicaId, StoreId};
 use parking_lot::Mutex;
-use raft::{GroupStatus, LogOp};
+use raft::{AppliedEntry, GroupStatus, LogOp};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// What happened.
 #[derive(Debug)]
@@ -61,6 +62,15 @@ pub enum Event<'e> {
     },
 }
 
+impl Event<'_> {
+    /// That `replica` applies `entry`.
+    #[must_use]
+    pub fn applied(replica: ReplicaId, entry: &AppliedEntry) -> Self {
+        let hash = if entry.payload.is_empty() { 0 } else { xxh3_64(&entry.payload) | 1 };
+        Self::Applied { replica, point: entry.point, hash }
+    }
+}
+
 /// What all parts of a simulation report to.
 #[derive(Debug)]
 pub struct Watcher {
@@ -70,6 +80,8 @@ pub struct Watcher {
     pub trace: Trace,
     /// The first rule that was broken.
     pub violation: Option<String>,
+    /// Entries that were seen applied, by all replicas. Without any, most rules hold whatever happens.
+    pub applied_count: u64,
     invariants: Vec<Box<dyn Invariant>>,
 }
 
@@ -81,13 +93,8 @@ impl Watch {
     /// Begins to watch; `keep` keeps the trace's lines.
     #[must_use]
     pub fn new(keep: bool) -> Self {
-        Self::with_invariants(keep, invariants::all())
-    }
-
-    /// The same with other rules.
-    #[must_use]
-    pub fn with_invariants(keep: bool, invariants: Vec<Box<dyn Invariant>>) -> Self {
-        let watcher = Watcher { world: World::default(), trace: Trace::new(keep), violation: None, invariants };
+        let (world, trace) = (World::default(), Trace::new(keep));
+        let watcher = Watcher { world, trace, violation: None, applied_count: 0, invariants: invariants::all() };
         Self(Arc::new(Mutex::new(watcher)))
     }
 
@@ -129,7 +136,8 @@ impl Watcher {
                 self.trace.line(|| format!("{event:?}"));
             }
             Event::Opened { .. } | Event::Crashed(_) => self.trace.line(|| format!("{event:?}")),
-            Event::Writing { .. } | Event::Synced(_) | Event::Applied { .. } | Event::Status { .. } => {}
+            Event::Applied { .. } => self.applied_count += 1,
+            Event::Writing { .. } | Event::Synced(_) | Event::Status { .. } => {}
         }
         for violation in broken {
             self.fail(violation);

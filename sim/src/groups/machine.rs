@@ -8,7 +8,6 @@ use model::{LogPoint, ReplicaId};
 use parking_lot::Mutex;
 use raft::{AppliedEntry, Durable, SnapshotSink, SnapshotSource, Staged, StateMachine, StateMachineError};
 use std::sync::Arc;
-use xxhash_rust::xxh3::xxh3_64;
 
 /// Operations in one block of a snapshot.
 const BLOCK_OPS: usize = 64;
@@ -124,8 +123,7 @@ impl StateMachine for ListMachine {
     fn apply(&self, batch: Vec<AppliedEntry>) -> Result<Vec<Bytes>, StateMachineError> {
         let mut answers = Vec::with_capacity(batch.len());
         for entry in batch {
-            let hash = if entry.payload.is_empty() { 0 } else { xxh3_64(&entry.payload) | 1 };
-            self.watch.see(&Event::Applied { replica: self.replica, point: entry.point, hash });
+            self.watch.see(&Event::applied(self.replica, &entry));
             let mut state = self.state.lock();
             state.applied = Some(entry.point);
             if let Some(membership) = entry.membership {

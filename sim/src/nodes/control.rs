@@ -8,7 +8,6 @@ use super::work;
 use crate::clock::SimClock;
 use crate::disk::LogDisk;
 use crate::faults::Cluster;
-use crate::invariants;
 use crate::network::host_of;
 use crate::plan::{Fault, Plan};
 use crate::random::Random;
@@ -40,7 +39,7 @@ pub(super) struct Control {
 impl Control {
     fn new(plan: Plan, directory: &Path, keep_trace: bool) -> Result<Self, String> {
         let requests = Requests::new(&plan);
-        let stage = Stage::new(plan, Watch::with_invariants(keep_trace, invariants::of_logs()));
+        let stage = Stage::new(plan, Watch::new(keep_trace));
         let mut control = Self { stage, stores: BTreeMap::new(), requests };
         for id in (1..=control.stage.plan.stores).map(StoreId) {
             let store = Arc::new(Store::new(id, &control.stage.plan, control.stage.watch.clone(), directory)?);
@@ -80,9 +79,7 @@ impl Control {
         }
     }
 
-    /// Shows what the groups tell of themselves, where it agrees with their disks: what a node tells is a moment old, and a replica may have
-    /// applied what its slow disk does not have yet, so what it applied cannot be read from there. The oracle judges what clients see, and
-    /// at rest replicas are compared.
+    /// Shows what the groups tell of themselves, where it agrees with their disks: what a node tells is a moment old.
     fn look(&mut self) {
         for (boot, status) in self.stores.values().flat_map(|store| store.statuses()).collect::<Vec<_>>() {
             let vote = self.stage.watch.with(|watcher| watcher.world.replica(status.replica).and_then(|seen| seen.live.vote));

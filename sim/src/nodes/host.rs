@@ -1,5 +1,6 @@
 //! The machine that a simulated node runs on.
 
+use super::machine;
 use crate::clock::SimClock;
 use crate::disk::LogDisk;
 use crate::network::{self, Accepted};
@@ -8,7 +9,7 @@ use node::config::Address;
 use node::host::{Host, Listen};
 use parking_lot::Mutex;
 use raft::transport::Dialer;
-use raft::{FatalHandler, LogEngine, OpenError, RocksOptions};
+use raft::{FatalHandler, LogEngine, MachineTap, OpenError, RocksOptions};
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -59,5 +60,9 @@ impl Host for SimHost {
         FatalHandler::new(move |error| {
             fatal.lock().get_or_insert_with(|| error.to_string());
         })
+    }
+
+    fn tap(&self) -> MachineTap {
+        machine::tap(Arc::clone(&self.log))
     }
 }

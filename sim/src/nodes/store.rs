@@ -19,8 +19,6 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Replica ids of the meta group's founders are below this.
-const FIRST_GIVEN_REPLICA: u64 = 1024;
 /// Work that may wait for a node.
 const INSIDE_WAITING_MAX: usize = 16;
 
@@ -54,13 +52,11 @@ pub(super) struct Store {
 impl Store {
     /// One with empty disks; its database of chunks is below `directory`.
     pub(super) fn new(id: StoreId, plan: &Plan, watch: Watch, directory: &Path) -> Result<Self, String> {
-        let running = Arc::<Mutex<Option<Running>>>::default();
         let pace = Random::new(plan.seed, &format!("disk {id}"));
-        let log = LogDisk::new(id, watch, pace, plan.sync_ms_max).with_groups(group_of(Arc::clone(&running)));
         Ok(Self {
             clock: SimClock::default(),
-            log: Mutex::new(log),
-            running,
+            log: Mutex::new(LogDisk::new(id, watch, pace, plan.sync_ms_max)),
+            running: Arc::default(),
             fatal: Arc::default(),
             boots: Mutex::default(),
             known_as: Arc::default(),
@@ -195,16 +191,4 @@ fn config(data: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> {
     let matches = Flags::augment_args(clap::Command::new("sim")).try_get_matches_from(arguments).map_err(|error| error.to_string())?;
     let flags = Flags::from_arg_matches(&matches).map_err(|error| error.to_string())?;
     Config::load(&flags, &FileArgs { path: None, check: false }).map(|(config, _)| config).map_err(|error| error.to_string())
-}
-
-/// The group of a replica that a store writes for.
-fn group_of(running: Arc<Mutex<Option<Running>>>) -> impl Fn(ReplicaId) -> ShardId + Send + Sync {
-    move |replica| {
-        if replica.0 < FIRST_GIVEN_REPLICA {
-            return ShardId::META;
-        }
-        let running = running.lock();
-        let groups = running.iter().flat_map(|running| running.node.groups.list());
-        groups.into_iter().find(|group| group.replica() == replica).map_or(ShardId(u64::MAX), |group| group.shard())
-    }
 }
