@@ -1,8 +1,11 @@
 //! What is applied anywhere is durable on a majority of the voters.
+//!
+//! A replica that was destroyed counts with what it had synced by then: when a whole shard goes, its answer may still be on the way to a leader
+//! that goes a moment later.
 
 use super::Invariant;
 use crate::watch::Event;
-use crate::world::{Change, World};
+use crate::world::{Change, ReplicaSeen, World};
 use model::{LogPoint, ReplicaId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,19 +17,18 @@ pub(super) struct CommittedOnQuorum {
     voters: BTreeMap<ShardId, Vec<BTreeSet<ReplicaId>>>,
     /// Memberships that stand in any log, behind what is applied.
     pending: BTreeMap<ShardId, BTreeMap<LogPoint, Vec<BTreeSet<ReplicaId>>>>,
+    destroyed: BTreeMap<ReplicaId, ReplicaSeen>,
 }
 
-fn is_durable(world: &World, replica: ReplicaId, point: LogPoint) -> bool {
-    world.replica(replica).is_some_and(|seen| {
-        let in_checkpoint = seen.checkpoint.is_some_and(|checkpoint| checkpoint.index >= point.index);
-        // What is purged is in a synced checkpoint, whenever the purge itself is synced.
-        let is_purged = seen.live.purged.is_some_and(|purged| purged.index >= point.index);
-        in_checkpoint || is_purged || seen.durable.holds(point)
-    })
+fn is_durable(seen: &ReplicaSeen, point: LogPoint) -> bool {
+    let in_checkpoint = seen.checkpoint.is_some_and(|checkpoint| checkpoint.index >= point.index);
+    // What is purged is in a synced checkpoint, whenever the purge itself is synced.
+    let is_purged = seen.live.purged.is_some_and(|purged| purged.index >= point.index);
+    in_checkpoint || is_purged || seen.durable.holds(point)
 }
 
-fn on_majority(world: &World, voters: &[BTreeSet<ReplicaId>], point: LogPoint) -> bool {
-    voters.iter().all(|set| set.iter().filter(|replica| is_durable(world, **replica, point)).count() * 2 > set.len())
+fn on_majority(voters: &[BTreeSet<ReplicaId>], holds: impl Fn(&ReplicaId) -> bool) -> bool {
+    voters.iter().all(|set| set.iter().filter(|replica| holds(replica)).count() * 2 > set.len())
 }
 
 impl Invariant for CommittedOnQuorum {
@@ -40,6 +42,11 @@ impl Invariant for CommittedOnQuorum {
         {
             self.pending.entry(world.group_of(*replica)).or_default().insert(entry.point, voters.clone());
         }
+        if let Event::Writing { replica, change: Change::Destroy } = event
+            && let Some(seen) = world.replica(*replica)
+        {
+            self.destroyed.entry(*replica).or_insert_with(|| seen.clone());
+        }
         let Event::Applied { replica, point, .. } = event else { return Ok(()) };
         let shard = world.group_of(*replica);
         if self.applied.get(&shard).is_some_and(|applied| *applied >= point.index) {
@@ -52,7 +59,10 @@ impl Invariant for CommittedOnQuorum {
         let known = self.voters.get(&shard);
         let next: Option<Vec<_>> = known.filter(|voters| voters.len() > 1).and_then(|voters| Some(vec![voters.last()?.clone()]));
         let mut memberships = known.into_iter().chain(&next).chain(pending.values()).peekable();
-        let is_durable = memberships.peek().is_none() || memberships.any(|voters| on_majority(world, voters, *point));
+        let has_synced = |replica: &ReplicaId| {
+            world.replica(*replica).into_iter().chain(self.destroyed.get(replica)).any(|seen| is_durable(seen, *point))
+        };
+        let is_durable = memberships.peek().is_none() || memberships.any(|voters| on_majority(voters, has_synced));
         if let Some(voters) = pending.remove(point) {
             self.voters.insert(shard, voters);
         }

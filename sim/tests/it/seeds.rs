@@ -97,3 +97,8 @@ fn a_replica_that_comes_while_the_last_is_destroyed_stays() {
 fn a_leader_may_sync_a_later_vote_before_it_tells_that_it_follows() {
     hold(1322, 1, &["--storm", "20"]);
 }
+
+#[test]
+fn a_shard_that_goes_may_apply_what_a_destroyed_replica_had_synced() {
+    hold(1498, 1, &["--storm", "10", "--nodes"]);
+}
