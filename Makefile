@@ -12,6 +12,9 @@ override FLOTILLA_CONFORMANCE := $(abspath $(FLOTILLA_CONFORMANCE))
 export FLOTILLA_CONFORMANCE
 endif
 
+# Prefix for commands that compile: it points cargo at the prebuilt RocksDB, if one can be had.
+WITH_ROCKSDB := scripts/with-rocksdb
+
 RELEASE := $(abspath $(CARGO_TARGET_DIR))/release
 NODES ?= 3
 HTTP_PORT ?= 9480
@@ -28,22 +31,22 @@ help: ## Show what can be made
 	@grep -E '^[a-z]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 10
 
 run: build ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA= and UP_FLAGS= change it
-	@exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec .ci/welcome)
+	@exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
 
 test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need recorded facts
-	@.ci/test
+	@$(WITH_ROCKSDB) scripts/test
 
 # The same packages as `make test`, so that neither compiles again what the other has.
 build: install
-	cargo build --release --locked --workspace --bins
+	$(WITH_ROCKSDB) cargo build --release --locked --workspace --bins
 
 install:
-	@.ci/install
+	@scripts/install
 
 lint: install ## Check format, lints and documentation; changes nothing
 	cargo fmt --all --check
-	cargo clippy --release --locked --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc --release --locked --workspace --no-deps
+	$(WITH_ROCKSDB) cargo clippy --release --locked --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(WITH_ROCKSDB) cargo doc --release --locked --workspace --no-deps
 
 fmt: ## Format all code
 	cargo fmt --all

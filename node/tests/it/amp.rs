@@ -4,13 +4,13 @@ use crate::local::Up;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Runs a script of `tests/clients` with the Python that `.ci/clients` set up, on the cluster's URLs. Scripts bound their own time.
+/// Runs a script of `tests/clients` with the Python that `scripts/clients` set up, on the cluster's URLs. Scripts bound their own time.
 pub(crate) fn run(script: &str, up: &Up, env: &[(&str, &str)]) {
     let python = PathBuf::from(std::env::var("FLOTILLA_CLIENTS").expect("FLOTILLA_CLIENTS names a Python that has boto3"));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(script);
     let mut command = Command::new(&python);
     command.arg(script).args(up.urls()).envs(env.iter().copied()).env("PYTHONDONTWRITEBYTECODE", "1");
-    for (name, program) in [("AWS_CLI", "aws"), ("PROMETHEUS", "prometheus")] {
+    for (name, program) in [("AWS_CLI", "aws"), ("AWSCURL", "awscurl"), ("PROMETHEUS", "prometheus"), ("VMAGENT", "vmagent")] {
         command.env(name, python.with_file_name(program));
     }
     let output = command.output().unwrap();
