@@ -68,6 +68,17 @@ impl Trust {
     }
 }
 
+/// Returns a warning if the system has no CA certificates, as in a minimal container image. Reads files.
+#[must_use]
+pub fn system_trust_warning() -> Option<String> {
+    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().ok()?;
+    builder.with_native_roots().is_err().then(|| {
+        "the system has no CA certificates, so HTTPS requests to KMS, Vault and OIDC issuers fail unless a CA file is configured; \
+         install the package ca-certificates or set SSL_CERT_FILE"
+            .to_owned()
+    })
+}
+
 /// How a caller shows who it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Credentials {

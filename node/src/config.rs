@@ -8,6 +8,7 @@
 //! through Raft: of such things a setting only says what a new cluster begins with.
 
 mod address;
+mod cgroup;
 mod cli;
 mod error;
 mod features;
@@ -38,6 +39,7 @@ pub use machine::Machine;
 pub use resolve::Effective;
 pub use settings::{Flags, Setting};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
+pub(crate) use value::read_text;
 pub use value::{CorsOrigin, ValueError};
 
 /// Everything that a node is told at its start.
@@ -281,7 +283,7 @@ pub enum LogLevel {
 
 impl LogLevel {
     fn parse(text: &str) -> Result<Self, ValueError> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "debug" => Ok(LogLevel::Debug),
             "info" => Ok(LogLevel::Info),
             "warn" => Ok(LogLevel::Warn),
@@ -302,7 +304,7 @@ pub enum LogFormat {
 
 impl LogFormat {
     fn parse(text: &str) -> Result<Self, ValueError> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "logfmt" => Ok(LogFormat::Logfmt),
             "json" => Ok(LogFormat::Json),
             _ => Err(ValueError::Word { text: text.to_owned(), expected: "logfmt, json" }),

@@ -42,7 +42,8 @@ impl Listen for TcpListener {
         let (stream, peer) = TcpListener::accept(self).await?;
         // Requests are small and waited for. A socket that refuses the option is closed already; serving it finds out.
         let _ = stream.set_nodelay(true);
-        Ok((stream, peer))
+        // A listener for both families reports an IPv4 peer as `::ffff:a.b.c.d`.
+        Ok((stream, SocketAddr::new(peer.ip().to_canonical(), peer.port())))
     }
 
     fn limit_stalls(&self) -> io::Result<()> {

@@ -44,3 +44,4 @@ pub mod routes;
 pub mod serve;
 pub mod text_api;
 pub mod tsdb_api;
+pub(crate) mod user_json;

@@ -8,7 +8,7 @@ use node::app;
 use node::config::{Cli, Command, Config, ServeArgs, is_allocator_told};
 use node::probe::{Target, check};
 use node::signals::StopOn;
-use node::{ctl, memory, telemetry, up};
+use node::{client, ctl, memory, telemetry, up};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -36,16 +36,19 @@ fn serve(args: &ServeArgs) -> ExitCode {
     match Config::load(&args.flags, &args.file) {
         Err(error) => fail(EXIT_USAGE, &error),
         Ok((_, effective)) if args.file.check => say(format_args!("{effective}")),
-        Ok((config, _)) => run(args, config, unchanged),
+        Ok((config, effective)) => run(args, config, &effective.warnings, unchanged),
     }
 }
 
-fn run(args: &ServeArgs, config: Config, unchanged: Option<std::io::Error>) -> ExitCode {
+fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<std::io::Error>) -> ExitCode {
     if let Some(Err(error)) = args.supervisor_pid.map(up::die_with_supervisor) {
         return fail(1, &error);
     }
     if let Err(error) = telemetry::init(&config.log, &config.node.name) {
         return fail(1, &error);
+    }
+    for warning in warnings.iter().cloned().chain(client::system_trust_warning()) {
+        tracing::warn!("{warning}");
     }
     if let Some(error) = unchanged {
         tracing::warn!(%error, "the allocator's options stay as they are");

@@ -77,7 +77,7 @@ pub async fn change(node: &Node, kind: &str, request: Request<Body>) -> Result<R
     let (head, body) = request.into_parts();
     let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let fields: Map<String, Value> =
-        if bytes.is_empty() { Map::new() } else { serde_json::from_slice(&bytes).map_err(ApiError::bad_data)? };
+        if bytes.is_empty() { Map::new() } else { crate::http::user_json::parse(&bytes).map_err(ApiError::bad_data)? };
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
     if node.meta.get().level < LEVEL_SERVICE {
         return Err(unavailable("some nodes of the cluster have a binary that cannot do this yet".to_owned()));

@@ -184,7 +184,7 @@ fn read(path: &Path) -> Result<PublicKeys, KeysUnavailable> {
 }
 
 fn text_of(path: &Path) -> Result<String, KeysUnavailable> {
-    std::fs::read_to_string(path).map_err(|source| KeysUnavailable::File { path: path.to_owned(), source })
+    crate::config::read_text(path).map_err(|source| KeysUnavailable::File { path: path.to_owned(), source })
 }
 
 /// What OpenID Connect's discovery tells; only what is needed of it.

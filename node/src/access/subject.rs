@@ -4,6 +4,7 @@ use super::Refusal;
 use crate::http::amp::operation::Operation;
 use crate::http::params::Params;
 use crate::http::routes::{Endpoint, Route, WorkspaceSource};
+use crate::http::user_json;
 use crate::meta::MetaState;
 use auth::action::ResourceType;
 use auth::{Action, Home, Resource};
@@ -94,13 +95,13 @@ impl Subject {
     fn of(asked: &Asked<'_>, workspace: Option<&String>, body: &[u8], home: &Home) -> Self {
         let Asked { action, route, path, head, .. } = *asked;
         // What does not parse is refused later, by whoever serves it.
-        let Tagged { tags: request_tags } = serde_json::from_slice(body).unwrap_or_default();
+        let Tagged { tags: request_tags } = user_json::parse(body).unwrap_or_default();
         let part = |name: &str| path.get(name).cloned().unwrap_or_default();
         let id = workspace.cloned().unwrap_or_default();
         let resource = match action.resource_type() {
             ResourceType::Workspace => home.workspace(&id).into(),
             ResourceType::RuleGroupsNamespace => {
-                let given = || serde_json::from_slice::<Named>(body).ok()?.name;
+                let given = || user_json::parse::<Named>(body).ok()?.name;
                 let name = path.get("name").cloned().or_else(given).unwrap_or_default();
                 home.rule_groups_namespace(&id, &name).into()
             }

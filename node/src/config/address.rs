@@ -62,7 +62,7 @@ impl Address {
         let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
             Some(inner) if inner.parse::<std::net::Ipv6Addr>().is_ok() => inner,
             Some(_) => return Err(AddressError::BadHost { text: owned() }),
-            None if host.is_empty() => "0.0.0.0",
+            None if host.is_empty() => "::",
             None if is_host_name(host) => host,
             None => return Err(AddressError::BadHost { text: owned() }),
         };

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fmt;
 use std::path::Path;
 
-use serde::Deserialize;
-use serde::de::{SeqAccess, Visitor};
-use serde_saphyr::Spanned;
+use yaml::{Dialect, Entry, Node};
 
 use super::settings::{self, ENV_PREFIX, SETTINGS};
 use super::{Fact, Flags, Origin, Problem, Setting};
@@ -29,6 +26,7 @@ const NO_SETTINGS: &[&str] = &[
 pub(super) struct Layers {
     texts: BTreeMap<&'static str, Vec<(Origin, String)>>,
     pub(super) problems: Vec<Problem>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Layers {
@@ -39,42 +37,52 @@ impl Layers {
 
     /// Reads the file and then its text. A missing or unreadable file is a problem: it was asked for by name.
     pub(super) fn add_file(&mut self, path: &Path) {
-        match std::fs::read_to_string(path) {
-            Ok(text) => self.add_yaml(&path.display().to_string(), &text),
+        match std::fs::read(path) {
+            Ok(bytes) => self.add_yaml(&path.display().to_string(), &bytes),
             Err(error) => {
                 self.problem(Origin::File { path: path.display().to_string(), line: 0 }, Fact::Unreadable { reason: error.to_string() })
             }
         }
     }
 
-    /// Reads `section: {name: value}` pairs.
-    pub(super) fn add_yaml(&mut self, path: &str, text: &str) {
+    /// Reads `section: {name: value}` and `section.name: value` pairs.
+    pub(super) fn add_yaml(&mut self, path: &str, bytes: &[u8]) {
         let at = |line| Origin::File { path: path.to_owned(), line };
-        let file = match serde_saphyr::from_str::<Option<FileSections>>(text) {
-            Ok(file) => file.unwrap_or_default(),
-            Err(error) => {
-                let line = error.location().map_or(0, |location| location.line());
-                let reason = error.without_snippet().to_string();
-                return self.problem(at(line), Fact::Yaml { reason });
-            }
+        let document = match yaml::parse(bytes, Dialect::Standard) {
+            Ok(document) => document,
+            Err(error) => return self.problem(at(error.line), Fact::Yaml { reason: error.cause.to_string() }),
         };
-        for (section, values) in file {
-            if !SETTINGS.iter().any(|setting| setting.section() == section) {
-                let line = values.referenced.line();
-                self.problem(at(line), Fact::UnknownKey { key: section, near: None });
-                continue;
+        self.warnings.extend(document.warning().map(|warning| format!("{path}: {warning}")));
+        let Some(sections) = document.root.as_mapping() else {
+            return self.problem(at(document.root.line), Fact::Yaml { reason: "expected a mapping of sections to settings".to_owned() });
+        };
+        for Entry { key: section, line, value } in sections {
+            if section.contains('.') {
+                self.add_file_value(at(*line), section.to_string(), value);
+            } else if !SETTINGS.iter().any(|setting| setting.section() == &**section) {
+                self.problem(at(*line), Fact::UnknownKey { key: section.to_string(), near: None });
+            } else if let Some(entries) = value.as_mapping() {
+                entries.iter().for_each(|entry| self.add_file_value(at(entry.line), format!("{section}.{}", entry.key), &entry.value));
+            } else {
+                self.problem(at(*line), Fact::Yaml { reason: format!("{section} must be a mapping of names to values") });
             }
-            for (name, value) in values.value.unwrap_or_default() {
-                let key = format!("{section}.{name}");
-                let origin = at(value.referenced.line());
-                match settings::by_key(&key) {
-                    Some(setting) => self.text(setting, origin, value.value.0),
-                    None => {
-                        let near = nearest(&key, SETTINGS.iter().map(|setting| setting.key.to_owned()));
-                        self.problem(origin, Fact::UnknownKey { key, near });
-                    }
-                }
-            }
+        }
+    }
+
+    /// Takes a scalar as it is written, and a list of scalars joined by commas. An empty value is the empty text.
+    fn add_file_value(&mut self, origin: Origin, key: String, value: &Node) {
+        let Some(setting) = settings::by_key(&key) else {
+            let near = nearest(&key, SETTINGS.iter().map(|setting| setting.key.to_owned()));
+            return self.problem(origin, Fact::UnknownKey { key, near });
+        };
+        // An empty `auth.enabled` must not count as the decision to run without access control.
+        if value.is_null() && *setting == settings::AUTH_ENABLED {
+            return;
+        }
+        let items = value.as_list().unwrap_or(std::slice::from_ref(value));
+        match items.iter().map(Node::as_text).collect::<Option<Vec<_>>>() {
+            Some(texts) => self.text(setting, origin, texts.join(",")),
+            None => self.problem(origin, Fact::Yaml { reason: format!("{key} must be a single value or a list of values") }),
         }
     }
 
@@ -111,56 +119,6 @@ impl Layers {
     /// Adds a problem.
     pub(super) fn problem(&mut self, origin: Origin, fact: Fact) {
         self.problems.push(Problem { origin, fact });
-    }
-}
-
-type FileSections = BTreeMap<String, Spanned<Option<BTreeMap<String, Spanned<FileText>>>>>;
-
-/// A scalar of the file as text, or a list of scalars joined by commas.
-#[derive(Debug)]
-struct FileText(String);
-
-impl<'de> Deserialize<'de> for FileText {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(FileTextVisitor).map(FileText)
-    }
-}
-
-struct FileTextVisitor;
-
-impl<'de> Visitor<'de> for FileTextVisitor {
-    type Value = String;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a string, a number, true, false or a list of them")
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<String, E> {
-        Ok(text.to_owned())
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<String, A::Error> {
-        let mut joined = Vec::new();
-        while let Some(FileText(text)) = list.next_element()? {
-            joined.push(text);
-        }
-        Ok(joined.join(","))
     }
 }
 

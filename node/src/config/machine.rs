@@ -18,11 +18,10 @@ impl Machine {
     /// Asks the system.
     pub fn read() -> Self {
         let host_name = read_trimmed("/proc/sys/kernel/hostname").filter(|name| super::value::name(name).is_ok());
-        let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-        let limits = limits.iter().filter_map(|path| read_trimmed(path)?.parse().ok());
+        let limit = super::cgroup::memory_limit_bytes(Path::new("/"));
         Machine {
             host_name: host_name.unwrap_or_else(|| "flotilla".to_owned()),
-            memory_bytes: limits.chain(memory_total()).min().unwrap_or(MEMORY_BYTES_UNKNOWN),
+            memory_bytes: limit.into_iter().chain(memory_total()).min().unwrap_or(MEMORY_BYTES_UNKNOWN),
         }
     }
 }

@@ -18,7 +18,11 @@ const MEMORY_BYTES_DEFAULT_MAX: u64 = 4 << 30;
 
 /// What each setting came to: what `--config.check` prints.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effective(Vec<Choice>);
+pub struct Effective {
+    choices: Vec<Choice>,
+    /// What the operator should know, although the node can start.
+    pub warnings: Vec<String>,
+}
 
 /// A setting as it came out: the text that won and the layer that gave it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +35,8 @@ struct Choice {
 impl fmt::Display for Effective {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "configuration is valid")?;
-        self.0.iter().try_for_each(|Choice { setting, text, origin }| {
+        self.warnings.iter().try_for_each(|warning| write!(f, "\nwarning: {warning}"))?;
+        self.choices.iter().try_for_each(|Choice { setting, text, origin }| {
             let text = if keys::SECRETS.contains(setting) && !text.is_empty() { "(not shown)" } else { text };
             write!(f, "\n{} = {text:?}  # {origin}", setting.key)
         })
@@ -103,7 +108,7 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
     check_fit(&mut reader, &config);
     let choices = reader.choices;
     if layers.problems.is_empty() {
-        return Ok((config, Effective(choices)));
+        return Ok((config, Effective { choices, warnings: layers.warnings }));
     }
     layers.problems.sort_by(|a, b| a.origin.cmp(&b.origin));
     Err(ConfigError { problems: layers.problems })

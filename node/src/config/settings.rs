@@ -56,7 +56,7 @@ settings! {
     NODE_DATA = "node.data", "data", "DIR", "data", "Directory of everything that this node stores.";
     NODE_NAME = "node.name", "node-name", "NAME", "", "Name of this node in metrics, logs and cluster status. Default: the host name.";
     NODE_ZONE = "node.zone", "zone", "ZONE", "", "Failure zone of this node; replicas of a shard are spread over zones.";
-    WEB_LISTEN_ADDRESS = "web.listen_address", "web.listen-address", "HOST:PORT", "0.0.0.0:9480", "Where HTTP is served: API, health and /metrics.";
+    WEB_LISTEN_ADDRESS = "web.listen_address", "web.listen-address", "HOST:PORT", ":9480", "Where HTTP is served: API, health and /metrics. Without a host, on every interface, IPv4 and IPv6.";
     WEB_CORS_ORIGIN = "web.cors_origin", "web.cors.origin", "REGEX", ".*", "Origins that browsers may call from: a regular expression that must match the whole origin.";
     WEB_EXTERNAL_URL = "web.external_url", "web.external-url", "URL", "", "Where users reach the cluster, as answers tell them; empty for the address that this node listens on.";
     WEB_TLS = "web.tls", "web.tls", "MODE", "off", "HTTPS: off, optional (HTTP and HTTPS on the same port) or required.";

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
 
+mod file;
+
 use super::layers::Layers;
 use super::*;
 
@@ -20,7 +22,7 @@ struct Given<'a> {
 impl Given<'_> {
     fn resolve(&self) -> Result<(Config, Effective), ConfigError> {
         let mut layers = Layers::default();
-        layers.add_yaml("f.yml", self.yaml);
+        layers.add_yaml("f.yml", self.yaml.as_bytes());
         layers.add_env(self.env.iter().map(|(name, value)| (OsString::from(name), OsString::from(value))));
         let mut flags = serve_args(self.flags).flags;
         // Most tests are about something else than who may do what.
@@ -53,7 +55,7 @@ fn minutes(n: u64) -> Duration {
 fn defaults_are_a_whole_configuration() {
     let config = Given::default().config();
     assert_eq!(config.node, NodeConfig { data: "data".into(), name: "host".to_owned(), zone: String::new() });
-    assert_eq!(config.web.listen_address, Address::new("0.0.0.0", 9480));
+    assert_eq!(config.web.listen_address, Address::new("::", 9480));
     assert!(config.web.cors_origin.is_any() && config.web.cors_origin.allows("https://a.example"));
     assert_eq!(
         config.rpc,
@@ -222,7 +224,7 @@ fn all_problems_are_told_at_once_with_their_place() {
             "flag --initial-nodes: cluster.initial_nodes: \"a:1\" is listed twice",
             "flag --limits.late-window: limits.late_window must not be longer than storage.retention",
             "flag --log.level: log.level: \"loud\" is none of debug, info, warn, error",
-            "flag --rpc.listen-address: 0.0.0.0:9481 is no address that other nodes can dial: give rpc.advertise_address",
+            "flag --rpc.listen-address: [::]:9481 is no address that other nodes can dial: give rpc.advertise_address",
             "flag --storage.max-exemplars: storage.max_exemplars: \"1000001\" is no whole number from 0 to 1000000",
         ]
     );
@@ -454,7 +456,7 @@ fn bytes_are_read_with_binary_and_decimal_units() {
         "",
         "GiB",
         "-1",
-        "1e9",
+        "1e-9",
         "1.2.3",
         "5 apples",
         "99999999999999999999",
@@ -486,7 +488,7 @@ fn addresses_are_read_and_written_alike() {
     for text in ["127.0.0.1:9480", "[::1]:9480", "node-1.flotilla_net:0", "localhost:65535"] {
         assert_eq!(Address::parse(text).unwrap().to_string(), text);
     }
-    assert_eq!(Address::parse(":9480").unwrap(), Address::new("0.0.0.0", 9480));
+    assert_eq!(Address::parse(":9480").unwrap(), Address::new("::", 9480));
     for bad in ["", "9480", "host", "host:", "host:65536", "host:x", "::1:9480", "[host]:1", "a b:1", "http://a:1"] {
         assert!(Address::parse(bad).is_err(), "{bad}");
     }

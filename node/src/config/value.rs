@@ -1,6 +1,7 @@
 //! From the text of a value to its type.
 
 use std::fmt;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -160,6 +161,9 @@ pub(super) fn interval(text: &str) -> Result<Option<Duration>, ValueError> {
 /// Reads a size: a plain number of bytes, or a number with a unit, such as `512MiB` or `1.5GB`.
 pub(super) fn bytes(text: &str) -> Result<u64, ValueError> {
     let bad = || ValueError::Bytes { text: text.to_owned() };
+    if let Some(size) = whole_number(text) {
+        return Ok(size);
+    }
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
     let factor: u64 = match unit.trim_start().to_ascii_lowercase().as_str() {
@@ -209,14 +213,19 @@ pub(super) fn heartbeat(text: &str) -> Result<Duration, ValueError> {
         .ok_or_else(|| ValueError::Heartbeat { text: text.to_owned() })
 }
 
+/// Reads decimal digits, also with leading zeros, or another YAML spelling of a whole number, such as `1e6` or `1_000`.
+fn whole_number<T: TryFrom<u64>>(text: &str) -> Option<T> {
+    text.parse().ok().or_else(|| yaml::whole_number(text))?.try_into().ok()
+}
+
 /// Reads a whole number.
 pub(super) fn number(text: &str) -> Result<u64, ValueError> {
-    text.parse().map_err(|_| ValueError::Number { text: text.to_owned(), max: u64::MAX })
+    whole_number(text).ok_or_else(|| ValueError::Number { text: text.to_owned(), max: u64::MAX })
 }
 
 /// Reads a whole number above 0.
 pub(super) fn count(text: &str) -> Result<usize, ValueError> {
-    text.parse().ok().filter(|&n: &usize| n > 0).ok_or_else(|| ValueError::Count { text: text.to_owned() })
+    whole_number(text).filter(|&n: &usize| n > 0).ok_or_else(|| ValueError::Count { text: text.to_owned() })
 }
 
 /// Most exemplars that a shard can be told to keep: they lie in memory.
@@ -225,22 +234,17 @@ const EXEMPLARS_MAX: u32 = 1_000_000;
 /// Reads how many exemplars are kept.
 pub(super) fn exemplars(text: &str) -> Result<u32, ValueError> {
     let bad = || ValueError::Number { text: text.to_owned(), max: u64::from(EXEMPLARS_MAX) };
-    text.parse().ok().filter(|n| *n <= EXEMPLARS_MAX).ok_or_else(bad)
+    whole_number(text).filter(|n| *n <= EXEMPLARS_MAX).ok_or_else(bad)
 }
 
-/// Reads `true` or `false`.
+/// Reads `true` or `false`, also as `yes` or `no` and `on` or `off`.
 pub(super) fn boolean(text: &str) -> Result<bool, ValueError> {
-    text.parse().map_err(|_| ValueError::Bool { text: text.to_owned() })
+    yaml::boolean(text).ok_or_else(|| ValueError::Bool { text: text.to_owned() })
 }
 
 /// Reads `on` or `off`, also as `true` or `false`; empty leaves it undecided.
 pub(super) fn decided(text: &str) -> Result<Option<bool>, ValueError> {
-    match text {
-        "" => Ok(None),
-        "on" => Ok(Some(true)),
-        "off" => Ok(Some(false)),
-        other => boolean(other).map(Some),
-    }
+    if text.is_empty() { Ok(None) } else { boolean(text).map(Some) }
 }
 
 /// Reads a name that stands in metrics, logs and file names of others.
@@ -272,7 +276,12 @@ pub(super) fn access_key_file(path: &str) -> Result<Option<String>, ValueError> 
 }
 
 fn read_file(path: &str) -> Result<String, ValueError> {
-    std::fs::read_to_string(path).map_err(|e| ValueError::SecretFile { path: path.to_owned(), reason: e.to_string() })
+    read_text(path.as_ref()).map_err(|e| ValueError::SecretFile { path: path.to_owned(), reason: e.to_string() })
+}
+
+/// Reads a text file that an operator wrote, without its byte order mark.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    yaml::decode(&std::fs::read(path)?).map(String::from).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Reads a secret that may be missing.

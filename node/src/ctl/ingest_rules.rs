@@ -88,6 +88,6 @@ mod tests {
         assert_eq!(shown.lines().collect::<Vec<_>>(), expected);
         let rules = json!({"ha_deduplication": true, "write_relabel_configs": [{"regex": "a", "action": "labeldrop"}]});
         let shown = show(&args(None), &rules);
-        assert_eq!(serde_saphyr::from_str::<Value>(&shown).unwrap(), rules);
+        assert_eq!(yaml::from_slice::<Value>(shown.as_bytes()).unwrap(), rules);
     }
 }

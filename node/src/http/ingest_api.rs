@@ -2,6 +2,8 @@
 //!
 //! Rules come as YAML or JSON: a list as under `write_relabel_configs` of `prometheus.yml`, or a mapping with that key.
 
+mod parse;
+
 use super::error::{ApiError, ErrorType};
 use super::extract::{ReadLimits, read_body};
 use super::limits_api::ensure_level;
@@ -14,7 +16,6 @@ use crate::ingest::admit::AdmitLimits;
 use crate::ingest::relabel::Relabel;
 use crate::ingest::relabel::dry_run::try_on;
 use crate::limits::series::ACTIVE_MS;
-use crate::meta::ingest::{IngestRecord, RelabelRule};
 use crate::meta::service::ServiceCommand;
 use crate::meta::state::WorkspaceRecord;
 use crate::meta::{LEVEL_QUOTAS, MetaCommand, MetaResponse};
@@ -28,9 +29,6 @@ use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use model::Labels;
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use std::fmt;
 use tokio::time::Instant;
@@ -49,32 +47,36 @@ pub async fn answer(node: &Node, endpoint: Endpoint, id: &str, request: Request<
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if endpoint == Endpoint::GetIngestRules {
         let meta = newest(node).await.map_err(unavailable)?;
-        return Ok(success(json!(meta.workspaces.get(id).ok_or_else(missing)?.service.ingest)));
+        return Ok(success(json!(meta.workspaces.get(id).ok_or_else(missing)?.service.ingest), None));
     }
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    let rules = parse(&body, is_json)?;
+    let (rules, warning) = node.compute(move || parse::rules(&body, is_json)).await.map_err(unavailable)??;
     let written = rules.write_relabel_configs.clone();
     // Patterns may take a while.
     let relabel = node.compute(move || Relabel::new(&written)).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     ensure_level(node, LEVEL_QUOTAS)?;
     if endpoint == Endpoint::TryIngestRules {
         let workspace = node.meta.workspace(id).ok_or_else(missing)?;
-        return try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await;
+        return Ok(success(try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await?, warning));
     }
     let now_ms = node.time.now().map_err(unavailable)?;
     let command = ServiceCommand::PutIngestRules { rules };
     match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
-        MetaResponse::Workspace { workspace } => Ok(success(json!(workspace.service.ingest))),
+        MetaResponse::Workspace { workspace } => Ok(success(json!(workspace.service.ingest), warning)),
         MetaResponse::NotFound { .. } => Err(missing()),
         MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => Err(ApiError::bad_data(reason)),
         other => Err(unavailable(format!("unexpected answer {other:?}"))),
     }
 }
 
-fn success(data: Value) -> Response {
-    respond::json(json!({"status": "success", "data": data}).to_string().into_bytes())
+fn success(data: Value, warning: Option<String>) -> Response {
+    let mut body = json!({"status": "success", "data": data});
+    if let Some(warning) = warning {
+        body["warnings"] = json!([warning]);
+    }
+    respond::json(body.to_string().into_bytes())
 }
 
 fn unavailable(reason: impl fmt::Display) -> ApiError {
@@ -88,7 +90,7 @@ async fn try_rules(
     workspace: &WorkspaceRecord,
     (relabel, follows_twins): (Relabel, bool),
     params: &Params,
-) -> Result<Response, ApiError> {
+) -> Result<Value, ApiError> {
     let lookback_ms = params.duration_ms("lookback")?.unwrap_or(LOOKBACK_MS);
     if lookback_ms > ACTIVE_MS {
         return Err(ApiError::invalid_parameter("lookback", "at most 2h: series without a sample for longer are not looked at"));
@@ -121,69 +123,5 @@ async fn try_rules(
         (data["live"], data["isSample"]) = (json!(live), json!(is_sample));
         data
     });
-    Ok(success(tried.await.map_err(unavailable)?))
-}
-
-/// Reads rules as people have them.
-fn parse(body: &[u8], is_json: bool) -> Result<IngestRecord, ApiError> {
-    let text = std::str::from_utf8(body).map_err(ApiError::bad_data)?;
-    let Given(rules) = if is_json {
-        serde_json::from_str(text).map_err(ApiError::bad_data)?
-    } else {
-        serde_saphyr::from_str(text).map_err(ApiError::bad_data)?
-    };
-    Ok(rules)
-}
-
-/// A list of rules, or all that can be set.
-struct Given(IngestRecord);
-
-impl<'de> Deserialize<'de> for Given {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
-            type Value = Given;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a list of rules, or a mapping with write_relabel_configs")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Given, A::Error> {
-                let write_relabel_configs = Vec::<RelabelRule>::deserialize(SeqAccessDeserializer::new(list))?;
-                Ok(Given(IngestRecord { write_relabel_configs, ..IngestRecord::default() }))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Given, A::Error> {
-                IngestRecord::deserialize(MapAccessDeserializer::new(map)).map(Given)
-            }
-        }
-        deserializer.deserialize_any(Either)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rules_are_read_as_they_stand_in_prometheus_yml_and_as_json() {
-        let list = "- source_labels: [__name__]\n  regex: go_.*   # noise\n  action: drop\n";
-        let indented = list.lines().map(|line| format!("  {line}\n")).collect::<String>();
-        let json = r#"[{"source_labels":["__name__"],"regex":"go_.*","action":"drop"}]"#;
-        let expected = parse(list.as_bytes(), false).unwrap();
-        assert_eq!((expected.write_relabel_configs.len(), expected.ha_deduplication), (1, true));
-        assert_eq!(parse(format!("write_relabel_configs:\n{indented}").as_bytes(), false), Ok(expected.clone()));
-        assert_eq!([parse(json.as_bytes(), true), parse(json.as_bytes(), false)], [Ok(expected.clone()), Ok(expected)]);
-        assert!(!parse(b"ha_deduplication: false", false).unwrap().ha_deduplication);
-        assert_eq!(parse(b"[]", false), Ok(IngestRecord::default()));
-        for (wrong, expected) in [
-            ("- {source_label: [a]}", "source_label"),
-            ("relabel: []", "relabel"),
-            ("- {action: remove}", "unknown relabel action \"remove\""),
-            ("nothing", "a list of rules"),
-        ] {
-            let error = parse(wrong.as_bytes(), false).unwrap_err();
-            assert!(error.message.contains(expected), "{wrong}: {error}");
-        }
-    }
+    tried.await.map_err(unavailable)
 }

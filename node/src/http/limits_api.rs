@@ -39,7 +39,7 @@ pub async fn put(node: &Node, id: &str, request: Request<Body>) -> Result<Respon
         Ok(body) => body,
         Err(error) => return Ok(error.into_response()),
     };
-    let given: Map<String, Value> = serde_json::from_slice(&body).map_err(ApiError::bad_data)?;
+    let given: Map<String, Value> = super::user_json::parse(&body).map_err(ApiError::bad_data)?;
     let quotas = Quotas::read(&given).map_err(|problems| ApiError::bad_data(problems.join("; ")))?;
     ensure_level(node, quotas.level())?;
     match propose(node, MetaCommand::SetQuotas { id: id.to_owned(), quotas }).await.map_err(unavailable)? {

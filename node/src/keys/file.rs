@@ -39,7 +39,7 @@ pub(super) fn open_provider(data: &Path, key_file: Option<&Path>) -> Result<Opti
     let Some(path) = key_file else {
         return if stored.is_some() { Err(KeysError::KeyFileMissing) } else { Ok(None) };
     };
-    let text = fs::read_to_string(path).map_err(|source| KeysError::Io { path: path.to_owned(), source })?;
+    let text = crate::config::read_text(path).map_err(|source| KeysError::Io { path: path.to_owned(), source })?;
     let provider = KeyProvider::from_text(&text).map_err(|source| KeysError::KeyFile { path: path.to_owned(), source })?;
     let stored = match stored {
         Some(stored) => stored,

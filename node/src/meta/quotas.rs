@@ -83,7 +83,12 @@ impl Quotas {
         let mut problems = Vec::new();
         let mut known = Map::new();
         for (name, value) in given {
-            let value = if value.as_f64() == Some(0.0) { Value::Null } else { value.clone() };
+            // JSON has one kind of number: 1e6 is a count too.
+            let value = match value.as_number().and_then(|number| yaml::whole_number(&number.to_string())) {
+                Some(0) => Value::Null,
+                Some(count) => count.into(),
+                None => value.clone(),
+            };
             let one = Map::from_iter([(name.clone(), value)]);
             match serde_json::from_value::<Self>(Value::Object(one.clone())) {
                 Ok(_) => known.extend(one),

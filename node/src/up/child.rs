@@ -1,11 +1,12 @@
 //! What a node does so that it can be supervised: its part of the contract of [`super`].
 
 use std::io::{self, Write};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::{Instant, sleep};
 
 use crate::config::Address;
@@ -13,6 +14,8 @@ use crate::config::Address;
 /// How long a start waits for a busy port: what the process that died before it may need to let go.
 const BUSY_PORT_PATIENCE: Duration = Duration::from_secs(5);
 const BUSY_PORT_RETRY: Duration = Duration::from_millis(50);
+/// Connections that the kernel holds until they are accepted.
+const LISTEN_BACKLOG: u32 = 1024;
 
 /// Why a node does not follow its supervisor.
 #[derive(Debug, thiserror::Error)]
@@ -63,14 +66,31 @@ pub async fn bind(address: &Address) -> io::Result<TcpListener> {
     bind_within(address, BUSY_PORT_PATIENCE).await
 }
 
-#[allow(clippy::disallowed_methods, reason = "what `host::System` binds with")]
 async fn bind_within(address: &Address, patience: Duration) -> io::Result<TcpListener> {
     let deadline = Instant::now() + patience;
     loop {
-        match TcpListener::bind((address.host(), address.port())).await {
+        match listen(address).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => sleep(BUSY_PORT_RETRY).await,
             outcome => return outcome,
         }
+    }
+}
+
+/// Listens on one address, or for `[::]` on every address of IPv4 and IPv6, whatever `net.ipv6.bindv6only` says.
+#[allow(clippy::disallowed_methods, reason = "what `host::System` binds with")]
+async fn listen(address: &Address) -> io::Result<TcpListener> {
+    if address.host().parse() != Ok(Ipv6Addr::UNSPECIFIED) {
+        return TcpListener::bind((address.host(), address.port())).await;
+    }
+    match TcpSocket::new_v6() {
+        Ok(socket) => {
+            socket2::SockRef::from(&socket).set_only_v6(false)?;
+            socket.set_reuseaddr(true)?;
+            socket.bind((Ipv6Addr::UNSPECIFIED, address.port()).into())?;
+            socket.listen(LISTEN_BACKLOG)
+        }
+        // The kernel has no IPv6.
+        Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await,
     }
 }
 
@@ -78,6 +98,16 @@ async fn bind_within(address: &Address, patience: Duration) -> io::Result<TcpLis
 #[allow(clippy::disallowed_methods, reason = "real sockets")]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_address_without_a_host_takes_both_families_and_ipv4_peers_keep_their_address() {
+        let listener = bind(&Address::parse(":0").unwrap()).await.unwrap();
+        let bound = listener.local_addr().unwrap();
+        assert_eq!(bound.is_ipv6(), TcpSocket::new_v6().is_ok());
+        let client = tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, bound.port())).await.unwrap();
+        let (_, peer) = crate::host::Listen::accept(&listener).await.unwrap();
+        assert_eq!(peer, client.local_addr().unwrap());
+    }
 
     #[test]
     fn pid_file_holds_this_process_and_leaves_nothing_else() {

@@ -10,7 +10,9 @@ pub(crate) fn run(script: &str, up: &Up, env: &[(&str, &str)]) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(script);
     let mut command = Command::new(&python);
     command.arg(script).args(up.urls()).envs(env.iter().copied()).env("PYTHONDONTWRITEBYTECODE", "1");
-    for (name, program) in [("AWS_CLI", "aws"), ("AWSCURL", "awscurl"), ("PROMETHEUS", "prometheus"), ("VMAGENT", "vmagent")] {
+    for (name, program) in
+        [("AWS_CLI", "aws"), ("AWSCURL", "awscurl"), ("PROMETHEUS", "prometheus"), ("PROMTOOL", "promtool"), ("VMAGENT", "vmagent")]
+    {
         command.env(name, python.with_file_name(program));
     }
     let output = command.output().unwrap();

@@ -23,13 +23,14 @@ const TABLE: &[Row] = &[
     Row { name: "proto", may_import: &[], never: &["rocksdb", "openraft", "axum", "metrics"] },
     Row { name: "raft", may_import: &["model", "proto"], never: &["axum"] },
     Row { name: "sched", may_import: &[], never: &["serde"] },
-    Row { name: "node", may_import: &["model", "promql", "auth", "tsdb", "proto", "raft", "sched"], never: &[] },
+    Row { name: "yaml", may_import: &[], never: &["rocksdb", "openraft", "prost"] },
+    Row { name: "node", may_import: &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml"], never: &[] },
     Row { name: "sim", may_import: &["model", "node", "raft", "tsdb"], never: &[] },
     Row { name: "jepsen", may_import: &["model", "proto"], never: &["rocksdb", "openraft", "axum"] },
 ];
 
 /// Crates that decide and store, and move nothing.
-const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched"];
+const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml"];
 
 /// Crates that import openraft themselves.
 const IMPORTS_OPENRAFT: &[&str] = &["raft"];

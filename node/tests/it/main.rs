@@ -35,5 +35,6 @@ mod succession;
 mod tls;
 mod tsdb_status;
 mod up;
+mod user_files;
 #[path = "../../src/ingest/tests/wire.rs"]
 mod wire;

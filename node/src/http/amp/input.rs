@@ -66,10 +66,10 @@ impl Input {
     pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T, ControlError> {
         let bytes: &[u8] = if self.body.is_empty() { b"{}" } else { &self.body };
         // A list would be taken for the members in their order, and policies look for them by their names.
-        if !bytes.trim_ascii_start().starts_with(b"{") {
+        if !yaml::decode(bytes).is_ok_and(|text| text.trim_ascii_start().starts_with('{')) {
             return Err(ControlError::cannot_parse("the body is no JSON object"));
         }
-        serde_json::from_slice(bytes).map_err(ControlError::cannot_parse)
+        crate::http::user_json::parse(bytes).map_err(ControlError::cannot_parse)
     }
 
     /// How many results a page has.
@@ -166,9 +166,8 @@ fn check_definition(data: &str, bytes_max: usize) -> Result<(), ControlError> {
     if bytes.is_empty() || bytes.len() > bytes_max {
         return Err(ControlError::field("data", &format!("1 to {bytes_max} bytes")));
     }
-    let text = std::str::from_utf8(&bytes).map_err(|e| ControlError::field("data", &e.to_string()))?;
-    let parsed: serde_json::Value = serde_saphyr::from_str(text).map_err(|e| ControlError::field("data", &format!("not YAML: {e}")))?;
-    if !parsed.is_object() {
+    let document = yaml::parse(&bytes, yaml::Dialect::Standard).map_err(|e| ControlError::field("data", &format!("not YAML: {e}")))?;
+    if document.root.as_mapping().is_none() {
         return Err(ControlError::field("data", "not a YAML mapping"));
     }
     Ok(())

@@ -7,7 +7,6 @@ use crate::meta::service::Definition;
 use crate::node::Node;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Rule groups and rules.
@@ -51,10 +50,10 @@ fn before_and_after(known: &BTreeMap<String, Definition>, (name, data): (&str, &
 
 /// What a definition holds, in base64: it was YAML when it was taken.
 fn count(data: &str) -> Count {
-    let text = STANDARD.decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
-    let parsed: Value = serde_saphyr::from_str(&text).unwrap_or_default();
-    let groups = parsed["groups"].as_array().map_or(&[][..], Vec::as_slice);
-    let rules = groups.iter().filter_map(|group| group["rules"].as_array()).map(Vec::len).sum::<usize>();
+    let bytes = STANDARD.decode(data).unwrap_or_default();
+    let Ok(document) = yaml::parse(&bytes, yaml::Dialect::Standard) else { return Count::default() };
+    let groups = document.root.get("groups").and_then(yaml::Node::as_list).unwrap_or_default();
+    let rules = groups.iter().filter_map(|group| group.get("rules")?.as_list()).map(<[_]>::len).sum::<usize>();
     Count { groups: groups.len() as u64, rules: rules as u64 }
 }
 

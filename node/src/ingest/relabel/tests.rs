@@ -10,7 +10,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 fn rules(yaml: &str) -> Relabel {
-    let written: Vec<RelabelRule> = serde_saphyr::from_str(yaml).unwrap();
+    let written: Vec<RelabelRule> = yaml::from_slice(yaml.as_bytes()).unwrap();
     Relabel::new(&written).unwrap()
 }
 
@@ -93,7 +93,7 @@ fn rules_do_what_prometheus_does() {
 #[test]
 fn rules_are_refused_in_prometheus_words() {
     let refused = |yaml: &str| {
-        let written: Vec<RelabelRule> = serde_saphyr::from_str(yaml).unwrap();
+        let written: Vec<RelabelRule> = yaml::from_slice(yaml.as_bytes()).unwrap();
         Relabel::new(&written).unwrap_err().to_string()
     };
     for (yaml, expected) in [

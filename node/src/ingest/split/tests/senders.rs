@@ -9,7 +9,7 @@ use crate::meta::ingest::RelabelRule;
 use proptest::collection::vec;
 
 fn rules(yaml: &str) -> Relabel {
-    Relabel::new(&serde_saphyr::from_str::<Vec<RelabelRule>>(yaml).unwrap()).unwrap()
+    Relabel::new(&yaml::from_slice::<Vec<RelabelRule>>(yaml.as_bytes()).unwrap()).unwrap()
 }
 
 /// Everything about a split but whether rows have labels.

@@ -1,0 +1,63 @@
+//! Files as users write them, and a machine without CA certificates.
+
+use crate::amp;
+use crate::cluster::Caller;
+use crate::local::{Up, eventually, free_ports};
+use crate::members::ctl;
+use crate::senders::wait_level;
+use serde_json::Value;
+use std::fs;
+use std::process::{Command, Stdio};
+
+fn start(dir: &tempfile::TempDir) -> (Up, Caller) {
+    let mut up = Up::start(1, dir);
+    up.wait_ready();
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    (up, caller)
+}
+
+#[test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
+fn yaml_is_read_with_the_results_of_promtool_and_prometheus() {
+    let dir = tempfile::tempdir().unwrap();
+    let (up, _) = start(&dir);
+    amp::run("yaml_files.py", &up, &[("AWS_ACCESS_KEY_ID", "AK"), ("AWS_SECRET_ACCESS_KEY", "SK"), ("AWS_EC2_METADATA_DISABLED", "true")]);
+}
+
+#[tokio::test]
+async fn json_may_have_a_byte_order_mark_and_a_count_an_exponent() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_up, caller) = start(&dir);
+    let url = &caller.urls[0];
+    let put = |body: &'static str| caller.client.put(format!("{url}/workspaces/default/limits")).body(body).send();
+    let limits: Value = put("\u{FEFF}{\"max_series\": 1e6}").await.unwrap().json().await.unwrap();
+    assert_eq!(limits["data"]["max_series"], 1_000_000, "{limits}");
+    assert_eq!(put("{\"max_series\": 1.5}").await.unwrap().status(), 400);
+    assert_eq!(ctl(url, &["limits", "default", "--set", "max_series=2e6"]).unwrap()["max_series"], 2_000_000);
+    let created = caller.client.post(format!("{url}/workspaces")).body("\u{FEFF}{\"alias\": \"a\"}").send().await.unwrap();
+    assert_eq!(created.status(), 202);
+}
+
+#[test]
+fn a_node_warns_at_its_start_if_the_system_has_no_ca_certificates() {
+    let (dir, no_certificates) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (port, log) = (free_ports(2), dir.path().join("log"));
+    let mut node = Command::new(env!("CARGO_BIN_EXE_flotilla"))
+        .args(["serve", "--bootstrap", "--data=data"])
+        .args([format!("--web.listen-address=127.0.0.1:{port}"), format!("--rpc.listen-address=127.0.0.1:{}", port + 1)])
+        .current_dir(&dir)
+        .env_remove("SSL_CERT_FILE")
+        .env("SSL_CERT_DIR", no_certificates.path())
+        .stdin(Stdio::null())
+        .stderr(fs::File::create(&log).unwrap())
+        .spawn()
+        .unwrap();
+    eventually("the node listens or ends", || {
+        (std::net::TcpStream::connect(("127.0.0.1", port)).is_ok() || node.try_wait().unwrap().is_some()).then_some(())
+    });
+    node.kill().unwrap();
+    node.wait().unwrap();
+    let log = fs::read_to_string(log).unwrap();
+    assert!(log.contains("the system has no CA certificates"), "{log}");
+}
