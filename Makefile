@@ -25,19 +25,27 @@ TOOLS ?= ../shared/bench
 BENCH_FLAGS ?=
 COMPARE_FLAGS ?= --instances 20 --hours 2
 
-.PHONY: help run test build install lint fmt image bench compare
+.PHONY: help run test test-conformance check build tools install lint fmt dist image bench compare
 
 help: ## Show what can be made
-	@grep -E '^[a-z]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 10
+	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
 
 run: build ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA= and UP_FLAGS= change it
 	@exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
 
-test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need recorded facts
-	@$(WITH_ROCKSDB) scripts/test
+test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
+	@$(WITH_ROCKSDB) scripts/run_tests.py
 
-# The same packages as `make test`, so that neither compiles again what the other has.
-build: install
+test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR
+	@$(WITH_ROCKSDB) scripts/run_tests.py conformance
+
+check: lint ## Lint, and run the tests that start no cluster
+	@$(WITH_ROCKSDB) scripts/run_tests.py fast
+
+build: install ## Build the flotilla binary
+	$(WITH_ROCKSDB) cargo build --release --locked --package node --bin flotilla
+
+tools: install ## Build flotilla with the test harnesses jepsen and sim
 	$(WITH_ROCKSDB) cargo build --release --locked --workspace --bins
 
 install:
@@ -45,11 +53,16 @@ install:
 
 lint: install ## Check format, lints and documentation; changes nothing
 	cargo fmt --all --check
+	scripts/lint-python
 	$(WITH_ROCKSDB) cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(WITH_ROCKSDB) cargo doc --release --locked --workspace --no-deps
 
 fmt: ## Format all code
 	cargo fmt --all
+
+dist: build ## Write a tarball and a Debian package to ./dist
+	@command -v dpkg-shlibdeps >/dev/null || scripts/packages dpkg-dev
+	scripts/dist "$(RELEASE)/flotilla" dist
 
 image: build ## Build the container image from the built binary; IMAGE= names it
 	rm -rf "$(RELEASE)/image"
@@ -57,7 +70,7 @@ image: build ## Build the container image from the built binary; IMAGE= names it
 	cp "$(RELEASE)/flotilla" "$(RELEASE)/image/flotilla"
 	docker build --file Dockerfile --build-arg BUILD_IMAGE=$$(sed -n 's/^ARG BASE_IMAGE=//p' Dockerfile) --tag $(IMAGE) "$(RELEASE)/image"
 
-bench: build ## Measure writes and queries of a local cluster; BENCH_FLAGS="--url NAME=http://HOST:PORT ..." of the servers named
+bench: tools ## Measure writes and queries of a local cluster; BENCH_FLAGS="--url NAME=http://HOST:PORT ..." of the servers named
 	"$(RELEASE)/jepsen" bench --binary "$(RELEASE)/flotilla" $(BENCH_FLAGS)
 
 compare: build ## Compare with Prometheus and VictoriaMetrics; TOOLS= is the folder of sidebyside.py
