@@ -1,5 +1,5 @@
 # Builds go to $CARGO_TARGET_DIR, by default outside the repository, so that every clone and every run shares them.
-# One profile, release, for everything: docs/decisions/2026-11-22-one-build-profile.md.
+# One profile, release, for everything: docs/internals/testing.md.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help

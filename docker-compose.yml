@@ -19,7 +19,7 @@ x-node: &node
       aliases: ["flotilla"]
 
 x-environment: &environment
-  # Everyone who reaches a port may do everything: docs/secure.md tells how to change that.
+  # Everyone who reaches a port may do everything: docs/guides/access-control.md tells how to change that.
   FLOTILLA_AUTH__ENABLED: "off"
   FLOTILLA_RPC__LISTEN_ADDRESS: "0.0.0.0:9481"
   FLOTILLA_CLUSTER__INITIAL_NODES: "node1:9481,node2:9481,node3:9481"

@@ -339,7 +339,7 @@ pub fn observe_http(handler: &'static str, code: u16, took: Duration) {
 mod tests {
     #[test]
     fn every_metric_stands_in_the_operators_page() {
-        let page = include_str!("../../docs/operate.md");
+        let page = include_str!("../../docs/reference/metrics.md");
         let sources = [
             include_str!("metrics.rs"),
             include_str!("limits/report.rs"),
@@ -354,7 +354,7 @@ mod tests {
             let names: Vec<&str> = source.split('"').filter(is_name).collect();
             assert!(names.len() > 3);
             for name in names {
-                assert!(page.contains(&format!("| `{name}` |")), "docs/operate.md lacks a row for {name}");
+                assert!(page.contains(&format!("| `{name}` |")), "docs/reference/metrics.md lacks a row for {name}");
             }
         }
     }

@@ -11,7 +11,7 @@
 //! | [`refusal`] | why there is no connection, as it is counted |
 //! | [`authority`] | a cluster's own certificate authority |
 //!
-//! A change of files holds for connections that come after it; those that are open go on. See `docs/decisions/2026-11-28-tls.md`.
+//! A change of files holds for connections that come after it; those that are open go on. See `docs/internals/security.md`.
 
 pub mod accept;
 pub mod authority;

@@ -3,7 +3,7 @@
 //! A limit of concurrency bounds no rate: one place runs a thousand short queries a second, and what they cost beside their evaluation (requests,
 //! read barriers, answers) is spent on the threads that serve everybody. So its places rest between two queries, the longer the longer these
 //! threads have had to wait for a core. Nothing rests while cores are free, nobody else uses the node, or no query waits for the place. See
-//! `docs/decisions/2026-12-25-places-of-a-flood-rest.md`.
+//! `docs/internals/queries.md`.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
