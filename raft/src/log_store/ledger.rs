@@ -10,6 +10,7 @@ use crate::error::OpenError;
 use parking_lot::{Condvar, Mutex};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -44,15 +45,16 @@ fn parse(bytes: &[u8]) -> Result<u64, &'static str> {
 
 /// Replaces the ledger, durably.
 pub(super) fn write(directory: &Path, sequence: u64) -> io::Result<()> {
-    let bytes = encode(sequence);
     // A new file costs two syncs, and a discard where the file system trims: the log's own syncs would wait behind them ten times a second.
     match File::options().write(true).open(directory.join(FILE)) {
-        Ok(mut file) if file.metadata()?.len() == LENGTH as u64 => {
-            file.write_all(&bytes)?;
-            file.sync_data()
-        }
-        _ => replace_file(directory, FILE, &bytes),
+        Ok(file) if file.metadata()?.len() == LENGTH as u64 => overwrite(&file, sequence),
+        _ => replace_file(directory, FILE, &encode(sequence)),
     }
+}
+
+fn overwrite(file: &File, sequence: u64) -> io::Result<()> {
+    file.write_all_at(&encode(sequence), 0)?;
+    file.sync_data()
 }
 
 fn encode(sequence: u64) -> Vec<u8> {
@@ -89,13 +91,14 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Starts from `sequence`, which the ledger holds already.
+    /// Starts from `sequence`, which the ledger holds already. The file stays open, so updates need no free file descriptor.
     pub(super) fn start(directory: PathBuf, sequence: u64) -> io::Result<Self> {
+        let file = File::options().write(true).open(directory.join(FILE))?;
         let shared = Arc::new((Mutex::new(State { synced: sequence, written: sequence, ..State::default() }), Condvar::new()));
         #[allow(clippy::disallowed_methods, reason = "a thread that blocks; no simulation keeps a ledger")]
         let thread = std::thread::Builder::new().name("raft-ledger".to_owned()).spawn({
             let shared = Arc::clone(&shared);
-            move || run(&directory, &shared)
+            move || run(&file, &shared)
         })?;
         Ok(Self { shared, thread: Some(thread) })
     }
@@ -137,7 +140,7 @@ impl Drop for Ledger {
     }
 }
 
-fn run(directory: &Path, shared: &(Mutex<State>, Condvar)) {
+fn run(file: &File, shared: &(Mutex<State>, Condvar)) {
     let (state, changed) = shared;
     let mut guard = state.lock();
     loop {
@@ -148,7 +151,7 @@ fn run(directory: &Path, shared: &(Mutex<State>, Condvar)) {
             return;
         }
         let sequence = guard.synced;
-        match parking_lot::MutexGuard::unlocked(&mut guard, || write(directory, sequence)) {
+        match parking_lot::MutexGuard::unlocked(&mut guard, || overwrite(file, sequence)) {
             Ok(()) => guard.written = sequence,
             Err(error) => {
                 guard.failed = Some(error.kind());
@@ -212,6 +215,18 @@ mod tests {
         fs::write(&link, [0; 2 * LENGTH]).unwrap();
         write(directory.path(), 3).unwrap();
         assert_eq!(read(directory.path()).unwrap(), Some(3));
+    }
+
+    #[test]
+    fn a_running_ledger_does_not_open_its_file_again() {
+        let directory = tempfile::tempdir().unwrap();
+        write(directory.path(), 0).unwrap();
+        let ledger = Ledger::start(directory.path().to_owned(), 0).unwrap();
+        let moved = directory.path().join("moved");
+        fs::rename(directory.path().join(FILE), &moved).unwrap();
+        ledger.synced(7).unwrap();
+        drop(ledger);
+        assert_eq!(parse(&fs::read(moved).unwrap()), Ok(7));
     }
 
     #[test]
