@@ -109,6 +109,19 @@ impl View<'_> {
         Ok(authenticated)
     }
 
+    /// Checks the parts of a signature that do not depend on the body: scope, time, and that its key exists. Success does not
+    /// authenticate the request; it only means that the body is worth reading.
+    ///
+    /// # Errors
+    /// The error that [`View::authenticate`] returns for the same fault.
+    pub fn check_head(&self, verifier: &Verifier, signed: &Signed, service: Service, now_ms: Timestamp) -> Result<(), AuthError> {
+        signed.check_scope(service, verifier.settings())?;
+        signed.check_time(verifier.settings(), now_ms)?;
+        let session = signed.session_token.as_ref().map(|token| self.sessions.open(token));
+        let candidate = self.candidate(&signed.access_key_id, session.as_ref().map(Option::as_ref));
+        candidate.principal.map(drop).ok_or(AuthError::Unrecognized)
+    }
+
     fn token(&self, token: &ApiToken) -> Result<Principal, AuthError> {
         let record = self.directory.tokens.get(&token.id);
         let is_right = token.hash() == record.map_or(TokenHash::DECOY, |record| record.hash);

@@ -72,6 +72,9 @@ pub enum StsError {
     /// No session key is available here now.
     #[error("The service cannot issue session tokens now")]
     NoSessionKey,
+    /// The node has no memory for the request now.
+    #[error("The service is busy, try again")]
+    Busy,
 }
 
 impl StsError {
@@ -88,6 +91,7 @@ impl StsError {
             Self::AccessDenied { .. } => "AccessDenied",
             Self::PackedPolicyTooLarge => "PackedPolicyTooLarge",
             Self::NoSessionKey => "InternalFailure",
+            Self::Busy => "ServiceUnavailable",
         }
     }
 
@@ -99,6 +103,7 @@ impl StsError {
             Self::Token(error) => error.status(),
             Self::AccessDenied { .. } => 403,
             Self::NoSessionKey => 500,
+            Self::Busy => 503,
             Self::InvalidAction { .. }
             | Self::MissingParameter { .. }
             | Self::Validation { .. }

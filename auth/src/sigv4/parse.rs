@@ -10,6 +10,9 @@ const SIGNED_HEADERS_MAX: usize = 100;
 /// Seconds that a presigned request may be valid for at most.
 const PRESIGNED_SECONDS_MAX: i64 = 604_800;
 const SIGNATURE_DIGITS: usize = 64;
+/// Headers that need no signature because they are bound in another way. A session token holds the access key and the secret that the
+/// signature is verified with. The payload hash must equal the last line of the canonical request.
+const BOUND_HEADERS: [&str; 2] = ["x-amz-security-token", "x-amz-content-sha256"];
 
 /// Where the signature stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,7 +203,7 @@ fn signed_headers(list: &str) -> Result<Vec<String>, AuthError> {
 /// Whether everything is signed that could change what a request means.
 fn check_signed(request: &Request<'_>, signed: &[String], form: Form) -> Result<(), AuthError> {
     let time = if form == Form::Header { Some("x-amz-date") } else { None };
-    let present = request.headers.iter().map(|(name, _)| *name).filter(|name| name.starts_with("x-amz-"));
+    let present = request.headers.iter().map(|(name, _)| *name).filter(|name| name.starts_with("x-amz-") && !BOUND_HEADERS.contains(name));
     for name in ["host"].into_iter().chain(time).chain(present) {
         if !signed.iter().any(|have| have == name) {
             return Err(AuthError::NotSigned { name: name.to_owned() });

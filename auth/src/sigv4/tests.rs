@@ -87,13 +87,13 @@ fn awss_own_vectors_verify() {
     let mut unsigned_tokens = 0;
     for vector in vectors {
         match matches_vector(&vector) {
-            // These send the session token beside what they sign.
-            Ok(false) | Err(AuthError::NotSigned { .. }) if vector.name.starts_with("post-sts-header-after") => unsigned_tokens += 1,
+            // The presigned form adds the session token to the query after signing.
+            Ok(false) if vector.name.starts_with("post-sts-header-after") => unsigned_tokens += 1,
             Ok(is_match) => assert!(is_match, "{}", vector.name),
             Err(error) => panic!("{}: {error}", vector.name),
         }
     }
-    assert_eq!(unsigned_tokens, 2);
+    assert_eq!(unsigned_tokens, 1);
 }
 
 #[test]
@@ -214,7 +214,9 @@ fn requests_are_refused_by_name() {
     assert_eq!(authorization(&|t| t.replace("Signature=", "Signature=0")), malformed("Signature"));
     let added = |name, value| with_header(&sample, name, value).verify().unwrap_err();
     assert_eq!(added("x-amz-date", "20150830T123600Z"), malformed("X-Amz-Date"));
-    assert_eq!(added("x-amz-security-token", "t"), AuthError::NotSigned { name: "x-amz-security-token".into() });
+    assert_eq!(with_header(&sample, "x-amz-security-token", "t").parse().unwrap().session_token.as_deref(), Some("t"));
+    assert_eq!(added("x-amz-content-sha256", "00"), AuthError::PayloadHash);
+    assert_eq!(added("x-amz-content-sha256", "UNSIGNED-PAYLOAD"), AuthError::UnsignedPayload);
     assert_eq!(added("x-amz-anything", ""), AuthError::NotSigned { name: "x-amz-anything".into() });
     assert_eq!(with_header(&sample, "x-other", "").verify(), Ok(PathForm::Raw));
     let mut undated = sample.clone();

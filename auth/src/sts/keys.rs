@@ -1,9 +1,7 @@
 //! Public keys of issuers, from a JSON Web Key Set (RFC 7517).
 
 use crate::text;
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RSA_PSS_2048_8192_SHA256, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
-};
+use ring::signature::{self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 
 /// Bytes of a key set at most.
@@ -13,7 +11,6 @@ const KEYS_MAX: usize = 100;
 /// Bytes of an RSA modulus: 2048 to 8192 bits.
 const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 const EXPONENT_BYTES_MAX: usize = 4;
-const COORDINATE_BYTES: usize = 32;
 /// What stands before the coordinates of a point that is not compressed.
 const UNCOMPRESSED: u8 = 4;
 
@@ -21,25 +18,47 @@ const UNCOMPRESSED: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Algorithm {
     Rs256,
+    Rs384,
+    Rs512,
     Ps256,
+    Ps384,
+    Ps512,
     Es256,
+    Es384,
 }
 
 impl Algorithm {
     pub(super) fn parse(name: &str) -> Option<Self> {
         match name {
             "RS256" => Some(Self::Rs256),
+            "RS384" => Some(Self::Rs384),
+            "RS512" => Some(Self::Rs512),
             "PS256" => Some(Self::Ps256),
+            "PS384" => Some(Self::Ps384),
+            "PS512" => Some(Self::Ps512),
             "ES256" => Some(Self::Es256),
+            "ES384" => Some(Self::Es384),
             _ => None,
         }
     }
 
     fn rsa(self) -> Option<&'static RsaParameters> {
         match self {
-            Self::Rs256 => Some(&RSA_PKCS1_2048_8192_SHA256),
-            Self::Ps256 => Some(&RSA_PSS_2048_8192_SHA256),
-            Self::Es256 => None,
+            Self::Rs256 => Some(&signature::RSA_PKCS1_2048_8192_SHA256),
+            Self::Rs384 => Some(&signature::RSA_PKCS1_2048_8192_SHA384),
+            Self::Rs512 => Some(&signature::RSA_PKCS1_2048_8192_SHA512),
+            Self::Ps256 => Some(&signature::RSA_PSS_2048_8192_SHA256),
+            Self::Ps384 => Some(&signature::RSA_PSS_2048_8192_SHA384),
+            Self::Ps512 => Some(&signature::RSA_PSS_2048_8192_SHA512),
+            Self::Es256 | Self::Es384 => None,
+        }
+    }
+
+    fn ecdsa(self) -> Option<&'static EcdsaVerificationAlgorithm> {
+        match self {
+            Self::Es256 => Some(&signature::ECDSA_P256_SHA256_FIXED),
+            Self::Es384 => Some(&signature::ECDSA_P384_SHA384_FIXED),
+            _ => None,
         }
     }
 }
@@ -59,7 +78,7 @@ pub enum KeysError {
         column: usize,
     },
     /// It has no key that can be used.
-    #[error("no key for RS256, PS256 or ES256 in the key set")]
+    #[error("no RSA, P-256 or P-384 signing key in the key set")]
     NoKey,
 }
 
@@ -78,7 +97,7 @@ struct PublicKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Material {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
-    P256 { point: Vec<u8> },
+    Curve { algorithm: Algorithm, point: Vec<u8> },
 }
 
 #[derive(Deserialize)]
@@ -119,17 +138,22 @@ impl Member {
                     number.drain(..number.iter().take_while(|byte| **byte == 0).count());
                 }
                 let fits = MODULUS_BYTES.contains(&modulus.len()) && (1..=EXPONENT_BYTES_MAX).contains(&exponent.len());
-                if !fits || algorithm == Some(Algorithm::Es256) {
+                if !fits || algorithm.is_some_and(|known| known.rsa().is_none()) {
                     return None;
                 }
                 Material::Rsa { modulus, exponent }
             }
-            ("EC", Some("P-256")) => {
+            ("EC", Some(curve)) => {
+                let (of_curve, coordinate_bytes) = match curve {
+                    "P-256" => (Algorithm::Es256, 32),
+                    "P-384" => (Algorithm::Es384, 48),
+                    _ => return None,
+                };
                 let (x, y) = (part(self.x)?, part(self.y)?);
-                if x.len() != COORDINATE_BYTES || y.len() != COORDINATE_BYTES || algorithm.is_some_and(|known| known != Algorithm::Es256) {
+                if x.len() != coordinate_bytes || y.len() != coordinate_bytes || algorithm.is_some_and(|known| known != of_curve) {
                     return None;
                 }
-                Material::P256 { point: [&[UNCOMPRESSED], x.as_slice(), &y].concat() }
+                Material::Curve { algorithm: of_curve, point: [&[UNCOMPRESSED], x.as_slice(), &y].concat() }
             }
             _ => return None,
         };
@@ -175,7 +199,9 @@ impl PublicKey {
             (Material::Rsa { modulus, exponent }, Some(parameters)) => {
                 RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, message, signature).is_ok()
             }
-            (Material::P256 { point }, None) => UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature).is_ok(),
+            (Material::Curve { algorithm: of_curve, point }, None) if *of_curve == algorithm => {
+                algorithm.ecdsa().is_some_and(|ecdsa| UnparsedPublicKey::new(ecdsa, point).verify(message, signature).is_ok())
+            }
             _ => false,
         }
     }

@@ -49,6 +49,22 @@ fn tokens_of_a_configured_issuer_are_accepted() {
     }
 }
 
+/// The tokens were signed with OpenSSL.
+#[test]
+fn tokens_with_longer_hashes_are_verified() {
+    let tokens: Tokens = serde_json::from_str(include_str!("../../tests/data/jwt_algorithms.json")).unwrap();
+    let keys = Some(PublicKeys::parse(&tokens.jwks.to_string()).unwrap());
+    let issuers = Issuers::new([Issuer { url: "https://oidc.example/id".into(), audiences: vec![DEFAULT_AUDIENCE.into()], keys }]);
+    assert_eq!(tokens.accepted.keys().collect::<Vec<_>>(), ["ES384", "PS384", "PS512", "RS384", "RS512"]);
+    for (name, token) in &tokens.accepted {
+        for (other_name, other) in &tokens.accepted {
+            let mixed = format!("{}.{}", token.rsplit_once('.').unwrap().0, other.rsplit_once('.').unwrap().1);
+            let expected = if name == other_name { Ok(()) } else { Err(TokenError::Signature) };
+            assert_eq!(issuers.verify(&mixed, tokens.now_ms).map(drop), expected, "{name} with the signature of {other_name}");
+        }
+    }
+}
+
 #[test]
 fn every_other_token_is_refused_by_its_fact() {
     let (issuers, tokens) = (issuers(), tokens());
