@@ -16,6 +16,7 @@
 //! | [`hash`] | placement and identity hashes of label sets, jump hash |
 //! | [`histogram`] | native histograms and their arithmetic |
 //! | [`limits`] | every named maximum |
+//! | [`descriptors`] | the division of the file descriptor limit |
 //! | [`seal`] | the one pair through which every stored value goes |
 //! | [`clock`] | the only reader of the system's clocks |
 //! | [`planted`] | bugs to measure the simulation with; never in what is shipped |
@@ -24,6 +25,7 @@
 //! When you change [`hash`] or [`seal`], stored data changes meaning: golden tests hold both.
 
 pub mod clock;
+pub mod descriptors;
 pub mod generation;
 pub mod hash;
 pub mod histogram;

@@ -11,7 +11,9 @@ use crate::cluster::reconcile::ReconcileError;
 use crate::cluster::second_look::SecondLook;
 use crate::cluster::{bootstrap, loads, mover, operator, reconcile, scaler, time::ClusterTime, upkeep, watch};
 use crate::compute::Lane;
+use crate::conditions::{self, PeerConditions};
 use crate::config::Config;
+use crate::connections;
 use crate::host::{Host, Listen, System};
 use crate::http::router::{self, Shared};
 use crate::http::serve::{Drained, ServeLimits, serve};
@@ -117,6 +119,8 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
     let exposition = metrics::install().ok();
     raft::metrics::describe();
     tsdb::metrics::describe();
+    connections::raise_descriptor_limit();
+    conditions::log_at_start(&config);
     // Before anything is written: a wrong key leaves the directory as it is.
     NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
     let tls = Tls::open(&config)?;
@@ -179,7 +183,7 @@ async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<RpcSe
 }
 
 /// A node that serves.
-struct Started<L> {
+struct Started<L: Listen> {
     node: Arc<Node>,
     rpc: RpcServer<L>,
 }
@@ -218,6 +222,7 @@ async fn start<H: Host>(
     rpc.serve(NodeService::new(Arc::clone(&node)), raft_service);
     operator::refresh_peers(&node);
     open_meta(&node, heard.is_some()).await?;
+    keys::restart::note_stored(&node);
     spawn_tasks(&node);
     shared.set_node(Arc::clone(&node));
     Ok(Started { node, rpc })
@@ -323,6 +328,7 @@ fn open<H: Host>(
         leaders: crate::ingest::route::LeaderHints::default(),
         heard: RwLock::default(),
         heard_at: RwLock::default(),
+        conditions: PeerConditions::default(),
         gate: Gate::new(&config),
         leases: Leases::default(),
         ledger: Ledger::default(),
@@ -416,6 +422,7 @@ fn spawn_tasks(node: &Arc<Node>) {
     tasks.spawn("usage", ledger::run(Arc::clone(node)));
     tasks.spawn("shard maps", scaler::run(Arc::clone(node)));
     tasks.spawn("age of keys", keys::change::run(Arc::clone(node)));
+    tasks.spawn("key probes", keys::probe::run(Arc::clone(node)));
     tasks.spawn("keys that are to be gone", keys::shred::run(Arc::clone(node)));
     tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(node)));
     tasks.spawn("compactor", compactor::run(Arc::clone(node)));

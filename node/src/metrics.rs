@@ -15,6 +15,10 @@ const MEMORY_USED: &str = "flotilla_storage_memory_used_bytes";
 const ACTIVE_SERIES: &str = "flotilla_active_series";
 const WORKSPACES_WITHOUT_KEY: &str = "flotilla_workspaces_without_key";
 const KEY_REQUESTS: &str = "flotilla_key_requests_total";
+const FAILED_KEY_PROBES: &str = "flotilla_failed_key_probes";
+const OPEN_CONNECTIONS: &str = "flotilla_open_connections";
+const CONNECTIONS_LIMIT: &str = "flotilla_connections_limit";
+const EVICTED_CONNECTIONS: &str = "flotilla_evicted_connections_total";
 const OLD_KEYS: &str = "flotilla_old_keys_on_disk";
 const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
 const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
@@ -114,11 +118,39 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     describe_counter!(TLS_REFUSALS, "Connections refused, by door, side (`accept`, `connect`) and reason.");
     describe_counter!(TLS_RELOADS, "Changed certificates, by door and whether they could be taken up.");
     describe_gauge!(TLS_EXPIRY, "When this node's certificate ends, in seconds since 1970, by door.");
+    describe_connections_and_probes();
     describe_counter!(HTTP_REQUESTS, "HTTP requests, by handler and status code.");
     describe_histogram!(HTTP_SECONDS, "Time to answer an HTTP request, by handler.");
     describe_gauge!(BUILD_INFO, "1, labelled with the version of this binary.");
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "application" => "flotilla").set(1.0);
     Ok(handle)
+}
+
+fn describe_connections_and_probes() {
+    describe_gauge!(FAILED_KEY_PROBES, "Workspaces whose key is in memory but could not be unwrapped by the last probe; must be 0.");
+    describe_gauge!(OPEN_CONNECTIONS, "Accepted connections that are open, by listener (`web`, `rpc`).");
+    describe_gauge!(CONNECTIONS_LIMIT, "Most open connections, by listener; follows from the limit of open files.");
+    describe_counter!(EVICTED_CONNECTIONS, "Idle connections closed to admit new ones, by listener.");
+}
+
+/// Sets the number of workspaces whose last key probe failed.
+pub fn set_failed_key_probes(workspaces: usize) {
+    gauge!(FAILED_KEY_PROBES).set(workspaces as f64);
+}
+
+/// Sets the number of open connections of a listener.
+pub fn set_open_connections(listener: &'static str, connections: usize) {
+    gauge!(OPEN_CONNECTIONS, "listener" => listener).set(connections as f64);
+}
+
+/// Sets the most connections that a listener keeps open.
+pub fn set_connections_limit(listener: &'static str, connections: usize) {
+    gauge!(CONNECTIONS_LIMIT, "listener" => listener).set(connections as f64);
+}
+
+/// Counts an idle connection that was closed to admit a new one.
+pub fn count_evicted_connection(listener: &'static str) {
+    counter!(EVICTED_CONNECTIONS, "listener" => listener).increment(1);
 }
 
 /// Counts samples that a shard accepted.

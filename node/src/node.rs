@@ -78,6 +78,8 @@ pub struct Node {
     pub leaders: LeaderHints,
     /// When stores answered last, by the monotonic clock.
     pub heard_at: RwLock<BTreeMap<StoreId, Duration>>,
+    /// Problems that other nodes reported.
+    pub conditions: crate::conditions::PeerConditions,
     /// Lets requests in.
     pub gate: crate::access::Gate,
     /// What it may let into workspaces with an ingestion rate.

@@ -1,5 +1,6 @@
 //! The RPC listener: first only probes are answered on it, then, on the same socket, everything.
 
+use crate::connections::{self, Bounded};
 use crate::host::Listen;
 use crate::rpc::client::message_bytes_max;
 use crate::rpc::server::{NodeService, ProbeOnly};
@@ -24,9 +25,8 @@ pub(super) type RaftServer = proto::raft::raft_transport_server::RaftTransportSe
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A bound RPC socket.
-#[derive(Debug)]
-pub(super) struct RpcServer<L> {
-    listener: Arc<L>,
+pub(super) struct RpcServer<L: Listen> {
+    listener: Arc<Bounded<L>>,
     tls: Option<Arc<Acceptor>>,
     running: Mutex<Option<Running>>,
 }
@@ -50,6 +50,7 @@ impl Running {
 
 impl<L: Listen> RpcServer<L> {
     pub(super) fn new(listener: L, tls: Option<Arc<Acceptor>>) -> Self {
+        let listener = Bounded::rpc(listener, connections::budget().rpc_connections.into());
         Self { listener: Arc::new(listener), tls, running: Mutex::new(None) }
     }
 

@@ -65,6 +65,7 @@ async fn ping(node: &Node, address: &str) {
     } else {
         node.unfit.write().remove(&store);
     }
+    node.conditions.record(store, reply.conditions);
     node.heard_at.write().insert(store, node.clock.monotonic());
     node.heard_starts.write().insert(store, reply.started);
     let mut synced = node.heard_synced.write();

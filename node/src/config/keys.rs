@@ -11,6 +11,8 @@ use std::time::Duration;
 pub struct KeysConfig {
     /// Age at which a workspace gets another data key; none if never by itself.
     pub rotation: Option<Duration>,
+    /// How often each external key is probed; none if never.
+    pub probe_interval: Option<Duration>,
     /// AWS KMS; none without credentials.
     pub kms: Option<KmsConfig>,
     /// HashiCorp's Vault; none without an address.
@@ -61,7 +63,12 @@ pub enum VaultToken {
 pub(super) static SECRETS: [&Setting; 3] = [&s::AUTH_ROOT_SECRET_KEY, &s::KMS_SECRET_KEY, &s::VAULT_TOKEN];
 
 pub(super) fn read(reader: &mut Reader<'_>) -> KeysConfig {
-    KeysConfig { rotation: reader.read(&s::STORAGE_KEY_ROTATION, value::interval), kms: read_kms(reader), vault: read_vault(reader) }
+    KeysConfig {
+        rotation: reader.read(&s::STORAGE_KEY_ROTATION, value::interval),
+        probe_interval: reader.read(&s::STORAGE_KEY_PROBE_INTERVAL, value::interval),
+        kms: read_kms(reader),
+        vault: read_vault(reader),
+    }
 }
 
 fn read_kms(reader: &mut Reader<'_>) -> Option<KmsConfig> {

@@ -57,8 +57,8 @@ settings! {
     NODE_NAME = "node.name", "node-name", "NAME", "", "Name of this node in metrics, logs and cluster status. Default: the host name.";
     NODE_ZONE = "node.zone", "zone", "ZONE", "", "Failure zone of this node; replicas of a shard are spread over zones.";
     WEB_LISTEN_ADDRESS = "web.listen_address", "web.listen-address", "HOST:PORT", "0.0.0.0:9480", "Where HTTP is served: API, health and /metrics.";
-    WEB_CORS_ORIGIN = "web.cors_origin", "web.cors.origin", "REGEX", ".*", "Origins that browsers may call from: a regular expression that must match the whole origin.";
-    WEB_EXTERNAL_URL = "web.external_url", "web.external-url", "URL", "", "Where users reach the cluster, as answers tell them; empty for the address that this node listens on.";
+    WEB_CORS_ORIGIN = "web.cors_origin", "web.cors.origin", "REGEX", "read-only", "Origins whose web pages may call every route: a regular expression that must match the whole origin. `read-only` opens the read API to all origins, and nothing else.";
+    WEB_EXTERNAL_URL = "web.external_url", "web.external-url", "URL", "", "Base URL that responses give to users; empty for the host of each request.";
     WEB_TLS = "web.tls", "web.tls", "MODE", "off", "HTTPS: off, optional (HTTP and HTTPS on the same port) or required.";
     WEB_TLS_CERT_FILE = "web.tls_cert_file", "web.tls-cert-file", "PATH", "", "Certificate of this node for clients, PEM, followed by what leads to its authority. Changes of TLS files are taken up within seconds.";
     WEB_TLS_KEY_FILE = "web.tls_key_file", "web.tls-key-file", "PATH", "", "Its private key, PEM.";
@@ -98,6 +98,7 @@ settings! {
     STORAGE_MEMORY = "storage.memory", "storage.memory", "BYTES", "", "Memory for storage: heads, caches, memtables, what is being written. Default: a quarter of the machine's memory, at most 4GiB.";
     STORAGE_MIN_FREE = "storage.min_free", "storage.min-free", "BYTES", "1GiB", "With less free disk space than this the node refuses writes and goes on reading.";
     STORAGE_ENCRYPTION_KEY_FILE = "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File of 64 hexadecimal digits, the key that encrypts what is stored; the same on every node. Only for an empty data directory. Default: no encryption.";
+    STORAGE_KEY_PROBE_INTERVAL = "storage.key_probe_interval", "storage.key-probe-interval", "DURATION", "1m", "How often a node checks that AWS KMS or Vault still unwraps data keys, for each external key; 0 turns it off.";
     STORAGE_KEY_ROTATION = "storage.key_rotation", "storage.key-rotation", "DURATION", "30d", "Age at which a workspace of an encrypted cluster gets another data key, for what is written from then on; 0 turns it off.";
     STORAGE_SCRUB_PERIOD = "storage.scrub_period", "storage.scrub-period", "DURATION", "14d", "Time in which everything stored is read once to find damage; 0 turns it off.";
     STORAGE_MAX_EXEMPLARS = "storage.max_exemplars", "storage.max-exemplars", "N", "20000", "Exemplars that each shard of a new workspace keeps, the newest, at most 1000000; 0 keeps none.";

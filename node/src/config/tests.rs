@@ -54,7 +54,7 @@ fn defaults_are_a_whole_configuration() {
     let config = Given::default().config();
     assert_eq!(config.node, NodeConfig { data: "data".into(), name: "host".to_owned(), zone: String::new() });
     assert_eq!(config.web.listen_address, Address::new("0.0.0.0", 9480));
-    assert!(config.web.cors_origin.is_any() && config.web.cors_origin.allows("https://a.example"));
+    assert!(config.web.cors_origin.is_read_only() && !config.web.cors_origin.allows("https://a.example"));
     assert_eq!(
         config.rpc,
         RpcConfig {
@@ -166,6 +166,7 @@ fn every_setting_can_come_from_every_layer() {
         ("storage.encryption_key_file", "/etc/flotilla/key"),
         ("storage.scrub_period", "7d"),
         ("storage.max_exemplars", "0"),
+        ("storage.key_probe_interval", "5m"),
         ("storage.key_rotation", "7d"),
         ("kms.credentials_file", "/etc/flotilla/aws"),
         ("limits.late_window", "1d"),
@@ -316,7 +317,7 @@ fn settings_of_access_go_together_and_their_secrets_are_not_shown() {
 #[test]
 fn whoever_wraps_data_keys_is_named_with_credentials_and_these_are_not_shown() {
     let load = |flags: &[&str]| Given { flags, ..Given::default() }.config().keys;
-    let default = KeysConfig { rotation: Some(minutes(30 * 24 * 60)), kms: None, vault: None };
+    let default = KeysConfig { rotation: Some(minutes(30 * 24 * 60)), probe_interval: Some(minutes(1)), kms: None, vault: None };
     assert_eq!(load(&[]), default);
     let (key, secret) = ("--kms.access-key=AKIAEXAMPLE", "--kms.secret-key=hunter2hunter2");
     let credentials = KmsCredentials::Key("AKIAEXAMPLE".to_owned(), SecretText::new("hunter2hunter2".to_owned()));

@@ -360,6 +360,11 @@ impl CorsOrigin {
         self.text == ".*"
     }
 
+    /// Whether the value is the keyword `read-only`, which opens the read API to all origins. As a pattern it matches no origin.
+    pub fn is_read_only(&self) -> bool {
+        self.text == "read-only"
+    }
+
     /// Whether pages of this origin may call.
     pub fn allows(&self, origin: &str) -> bool {
         self.regex.is_match(origin)

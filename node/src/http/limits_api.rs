@@ -64,7 +64,7 @@ pub async fn usage(node: &Arc<Node>, id: &str) -> Result<Response, ApiError> {
     let sets = record.map(|record| record.service.label_set_limits).unwrap_or_default();
     let Usage { taken, stored, active, label_sets } = usage;
     let of_set =
-        |(set, series): (&LabelSetLimit, &u64)| json!({"label_set": set.label_set, "active_series": series, "max_series": set.max_series});
+        |(set, series): (&LabelSetLimit, &u64)| json!({"label_set": set.label_set, "active_series": series, "max_series": set.enforced()});
     let data = json!({
         "ingested_samples": taken.ingested,
         "stored_samples": stored,

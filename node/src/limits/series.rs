@@ -192,7 +192,7 @@ impl Planner<'_> {
         let mut budgets = vec![Vec::with_capacity(limits.len()); self.shards.len()];
         for (at, limit) in limits.iter().enumerate() {
             let matchers: Vec<Matcher> = limit.label_set.iter().map(|(name, value)| Matcher::equal(name, value)).collect();
-            let shares = limit.max_series.map(|limit| {
+            let shares = limit.enforced().map(|limit| {
                 let uses = self.shards.iter().map(|shard| {
                     let of = |budgets: &Budgets| budgets.label_sets.get(at).filter(|set| set.matchers == matchers).map(|set| set.budget);
                     let active = of(&shard.used.budgets).and(shard.used.label_sets.get(at)).copied().unwrap_or(0);

@@ -46,6 +46,18 @@ pub struct LabelSetLimit {
     pub max_series: Option<u64>,
 }
 
+impl LabelSetLimit {
+    /// Stored for `maxSeries: 0`, which means no limit but must read back as 0. The API accepts no value this large. Older versions
+    /// would enforce a stored 0; they treat this as a limit that is never reached.
+    pub const EXPLICIT_ZERO: u64 = 1 << 63;
+
+    /// Returns the limit to enforce.
+    #[must_use]
+    pub fn enforced(&self) -> Option<u64> {
+        self.max_series.filter(|most| *most != Self::EXPLICIT_ZERO)
+    }
+}
+
 /// A resource policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -184,7 +184,8 @@ fn database_options(options: RocksOptions) -> Options {
     db.set_recycle_log_file_num(0);
     db.set_wal_bytes_per_sync(512 << 10);
     db.set_max_background_jobs(2);
-    db.set_max_open_files(256);
+    let descriptors = model::descriptors::DescriptorBudget::of(rustix::process::getrlimit(rustix::process::Resource::Nofile).current);
+    db.set_max_open_files(descriptors.log_files.into());
     // A start is not to wait for sixteen threads of each family to begin and end, nor for counts of entries that compactions find anyway.
     db.set_max_file_opening_threads(1);
     db.set_skip_stats_update_on_db_open(true);

@@ -94,7 +94,8 @@ fn database_options(memtables: &WriteBufferManager, memtable_bytes_max: usize) -
     options.set_write_buffer_manager(memtables);
     options.set_max_total_wal_size(memtable_bytes_max as u64);
     options.set_max_background_jobs(2);
-    options.set_max_open_files(1024);
+    let descriptors = model::descriptors::DescriptorBudget::of(rustix::process::getrlimit(rustix::process::Resource::Nofile).current);
+    options.set_max_open_files(descriptors.chunk_files.into());
     // A start is not to wait for sixteen threads of each family to begin and end, nor for counts of entries that compactions find anyway.
     options.set_max_file_opening_threads(1);
     options.set_skip_stats_update_on_db_open(true);

@@ -72,6 +72,7 @@ pub(super) fn status(node: &Node, meta: &MetaState) -> Value {
         "groupsHere": node.groups.list().len(),
         "groupsWithoutLeaderHere": leaderless,
         "changes": meta.changes.len(),
+        "warnings": crate::conditions::warnings(node, meta),
         "ready": crate::http::health::missing(node).map_or(json!(true), Value::from),
     })
 }
