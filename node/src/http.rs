@@ -6,7 +6,8 @@
 //! | [`json`] | Prometheus's JSON, streamed |
 //! | [`error`] | error types, statuses, plain texts |
 //! | [`encoding`] | gzip and deflate answers |
-//! | [`cors`] | cross-origin headers |
+//! | [`cors`] | what pages of other origins may do |
+//! | `request_target` | unescaped characters in query strings |
 //! | [`asker`] | who asks |
 //! | [`extract`] | bodies with a byte and a time limit |
 //! | [`routes`], [`router`] | the table of all routes, and the router built from it |
@@ -38,6 +39,7 @@ pub mod metadata_api;
 pub mod params;
 pub mod query_api;
 pub mod remote_write;
+mod request_target;
 pub mod respond;
 pub mod router;
 pub mod routes;

@@ -2,13 +2,14 @@
 
 use crate::http::error::{ApiError, BodyError};
 use crate::http::params::Params;
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, Response};
 use axum::response::IntoResponse;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
+use http_body_util::BodyExt;
 use model::limits::{HTTP_FORM_BYTES_MAX, REMOTE_WRITE_COMPRESSED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use std::time::Duration;
 
@@ -34,25 +35,51 @@ impl ReadLimits {
 /// # Errors
 /// See [`BodyError`].
 pub async fn read_body(headers: &HeaderMap, body: Body, limits: ReadLimits) -> Result<Bytes, BodyError> {
+    read_frames(headers, &mut body.into_data_stream(), limits, |_| Ok(())).await
+}
+
+/// As [`read_body`]; before each frame is kept, `charge` gets the length of the body so far and can stop the read.
+///
+/// # Errors
+/// A [`BodyError`], or the error of `charge`.
+pub async fn read_frames<E: From<BodyError>>(
+    headers: &HeaderMap,
+    frames: &mut BodyDataStream,
+    limits: ReadLimits,
+    charge: impl FnMut(usize) -> Result<(), E>,
+) -> Result<Bytes, E> {
     let announced = headers.get(CONTENT_LENGTH).and_then(|v| v.to_str().ok()).and_then(|v| v.parse::<u64>().ok());
     if announced.is_some_and(|n| n > limits.bytes as u64) {
-        return Err(BodyError::TooLarge { limit: limits.bytes });
+        return Err(BodyError::TooLarge { limit: limits.bytes }.into());
     }
-    match tokio::time::timeout(limits.time, collect(body, limits.bytes)).await {
+    match tokio::time::timeout(limits.time, collect(frames, limits.bytes, charge)).await {
         Ok(read) => read,
-        Err(_) => Err(BodyError::Timeout { after: limits.time }),
+        Err(_) => Err(BodyError::Timeout { after: limits.time }.into()),
     }
 }
 
-async fn collect(body: Body, limit: usize) -> Result<Bytes, BodyError> {
-    let mut frames = body.into_data_stream();
+/// Returns a body that keeps `guard` alive until the body is dropped.
+pub fn holding(body: Body, guard: impl Send + 'static) -> Body {
+    Body::new(body.map_err(move |error| {
+        let _held = &guard;
+        error
+    }))
+}
+
+async fn collect<E: From<BodyError>>(
+    frames: &mut BodyDataStream,
+    limit: usize,
+    mut charge: impl FnMut(usize) -> Result<(), E>,
+) -> Result<Bytes, E> {
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
     while let Some(frame) = frames.next().await {
         let frame = frame.map_err(|_| BodyError::Incomplete)?;
-        if first.len() + all.len() + frame.len() > limit {
-            return Err(BodyError::TooLarge { limit });
+        let length = first.len() + all.len() + frame.len();
+        if length > limit {
+            return Err(BodyError::TooLarge { limit }.into());
         }
+        charge(length)?;
         if first.is_empty() && all.is_empty() {
             first = frame;
             continue;

@@ -1,10 +1,17 @@
 //! The accept loop: HTTP/1.1 and HTTP/2 without negotiation, bounded heads, bounded connections, graceful drain.
 
 use super::asker::{OverTls, PeerAddress};
+use super::extract::holding;
+use super::request_target::EscapedQueries;
+use crate::connections::{self, Activity, Bounded};
 use crate::host::Listen;
 use crate::tls::{Acceptor, MaybeTls};
 use axum::Router;
-use axum::http::Request;
+use axum::body::Body;
+use axum::http::{Request, Response};
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -15,7 +22,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
@@ -26,7 +32,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// What connections may cost.
 #[derive(Clone, Copy, Debug)]
 pub struct ServeLimits {
-    /// Connections open at once; further ones wait in the listener's backlog.
+    /// Connections open at once; a further one replaces an idle one, or waits in the listener's backlog.
     pub connections: usize,
     /// Bytes of a request's head; more is 431.
     pub head_bytes: usize,
@@ -41,7 +47,7 @@ pub struct ServeLimits {
 impl Default for ServeLimits {
     fn default() -> Self {
         Self {
-            connections: 16_384,
+            connections: connections::budget().http_connections.into(),
             head_bytes: HTTP_HEAD_BYTES_MAX,
             head_time: Duration::from_secs(75),
             streams: 250,
@@ -65,7 +71,7 @@ pub async fn serve<L: Listen>(
     limits: ServeLimits,
     shutdown: impl Future<Output = ()>,
 ) -> Drained {
-    let slots = Arc::new(Semaphore::new(limits.connections.min(Semaphore::MAX_PERMITS)));
+    let listener = Bounded::web(listener, limits.connections);
     let draining = CancellationToken::new();
     let builder = connection_builder(&limits);
     let mut connections = JoinSet::new();
@@ -75,17 +81,17 @@ pub async fn serve<L: Listen>(
             biased;
             () = &mut shutdown => break,
             Some(_) = connections.join_next() => continue,
-            accepted = accept(&listener, &slots) => accepted,
+            accepted = accept(&listener) => accepted,
         };
         match accepted {
-            Ok((stream, peer, slot)) => {
+            Ok((stream, peer)) => {
+                let activity = Some(stream.activity());
                 let (builder, router, draining, tls) = (builder.clone(), router.clone(), draining.clone(), tls.clone());
                 connections.spawn(async move {
                     if let Some(stream) = secured(stream, tls, &draining).await {
                         let is_tls = stream.is_tls();
-                        serve_connection(&builder, stream, (peer, is_tls), router, &draining).await;
+                        serve_connection(&builder, stream, (peer, is_tls), activity, router, &draining).await;
                     }
-                    drop(slot);
                 });
             }
             Err(error) => {
@@ -115,11 +121,10 @@ where
     }
 }
 
-async fn accept<L: Listen>(listener: &L, slots: &Arc<Semaphore>) -> io::Result<(L::Stream, PeerAddress, OwnedSemaphorePermit)> {
-    let slot = Arc::clone(slots).acquire_owned().await.map_err(io::Error::other)?;
+async fn accept<L: Listen>(listener: &L) -> io::Result<(L::Stream, PeerAddress)> {
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) => return Ok((stream, PeerAddress(peer), slot)),
+            Ok((stream, peer)) => return Ok((stream, PeerAddress(peer))),
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => return Err(error),
         }
@@ -151,12 +156,14 @@ pub async fn serve_connection<I>(
     builder: &Builder<TokioExecutor>,
     stream: I,
     (peer, is_tls): (PeerAddress, bool),
+    activity: Option<Arc<Activity>>,
     router: Router,
     draining: &CancellationToken,
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let connection = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(WithPeer { router, peer, is_tls }));
+    let service = TowerToHyperService::new(WithPeer { router, peer, is_tls, activity });
+    let connection = builder.serve_connection(TokioIo::new(EscapedQueries::new(stream)), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -176,15 +183,16 @@ struct WithPeer {
     router: Router,
     peer: PeerAddress,
     is_tls: bool,
+    activity: Option<Arc<Activity>>,
 }
 
 impl<B> Service<Request<B>> for WithPeer
 where
-    Router: Service<Request<B>>,
+    Router: Service<Request<B>, Response = Response<Body>, Future: Send + 'static>,
 {
-    type Response = <Router as Service<Request<B>>>::Response;
+    type Response = Response<Body>;
     type Error = <Router as Service<Request<B>>>::Error;
-    type Future = <Router as Service<Request<B>>>::Future;
+    type Future = BoxFuture<'static, Result<Response<Body>, Self::Error>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         <Router as Service<Request<B>>>::poll_ready(&mut self.router, cx)
@@ -195,7 +203,9 @@ where
         if self.is_tls {
             request.extensions_mut().insert(OverTls);
         }
-        self.router.call(request)
+        // A request is in progress until its response body has been sent.
+        let in_progress = self.activity.as_ref().map(Activity::begin_request);
+        self.router.call(request).map_ok(move |response| response.map(|body| holding(body, in_progress))).boxed()
     }
 }
 

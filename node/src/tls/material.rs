@@ -152,7 +152,8 @@ fn web(files: &WebTls) -> Result<Material, TlsError> {
         }
     };
     let mut server = builder.with_single_cert(own.chain, own.key).map_err(&refused)?;
-    server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // A client that offers both gets HTTP/1.1: only there can unescaped query strings be accepted (`http::request_target`).
+    server.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     if files.client_auth != ClientAuth::Off {
         without_resumption(&mut server);
     }

@@ -1,8 +1,6 @@
 #![allow(clippy::disallowed_methods, reason = "real sockets")]
 
 use super::*;
-use crate::config::CorsOrigin;
-use crate::http::cors;
 use crate::http::error::WriteError;
 use crate::http::extract::{ReadLimits, read_body};
 use axum::body::Body;
@@ -45,7 +43,7 @@ fn router() -> Router {
         .route("/-/healthy", get(|| async { "ok" }))
         .route("/slow", get(slow))
         .route("/stuck", get(stuck))
-        .layer(axum::middleware::from_fn_with_state(Arc::new(CorsOrigin::parse(".*").unwrap()), cors::middleware))
+        .route("/stream", get(|| async { Body::from_stream(futures::stream::pending::<io::Result<Vec<u8>>>()) }))
 }
 
 struct Server {
@@ -109,14 +107,12 @@ async fn hostile_requests_get_their_status() {
         ("two lengths", with_body("content-length: 3\r\ncontent-length: 4\r\n", b"abcd"), 400),
         ("length without body", with_body("content-length: 10\r\n", b"abc"), 408),
         ("broken chunk", with_body("transfer-encoding: chunked\r\n", b"zz\r\nabc"), 400),
-        ("preflight of any path", head("OPTIONS /any/path", "origin: http://a\r\n"), 204),
+        ("unescaped query", head("GET /-/healthy?q=a{b=\"c\"}>0", ""), 200),
     ];
     for (name, request, expected) in table {
         let answer = exchange(server.address, &request).await;
         assert_eq!(status(&answer), expected, "{name}: {answer}");
     }
-    let preflight = exchange(server.address, &head("OPTIONS /x", "origin: http://a\r\n")).await;
-    assert!(preflight.contains("access-control-allow-origin: *"), "{preflight}");
 }
 
 #[tokio::test]
@@ -173,13 +169,15 @@ async fn a_drain_ends_by_its_deadline() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_limit_wait() {
+async fn connections_beyond_the_limit_wait_for_a_response_in_progress() {
     let server = start(ServeLimits { connections: 1, ..ServeLimits::default() }).await;
-    let first = TcpStream::connect(server.address).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    let mut first = TcpStream::connect(server.address).await.unwrap();
+    first.write_all(b"GET /stream HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+    first.read_u8().await.unwrap();
     let address = server.address;
     let second = tokio::spawn(async move { exchange(address, b"GET /-/healthy HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await });
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    // Longer than an idle connection would keep its slot.
+    tokio::time::sleep(Duration::from_millis(1300)).await;
     assert!(!second.is_finished());
     drop(first);
     assert_eq!(status(&second.await.unwrap()), 200);
@@ -191,7 +189,8 @@ async fn bodies_are_streamed_through_one_connection_of_any_kind() {
     let router = Router::new().route("/", get(|| async { Body::from(vec![b'x'; 5000]) }));
     let served = tokio::spawn(async move {
         let peer = PeerAddress("127.0.0.1:1".parse().unwrap());
-        serve_connection(&connection_builder(&ServeLimits::default()), server, (peer, false), router, &CancellationToken::new()).await;
+        serve_connection(&connection_builder(&ServeLimits::default()), server, (peer, false), None, router, &CancellationToken::new())
+            .await;
     });
     let (mut read, mut write) = tokio::io::split(client);
     write.write_all(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await.unwrap();

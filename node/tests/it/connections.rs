@@ -1,0 +1,52 @@
+//! Idle connections and the limit of open files.
+
+use crate::cluster::{Caller, now_ms, series};
+use crate::single::{Single, metric};
+use proto::node::ProbeRequest;
+use reqwest::{Client, StatusCode};
+use std::io::Write;
+use std::net::TcpStream;
+
+fn idle(port: u16, count: usize, sent: &[u8]) -> Vec<TcpStream> {
+    node::connections::raise_descriptor_limit();
+    let connect = |_| {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        stream.write_all(sent).unwrap();
+        stream
+    };
+    (0..count).map(connect).collect()
+}
+
+/// Writes and reads on a new connection. Each write is synced, and so updates the ledger.
+async fn assert_serves(node: &Single) {
+    let (caller, t) = (Caller { client: Client::new(), urls: vec![node.url.clone()] }, now_ms());
+    for i in 0..5 {
+        let written = caller.write(0, "/api/v1/write", vec![series(&[("__name__", "m")], &[(t + i, 1.0)])]).await;
+        assert_eq!(written.0, StatusCode::NO_CONTENT, "{}", node.log());
+    }
+    assert_eq!(caller.result(0, "m", t + 5).await[0]["value"][1], "1");
+    assert!(!node.log().contains("ERROR"), "{}", node.log());
+}
+
+#[tokio::test]
+async fn the_soft_limit_of_open_files_is_raised_to_the_hard_limit() {
+    let node = Single::start_with("ulimit -Sn 1024 && ulimit -Hn 4096", "127.0.0.1", &[]);
+    assert_eq!(node.proc_numbers("limits", "Max open files"), [4096, 4096]);
+    let _idle = idle(node.port, 1050, b"");
+    assert_serves(&node).await;
+    assert!(metric(node.port, "flotilla_open_connections{listener=\"web\"}") > Some(1050));
+}
+
+#[tokio::test]
+async fn idle_connections_beyond_a_low_hard_limit_make_way_for_new_clients() {
+    let node = Single::start_with("ulimit -n 256", "127.0.0.1", &[]);
+    assert!(node.log().contains("the limit of open files restricts connections"), "{}", node.log());
+    assert_eq!(metric(node.port, "flotilla_connections_limit{listener=\"web\"}"), Some(96));
+    let _kept_alive = idle(node.port, 100, b"GET /-/healthy HTTP/1.1\r\nhost: a\r\n\r\n");
+    let _silent = (idle(node.port, 300, b""), idle(node.port + 1, 150, b""));
+    assert_serves(&node).await;
+    let mut rpc = node::rpc::client::Peers::default().client(&format!("127.0.0.1:{}", node.port + 1)).unwrap();
+    rpc.probe(ProbeRequest::default()).await.unwrap();
+    assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"web\"}") > Some(400 - 96));
+    assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"rpc\"}") > Some(150 - 32));
+}
