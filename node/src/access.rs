@@ -3,6 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | [`gate`] | reads credentials, asks the directory, decides |
+//! | `body` | bodies that are read before the decision |
 //! | [`subject`] | what a request does to what |
 //! | [`scope`] | which series a request may touch |
 //! | [`refusal`] | how a refusal is answered |
@@ -14,6 +15,7 @@
 //! The rules are in the crate `auth`; the directory is part of the meta group's state.
 
 pub mod admin;
+mod body;
 pub mod gate;
 pub mod issuers;
 pub mod recorder;

@@ -5,7 +5,7 @@
 
 mod room;
 
-pub use room::{HeadRoom, WriteRoom};
+pub use room::{HeadRoom, UnverifiedBody, WriteRoom};
 
 use crate::metrics;
 use model::limits;

@@ -1,11 +1,11 @@
 //! Decides on every request: who sends it, and may they.
 
 use super::subject::{Asked, Subject};
-use super::{Refusal, Scope, Trail, TrustedIssuers, secrets};
+use super::{Refusal, Scope, Trail, TrustedIssuers, body, secrets};
 use crate::cluster::operator::newest;
 use crate::config::{AuthConfig, Config};
 use crate::http::asker::{OverTls, PeerAddress};
-use crate::http::extract::{ReadLimits, read_body};
+use crate::http::extract::{ReadLimits, holding};
 use crate::http::routes::{Endpoint, Route};
 use crate::meta::MetaState;
 use crate::node::Node;
@@ -16,7 +16,7 @@ use auth::policy::{Environment, PolicyDocument, PolicyKind};
 use auth::session::SessionKeys;
 use auth::sigv4::{PathForm, Service, Settings, Verifier};
 use auth::{AuthError, Credentials, Decision, Home, Payload, Principal, Question, Root, Secret, View, denial_message};
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::Request;
 use axum::http::request::Parts;
 use bytes::Bytes;
@@ -141,33 +141,56 @@ impl Gate {
         }
     }
 
-    async fn judge(&self, node: &Node, asked: &Asked<'_>, body: Body, trail: &mut Trail) -> Result<(Granted, Body), Refusal> {
+    /// Authenticates a request. Returns its body as bytes too if a signature or a policy depends on it. Whatever can be checked
+    /// without the body is checked before a byte of it is kept.
+    async fn authenticate_with_body(
+        &self,
+        node: &Node,
+        asked: &Asked<'_>,
+        credentials: &Credentials,
+        body: Body,
+    ) -> Result<(Principal, Bytes, Body), Refusal> {
         let Asked { route, head, .. } = *asked;
         let headers = headers_of(head);
-        let credentials = Credentials::parse(&signed_request(head, &headers, Payload::Whole(b""))).map_err(Refusal::Credentials)?;
-        let is_control = matches!(route.endpoint, Endpoint::Control(_));
-        let (bytes, body) = if is_control || matches!(credentials, Credentials::Signed(_)) {
-            let bytes = read_body(&head.headers, body, limits(route)).await.map_err(Refusal::Body)?;
-            (bytes.clone(), Body::from(bytes))
-        } else {
-            (Bytes::new(), body)
+        let authenticate =
+            |payload| self.authenticate(node, &node.meta.get(), &signed_request(head, &headers, payload), credentials, Service::Aps);
+        let check_head = |signed| {
+            let checked =
+                self.with_view(node, &node.meta.get(), |view| view.check_head(&self.verifier, signed, Service::Aps, node.clock.now_ms()));
+            checked.map_err(Refusal::Credentials)
         };
-        let payload = match credentials {
-            Credentials::Signed(_) => payload(node, &bytes).await?,
-            _ => Payload::Whole(&bytes),
+        let from_head = match credentials {
+            Credentials::Signed(signed) if !body.is_end_stream() => {
+                with_second_look(node, asked, credentials, || check_head(signed)).await.map(|()| None)
+            }
+            _ => with_second_look(node, asked, credentials, || authenticate(Payload::Whole(b""))).await.map(Some),
         };
-        let subjects = asked.subjects(if is_control { &bytes } else { b"" }, &self.home);
-        let request = signed_request(head, &headers, payload);
-        let authenticate = || self.authenticate(node, &node.meta.get(), &request, &credentials, Service::Aps);
-        let mut principal = authenticate();
-        // Senders drop what is refused, and another node may have made the key a moment ago.
-        let is_unknown = matches!(principal, Err(Refusal::Credentials(AuthError::Unrecognized)));
-        if is_unknown && asked.action.writes_samples() && is_worth_another_look(node, credentials.access_key_id()).await? {
-            principal = authenticate();
-        }
-        let principal = principal.inspect_err(|_| trail.who = Who::claimed(Some(&credentials)))?;
+        let principal = match from_head {
+            Ok(Some(principal)) if !matches!(route.endpoint, Endpoint::Control(_)) => return Ok((principal, Bytes::new(), body)),
+            Ok(principal) => principal,
+            Err(refusal) => {
+                body::discard(body.into_data_stream(), limits(route));
+                return Err(refusal);
+            }
+        };
+        let (bytes, mut charged) = body::read(&node.write_room, &head.headers, body, limits(route)).await?;
+        let principal = match principal {
+            Some(principal) => principal,
+            None => authenticate(Payload::Hashed(payload_hash(node, &bytes).await?))?,
+        };
+        charged.hand_over();
+        Ok((principal, bytes.clone(), holding(Body::from(bytes), charged)))
+    }
+
+    async fn judge(&self, node: &Node, asked: &Asked<'_>, body: Body, trail: &mut Trail) -> Result<(Granted, Body), Refusal> {
+        let Asked { route, head, .. } = *asked;
+        let credentials =
+            Credentials::parse(&signed_request(head, &headers_of(head), Payload::Whole(b""))).map_err(Refusal::Credentials)?;
+        let authenticated = self.authenticate_with_body(node, asked, &credentials, body).await;
+        let (principal, bytes, body) = authenticated.inspect_err(|_| trail.who = Who::claimed(Some(&credentials)))?;
+        let subjects = asked.subjects(if matches!(route.endpoint, Endpoint::Control(_)) { &bytes } else { b"" }, &self.home);
         let mut decisions = self.decide(node, &principal, &subjects, head);
-        // The same of what is denied. Whether the workspace exists makes no difference: neither the answer nor the time until it comes tells.
+        // Senders drop what is denied, too. Whether the workspace exists makes no difference: neither the answer nor the time until it comes tells.
         let is_denied = asked.action.writes_samples() && !decisions.iter().all(Decision::is_allowed);
         if is_denied && is_worth_another_look(node, (principal.arn(&self.home), &asked.workspaces)).await? {
             decisions = self.decide(node, &principal, &subjects, head);
@@ -279,6 +302,22 @@ impl Gate {
     }
 }
 
+/// Runs `check`, and again on refreshed metadata if the key of a write is unknown: senders drop a rejected write, and another node may
+/// have created the key a moment ago.
+async fn with_second_look<T>(
+    node: &Node,
+    asked: &Asked<'_>,
+    credentials: &Credentials,
+    check: impl Fn() -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let checked = check();
+    let is_unknown = matches!(checked, Err(Refusal::Credentials(AuthError::Unrecognized)));
+    if is_unknown && asked.action.writes_samples() && is_worth_another_look(node, credentials.access_key_id()).await? {
+        return check();
+    }
+    checked
+}
+
 /// Whether it is worth to look again before something is refused that its sender then drops: by now this node knows what all others do.
 async fn is_worth_another_look(node: &Node, refused: impl Hash) -> Result<bool, Refusal> {
     node.second_look.is_due(refused, newest(node).boxed()).await.map_err(|error| Refusal::Busy(error.to_string()))
@@ -306,13 +345,13 @@ fn limits(route: &Route) -> ReadLimits {
 }
 
 /// What of a body its signature covers; a long one is hashed where bodies of writes are decoded.
-async fn payload<'b>(node: &Node, body: &'b Bytes) -> Result<Payload<'b>, Refusal> {
+async fn payload_hash(node: &Node, body: &Bytes) -> Result<[u8; 32], Refusal> {
     if body.len() < HASHED_ELSEWHERE_BYTES {
-        return Ok(Payload::Whole(body));
+        return Ok(Payload::Whole(body).hash());
     }
     let bytes = body.clone();
     let hash = node.writes.run(move || Payload::Whole(&bytes).hash()).await;
-    hash.map(Payload::Hashed).map_err(|error| Refusal::Busy(error.to_string()))
+    hash.map_err(|error| Refusal::Busy(error.to_string()))
 }
 
 fn headers_of(head: &Parts) -> Vec<(&str, &[u8])> {

@@ -28,6 +28,12 @@ pub enum Refusal {
     },
 }
 
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        Self::Body(error)
+    }
+}
+
 impl Refusal {
     fn name(&self) -> Option<ErrorName> {
         match self {

@@ -2,7 +2,7 @@
 
 use super::gate::environment;
 use super::{Refusal, Trail};
-use crate::http::extract::{ReadLimits, read_body};
+use crate::http::extract::ReadLimits;
 use crate::http::respond;
 use crate::node::Node;
 use auth::audit::Who;
@@ -34,7 +34,7 @@ pub async fn answer(node: &Node, request: Request<Body>, trail: &mut Trail) -> R
 async fn serve(node: &Node, request: Request<Body>, trail: &mut Trail) -> Result<Reply, StsError> {
     let (head, body) = request.into_parts();
     let limits = ReadLimits { bytes: FORM_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
-    let bytes = read_body(&head.headers, body, limits).await.map_err(|_| StsError::NotForm)?;
+    let (bytes, _charged) = super::body::read(&node.write_room, &head.headers, body, limits).await.map_err(error_of)?;
     let form = if head.method == Method::GET { head.uri.query().unwrap_or("").as_bytes() } else { &bytes };
     let parsed = StsRequest::parse(form)?;
     let (action, role) = match &parsed {
@@ -72,8 +72,7 @@ async fn serve(node: &Node, request: Request<Body>, trail: &mut Trail) -> Result
 fn error_of(refusal: Refusal) -> StsError {
     match refusal {
         Refusal::Credentials(error) => StsError::Auth(error),
-        Refusal::PathForm | Refusal::Denied(_) | Refusal::Body(_) | Refusal::Busy(_) | Refusal::TooManyWorkspaces { .. } => {
-            StsError::NotForm
-        }
+        Refusal::Busy(_) => StsError::Busy,
+        Refusal::PathForm | Refusal::Denied(_) | Refusal::Body(_) | Refusal::TooManyWorkspaces { .. } => StsError::NotForm,
     }
 }

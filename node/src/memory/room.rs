@@ -12,11 +12,16 @@ const ALONE: Duration = Duration::from_secs(5);
 /// What a new series takes in the head with its labels and first samples, rather more than less.
 const SERIES_BYTES: i64 = 1024;
 
+/// Bytes of an unauthenticated body that are not charged, so that signed queries do not depend on the load of writes.
+const UNCHARGED_BYTES: usize = 16 << 10;
+
 /// Room for write requests that are being read, split or routed.
 #[derive(Debug)]
 pub struct WriteRoom {
     room: Arc<Semaphore>,
     units: u32,
+    /// Limits bodies that await authentication to half of `room`; clients without a secret cannot take the other half.
+    unverified: Arc<Semaphore>,
 }
 
 impl WriteRoom {
@@ -24,7 +29,14 @@ impl WriteRoom {
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         let units = u32::try_from(bytes / UNIT as u64).unwrap_or(u32::MAX).max(1);
-        Self { room: Arc::new(Semaphore::new(units as usize)), units }
+        Self { room: Arc::new(Semaphore::new(units as usize)), units, unverified: Arc::new(Semaphore::new(units.div_ceil(2) as usize)) }
+    }
+
+    /// Starts to account for a body that is read before its request is authenticated.
+    #[must_use]
+    pub fn unverified_body(&self) -> UnverifiedBody {
+        let pool = |semaphore| Held { semaphore: Arc::clone(semaphore), permit: None };
+        UnverifiedBody { room: pool(&self.room), unverified: pool(&self.unverified), units_max: self.units.div_ceil(2) }
     }
 
     /// Takes room for a request until what is given is dropped; none where there is too little now.
@@ -44,6 +56,52 @@ impl WriteRoom {
         // Whoever waits holds nothing, and the room is given in turn.
         drop(held);
         tokio::time::timeout(ALONE, Arc::clone(&self.room).acquire_many_owned(self.units)).await.ok()?.ok()
+    }
+}
+
+/// The memory charged for one body that awaits authentication; dropping it releases the charge.
+#[derive(Debug)]
+pub struct UnverifiedBody {
+    room: Held,
+    unverified: Held,
+    units_max: u32,
+}
+
+impl UnverifiedBody {
+    /// Raises the charge to a body of `bytes`; returns false if that much is not free. A body larger than the whole allowance is
+    /// charged all of it, so any valid request can pass alone.
+    #[must_use]
+    pub fn grow_to(&mut self, bytes: usize) -> bool {
+        let units = units_of(bytes.saturating_sub(UNCHARGED_BYTES)).min(self.units_max);
+        self.unverified.grow_to(units) && self.room.grow_to(units)
+    }
+
+    /// Releases the charge on the write pool, where the handler makes its own. The body counts against the allowance until `self` is
+    /// dropped.
+    pub fn hand_over(&mut self) {
+        self.room.permit = None;
+    }
+}
+
+/// Permits of one semaphore.
+#[derive(Debug)]
+struct Held {
+    semaphore: Arc<Semaphore>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Held {
+    fn grow_to(&mut self, units: u32) -> bool {
+        let held = self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let more = units.saturating_sub(u32::try_from(held).unwrap_or(u32::MAX));
+        if more > 0 {
+            let Ok(more) = Arc::clone(&self.semaphore).try_acquire_many_owned(more) else { return false };
+            match &mut self.permit {
+                Some(permit) => permit.merge(more),
+                None => self.permit = Some(more),
+            }
+        }
+        true
     }
 }
 
@@ -114,6 +172,20 @@ mod tests {
         assert!(alone.is_some() && room.take(1).is_none());
         drop(alone);
         assert!(room.take(usize::MAX).is_some());
+    }
+
+    #[test]
+    fn c16_unauthenticated_bodies_take_at_most_half_of_the_write_pool() {
+        let room = WriteRoom::new(100 * UNIT as u64);
+        let (mut first, mut second) = (room.unverified_body(), room.unverified_body());
+        assert!(first.grow_to(UNCHARGED_BYTES + 30 * UNIT) && !second.grow_to(UNCHARGED_BYTES + 21 * UNIT));
+        assert!(first.grow_to(16 << 20), "a body larger than the allowance passes alone");
+        assert!(second.grow_to(UNCHARGED_BYTES) && !second.grow_to(UNCHARGED_BYTES + 1));
+        assert!(room.take(50 * UNIT).is_some() && room.take(51 * UNIT).is_none());
+        first.hand_over();
+        assert!(room.take(100 * UNIT).is_some() && !second.grow_to(UNCHARGED_BYTES + 1));
+        drop(first);
+        assert!(second.grow_to(16 << 20));
     }
 
     #[test]
