@@ -11,6 +11,8 @@
 //! | [`external`], `kms`, `vault` | asks who keeps the keys that workspaces name |
 //! | [`fetch`] | gets such keys for replicas here, for as long as it takes |
 //! | [`change`] | gives workspaces other data keys, or has them wrapped by somebody else |
+//! | [`probe`] | checks that external keys could be fetched again |
+//! | [`restart`] | keeps a restarted node unready while it lacks a key that others hold |
 //! | [`shred`] | leaves nothing on this disk of keys that are to be gone |
 
 pub mod change;
@@ -18,6 +20,8 @@ pub mod external;
 pub mod fetch;
 mod file;
 mod kms;
+pub mod probe;
+pub mod restart;
 pub mod shred;
 mod vault;
 pub mod wrap;
@@ -34,6 +38,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// What a secret of the meta group's state begins with: it follows as it is, or wrapped.
@@ -103,6 +109,9 @@ pub struct NodeKeys {
     absent: Mutex<BTreeMap<WorkspaceId, Absence>>,
     /// Told when a key came that was waited for, or could not be had.
     answers: Notify,
+    /// Workspaces that were on disk at the start and have not been seen open since, with the monotonic time of the start.
+    unopened: Mutex<BTreeMap<WorkspaceId, Duration>>,
+    failed_probes: AtomicUsize,
 }
 
 /// A key that is not here.
@@ -127,7 +136,16 @@ pub enum Taken {
 
 impl NodeKeys {
     fn new(provider: Option<KeyProvider>, seal: Seal, data: PathBuf) -> Self {
-        Self { provider, seal, data, external: External::default(), absent: Mutex::default(), answers: Notify::new() }
+        Self {
+            provider,
+            seal,
+            data,
+            external: External::default(),
+            absent: Mutex::default(),
+            answers: Notify::new(),
+            unopened: Mutex::default(),
+            failed_probes: AtomicUsize::new(0),
+        }
     }
 
     /// The same, with whom to ask for keys that workspaces name.
@@ -285,6 +303,19 @@ impl NodeKeys {
     #[must_use]
     pub fn is_out_of_reach(&self, workspace: &WorkspaceId) -> bool {
         self.absent.lock().get(workspace).is_some_and(|absence| absence.is_missing) && self.seal.keys_of(workspace) == 0
+    }
+
+    /// Returns the workspaces for which [`NodeKeys::is_out_of_reach`] holds.
+    #[must_use]
+    pub fn missing(&self) -> Vec<String> {
+        let absent = self.absent.lock();
+        absent.iter().filter(|(id, absence)| absence.is_missing && self.seal.keys_of(id) == 0).map(|(id, _)| id.to_string()).collect()
+    }
+
+    /// Returns the number of workspaces whose last key probe failed.
+    #[must_use]
+    pub fn failed_probes(&self) -> usize {
+        self.failed_probes.load(Ordering::Relaxed)
     }
 
     /// Resolves when there is an answer about a key that was asked for, also one since the last call.

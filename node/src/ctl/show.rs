@@ -57,7 +57,8 @@ const GENERATIONS: &[Column] = &[Field("generation"), Made("from", |row| time(&r
 /// The answer to `command` as text.
 pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
     match command {
-        CtlCommand::Status | CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } => lines(data),
+        CtlCommand::Status => status(data),
+        CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } => lines(data),
         CtlCommand::Usage { .. } => usage(data),
         CtlCommand::IngestRules(rules) => ingest_rules::show(rules, data),
         CtlCommand::Nodes => table(NODES, data),
@@ -76,6 +77,14 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::RewrapKey { .. } => "done: `flotilla ctl status` shows which nodes may still have it in files as it was".to_owned(),
         CtlCommand::Drain { .. } | CtlCommand::Remove { .. } | CtlCommand::Leader { .. } => "done".to_owned(),
     }
+}
+
+/// The fields of the status, then each warning on a line of its own.
+fn status(data: &Value) -> String {
+    let mut fields = data.clone();
+    let warnings = fields.as_object_mut().and_then(|fields| fields.remove("warnings")).unwrap_or_default();
+    let warnings = warnings.as_array().into_iter().flatten().map(|warning| format!("WARNING: {}", cell(warning)));
+    std::iter::once(lines(&fields)).chain(warnings).collect::<Vec<_>>().join("\n")
 }
 
 /// One workspace: what is set, its generations, its shards.

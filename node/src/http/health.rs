@@ -73,7 +73,7 @@ pub fn missing(node: &Node) -> Option<String> {
             }
         }
     }
-    node.time.now().err().map(|e| e.to_string())
+    crate::keys::restart::obstacle(node, &meta).or_else(|| node.time.now().err().map(|e| e.to_string()))
 }
 
 /// The process's metrics in the text format.

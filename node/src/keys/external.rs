@@ -3,8 +3,8 @@
 //! A workspace names such a key by an ARN, as AMP's clients know it. Where a Vault is set up, ARNs of the cluster's own account name keys of it;
 //! all others are AWS's.
 
-use super::kms::Kms;
-use super::vault::Vault;
+use super::kms::{self, Kms};
+use super::vault::{self, Vault};
 use crate::client::{ClientError, HttpClient, Trust};
 use crate::config::Config;
 use crate::{metrics, task};
@@ -81,6 +81,20 @@ pub enum ProviderError {
         /// What it says.
         reason: String,
     },
+    /// The provider does not accept this node's token.
+    #[error("{provider} does not accept this node's token, which may have expired: {reason}")]
+    TokenRejected {
+        /// Who was asked.
+        provider: &'static str,
+        /// What it says.
+        reason: String,
+    },
+    /// Unwrapping a new wrapping gave another key.
+    #[error("the key {arn} does not unwrap to the data key that it wrapped")]
+    RoundTrip {
+        /// The external key.
+        arn: String,
+    },
     /// The answer cannot be read.
     #[error("the answer of {provider} is malformed")]
     Malformed {
@@ -98,8 +112,8 @@ impl ProviderError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::NoAnswer { source, .. } => matches!(source, ClientError::NoAnswer(_) | ClientError::Timeout(_)),
-            // AWS refuses those who ask too often with 400.
-            Self::Refused { status, reason, .. } => *status >= 500 || *status == 429 || reason.contains("Throttling"),
+            // AWS refuses those who ask too often with 400. A Vault standby redirects with 307, and answers 412 while it lags.
+            Self::Refused { status, reason, .. } => matches!(status, 307 | 408 | 412 | 429 | 500..) || reason.contains("Throttling"),
             _ => false,
         }
     }
@@ -107,8 +121,12 @@ impl ProviderError {
     /// Whether whoever named the key has to name another one, or get leave to use it.
     #[must_use]
     pub fn is_askers(&self) -> bool {
-        matches!(self, Self::NotArn(_) | Self::NotSetUp(_) | Self::NotEncrypted)
-            || matches!(self, Self::Refused { .. } if !self.is_retriable())
+        match self {
+            Self::NotArn(_) | Self::NotSetUp(_) | Self::NotEncrypted => true,
+            Self::Refused { provider: kms::NAME, status: 400..500, reason } => kms::KEY_ERRORS.iter().any(|name| reason.contains(name)),
+            Self::Refused { provider: vault::NAME, status, .. } => matches!(status, 400 | 403 | 404),
+            _ => false,
+        }
     }
 }
 
@@ -171,7 +189,16 @@ impl External {
         }
     }
 
+    /// Wraps a data key and proves that the result unwraps to it. Permission to encrypt does not imply permission to decrypt.
     pub(super) async fn wrap(&self, arn: &str, workspace: &str, key: &DataKey) -> Result<String, ProviderError> {
+        let wrapped = self.encrypt(arn, workspace, key).await?;
+        if self.unwrap(arn, workspace, &wrapped).await?.expose() != key.expose() {
+            return Err(ProviderError::RoundTrip { arn: arn.to_owned() });
+        }
+        Ok(wrapped)
+    }
+
+    async fn encrypt(&self, arn: &str, workspace: &str, key: &DataKey) -> Result<String, ProviderError> {
         let arn = KeyArn::parse(arn)?;
         let plain = Zeroizing::new(BASE64_STANDARD.encode(key.expose()));
         match self.keeper(&arn)? {

@@ -13,7 +13,19 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-const NAME: &str = "AWS KMS";
+pub(super) const NAME: &str = "AWS KMS";
+/// Errors about the named key. All others, such as an expired token or a wrong signature, are problems of this node or of KMS.
+pub(super) const KEY_ERRORS: [&str; 9] = [
+    "AccessDeniedException",
+    "DisabledException",
+    "IncorrectKeyException",
+    "InvalidArnException",
+    "InvalidCiphertextException",
+    "InvalidKeyUsageException",
+    "KMSInvalidStateException",
+    "NotFoundException",
+    "ValidationException",
+];
 const PROFILE: &str = "[default]";
 
 #[derive(Debug)]

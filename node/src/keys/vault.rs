@@ -4,15 +4,15 @@
 use super::external::{Asker, KeyArn, ProviderError, read_credentials};
 use crate::client::{ClientError, Trust};
 use crate::config::{VaultConfig, VaultToken};
-use axum::http::{HeaderValue, Request};
+use axum::http::{HeaderValue, Method, Request};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
-const NAME: &str = "Vault";
+pub(super) const NAME: &str = "Vault";
 
 #[derive(Debug)]
 pub(super) struct Vault {
@@ -54,14 +54,28 @@ impl Vault {
     }
 
     async fn ask<T: DeserializeOwned>(&self, arn: &KeyArn, action: &str, body: &Value) -> Result<T, ProviderError> {
-        let VaultConfig { address, mount, .. } = &self.config;
+        let path = format!("{}/{action}/{}", self.config.mount, arn.name);
+        match self.send::<Answer<T>>(Method::POST, &path, body.to_string()).await {
+            Ok(answer) => Ok(answer.data),
+            // Vault answers 403 both for an expired token and for a key that a valid token may not use.
+            Err(denied @ ProviderError::Refused { status: 403, .. }) => {
+                match self.send::<IgnoredAny>(Method::GET, "auth/token/lookup-self", String::new()).await {
+                    Err(ProviderError::Refused { provider, status: 403, reason }) => Err(ProviderError::TokenRejected { provider, reason }),
+                    Err(error) if error.is_retriable() => Err(error),
+                    _ => Err(denied),
+                }
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn send<T: DeserializeOwned>(&self, method: Method, path: &str, body: String) -> Result<T, ProviderError> {
         let mut token = HeaderValue::try_from(self.token().await?).map_err(|_| failed("the token is no header"))?;
         token.set_sensitive(true);
-        let request = Request::post(format!("{address}/v1/{mount}/{action}/{}", arn.name));
+        let request = Request::builder().method(method).uri(format!("{}/v1/{path}", self.config.address));
         // An agent in front of Vault may insist on the second one.
         let request = request.header("x-vault-token", token).header("x-vault-request", "true").header("content-type", "application/json");
-        let request = request.body(Bytes::from(body.to_string())).map_err(|e| failed(&e.to_string()))?;
-        Ok(self.asker.ask::<Answer<T>>(request).await?.data)
+        self.asker.ask(request.body(Bytes::from(body)).map_err(|e| failed(&e.to_string()))?).await
     }
 
     async fn token(&self) -> Result<String, ProviderError> {

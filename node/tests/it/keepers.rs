@@ -14,8 +14,8 @@ use model::clock::SystemClock;
 use model::seal::{DataKey, KeyProvider};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
 
 pub(crate) const ACCESS_KEY: &str = "AKIAEXAMPLE";
 pub(crate) const SECRET_KEY: &str = "wJalrXUtnFEMI/K7MDENG";
@@ -32,7 +32,8 @@ pub(crate) struct Keeper {
 struct Shared {
     answers: fn(&Shared, Asked<'_>) -> (StatusCode, Value),
     is_up: AtomicBool,
-    unwraps: AtomicBool,
+    unwraps: AtomicUsize,
+    fixed_answer: Mutex<Option<(StatusCode, Value)>>,
     nonce: AtomicU8,
 }
 
@@ -59,8 +60,8 @@ impl Keeper {
 
     /// Serves from a thread of its own: tests block theirs.
     fn start(answers: fn(&Shared, Asked<'_>) -> (StatusCode, Value)) -> Self {
-        let (nonce, is_up, unwraps) = (AtomicU8::new(0), AtomicBool::new(true), AtomicBool::new(true));
-        let shared = Arc::new(Shared { answers, is_up, unwraps, nonce });
+        let (nonce, is_up, unwraps) = (AtomicU8::new(0), AtomicBool::new(true), AtomicUsize::new(usize::MAX));
+        let shared = Arc::new(Shared { answers, is_up, unwraps, nonce, fixed_answer: Mutex::default() });
         let app = Router::new().fallback(answer).with_state(Arc::clone(&shared));
         let (sender, address) = mpsc::channel::<SocketAddr>();
         std::thread::spawn(move || {
@@ -79,8 +80,13 @@ impl Keeper {
         self.shared.is_up.store(is_up, Ordering::SeqCst);
     }
 
-    /// Refuses to unwrap from now on, or does so again.
-    pub(crate) fn set_unwraps(&self, unwraps: bool) {
+    /// Gives this answer to every request from now on.
+    pub(crate) fn answer_with(&self, status: StatusCode, body: Value) {
+        *self.shared.fixed_answer.lock().unwrap() = Some((status, body));
+    }
+
+    /// Unwraps this many more times, then refuses to.
+    pub(crate) fn allow_unwraps(&self, unwraps: usize) {
         self.shared.unwraps.store(unwraps, Ordering::SeqCst);
     }
 }
@@ -93,7 +99,7 @@ async fn answer(State(shared): State<Arc<Shared>>, request: Request<Body>) -> Re
     }
     let headers: Vec<(&str, &[u8])> = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
     let asked = Asked { path: head.uri.path(), headers: &headers, body: &body };
-    let (status, answer) = (shared.answers)(&shared, asked);
+    let (status, answer) = shared.fixed_answer.lock().unwrap().clone().unwrap_or_else(|| (shared.answers)(&shared, asked));
     (status, answer.to_string()).into_response()
 }
 
@@ -106,7 +112,10 @@ impl Shared {
 
     fn unwrap(&self, purpose: &str, wrapped: &str) -> Option<String> {
         let plain = KeyProvider::new(&DataKey::new([7; 32])).unwrap_bytes(purpose, wrapped).ok()?;
-        self.unwraps.load(Ordering::SeqCst).then(|| BASE64_STANDARD.encode(&*plain))
+        self.unwraps
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+            .is_ok()
+            .then(|| BASE64_STANDARD.encode(&*plain))
     }
 }
 
@@ -147,6 +156,9 @@ fn vault(shared: &Shared, asked: Asked<'_>) -> (StatusCode, Value) {
     let refuse = || (StatusCode::FORBIDDEN, json!({"errors": ["permission denied"]}));
     if asked.header("x-vault-token") != VAULT_TOKEN {
         return refuse();
+    }
+    if asked.path == "/v1/auth/token/lookup-self" {
+        return (StatusCode::OK, json!({"data": {"ttl": 3600}}));
     }
     let body: Value = serde_json::from_slice(asked.body).unwrap();
     let purpose = body["context"].as_str().unwrap();

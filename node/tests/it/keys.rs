@@ -25,16 +25,16 @@ use tsdb::error::StoreError;
 use tsdb::store::faults::FaultPlan;
 
 /// A key of the cluster's own account: Vault's, where there is one.
-const VAULT_KEY: &str = "arn:aws:kms:us-east-1:000000000000:key/metrics";
+pub(crate) const VAULT_KEY: &str = "arn:aws:kms:us-east-1:000000000000:key/metrics";
 
 /// Writes a key file and gives the flag that names it.
-fn key_file(dir: &tempfile::TempDir) -> String {
+pub(crate) fn key_file(dir: &tempfile::TempDir) -> String {
     let path = dir.path().join("key");
     fs::write(&path, "5a".repeat(32)).unwrap();
     format!("--storage.encryption-key-file={}", path.display())
 }
 
-fn start(nodes: u16, dir: &tempfile::TempDir, flags: &[String]) -> (Up, Caller) {
+pub(crate) fn start(nodes: u16, dir: &tempfile::TempDir, flags: &[String]) -> (Up, Caller) {
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let mut up = Up::start_with(nodes, dir, &flags);
     up.wait_ready();
@@ -48,14 +48,14 @@ fn stop(mut up: Up) {
     up.wait_exit();
 }
 
-async fn create(caller: &Caller, arn: Option<&str>) -> (StatusCode, Value) {
+pub(crate) async fn create(caller: &Caller, arn: Option<&str>) -> (StatusCode, Value) {
     let body = arn.map_or_else(|| json!({}), |arn| json!({"kmsKeyArn": arn}));
     let answer = caller.client.post(format!("{}/workspaces", caller.urls[0])).json(&body).send().await.unwrap();
     (answer.status(), answer.json().await.unwrap())
 }
 
 /// Writes one sample of `m{i=…}` into a workspace, as soon as it takes any.
-async fn write(caller: &Caller, workspace: &str, i: u32, t: i64) {
+pub(crate) async fn write(caller: &Caller, workspace: &str, i: u32, t: i64) {
     let path = format!("/workspaces/{workspace}/api/v1/remote_write");
     for _ in 0..600 {
         let (status, _) = caller.write(0, &path, vec![series(&[("__name__", "m"), ("i", &i.to_string())], &[(t, 1.0)])]).await;
@@ -75,7 +75,7 @@ async fn count(caller: &Caller, node: usize, workspace: &str, t: i64) -> Result<
     if status == StatusCode::OK { Ok(body["data"]["result"][0]["value"][1].as_str().unwrap_or("0").to_owned()) } else { Err(status) }
 }
 
-async fn eventually_counts(caller: &Caller, workspace: &str, t: i64, wanted: &str) {
+pub(crate) async fn eventually_counts(caller: &Caller, workspace: &str, t: i64, wanted: &str) {
     for node in 0..caller.urls.len() {
         let mut last = Err(StatusCode::OK);
         for _ in 0..600 {
@@ -111,7 +111,9 @@ async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back
     let dir = tempfile::tempdir().unwrap();
     let kms = Keeper::kms();
     let credentials = [format!("--kms.access-key={ACCESS_KEY}"), format!("--kms.secret-key={SECRET_KEY}")];
-    let flags = [&[key_file(&dir), format!("--kms.endpoint={}", kms.url)], &credentials[..]].concat();
+    // No probes: the test counts unwraps.
+    let flags =
+        [&[key_file(&dir), format!("--kms.endpoint={}", kms.url), "--storage.key-probe-interval=0".to_owned()], &credentials[..]].concat();
     let (up, caller) = start(3, &dir, &flags);
     let t = now_ms() / 1000 * 1000;
     let (status, refused) = create(&caller, Some("arn:aws:kms:eu-west-1:123456789012:key/another")).await;
@@ -142,14 +144,14 @@ async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back
     eventually_counts(&caller, id, t, "2").await;
     eventually_misses(&caller, "0").await;
 
-    // One that never had its key applies what is written, and stores it once the key comes.
-    kms.set_unwraps(false);
+    // One that never had its key applies what is written, and stores it once the key comes. Its creation unwraps once.
+    kms.allow_unwraps(1);
     let (_, made) = create(&caller, Some(AWS_KEY)).await;
     let young = made["workspaceId"].as_str().unwrap();
     write(&caller, young, 1, t).await;
     eventually_counts(&caller, young, t, "1").await;
     eventually_misses(&caller, "1").await;
-    kms.set_unwraps(true);
+    kms.allow_unwraps(usize::MAX);
     eventually_misses(&caller, "0").await;
     stop(up);
     let (_up, caller) = start(3, &dir, &flags);
