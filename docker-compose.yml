@@ -31,7 +31,7 @@ services:
       <<: *environment
       FLOTILLA_NODE__NAME: "node1"
       FLOTILLA_RPC__ADVERTISE_ADDRESS: "node1:9481"
-    ports: ["9480:9480"]
+    ports: ["127.0.0.1:9480:9480"]
     volumes: ["node1:/data"]
 
   node2:
@@ -40,7 +40,7 @@ services:
       <<: *environment
       FLOTILLA_NODE__NAME: "node2"
       FLOTILLA_RPC__ADVERTISE_ADDRESS: "node2:9481"
-    ports: ["9482:9480"]
+    ports: ["127.0.0.1:9482:9480"]
     volumes: ["node2:/data"]
 
   node3:
@@ -49,7 +49,7 @@ services:
       <<: *environment
       FLOTILLA_NODE__NAME: "node3"
       FLOTILLA_RPC__ADVERTISE_ADDRESS: "node3:9481"
-    ports: ["9484:9480"]
+    ports: ["127.0.0.1:9484:9480"]
     volumes: ["node3:/data"]
 
   agent:
@@ -59,7 +59,7 @@ services:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.agent.path=/prometheus
     restart: unless-stopped
-    ports: ["9090:9090"]
+    ports: ["127.0.0.1:9090:9090"]
     volumes:
       - ./docker/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - agent:/prometheus
@@ -72,7 +72,7 @@ services:
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: "/var/lib/grafana/dashboards/overview.json"
       GF_ANALYTICS_REPORTING_ENABLED: "false"
     restart: unless-stopped
-    ports: ["3000:3000"]
+    ports: ["127.0.0.1:3000:3000"]
     volumes:
       - ./docker/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./docker/grafana/dashboards:/var/lib/grafana/dashboards:ro

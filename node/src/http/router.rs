@@ -10,7 +10,7 @@ use super::{
     features_api, health, ingest_api, limits_api, metadata_api, query_api, remote_write, respond, text_api, tsdb_api,
 };
 use crate::access;
-use crate::access::{Granted, Trail};
+use crate::access::{Granted, Refusal, Trail};
 use crate::cluster::operator::newest;
 use crate::config::CorsOrigin;
 use crate::meta::state::WorkspaceRecord;
@@ -76,20 +76,22 @@ pub fn build(shared: Shared) -> Router {
     }
     let mut router = Router::new();
     for (path, methods) in paths {
-        router = router.route(path, methods.merge(options(no_content)));
+        let is_read_api = routes::all().filter(|route| route.path == path).all(|route| cors::is_read_api(route.endpoint));
+        let handler = move |State(shared): State<Shared>, request: Request<Body>| async move { preflight(&shared, is_read_api, &request) };
+        router = router.route(path, methods.merge(options(handler)));
     }
     router.fallback(fallback).with_state(shared)
 }
 
-async fn no_content(State(shared): State<Shared>, request: Request<Body>) -> Response {
+fn preflight(shared: &Shared, is_read_api: bool, request: &Request<Body>) -> Response {
     let mut response = StatusCode::NO_CONTENT.into_response();
-    cors::apply(&shared.origins, request.headers().get(ORIGIN), response.headers_mut());
+    cors::apply(&shared.origins, is_read_api, request.headers().get(ORIGIN), response.headers_mut());
     response
 }
 
 async fn fallback(State(shared): State<Shared>, request: Request<Body>) -> Response {
     if request.method() == Method::OPTIONS {
-        return no_content(State(shared), request).await;
+        return preflight(&shared, false, &request);
     }
     metrics::observe_http("unknown", 404, std::time::Duration::ZERO);
     super::error::plain(StatusCode::NOT_FOUND, "404 page not found")
@@ -106,7 +108,7 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     if route.endpoint != Endpoint::RemoteWrite {
         response = encoding::compress(&headers, response);
     }
-    cors::apply(&shared.origins, headers.get(ORIGIN), response.headers_mut());
+    cors::apply(&shared.origins, cors::is_read_api(route.endpoint), headers.get(ORIGIN), response.headers_mut());
     metrics::observe_http(route.path, response.status().as_u16(), began.elapsed());
     response
 }
@@ -114,6 +116,10 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
 async fn dispatch(node: &Arc<Node>, route: &Route, path: &HashMap<String, String>, request: Request<Body>) -> Response {
     if !route.before_ready && (node.draining.load(Ordering::Relaxed) || node.meta.get().cluster_id.is_none()) {
         return health::not_ready(node, "the node is not yet part of a cluster, or is leaving it");
+    }
+    if cors::is_forbidden(&node.config.web, route.endpoint, &request) {
+        let message = "cross-origin requests may only use the read API; allow the origin with --web.cors.origin";
+        return Refusal::Denied(message.to_owned()).into_response();
     }
     let mut trail = Trail::of(route.endpoint, route.action, &request);
     let response = match node.gate.admit(node, route, path, request, &mut trail).await {
@@ -258,7 +264,7 @@ async fn data_plane(
         Endpoint::QueryExemplars => exemplars_api::query_exemplars(node, workspaces, &params).await,
         Endpoint::FormatQuery => text_api::format_query(node, &params),
         Endpoint::ParseQuery => text_api::parse_query(node, &params),
-        Endpoint::Features => Ok(features_api::features(&node.config.query.features)),
+        Endpoint::Features => Ok(features_api::features(&node.config.query.features, node.config.web.enable_admin_api)),
         Endpoint::ActiveQueries => Ok(active_api::list(node, Some(&workspaces.name()))),
         Endpoint::CancelQuery => active_api::cancel(node, Some(&workspaces.name()), path_id(path)),
         endpoint => match workspaces.only() {

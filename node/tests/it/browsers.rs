@@ -1,0 +1,101 @@
+//! What web pages of other origins can do to a node, and what a node exposes to the network.
+
+use crate::access::{ROOT, methods, path_of};
+use crate::single::Single;
+use node::http::routes;
+use reqwest::{Client, Method, Response, StatusCode};
+use serde_json::Value;
+use std::process::Command;
+
+const OTHER_PAGE: (&str, &str) = ("origin", "http://page.example");
+const READ_API: [&str; 15] = [
+    "query",
+    "query_range",
+    "query_exemplars",
+    "series",
+    "labels",
+    "label/{name}/values",
+    "metadata",
+    "format_query",
+    "parse_query",
+    "features",
+    "status/buildinfo",
+    "status/tsdb",
+    "cardinality/label_names",
+    "cardinality/label_values",
+    "cardinality/active_series",
+];
+
+async fn send(node: &Single, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
+    let request = Client::new().request(method, format!("{}{path}", node.url)).body(body.to_owned());
+    headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await.unwrap()
+}
+
+fn allowed_origin(response: &Response) -> Option<&str> {
+    response.headers().get("access-control-allow-origin").map(|origin| origin.to_str().unwrap())
+}
+
+/// Creates a user with a request that needs no preflight.
+async fn create_user(node: &Single, name: &str, headers: &[(&str, &str)]) -> Response {
+    let headers = [headers, &[("content-type", "text/plain")]].concat();
+    send(node, Method::POST, "/access/create-user", &headers, &format!("{{\"name\":\"{name}\"}}")).await
+}
+
+#[tokio::test]
+async fn by_default_other_origins_reach_the_read_api_and_change_nothing() {
+    let node = Single::start(&[]);
+    for route in routes::all() {
+        let is_read = route.path.split_once("/api/v1/").is_some_and(|(_, rest)| READ_API.contains(&rest));
+        let (path, form) = (path_of(route, "default"), ("content-type", "application/x-www-form-urlencoded"));
+        for method in methods(route).into_iter().chain([Method::OPTIONS]) {
+            let response = send(&node, method.clone(), &path, &[OTHER_PAGE, form], "").await;
+            assert_eq!(allowed_origin(&response), is_read.then_some("*"), "{method} {path}");
+            assert_eq!(response.status() == StatusCode::FORBIDDEN, !is_read && !method.is_safe(), "{method} {path}");
+        }
+    }
+    let unknown = send(&node, Method::OPTIONS, "/any/path", &[OTHER_PAGE], "").await;
+    assert_eq!((unknown.status(), allowed_origin(&unknown)), (StatusCode::NO_CONTENT, None));
+
+    let refused = create_user(&node, "intruder", &[OTHER_PAGE]).await;
+    assert!(refused.text().await.unwrap().contains("--web.cors.origin"));
+    let behind_grafana = [("origin", "https://grafana.example"), ("sec-fetch-site", "same-origin")];
+    for (name, headers) in [("program", &[][..]), ("page", &[("origin", node.url.as_str())]), ("proxied", &behind_grafana)] {
+        assert_eq!(create_user(&node, name, headers).await.status(), StatusCode::OK, "{name}");
+    }
+    let users = send(&node, Method::GET, "/access", &[], "").await.text().await.unwrap();
+    assert!(users.contains("proxied") && !users.contains("intruder"), "{users}");
+}
+
+#[tokio::test]
+async fn configured_origins_reach_every_route_and_other_origins_none() {
+    let node = Single::start(&["--web.cors.origin=https://console\\.example"]);
+    let created = create_user(&node, "a", &[("origin", "https://console.example"), ("sec-fetch-site", "cross-site")]).await;
+    assert_eq!((created.status(), allowed_origin(&created)), (StatusCode::OK, Some("https://console.example")));
+    assert_eq!(create_user(&node, "b", &[OTHER_PAGE]).await.status(), StatusCode::FORBIDDEN);
+    assert_eq!(allowed_origin(&send(&node, Method::GET, "/api/v1/labels", &[OTHER_PAGE], "").await), None);
+}
+
+#[test]
+fn an_rpc_port_that_bypasses_access_control_is_reported_in_the_log_and_the_status() {
+    let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
+    let with_auth = ["--auth", &key, &secret];
+    for (host, flags, is_reported) in
+        [("0.0.0.0", &with_auth[..], true), ("127.0.0.1", &with_auth, false), ("0.0.0.0", &["--auth=off"], false)]
+    {
+        let node = Single::start_with("true", host, flags);
+        let user = format!("--user={}:{}", ROOT.0, ROOT.1);
+        let shown = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "--url", &node.url, &user, "status"]).output().unwrap();
+        assert!(shown.status.success(), "{shown:?}");
+        let status = String::from_utf8(shown.stdout).unwrap();
+        assert_eq!(status.contains("\nWARNING: node only: the RPC port accepts connections without TLS"), is_reported, "{status}");
+        assert_eq!(node.log().contains("bypasses access control"), is_reported, "{}", node.log());
+    }
+}
+
+#[test]
+fn compose_publishes_ports_on_loopback_only() {
+    let lists = include_str!("../../../docker-compose.yml").lines().filter_map(|line| line.trim().strip_prefix("ports:"));
+    let ports: Vec<Value> = lists.flat_map(|list| serde_json::from_str::<Vec<Value>>(list).unwrap()).collect();
+    assert_eq!(ports.len(), 5);
+    assert!(ports.iter().all(|port| port.as_str().unwrap().starts_with("127.0.0.1:")), "{ports:?}");
+}
