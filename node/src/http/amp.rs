@@ -6,6 +6,7 @@
 //! | [`operation`] | the operations and their paths |
 //! | [`error`] | refusals as AWS clients parse them |
 //! | `input` | bodies, parameters and their limits |
+//! | `page` | pagination tokens |
 //! | `shapes` | what answers are made of |
 //! | `workspaces`, `tags`, `configuration`, `policy`, `definitions`, `logging`, `scrapers` | the operations |
 
@@ -15,6 +16,7 @@ pub mod error;
 mod input;
 mod logging;
 pub mod operation;
+mod page;
 mod policy;
 mod rules;
 mod scrapers;

@@ -11,8 +11,8 @@ type Category = (&'static str, Vec<(&'static str, bool)>);
 
 /// All categories with their features.
 #[must_use]
-pub fn features(enabled: &QueryFeatures) -> Response {
-    let mut categories = categories(enabled);
+pub fn features(enabled: &QueryFeatures, has_admin_api: bool) -> Response {
+    let mut categories = categories(enabled, has_admin_api);
     categories.sort_unstable_by_key(|(name, _)| *name);
     let mut success = Success::begin();
     write_object(&mut success.out, categories, |out, mut features: Vec<(&str, bool)>| {
@@ -41,9 +41,9 @@ fn all(names: &[&'static str], on: bool) -> Vec<(&'static str, bool)> {
     names.iter().map(|name| (*name, on)).collect()
 }
 
-fn categories(enabled: &QueryFeatures) -> Vec<Category> {
+fn categories(enabled: &QueryFeatures, has_admin_api: bool) -> Vec<Category> {
     vec![
-        ("api", api()),
+        ("api", api(has_admin_api)),
         ("otlp_receiver", all(&["delta_conversion", "native_delta_ingestion"], false)),
         ("prometheus", [all(&["server_mode"], true), all(&["agent_mode", "auto_reload_config", "stringlabels"], false)].concat()),
         ("promql", promql_features(enabled)),
@@ -58,10 +58,10 @@ fn categories(enabled: &QueryFeatures) -> Vec<Category> {
     ]
 }
 
-fn api() -> Vec<(&'static str, bool)> {
+fn api(has_admin_api: bool) -> Vec<(&'static str, bool)> {
     let on = ["label_values_match", "query_stats", "query_warnings", "remote_write_receiver", "time_range_labels", "time_range_series"];
-    let off = ["admin", "exclude_alerts", "lifecycle", "openapi_3.1", "openapi_3.2", "otlp_write_receiver", "search"];
-    [all(&on, true), all(&off, false)].concat()
+    let off = ["exclude_alerts", "lifecycle", "openapi_3.1", "openapi_3.2", "otlp_write_receiver", "search"];
+    [all(&on, true), all(&off, false), all(&["admin"], has_admin_api)].concat()
 }
 
 fn promql_features(enabled: &QueryFeatures) -> Vec<(&'static str, bool)> {
@@ -104,13 +104,14 @@ mod tests {
     use serde_json::Value;
 
     async fn body(enabled: &QueryFeatures) -> Value {
-        let bytes = axum::body::to_bytes(features(enabled).into_body(), 1 << 20).await.unwrap();
+        let bytes = axum::body::to_bytes(features(enabled, false).into_body(), 1 << 20).await.unwrap();
         serde_json::from_slice::<Value>(&bytes).unwrap()["data"].clone()
     }
 
     #[tokio::test]
     async fn what_a_flag_turns_on_is_off_without_it() {
         let off = body(&QueryFeatures::default()).await;
+        assert_eq!(off["api"]["admin"], false);
         assert_eq!(off["promql_functions"]["info"], false);
         assert_eq!(off["promql_functions"]["rate"], true);
         assert_eq!(off["promql_operators"]["limitk"], false);

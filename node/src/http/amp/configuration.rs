@@ -68,7 +68,9 @@ fn description(workspace: &WorkspaceRecord) -> Value {
         .iter()
         .map(|limit| LabelSet {
             label_set: limit.label_set.clone(),
-            limits: LabelSetLimits { max_series: limit.max_series.map(|most| i64::try_from(most).unwrap_or(i64::MAX)) },
+            limits: LabelSetLimits {
+                max_series: limit.max_series.and(Some(limit.enforced().map_or(0, |most| i64::try_from(most).unwrap_or(i64::MAX)))),
+            },
         })
         .collect();
     json!({
@@ -120,7 +122,8 @@ fn label_set(set: LabelSet) -> Result<LabelSetLimit, ControlError> {
         return Err(refuse("a label set has up to 16 labels of up to 2048 bytes"));
     }
     let max_series = match set.limits.max_series {
-        None | Some(0) => None,
+        None => None,
+        Some(0) => Some(LabelSetLimit::EXPLICIT_ZERO),
         Some(most) => Some(u64::try_from(most).map_err(|_| refuse("maxSeries is 0 or more"))?),
     };
     Ok(LabelSetLimit { label_set: set.label_set, max_series })

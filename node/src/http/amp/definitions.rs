@@ -1,9 +1,9 @@
 //! Files of users: rule groups namespaces and the alert manager's definition. They come back byte for byte.
 
-use super::ControlError;
 use super::input::{Input, change, check_tags, definition, described};
 use super::rules;
 use super::shapes::{ResourceType, active, namespace_arn, namespace_summary, time};
+use super::{ControlError, page};
 use crate::http::respond;
 use crate::meta::service::{Definition, ServiceCommand};
 use crate::node::Node;
@@ -71,14 +71,14 @@ pub(super) async fn describe_namespace(node: &Node, input: &Input) -> Result<Res
 /// `GET /workspaces/{id}/rulegroupsnamespaces`.
 pub(super) async fn list_namespaces(node: &Node, input: &Input) -> Result<Response, ControlError> {
     let (id, page) = (input.workspace(), input.page()?);
-    let (prefix, after) = (input.param("name").unwrap_or(""), input.param("nextToken").unwrap_or(""));
     let (_, workspace) = described(node, id).await?;
+    let (prefix, after) = (input.param("name").unwrap_or(""), page::start(input, id, |name| workspace.service.rules.contains_key(name))?);
     let mut matching = workspace.service.rules.iter().filter(|(name, _)| name.as_str() > after && name.starts_with(prefix));
     let shown: Vec<(&String, &Definition)> = matching.by_ref().take(page).collect();
     let summaries: Vec<_> = shown.iter().map(|(name, definition)| namespace_summary(node, id, name, definition)).collect();
     let mut body = json!({"ruleGroupsNamespaces": summaries});
     if let (Some(_), Some((last, _))) = (matching.next(), shown.last()) {
-        body["nextToken"] = json!(last);
+        body["nextToken"] = json!(page::token(id, last));
     }
     Ok(respond::json(body.to_string().into_bytes()))
 }

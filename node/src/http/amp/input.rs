@@ -5,6 +5,7 @@ use super::shapes::ResourceType;
 use crate::cluster::identity::random_hex;
 use crate::cluster::operator::{newest, propose};
 use crate::compute::Lane;
+use crate::http::asker::OverTls;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use crate::meta::service::{ServiceCommand, TAGS_MAX};
@@ -13,6 +14,9 @@ use crate::meta::{LEVEL_SERVICE, MetaCommand, MetaResponse};
 use crate::node::Node;
 use axum::body::Body;
 use axum::http::Request;
+use axum::http::header::HOST;
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -31,6 +35,8 @@ pub(super) struct Input {
     path: HashMap<String, String>,
     params: Params,
     body: Bytes,
+    /// Scheme, host and port that the client used, if the request names a host.
+    pub(super) base_url: Option<String>,
 }
 
 impl Input {
@@ -39,7 +45,7 @@ impl Input {
         let params = Params::new(head.uri.query().unwrap_or(""), None).map_err(|e| ControlError::cannot_parse(e.message))?;
         let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
         let body = read_body(&head.headers, body, limits).await.map_err(ControlError::cannot_parse)?;
-        Ok(Self { path: path.clone(), params, body })
+        Ok(Self { path: path.clone(), params, body, base_url: base_url(&head) })
     }
 
     /// The workspace's id.
@@ -78,6 +84,13 @@ impl Input {
         let page = text.parse().ok().filter(|n| (1..=PAGE_MAX).contains(n));
         page.ok_or_else(|| ControlError::field("maxResults", "1 to 1000"))
     }
+}
+
+fn base_url(head: &Parts) -> Option<String> {
+    let host = head.uri.authority().cloned().or_else(|| Authority::try_from(head.headers.get(HOST)?.as_bytes()).ok())?;
+    let is_tls =
+        head.extensions.get::<OverTls>().is_some() || head.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    (!host.as_str().contains('@')).then(|| format!("{}://{host}", if is_tls { "https" } else { "http" }))
 }
 
 /// What was decided before the call, and the workspace in it.
@@ -203,10 +216,21 @@ mod tests {
 
     #[test]
     fn members_of_a_body_have_names() {
-        let input = |body: &'static [u8]| Input { path: HashMap::new(), params: Params::default(), body: Bytes::from_static(body) };
+        let input =
+            |body: &'static [u8]| Input { path: HashMap::new(), params: Params::default(), body: Bytes::from_static(body), base_url: None };
         assert_eq!(input(b"\n{\"a\":1}").body::<BTreeMap<String, u8>>(), Ok(BTreeMap::from([("a".to_owned(), 1)])));
         assert_eq!(input(b"").body::<BTreeMap<String, u8>>(), Ok(BTreeMap::new()));
         assert!(input(b"[1]").body::<[u8; 1]>().is_err());
+    }
+
+    #[test]
+    fn the_base_url_is_the_one_that_the_client_used() {
+        let base = |request: axum::http::request::Builder| base_url(&request.body(()).unwrap().into_parts().0);
+        let to = |host: &str| Request::get("/").header(HOST, host);
+        assert_eq!(base(to("[::1]:9480")).unwrap(), "http://[::1]:9480");
+        assert_eq!(base(to("a").header("x-forwarded-proto", "https")).unwrap(), "https://a");
+        assert_eq!(base(Request::get("https://b:1/").extension(OverTls)).unwrap(), "https://b:1");
+        assert_eq!([Request::get("/"), to(""), to("a/b"), to("user@a")].map(base), [None, None, None, None]);
     }
 
     #[test]

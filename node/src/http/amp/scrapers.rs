@@ -20,6 +20,7 @@ scrape_configs:
 /// `GET /scrapers`.
 pub(super) fn list(input: &Input) -> Result<Response, ControlError> {
     input.page()?;
+    super::page::start(input, "scrapers", |_| false)?;
     Ok(respond::json(json!({"scrapers": []}).to_string().into_bytes()))
 }
 

@@ -22,7 +22,7 @@ impl<'a> Tagged<'a> {
     fn parse(node: &Node, arn: &'a str) -> Result<Self, ControlError> {
         let refuse = || ControlError::field("resourceArn", "not the name of a workspace or a rule groups namespace");
         let home = node.gate.home();
-        let resource = arn.split(':').nth(5).unwrap_or("");
+        let resource = arn.splitn(6, ':').nth(5).unwrap_or("");
         let tagged = match resource.split('/').collect::<Vec<_>>().as_slice() {
             ["workspace", workspace] => Self { workspace, namespace: None },
             ["rulegroupsnamespace", workspace, name] => Self { workspace, namespace: Some(name) },

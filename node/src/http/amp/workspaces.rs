@@ -1,8 +1,8 @@
 //! Workspaces: create, list, describe, name, delete.
 
-use super::ControlError;
 use super::input::{Input, alias, change, check_tags, check_token, described};
 use super::shapes::{ResourceType, active, workspace_arn, workspace_summary};
+use super::{ControlError, page};
 use crate::cluster::operator::{default_limits, newest, propose, shards_per_workspace};
 use crate::http::respond;
 use crate::keys::external::ProviderError;
@@ -80,13 +80,13 @@ async fn key_under(node: &Node, id: &str, arn: &str) -> Result<String, ControlEr
 /// `GET /workspaces`.
 pub(super) async fn list(node: &Node, input: &Input) -> Result<Response, ControlError> {
     let page = input.page()?;
-    let (prefix, after) = (input.param("alias").unwrap_or(""), input.param("nextToken").unwrap_or(""));
     let meta = newest(node).await?;
+    let (prefix, after) = (input.param("alias").unwrap_or(""), page::start(input, "workspaces", |id| meta.workspaces.contains_key(id))?);
     let mut matching = meta.workspaces.values().filter(|w| w.id.as_str() > after && w.alias.as_deref().unwrap_or("").starts_with(prefix));
     let shown: Vec<&WorkspaceRecord> = matching.by_ref().take(page).collect();
     let mut body = json!({"workspaces": shown.iter().map(|w| workspace_summary(node, w)).collect::<Vec<_>>()});
     if let (Some(_), Some(last)) = (matching.next(), shown.last()) {
-        body["nextToken"] = json!(last.id);
+        body["nextToken"] = json!(page::token("workspaces", &last.id));
     }
     Ok(respond::json(body.to_string().into_bytes()))
 }
@@ -95,7 +95,8 @@ pub(super) async fn list(node: &Node, input: &Input) -> Result<Response, Control
 pub(super) async fn describe(node: &Node, input: &Input) -> Result<Response, ControlError> {
     let (_, workspace) = described(node, input.workspace()).await?;
     let mut body = workspace_summary(node, &workspace);
-    body["prometheusEndpoint"] = json!(format!("{}/workspaces/{}/", node.config.external_url(), workspace.id));
+    let base = node.config.web.external_url.clone().or_else(|| input.base_url.clone()).unwrap_or_else(|| node.config.external_url());
+    body["prometheusEndpoint"] = json!(format!("{base}/workspaces/{}/", workspace.id));
     Ok(respond::json(json!({"workspace": body}).to_string().into_bytes()))
 }
 
