@@ -1,6 +1,6 @@
 //! Failures of AWS KMS and Vault show when they happen, with the right status, and stop a rolling restart.
 
-use crate::cluster::now_ms;
+use crate::cluster::{Caller, now_ms};
 use crate::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY, VAULT_TOKEN};
 use crate::keys::{VAULT_KEY, create, eventually_counts, key_file, start, write};
 use crate::local::{eventually, is_alive};
@@ -84,6 +84,8 @@ async fn c11_an_expired_token_is_reported_at_once_and_stops_a_rolling_restart_at
         reason.contains(&format!("the key of workspace {id} is unavailable")).then_some(())
     });
     eventually("the status names the workspace", || (warnings_with(&id) == 1).then_some(()));
+    // The restart closed the pooled connections.
+    let caller = Caller::new(&up);
     write(&caller, &id, 2, t).await;
     assert_eq!(get(up.port, "/-/ready").unwrap().0, 503);
 
