@@ -16,6 +16,8 @@
 //! Delete:        known_revision u64 | first_ms i64 | last_ms i64 | sets n, matchers*
 //! DayDigest:     day u16 | at_index u64 | digest u64
 //! SetBudgets:    see `budgets`
+//! EnableVersion: version u8
+//! SetHaFailoverTimeout: timeout_ms + 1 as n, or 0 for the default
 //! generation:    gen u64 | rev u64 | from_ms i64 | shards n, u64*
 //! matchers:      n, (op u8 | name | value)*
 //! ```
@@ -28,6 +30,7 @@ mod delete;
 mod origin;
 #[cfg(test)]
 mod tests;
+mod version;
 
 pub use budgets::{Budget, Budgets, LabelSetBudget, set_budgets};
 pub(crate) use budgets::{put_budgets, read_budgets};
@@ -36,6 +39,8 @@ pub use delete::{DayDigest, Delete, DeleteError, MATCHERS_BYTES_MAX, day_digest,
 pub(crate) use delete::{put_matchers, read_matchers};
 pub(crate) use origin::LeftOut;
 pub use origin::{Origin, Twin};
+pub use version::{RulesVersion, enable_version, set_ha_failover_timeout};
+pub(crate) use version::{put_optional_ms, read_optional_ms};
 
 use crate::error::Corruption;
 use crate::metadata::FamilyMetadata;
@@ -46,7 +51,7 @@ use model::{Generation, ShardId, Timestamp};
 /// Version of the entry encoding that this binary writes and reads.
 pub const FORMAT: u8 = 2;
 
-/// What an entry does. Numbers are frozen; 10 `EnableVersion` is reserved and refused by this version.
+/// What an entry does. Numbers are frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Kind {
@@ -59,12 +64,11 @@ enum Kind {
     Unfence = 7,
     DropDay = 8,
     Delete = 9,
+    EnableVersion = 10,
     DayDigest = 11,
     SetBudgets = 12,
+    SetHaFailoverTimeout = 13,
 }
-
-/// Kinds that later versions fill: `EnableVersion`.
-const RESERVED_KINDS: [u8; 1] = [10];
 
 /// Why an entry cannot be applied by this binary.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,8 +84,12 @@ pub enum EntryError {
     UnknownKind {
         /// The kind byte.
         kind: u8,
-        /// Whether the number is one that a later version gives a meaning.
-        reserved: bool,
+    },
+    /// Enables rules that only a newer binary has.
+    #[error("an entry enables version {version} of the write rules, which this binary does not know: a newer flotilla reads it")]
+    UnknownRules {
+        /// The version that the entry names.
+        version: u8,
     },
     /// The bytes do not follow the encoding.
     #[error(transparent)]
@@ -162,6 +170,8 @@ pub(crate) enum Entry<'a> {
     Delete(Delete),
     DayDigest(DayDigest),
     SetBudgets(Budgets),
+    EnableVersion(RulesVersion),
+    SetHaFailoverTimeout { timeout_ms: Option<u32> },
 }
 
 /// The parts of a `Write`, decoded one at a time.
@@ -224,7 +234,9 @@ impl<'a> Entry<'a> {
             }
             k if k == Kind::Delete as u8 => Self::Delete(delete::read_delete(&mut r)?),
             k if k == Kind::SetBudgets as u8 => Self::SetBudgets(read_budgets(&mut r)?),
-            kind => return Err(EntryError::UnknownKind { kind, reserved: RESERVED_KINDS.contains(&kind) }),
+            k if k == Kind::EnableVersion as u8 => Self::EnableVersion(RulesVersion::read(&mut r)?),
+            k if k == Kind::SetHaFailoverTimeout as u8 => Self::SetHaFailoverTimeout { timeout_ms: read_optional_ms(&mut r)? },
+            kind => return Err(EntryError::UnknownKind { kind }),
         };
         r.end()?;
         Ok(entry)

@@ -127,6 +127,7 @@ impl EntryBuilder {
             let row = row?;
             let is_own = |t| map.places(shard.id(), row.placement, t);
             let mut is_all_own = row.samples().all(|sample| is_own(sample.timestamp_ms));
+            let (samples_before, mut are_exemplars_own) = (left_out.samples, true);
             left_out.samples += row.samples().len() as u32;
             row.records(|item, _| match item {
                 Item::Sample(record) => {
@@ -134,9 +135,13 @@ impl EntryBuilder {
                     left_out.samples += 1;
                     left_out.histograms += u32::from(record.value.content().is_histogram());
                 }
-                Item::Exemplar(_) => left_out.exemplars += 1,
+                Item::Exemplar(exemplar) => {
+                    are_exemplars_own &= is_own(exemplar.timestamp_ms);
+                    left_out.exemplars += 1;
+                }
             })?;
-            if !is_all_own {
+            let has_samples = left_out.samples > samples_before;
+            if !is_all_own || !(has_samples || are_exemplars_own) {
                 return Ok(false);
             }
         }

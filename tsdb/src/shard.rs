@@ -23,6 +23,7 @@ mod integrity;
 pub(crate) mod judge;
 mod repair;
 mod returns;
+mod standby;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -41,7 +42,7 @@ pub use integrity::{ScrubPlace, Scrubbed};
 pub use repair::{DayRepair, RepairSeries};
 
 use crate::config::ShardConfig;
-use crate::entry::Twin;
+use crate::entry::{RulesVersion, Twin};
 use crate::error::StoreError;
 use crate::head::Head;
 use crate::postings::Index;
@@ -254,7 +255,19 @@ impl Shard {
         self.told.limits()
     }
 
-    /// Whether a part of one of several senders would be passed over at an entry time, as far as entries were applied.
+    /// The version of the rules by which writes are applied.
+    #[must_use]
+    pub fn rules_version(&self) -> RulesVersion {
+        self.told.rules_version()
+    }
+
+    /// The fixed HA failover timeout, if the workspace has set one.
+    #[must_use]
+    pub fn ha_failover_timeout_ms(&self) -> Option<u32> {
+        self.told.ha_failover_timeout_ms()
+    }
+
+    /// Whether a part of one of several senders would be passed over unread at an entry time, as far as entries were applied.
     pub(crate) fn would_pass_over(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
         self.told.would_pass_over(now_ms, twin)
     }

@@ -11,7 +11,7 @@ mod ring;
 mod tests;
 mod tombstones;
 
-pub(crate) use elections::{Elections, Heard};
+pub(crate) use elections::{Elections, Heard, Probe};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
 pub(crate) use meter::{Active, Meter};
@@ -19,13 +19,14 @@ pub(crate) use pages::{PageWriter, Restored, read_page};
 pub(crate) use ring::BatchRing;
 pub(crate) use tombstones::{Deleted, Tombstone, Tombstones};
 
-use crate::entry::Limits;
+use crate::entry::{Limits, RulesVersion};
 use crate::head::FrozenHead;
 use crate::head::{CowVec, join};
 use crate::metadata::Families;
 use crate::postings::Pair;
 use crate::shard::judge::Rules;
 use bytes::Bytes;
+use elections::Failover;
 use model::{LogPoint, Timestamp};
 use std::sync::Arc;
 
@@ -50,6 +51,10 @@ pub(crate) struct Replicated {
     /// Entry time: never goes back.
     pub(crate) time_ms: Timestamp,
     pub(crate) limits: Limits,
+    /// Changed only by [`Replicated::set_rules`].
+    pub(crate) rules_version: RulesVersion,
+    /// The workspace's HA failover timeout, if it has set one. Changed only by [`Replicated::set_rules`].
+    pub(crate) ha_failover_timeout_ms: Option<u32>,
     pub(crate) map: ShardMap,
     /// The id that the next new series gets.
     pub(crate) next_sid: u32,
@@ -86,6 +91,13 @@ impl Replicated {
         }
     }
 
+    /// Raises the rules to `version` unless they are newer already, and sets the HA failover timeout.
+    pub(crate) fn set_rules(&mut self, version: RulesVersion, ha_failover_timeout_ms: Option<u32>) {
+        self.rules_version = self.rules_version.max(version);
+        self.ha_failover_timeout_ms = ha_failover_timeout_ms;
+        self.elections.set_failover(Failover::new(self.rules_version, ha_failover_timeout_ms));
+    }
+
     /// A series whose newest sample lies before has ended: no window lets a sample into that time any more, or the shard went on without it. It
     /// may have left the heads of some replicas.
     pub(crate) fn ended_before_ms(&self) -> Timestamp {
@@ -96,7 +108,7 @@ impl Replicated {
 
     /// What samples are judged against.
     pub(crate) fn rules(&self) -> Rules<'_> {
-        Rules { now_ms: self.time_ms, limits: &self.limits, dropped_before_ms: self.dropped_before_ms }
+        Rules { version: self.rules_version, now_ms: self.time_ms, limits: &self.limits, dropped_before_ms: self.dropped_before_ms }
     }
 
     /// Whether a series becomes active when the time of its newest sample changes so.

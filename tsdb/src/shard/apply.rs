@@ -1,8 +1,8 @@
 //! Applying entries.
 
-use super::write::Writer;
+use super::write::{Writer, Written};
 use super::{Shard, SinceCheckpoint};
-use crate::entry::{Entry, EntryError, Origin, Part, Parts, Twin};
+use crate::entry::{Entry, EntryError, Origin, Part, Parts, RulesVersion, Twin};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
 use crate::metrics;
@@ -189,6 +189,14 @@ impl Shard {
                 replicated.set_limits(limits);
                 self.told.all(replicated);
             }
+            Entry::EnableVersion(version) => {
+                replicated.set_rules(version, replicated.ha_failover_timeout_ms);
+                self.told.all(replicated);
+            }
+            Entry::SetHaFailoverTimeout { timeout_ms } => {
+                replicated.set_rules(replicated.rules_version, timeout_ms);
+                self.told.all(replicated);
+            }
             Entry::Open { placement_key, generations } => {
                 replicated.map.open(placement_key, generations);
                 self.told.all(replicated);
@@ -243,19 +251,29 @@ impl Shard {
     }
 
     fn part(&self, replicated: &mut Replicated, log_index: u64, part: Part<'_>) -> Result<PartVerdict, Fault> {
-        let Part { key, origin, left_out, created, rows, metadata } = part;
-        if let Some(verdict) = replicated.ring.get(&key).filter(|_| !planted::is(Bug::BatchRingDropped)) {
+        if let Some(verdict) = replicated.ring.get(&part.key).filter(|_| !planted::is(Bug::BatchRingDropped)) {
             return Ok(verdict.clone());
         }
-        let is_taken = match origin {
-            Origin::Twin(twin) => self.hear(replicated, twin),
+        let is_taken = match part.origin {
+            Origin::Twin(twin) => {
+                self.observe_standby(replicated, twin, &part).map_err(EntryError::from)?;
+                self.hear(replicated, twin)
+            }
             Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule => true,
         };
+        let Part { key, origin, left_out, created, rows, metadata } = part;
         // The leader believed otherwise when it left the rows out: they have to come.
         if left_out.is_some_and(|left_out| is_taken || left_out.seen_rev != replicated.map.seen_rev) {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
         }
-        let mut verdict = Writer::new(self, log_index, &created, is_taken).write(replicated, rows, &metadata)?;
+        let Written { mut verdict, shortest_distance_ms } =
+            Writer::new(self, log_index, &created, is_taken).write(replicated, rows, &metadata)?;
+        if let (Origin::Twin(twin), Some(distance_ms)) = (origin, shortest_distance_ms)
+            && replicated.rules_version >= RulesVersion::V2
+        {
+            replicated.elections.measure(replicated.time_ms, twin.cluster, distance_ms);
+            self.told.elections(replicated, twin);
+        }
         if let Some(left_out) = left_out {
             verdict.deduplicated += left_out.samples;
             verdict.histograms += left_out.histograms;

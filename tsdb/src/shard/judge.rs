@@ -1,6 +1,6 @@
 //! The verdict on one sample (`core.md` C6).
 
-use crate::entry::Limits;
+use crate::entry::{Limits, RulesVersion};
 use crate::head::{Found, Line, STORABLE_MS};
 use crate::record::Content;
 use crate::verdict::Refusal;
@@ -22,6 +22,7 @@ pub(crate) enum Decision {
 /// Against what samples are judged, besides the content of their series.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules<'a> {
+    pub(crate) version: RulesVersion,
     /// Entry time.
     pub(crate) now_ms: Timestamp,
     pub(crate) limits: &'a Limits,
@@ -46,7 +47,7 @@ pub(crate) fn judge<E>(
     (t, content): (Timestamp, Content),
     find: impl FnOnce() -> Result<Option<Content>, E>,
 ) -> Result<Decision, E> {
-    let Rules { now_ms, limits, dropped_before_ms } = rules;
+    let Rules { version, now_ms, limits, dropped_before_ms } = rules;
     if t > now_ms.saturating_add(FUTURE_MS_MAX) || t >= STORABLE_MS.end {
         return Ok(Decision::Refuse(Refusal::TooFarInFuture));
     }
@@ -54,7 +55,8 @@ pub(crate) fn judge<E>(
         return Ok(Decision::Refuse(Refusal::TooOld));
     }
     let Some((newest_ms, newest_content)) = newest.filter(|(newest, _)| t <= *newest) else {
-        let is_late = t < now_ms.saturating_sub(limits.late_window_ms);
+        let is_outside = |window_ms: i64| t < now_ms.saturating_sub(window_ms);
+        let is_late = is_outside(limits.late_window_ms) && (version == RulesVersion::V1 || is_outside(limits.out_of_order_window_ms));
         return Ok(if is_late { Decision::Refuse(Refusal::TooOld) } else { Decision::Append });
     };
     let found = if t == newest_ms { newest_content } else { find()? };

@@ -3,6 +3,7 @@
 use super::Shard;
 use super::write::metric_number;
 use crate::db::corrupt;
+use crate::entry::RulesVersion;
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Line, Series};
 use crate::keys::Family;
@@ -55,6 +56,10 @@ impl State {
 impl Restored for State {
     fn replicated(&mut self, replicated: Replicated) {
         self.replicated = replicated;
+    }
+
+    fn rules(&mut self, version: RulesVersion, ha_failover_timeout_ms: Option<u32>) {
+        self.replicated.set_rules(version, ha_failover_timeout_ms);
     }
 
     fn ring(&mut self) -> &mut BatchRing {

@@ -5,6 +5,7 @@ mod blocks;
 mod budgets;
 mod churn;
 mod crash;
+mod failover;
 mod full;
 mod labels;
 mod life;
@@ -17,6 +18,7 @@ mod space;
 mod thinned;
 mod twins;
 mod values;
+mod version;
 
 use super::*;
 use crate::db::{Db, DbOptions, ShardIdentity};

@@ -1,7 +1,7 @@
 //! What callers other than apply ask of the replicated state, kept beside it: nobody waits for them while an entry is applied.
 
 use super::fence::MapState;
-use crate::entry::{Limits, Twin};
+use crate::entry::{Limits, RulesVersion, Twin};
 use crate::metadata::Families;
 use crate::state::{Elections, Replicated, Tombstones, covering};
 use crate::store::Day;
@@ -37,6 +37,8 @@ pub(super) struct Told {
 #[derive(Debug, Default)]
 struct Rules {
     limits: Limits,
+    version: RulesVersion,
+    ha_failover_timeout_ms: Option<u32>,
     map: MapState,
     tombstones: Tombstones,
     dropped_before_ms: Timestamp,
@@ -74,6 +76,8 @@ impl Told {
         self.elections.write().clone_from(&state.elections);
         *self.rules.write() = Rules {
             limits: state.limits,
+            version: state.rules_version,
+            ha_failover_timeout_ms: state.ha_failover_timeout_ms,
             map: MapState { generations: state.map.generations.as_slice().into(), seen_rev: state.map.seen_rev },
             tombstones: state.tombstones.clone(),
             dropped_before_ms: state.dropped_before_ms,
@@ -91,9 +95,10 @@ impl Told {
         self.elections.write().catch_up(&state.elections, twin.cluster);
     }
 
-    /// Whether a part of a sender would be passed over at an entry time.
+    /// Whether a part of a sender would be passed over at an entry time, without a look at its rows.
     pub(super) fn would_pass_over(&self, now_ms: Timestamp, twin: Twin<'_>) -> bool {
-        self.elections.read().would_pass_over(now_ms, twin)
+        let elections = self.elections.read();
+        elections.would_pass_over(now_ms, twin) && !elections.needs_standby_samples(twin)
     }
 
     pub(super) fn known_families(&self) -> Arc<Families> {
@@ -121,6 +126,14 @@ impl Told {
 
     pub(super) fn limits(&self) -> Limits {
         self.rules.read().limits
+    }
+
+    pub(super) fn rules_version(&self) -> RulesVersion {
+        self.rules.read().version
+    }
+
+    pub(super) fn ha_failover_timeout_ms(&self) -> Option<u32> {
+        self.rules.read().ha_failover_timeout_ms
     }
 
     pub(super) fn budgets_version(&self) -> u64 {

@@ -5,7 +5,7 @@ mod newcomers;
 use super::Shard;
 use super::apply::Fault;
 use super::judge::{Decision, judge, newest_of, settled};
-use crate::entry::{Created, EntryError, SeriesRef, WriteRow, WriteRows};
+use crate::entry::{Created, EntryError, RulesVersion, SeriesRef, WriteRow, WriteRows};
 use crate::head::{Decoded, Head, Line, Series, join};
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
@@ -20,6 +20,7 @@ use model::planted::{self, Bug};
 use model::sample::is_stale;
 use model::{Labels, Timestamp};
 use parking_lot::RwLockWriteGuard;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Rows after which waiting readers get their turn.
@@ -34,6 +35,14 @@ struct Targets {
     known: Vec<u32>,
     /// One for each created series; `None` while it is really new.
     created: Vec<Option<u32>>,
+}
+
+/// The result of writing one part.
+#[derive(Debug)]
+pub(super) struct Written {
+    pub(super) verdict: PartVerdict,
+    /// The shortest distance between an appended sample and the one before it in its series.
+    pub(super) shortest_distance_ms: Option<i64>,
 }
 
 /// Judges and writes the rows of one part.
@@ -51,6 +60,10 @@ pub(super) struct Writer<'a> {
     written: Option<(Timestamp, Timestamp)>,
     /// Samples written into one day, until one of another comes.
     in_day: Option<(Day, u64)>,
+    /// See [`Written::shortest_distance_ms`]; `i64::MAX` if there is none yet.
+    shortest_distance_ms: i64,
+    /// Exemplars that came before the first sample of their series, by the series' index in `created`.
+    early_exemplars: BTreeMap<usize, Vec<Exemplar<'a>>>,
     scratch: Decoded,
 }
 
@@ -66,6 +79,8 @@ impl<'a> Writer<'a> {
             verdict: PartVerdict::default(),
             written: None,
             in_day: None,
+            shortest_distance_ms: i64::MAX,
+            early_exemplars: BTreeMap::new(),
             scratch: Decoded::default(),
         }
     }
@@ -74,11 +89,11 @@ impl<'a> Writer<'a> {
     pub(super) fn write(
         mut self,
         state: &mut Replicated,
-        mut rows: WriteRows<'_>,
+        mut rows: WriteRows<'a>,
         metadata: &[FamilyMetadata<'_>],
-    ) -> Result<PartVerdict, Fault> {
+    ) -> Result<Written, Fault> {
         if !self.resolve(state, &rows)? {
-            return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
+            return Ok(Written { verdict: PartVerdict { unresolved: true, ..PartVerdict::default() }, shortest_distance_ms: None });
         }
         self.checks_known = !state.map.keeps_accepted_series();
         self.metadata(state, metadata);
@@ -117,7 +132,8 @@ impl<'a> Writer<'a> {
         if let Some((first_ms, last_ms)) = self.written {
             self.shard.changes.lock().note(first_ms, last_ms, self.log_index);
         }
-        Ok(self.verdict)
+        self.verdict.exemplars_dropped += self.early_exemplars.values().map(|exemplars| exemplars.len() as u32).sum::<u32>();
+        Ok(Written { verdict: self.verdict, shortest_distance_ms: Some(self.shortest_distance_ms).filter(|ms| *ms < i64::MAX) })
     }
 
     /// Whether the map puts a sample of the row on another shard. Then nothing of the row is applied: the router sends it again whole, by
@@ -141,14 +157,16 @@ impl<'a> Writer<'a> {
                 return Ok(true);
             }
         }
+        let (mut has_samples, mut has_misplaced_exemplar) = (row.samples > 0, false);
         for _ in 0..row.records {
-            if let Item::Sample(record) = ahead.next_record().map_err(EntryError::from)?
-                && !state.map.places(self.shard.id, placement, record.timestamp_ms)
-            {
-                return Ok(true);
+            match ahead.next_record().map_err(EntryError::from)? {
+                Item::Sample(record) if !state.map.places(self.shard.id, placement, record.timestamp_ms) => return Ok(true),
+                Item::Sample(_) => has_samples = true,
+                Item::Exemplar(exemplar) => has_misplaced_exemplar |= !state.map.places(self.shard.id, placement, exemplar.timestamp_ms),
             }
         }
-        Ok(false)
+        // Exemplars follow the samples of their row. Without samples, their own timestamps place them.
+        Ok(has_misplaced_exemplar && !has_samples && state.rules_version >= RulesVersion::V2)
     }
 
     /// Counts what a row holds.
@@ -204,8 +222,12 @@ impl<'a> Writer<'a> {
     }
 
     /// Takes note of a sample that is the newest of its series now; `before_ms` is the time of the one that was.
-    fn appended(&self, state: &mut Replicated, head: &mut Head, slot: u32, (before_ms, now_ms): (Option<Timestamp>, Timestamp)) {
+    fn appended(&mut self, state: &mut Replicated, head: &mut Head, slot: u32, (before_ms, now_ms): (Option<Timestamp>, Timestamp)) {
         head.note_appended(slot, now_ms);
+        // Replicas need not agree on a sample of a day that retention has dropped.
+        if let Some(before_ms) = before_ms.filter(|before_ms| *before_ms >= state.dropped_before_ms) {
+            self.shortest_distance_ms = self.shortest_distance_ms.min(now_ms - before_ms);
+        }
         if state.wakes(before_ms, now_ms) {
             self.shard.wake(state, head, slot);
         }
@@ -329,6 +351,9 @@ impl<'a> Writer<'a> {
         };
         let outcome = match state.exemplars.judge(series.sid, exemplar) {
             Stored::Added => Arc::make_mut(&mut state.exemplars).add(series.sid, exemplar, state.limits.exemplars_max as usize),
+            Stored::OutOfOrder if state.rules_version >= RulesVersion::V2 && state.exemplars.holds(series.sid, exemplar) => {
+                Stored::Unchanged
+            }
             other => other,
         };
         match outcome {

@@ -1,30 +1,81 @@
 //! Which of several senders of the same series a shard follows (`core.md` C10): the first that comes, until it has been silent for a while.
 
-use crate::entry::Twin;
+mod interval;
+
+pub(crate) use interval::Probe;
+
+use crate::entry::{RulesVersion, Twin};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
+use interval::ScrapeInterval;
 use model::Timestamp;
 use std::collections::BTreeMap;
 
-/// Entry time, in milliseconds, without a word of the sender that is followed, after which the next one that comes is.
+/// The failover timeout of [`RulesVersion::V1`], and the shortest default timeout since, in milliseconds of entry time.
 pub(crate) const SILENT_MS: i64 = 30_000;
+/// How late a scrape may arrive without causing a failover. Prometheus holds samples back for up to 5 s and a scrape takes up to 10 s.
+const SCRAPE_DELAY_MS: i64 = 15_000;
+/// The scrape interval assumed until one is measured: Prometheus's default.
+const ASSUMED_INTERVAL_MS: u32 = 60_000;
 /// Clusters of which a sender can be followed at a time: as many as Amazon's service allows a workspace.
 pub(crate) const CLUSTERS_MAX: usize = 500;
 
 /// The senders that are followed, by what they have in common with those that are not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Elections(BTreeMap<Box<str>, Followed>);
+pub(crate) struct Elections {
+    clusters: BTreeMap<Box<str>, Followed>,
+    failover: Failover,
+}
+
+/// How long the elected replica of a cluster must be silent before another one is elected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failover {
+    /// This many milliseconds.
+    Fixed(i64),
+    /// One scrape interval and [`SCRAPE_DELAY_MS`], but at least [`SILENT_MS`].
+    ByScrapeInterval,
+}
+
+impl Failover {
+    pub(crate) fn new(version: RulesVersion, timeout_ms: Option<u32>) -> Self {
+        match (timeout_ms, version) {
+            (Some(timeout_ms), _) => Self::Fixed(i64::from(timeout_ms)),
+            (None, RulesVersion::V1) => Self::Fixed(SILENT_MS),
+            (None, RulesVersion::V2) => Self::ByScrapeInterval,
+        }
+    }
+}
+
+impl Default for Failover {
+    fn default() -> Self {
+        Self::new(RulesVersion::default(), None)
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Followed {
     replica: Box<str>,
     /// Entry time of the last part of it.
     heard_ms: Timestamp,
+    /// Belongs to the cluster, so it outlasts a failover.
+    interval: ScrapeInterval,
 }
 
 impl Followed {
-    fn is_silent(&self, now_ms: Timestamp) -> bool {
-        now_ms.saturating_sub(self.heard_ms) >= SILENT_MS
+    fn new(replica: &str, heard_ms: Timestamp) -> Self {
+        Self { replica: replica.into(), heard_ms, interval: ScrapeInterval::default() }
+    }
+
+    fn is_silent(&self, now_ms: Timestamp, failover: Failover) -> bool {
+        let timeout_ms = match failover {
+            Failover::Fixed(timeout_ms) => timeout_ms,
+            Failover::ByScrapeInterval => {
+                // Whole seconds, so that jitter in the timestamps of a 15 s job does not lengthen its timeout.
+                let interval_ms = self.interval.estimate_ms().unwrap_or(ASSUMED_INTERVAL_MS) / 1000 * 1000;
+                SILENT_MS.max(i64::from(interval_ms) + SCRAPE_DELAY_MS)
+            }
+        };
+        now_ms.saturating_sub(self.heard_ms) >= timeout_ms
     }
 }
 
@@ -44,9 +95,9 @@ pub(crate) enum Heard {
 impl Elections {
     /// Judges a part that comes at an entry time, and notes that its sender was heard.
     pub(crate) fn hear(&mut self, now_ms: Timestamp, Twin { cluster, replica }: Twin<'_>) -> Heard {
-        if let Some(followed) = self.0.get_mut(cluster) {
+        if let Some(followed) = self.clusters.get_mut(cluster) {
             let is_same = *followed.replica == *replica;
-            if !is_same && !followed.is_silent(now_ms) {
+            if !is_same && !followed.is_silent(now_ms, self.failover) {
                 return Heard::PassedOver;
             }
             followed.heard_ms = now_ms;
@@ -56,26 +107,52 @@ impl Elections {
             followed.replica = replica.into();
             return Heard::Elected;
         }
-        if self.0.len() >= CLUSTERS_MAX {
+        if self.clusters.len() >= CLUSTERS_MAX {
             // Whoever comes next is followed in their clusters, as where nobody ever was.
-            self.0.retain(|_, followed| !followed.is_silent(now_ms));
+            self.clusters.retain(|_, followed| !followed.is_silent(now_ms, self.failover));
         }
-        if self.0.len() >= CLUSTERS_MAX {
+        if self.clusters.len() >= CLUSTERS_MAX {
             return Heard::NoRoom;
         }
-        self.0.insert(cluster.into(), Followed { replica: replica.into(), heard_ms: now_ms });
+        self.clusters.insert(cluster.into(), Followed::new(replica, now_ms));
         Heard::Elected
     }
 
     /// Whether a part would be passed over at an entry time; notes nothing.
     pub(crate) fn would_pass_over(&self, now_ms: Timestamp, Twin { cluster, replica }: Twin<'_>) -> bool {
-        self.0.get(cluster).is_some_and(|followed| *followed.replica != *replica && !followed.is_silent(now_ms))
+        self.clusters.get(cluster).is_some_and(|followed| *followed.replica != *replica && !followed.is_silent(now_ms, self.failover))
+    }
+
+    pub(crate) fn set_failover(&mut self, failover: Failover) {
+        self.failover = failover;
+    }
+
+    /// Records the distance between two consecutive samples of a series that the elected replica of `cluster` wrote.
+    pub(crate) fn measure(&mut self, now_ms: Timestamp, cluster: &str, distance_ms: i64) {
+        if let Some(followed) = self.clusters.get_mut(cluster) {
+            followed.interval.measure(now_ms, distance_ms);
+        }
+    }
+
+    /// Whether the sender is a standby replica whose samples are needed to measure the scrape interval.
+    pub(crate) fn needs_standby_samples(&self, Twin { cluster, replica }: Twin<'_>) -> bool {
+        let is_unmeasured = |followed: &Followed| followed.interval.estimate_ms().is_none() && *followed.replica != *replica;
+        self.failover == Failover::ByScrapeInterval && self.clusters.get(cluster).is_some_and(is_unmeasured)
+    }
+
+    /// Records a sample of a standby replica of `cluster`.
+    pub(crate) fn observe_standby(&mut self, now_ms: Timestamp, cluster: &str, sample: Probe) {
+        if let Some(followed) = self.clusters.get_mut(cluster) {
+            followed.interval.observe_standby(now_ms, sample);
+        }
     }
 
     /// Makes this a copy of `other` again, after a part of a sender of `cluster` was judged there.
     pub(crate) fn catch_up(&mut self, other: &Self, cluster: &str) {
-        match (self.0.get_mut(cluster), other.0.get(cluster)) {
-            (Some(own), Some(followed)) if own.replica == followed.replica => own.heard_ms = followed.heard_ms,
+        match (self.clusters.get_mut(cluster), other.clusters.get(cluster)) {
+            (Some(own), Some(followed)) if own.replica == followed.replica => {
+                (own.heard_ms, own.interval) = (followed.heard_ms, followed.interval)
+            }
             // There was no room.
             (None, None) => {}
             _ => self.clone_from(other),
@@ -85,7 +162,7 @@ impl Elections {
     /// Each as a record of its own: `cluster | replica | heard_ms i64`.
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
         let mut out = Vec::new();
-        for (cluster, Followed { replica, heard_ms }) in &self.0 {
+        for (cluster, Followed { replica, heard_ms, interval: _ }) in &self.clusters {
             out.clear();
             put_bytes(&mut out, cluster.as_bytes());
             put_bytes(&mut out, replica.as_bytes());
@@ -96,8 +173,26 @@ impl Elections {
 
     /// Reads one record that [`Elections::write`] gave.
     pub(crate) fn read(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
-        let (cluster, replica) = (r.text()?.into(), r.text()?.into());
-        self.0.insert(cluster, Followed { replica, heard_ms: i64::from_le_bytes(r.array()?) });
+        let (cluster, replica) = (r.text()?.into(), r.text()?);
+        self.clusters.insert(cluster, Followed::new(replica, i64::from_le_bytes(r.array()?)));
+        Ok(())
+    }
+
+    /// Writes one record, `cluster | interval`, for each cluster whose scrape interval is being measured.
+    pub(crate) fn write_intervals(&self, mut record: impl FnMut(&[u8])) {
+        let mut out = Vec::new();
+        for (cluster, followed) in self.clusters.iter().filter(|(_, followed)| followed.interval != ScrapeInterval::default()) {
+            out.clear();
+            put_bytes(&mut out, cluster.as_bytes());
+            followed.interval.write(&mut out);
+            record(&out);
+        }
+    }
+
+    /// Reads one record of [`Elections::write_intervals`], after all records of [`Elections::write`].
+    pub(crate) fn read_interval(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
+        let followed = self.clusters.get_mut(r.text()?).ok_or(Corruption::new("scrape interval without an election"))?;
+        followed.interval = ScrapeInterval::read(r)?;
         Ok(())
     }
 }
@@ -144,7 +239,7 @@ mod tests {
         }
         assert_eq!(elections.hear(SILENT_MS - 1, twin("7", "b")), Heard::PassedOver);
         assert_eq!(elections.hear(SILENT_MS, twin(last, "b")), Heard::Elected);
-        assert_eq!(elections.0.len(), 1, "the silent ones make room");
+        assert_eq!(elections.clusters.len(), 1, "the silent ones make room");
     }
 
     #[test]

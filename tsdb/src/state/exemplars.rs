@@ -11,6 +11,9 @@ use std::sync::Arc;
 /// Runes of all label names and values of an exemplar, as in Prometheus (`ExemplarMaxLabelSetLength`).
 pub(crate) const LABEL_RUNES_MAX: usize = 128;
 
+/// How many of a series' newest exemplars a resent one is compared with. A native histogram has about ten in a scrape.
+const RESENT_DEPTH_MAX: usize = 128;
+
 /// A stored exemplar.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StoredExemplar {
@@ -38,6 +41,8 @@ pub(crate) enum Stored {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exemplars {
     ring: VecDeque<StoredExemplar>,
+    /// For each exemplar in `ring`, the number of the one before it in its series, which may have been evicted since.
+    previous: VecDeque<Option<u64>>,
     /// Number of the first in `ring`.
     first: u64,
     /// Number of the newest exemplar of each series that has one.
@@ -74,8 +79,20 @@ impl Exemplars {
         if is_late { Stored::OutOfOrder } else { Stored::Added }
     }
 
+    /// Whether the exemplar is among the newest [`RESENT_DEPTH_MAX`] of its series, as it is when a sender retries a request.
+    pub(crate) fn holds(&self, sid: u32, exemplar: &Exemplar<'_>) -> bool {
+        let index = |number: u64| number.checked_sub(self.first).map(|index| index as usize);
+        let newest = self.newest.get(&sid).copied().and_then(index);
+        std::iter::successors(newest, |at| self.previous.get(*at).copied().flatten().and_then(index))
+            .take(RESENT_DEPTH_MAX)
+            .map_while(|at| self.ring.get(at).filter(|stored| stored.timestamp_ms >= exemplar.timestamp_ms))
+            .any(|stored| {
+                (stored.timestamp_ms, stored.bits, &*stored.labels) == (exemplar.timestamp_ms, exemplar.value.to_bits(), exemplar.labels)
+            })
+    }
+
     fn push(&mut self, exemplar: StoredExemplar) {
-        self.newest.insert(exemplar.sid, self.first + self.ring.len() as u64);
+        self.previous.push_back(self.newest.insert(exemplar.sid, self.first + self.ring.len() as u64));
         self.ring.push_back(exemplar);
     }
 
@@ -83,6 +100,7 @@ impl Exemplars {
     pub(crate) fn shrink(&mut self, max: usize) {
         while self.ring.len() > max {
             let Some(oldest) = self.ring.pop_front() else { return };
+            self.previous.pop_front();
             if self.newest.get(&oldest.sid) == Some(&self.first) {
                 self.newest.remove(&oldest.sid);
             }
@@ -96,7 +114,7 @@ impl Exemplars {
 
     /// Each exemplar as a record of its own, in order.
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
-        let Self { ring, first: _, newest: _ } = self;
+        let Self { ring, previous: _, first: _, newest: _ } = self;
         let mut out = Vec::new();
         for StoredExemplar { sid, timestamp_ms, bits, labels } in ring {
             out.clear();

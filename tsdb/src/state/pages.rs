@@ -5,13 +5,14 @@
 //! records: 1 replicated | 2 verdict | 3 pair | 4 series (see `lines`) | 5 tombstone | 6 exemplar | 7 metadata of a family
 //!          | 8 meter | 9 active series of a metric            (these two only once the shard was told budgets)
 //!          | 10 sender that is followed (see `elections`)
+//!          | 11 rules version and HA failover timeout | 12 scrape interval of an HA cluster   (these two only after `EnableVersion`)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
 
 use super::lines::{LineReader, LineWriter};
 use super::{Meter, Replicated, ShardMap, Tombstone};
-use crate::entry::{put_generations, put_limits, read_generations, read_limits};
+use crate::entry::{RulesVersion, put_generations, put_limits, put_optional_ms, read_generations, read_limits, read_optional_ms};
 use crate::error::{Corruption, UnknownFormat, Unreadable};
 use crate::head::{Line, Series};
 use crate::metadata::Families;
@@ -42,6 +43,10 @@ enum Kind {
     ActiveMetric = 9,
     /// Written only where there are such: from feature level 3 on.
     Election = 10,
+    /// Written only once the log has changed what it holds: from feature level 8 on.
+    Rules = 11,
+    /// Likewise.
+    ScrapeInterval = 12,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -89,6 +94,8 @@ impl<E, F: FnMut(&[u8]) -> Result<(), E>> PageWriter<F> {
             extra,
             time_ms,
             limits,
+            rules_version,
+            ha_failover_timeout_ms,
             map,
             next_sid,
             samples,
@@ -120,6 +127,12 @@ impl<E, F: FnMut(&[u8]) -> Result<(), E>> PageWriter<F> {
         put_range(&mut out, *bounds);
         out.extend_from_slice(&dropped_before_ms.to_le_bytes());
         self.record(Kind::Replicated, &out)?;
+        if *rules_version > RulesVersion::V1 || ha_failover_timeout_ms.is_some() {
+            out.clear();
+            out.push(*rules_version as u8);
+            put_optional_ms(&mut out, *ha_failover_timeout_ms);
+            self.record(Kind::Rules, &out)?;
+        }
         for tombstone in tombstones.iter().filter(|_| !planted::is(Bug::DeletesNotInCheckpoint)) {
             out.clear();
             tombstone.write(&mut out);
@@ -133,6 +146,7 @@ impl<E, F: FnMut(&[u8]) -> Result<(), E>> PageWriter<F> {
         };
         ring.write(|verdict| record(Kind::Verdict, verdict));
         elections.write(|followed| record(Kind::Election, followed));
+        elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
         exemplars.write(|exemplar| record(Kind::Exemplar, exemplar));
         families.write(|family| record(Kind::Family, family));
         if let Some(meter) = meter {
@@ -197,6 +211,8 @@ fn read_range(r: &mut Reader<'_>) -> Result<Option<(i64, i64)>, Corruption> {
 pub(crate) trait Restored {
     /// The small state, first of all.
     fn replicated(&mut self, replicated: Replicated);
+    /// The rules version and the HA failover timeout, where they are not the defaults.
+    fn rules(&mut self, version: RulesVersion, ha_failover_timeout_ms: Option<u32>);
     /// The state taken so far, to which verdicts are added.
     fn ring(&mut self) -> &mut super::BatchRing;
     /// The state taken so far, to which senders that are followed are added.
@@ -229,6 +245,12 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Replicated as u8 => into.replicated(read_replicated(&mut r)?),
             k if k == Kind::Verdict as u8 => into.ring().read(&mut r)?,
             k if k == Kind::Election as u8 => into.elections().read(&mut r)?,
+            k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
+            k if k == Kind::Rules as u8 => {
+                let found = r.u8()?;
+                let unknown = UnknownFormat { what: "the version of a shard's write rules", found, known: RulesVersion::NEWEST as u8 };
+                into.rules(RulesVersion::from_number(found).ok_or(unknown)?, read_optional_ms(&mut r)?);
+            }
             k if k == Kind::Exemplar as u8 => into.exemplars().read(&mut r)?,
             k if k == Kind::Family as u8 => into.families().read(&mut r)?,
             k if k == Kind::Meter as u8 => *into.meter() = Some(Box::new(Meter::read(&mut r)?)),
@@ -241,7 +263,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
                 let (sid, pairs, line) = lines.read(&mut r)?;
                 into.series(sid, pairs, line)?;
             }
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::Election as u8 }.into()),
+            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::ScrapeInterval as u8 }.into()),
         }
     }
     Ok(())

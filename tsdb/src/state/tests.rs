@@ -128,6 +128,9 @@ impl Restored for Sink {
     fn replicated(&mut self, _: Replicated) {
         self.taken += 1;
     }
+    fn rules(&mut self, _: RulesVersion, _: Option<u32>) {
+        self.taken += 1;
+    }
     fn ring(&mut self) -> &mut BatchRing {
         &mut self.state.ring
     }
@@ -158,7 +161,7 @@ impl Restored for Sink {
 proptest! {
     #[test]
     fn any_bytes_are_read_as_a_page_of_a_checkpoint_or_refused(
-        kind in 0u8..12,
+        kind in 0u8..14,
         bytes in vec(prop_oneof![3 => 0u8..4, 1 => any::<u8>()], 0..400),
     ) {
         let page: Vec<u8> = [pages::FORMAT, kind].into_iter().chain(bytes).collect();

@@ -25,6 +25,8 @@ enum Action {
     Limits(i64, i64, i64),
     /// (share of all series, of each metric, of label sets); 0 is none
     Budgets(u64, u64, u64),
+    EnableVersion,
+    FailoverTimeout(Option<u32>),
     Checkpoint,
     CrashAt(usize),
     /// (kind of selector, milliseconds before entry time of the first and the last deleted sample)
@@ -54,6 +56,8 @@ fn action() -> impl Strategy<Value = Action> {
         2 => Just(Action::Evict),
         1 => (0i64..2 * HOUR, HOUR..30 * HOUR, 30 * HOUR..100 * HOUR).prop_map(|(w, late, kept)| Action::Limits(w, late, kept)),
         2 => (0u64..12, 0u64..5, 0u64..5).prop_map(|(series, metric, set)| Action::Budgets(series, metric, set)),
+        2 => Just(Action::EnableVersion),
+        1 => proptest::option::of(1000u32..100_000).prop_map(Action::FailoverTimeout),
         3 => Just(Action::Checkpoint),
         2 => (0..Step::CHECKPOINT.len()).prop_map(Action::CrashAt),
         3 => (0u8..4, 0i64..30 * HOUR, -HOUR..30 * HOUR).prop_map(|(kind, from, to)| Action::Delete(kind, from.max(to), from.min(to))),
@@ -171,6 +175,8 @@ impl Story {
                 self.apply(entry::set_limits(&limits));
             }
             Action::Budgets(series, metric, set) => self.set_budgets(series, metric, set),
+            Action::EnableVersion => self.apply(entry::enable_version(RulesVersion::NEWEST)),
+            Action::FailoverTimeout(timeout_ms) => self.apply(entry::set_ha_failover_timeout(timeout_ms)),
             Action::Checkpoint => {
                 self.replica().shard.checkpoint().unwrap();
             }
@@ -233,6 +239,7 @@ fn compare(mut crashed: Replica, now_ms: i64, responses: &[Bytes]) {
     }
     let counted = |replica: &Replica| replica.shard.replicated.lock().meter.clone();
     assert_eq!(counted(&crashed), counted(&full), "whatever left a head, active series are the same");
+    assert_eq!(crashed.shard.replicated.lock().elections, full.shard.replicated.lock().elections);
     assert_eq!(crashed.contents(&[]), full.contents(&[]));
     assert_eq!(others_of(&crashed.shard), others_of(&full.shard));
     assert_eq!(crashed.shard.digest().unwrap(), full.shard.digest().unwrap());

@@ -1,7 +1,7 @@
 //! Series that the shard never had: each begins with its first accepted sample, unless there are too many of its kind (`core.md` C9).
 
 use super::{Writer, as_stored, metric_number};
-use crate::entry::{Budget, Created, EntryError, WriteRow, WriteRows};
+use crate::entry::{Budget, Created, EntryError, RulesVersion, WriteRow, WriteRows};
 use crate::head::{Head, Line, Series};
 use crate::record::{Item, Record, Value};
 use crate::rows;
@@ -30,13 +30,13 @@ struct Newcomer<'a> {
     line: Line,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
     /// Writes a row of a series that the shard never had: it is created by its first accepted sample.
     pub(super) fn new_row(
         &mut self,
         state: &mut Replicated,
         head: &mut Head,
-        rows: &mut WriteRows<'_>,
+        rows: &mut WriteRows<'a>,
         row: WriteRow,
         at: usize,
     ) -> Result<(), Fault> {
@@ -49,6 +49,10 @@ impl Writer<'_> {
                 rest.records -= 1;
                 match rows.next_record().map_err(EntryError::from)? {
                     Item::Sample(record) => as_stored(record, None),
+                    Item::Exemplar(exemplar) if state.rules_version >= RulesVersion::V2 => {
+                        self.early_exemplars.entry(at).or_default().push(exemplar);
+                        continue;
+                    }
                     Item::Exemplar(_) => {
                         self.verdict.exemplars_dropped += 1;
                         continue;
@@ -56,7 +60,12 @@ impl Writer<'_> {
                 }
             };
             match self.first_record(state, head, (at, row.ordinal), &record)? {
-                First::Begins(slot) => return self.row(state, head, rows, rest, slot),
+                First::Begins(slot) => {
+                    for exemplar in self.early_exemplars.remove(&at).unwrap_or_default() {
+                        self.exemplar(state, head, slot, &exemplar);
+                    }
+                    return self.row(state, head, rows, rest, slot);
+                }
                 First::Refused => {}
                 First::Beyond(kind) => return self.refuse_rest(rows, rest, kind),
             }

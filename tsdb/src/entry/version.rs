@@ -1,0 +1,62 @@
+//! The version of the rules by which a shard applies writes (`core.md` C1).
+
+use super::{EntryError, Kind, begin};
+use crate::error::Corruption;
+use crate::wire::{Reader, put_varint};
+use bytes::Bytes;
+
+/// Selects the rules by which a shard validates writes. It changes only at an `EnableVersion` entry, so every replica and every replay
+/// switches at the same log index. The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum RulesVersion {
+    /// The rules of a log without an `EnableVersion` entry.
+    #[default]
+    V1 = 1,
+    /// Written from feature level 8 on. It differs from [`Self::V1`] as follows:
+    ///
+    /// - A series' newest sample may be as old as the longer of the late window and the out-of-order window.
+    /// - The HA failover timeout follows the scrape interval instead of being 30 s.
+    /// - An exemplar may precede the first sample of its series in a part, and a resent exemplar counts as stored.
+    /// - A row with only exemplars is checked against the shard map.
+    V2 = 2,
+}
+
+impl RulesVersion {
+    /// The newest version that this binary knows.
+    pub const NEWEST: Self = Self::V2;
+
+    pub(crate) fn from_number(number: u8) -> Option<Self> {
+        [Self::V1, Self::V2].into_iter().find(|version| *version as u8 == number)
+    }
+
+    pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, EntryError> {
+        let version = r.u8()?;
+        Self::from_number(version).ok_or(EntryError::UnknownRules { version })
+    }
+}
+
+/// Encodes the entry from which on a shard applies writes by `version`. Applying it never lowers the shard's version.
+#[must_use]
+pub fn enable_version(version: RulesVersion) -> Bytes {
+    let mut out = begin(Kind::EnableVersion);
+    out.push(version as u8);
+    out.into()
+}
+
+/// Encodes the entry that sets a fixed HA failover timeout, or with `None` restores the default. Written from feature level 8 on.
+#[must_use]
+pub fn set_ha_failover_timeout(timeout_ms: Option<u32>) -> Bytes {
+    let mut out = begin(Kind::SetHaFailoverTimeout);
+    put_optional_ms(&mut out, timeout_ms);
+    out.into()
+}
+
+/// Appends 0 for `None`, otherwise the value plus one.
+pub(crate) fn put_optional_ms(out: &mut Vec<u8>, ms: Option<u32>) {
+    put_varint(out, ms.map_or(0, |ms| u64::from(ms) + 1));
+}
+
+pub(crate) fn read_optional_ms(r: &mut Reader<'_>) -> Result<Option<u32>, Corruption> {
+    r.varint()?.checked_sub(1).map(u32::try_from).transpose().map_err(|_| Corruption::new("duration"))
+}
