@@ -140,6 +140,9 @@ async fn store(
         node.leases.put_back(Metered::Samples, id, outcomes.iter().map(PartOutcome::deduplicated).sum());
         split.discarded.iter().for_each(|(reason, samples)| discard(node, id, reason, *samples));
         written.add_dropped(split.dropped);
+        if split.exemplars_dropped > 0 {
+            metrics::count_exemplars_dropped(id, u64::from(split.exemplars_dropped));
+        }
     }
     Ok((written, told))
 }

@@ -1,12 +1,13 @@
 //! One decoded request into one buffer of rows for each shard.
 
+mod exemplars;
 mod expected;
 mod labels;
 mod parts;
 mod request;
 mod scratch;
 
-use crate::ingest::admit::{Refusal, admit_labels, is_label_text, series_text};
+use crate::ingest::admit::{Refusal, admit_labels, series_text};
 use crate::ingest::decode::{
     BadHistogram, BodyLimits, DecodeError, LabelBytes, RawSeries, Samples, SeriesBody, SeriesMetadata, SeriesReader, SnappyBuffer, Version,
     WriteRequestReader,
@@ -25,12 +26,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tsdb::metadata::FamilyMetadata;
-use tsdb::record::{Exemplar, Record, Value};
-use tsdb::rows::push_label;
+use tsdb::record::{Record, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bytes of an exemplar's labels beyond which they have more runes than Prometheus takes.
-const EXEMPLAR_BYTES_MAX: usize = 2048;
 /// Idle splitters that keep their buffers.
 const SPLITTERS_KEPT: usize = 8;
 
@@ -203,6 +201,8 @@ impl<'b> Splitting<'_, 'b> {
 
     fn series(&mut self, scratch: &mut Scratch, ordinal: u32, series: SeriesReader<'_, 'b>) -> Result<(), DecodeError> {
         let SeriesReader { labels, label_count, refs, metadata, body } = series;
+        // Each exemplar counts as dropped until it is in a part, whatever refuses its series on the way.
+        self.request.exemplars_dropped += body.exemplars as u32;
         if let Err(error) = refs {
             let lost = body.sample_count();
             self.request.refuse_for(ordinal, "label_invalid", lost, || format!("parsing labels for series: {error}"));
@@ -214,10 +214,11 @@ impl<'b> Splitting<'_, 'b> {
             Relabelled::Dropped => {
                 self.learn(ordinal, self.lookup.as_ref().and_then(Lookup::entry_of_dropped));
                 let (samples, histograms, exemplars) = (body.samples.len() as u32, body.histograms as u32, body.exemplars as u32);
+                self.request.exemplars_dropped -= exemplars;
                 self.request.drop_series(Contents { samples, histograms, exemplars });
             }
             Relabelled::Unchanged => {
-                if self.labelled(scratch, ordinal, (labels, label_count), &body)?
+                if self.labelled(scratch, ordinal, (labels, label_count), &body, metadata.is_some())?
                     && let Some((metadata, name)) = metadata.zip(metric_name(labels))
                 {
                     self.family(family_of(name, metadata.kind), metadata);
@@ -230,7 +231,7 @@ impl<'b> Splitting<'_, 'b> {
                     // What it says of its metric belongs to the new name, which an entry does not hold.
                     self.lookup.iter_mut().for_each(Lookup::forget_missed);
                 }
-                if self.labelled(scratch, ordinal, (&mut after, count), &body)?
+                if self.labelled(scratch, ordinal, (&mut after, count), &body, metadata.is_some())?
                     && let Some((metadata, name)) = metadata.zip(metric_name(&after))
                     && let Ok(family) = std::str::from_utf8(family_of(name, metadata.kind))
                 {
@@ -248,6 +249,7 @@ impl<'b> Splitting<'_, 'b> {
         ordinal: u32,
         (labels, label_count): (&mut Vec<LabelBytes<'_>>, usize),
         body: &SeriesBody<'b>,
+        has_metadata: bool,
     ) -> Result<bool, DecodeError> {
         if let Err(refusal) = admit_labels(labels, label_count, self.rules.admit) {
             self.request.refuse(ordinal, refusal, body.sample_count(), labels);
@@ -259,7 +261,7 @@ impl<'b> Splitting<'_, 'b> {
             return Ok(false);
         }
         if self.version == Version::V2
-            && let Some(text) = unfit(body)
+            && let Some(text) = unfit(body, has_metadata)
         {
             self.request.refuse_for(ordinal, "series_invalid", body.sample_count(), || format!("{text} {}", series_text(labels)));
             return Ok(false);
@@ -280,7 +282,7 @@ impl<'b> Splitting<'_, 'b> {
             self.histograms(&mut adding, body, labels)?;
         }
         if body.exemplars > 0 {
-            self.exemplars(adding.current.map(|(_, part)| part), body)?;
+            self.exemplars(&adding, body)?;
         }
         if let Some((refusal, lost)) = adding.refused {
             self.request.refuse(ordinal, refusal, lost, labels);
@@ -337,27 +339,6 @@ impl<'b> Splitting<'_, 'b> {
             self.request.refuse_for(adding.series.ordinal, "histogram_invalid", lost, text);
         }
         Ok(())
-    }
-
-    /// Exemplars go where the last sample of their series went; without a sample there is no series they could belong to.
-    fn exemplars(&mut self, part: Option<usize>, body: &SeriesBody<'b>) -> Result<(), DecodeError> {
-        let (parts, region) = (&mut self.parts, &mut self.exemplar_region);
-        body.each_exemplar(&self.symbols, &mut self.exemplar_labels, |exemplar, labels| {
-            let (Ok(exemplar), Some(part)) = (exemplar, part) else { return };
-            labels.sort_unstable_by(|a, b| a.0.cmp(b.0));
-            labels.retain(|(_, value)| !value.is_empty());
-            let is_text = labels.iter().all(|(name, value)| !name.is_empty() && is_label_text(name) && is_label_text(value));
-            if !is_text || labels.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-                return;
-            }
-            region.clear();
-            labels.iter().for_each(|(name, value)| push_label(region, name, value));
-            // Longer ones are refused wherever they come; they need not travel.
-            if region.len() <= EXEMPLAR_BYTES_MAX {
-                let exemplar = Exemplar { timestamp_ms: exemplar.timestamp_ms, value: exemplar.value, labels: region };
-                parts.rows(part).exemplar(&exemplar);
-            }
-        })
     }
 
     fn family(&mut self, family: &'b [u8], says: SeriesMetadata<'b>) {

@@ -1,6 +1,7 @@
 //! Remote write bodies and heads, judged without a cluster: what goes in, which status and text come out.
 
 mod full;
+mod prometheus_shapes;
 pub(crate) mod wire;
 
 use crate::http::error::WriteError;

@@ -41,10 +41,11 @@ pub(super) fn may_write(required: &[Vec<Matcher>], labels: &[LabelBytes<'_>]) ->
     required.is_empty() || required.iter().any(|set| set.iter().all(holds))
 }
 
-/// What version 2 does not allow of a series, in Prometheus's words.
-pub(super) fn unfit(body: &SeriesBody<'_>) -> Option<&'static str> {
+/// What version 2 does not allow of a series, in Prometheus's words. Unlike Prometheus's receiver, this accepts a series with only
+/// exemplars or metadata: Prometheus's own sender puts each exemplar in a series of its own.
+pub(super) fn unfit(body: &SeriesBody<'_>, has_metadata: bool) -> Option<&'static str> {
     match (body.samples.len(), body.histograms) {
-        (0, 0) => Some("TimeSeries must contain at least one sample or histogram for series"),
+        (0, 0) if body.exemplars == 0 && !has_metadata => Some("TimeSeries must contain at least one sample or histogram for series"),
         (1.., 1..) => Some("TimeSeries must contain either samples or histograms but not both for series"),
         _ => None,
     }

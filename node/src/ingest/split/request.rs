@@ -65,6 +65,8 @@ pub struct SplitRequest {
     pub discarded: Vec<(&'static str, u32)>,
     /// What rules drop, which is no error.
     pub dropped: Contents,
+    /// Exemplars that reach no shard because they are invalid or too old, or their series was refused.
+    pub exemplars_dropped: u32,
     /// Floats and histograms in the parts.
     pub samples: u32,
     /// Families in the parts.

@@ -12,9 +12,9 @@ use tsdb::metadata::{FamilyMetadata, MetricKind};
 use tsdb::record::{Item, Record, Value};
 use tsdb::rows::{Rows, labels_of};
 
-const NOW_MS: i64 = 1_790_000_000_000;
+pub(super) const NOW_MS: i64 = 1_790_000_000_000;
 
-fn split(version: Version, body: &[u8]) -> Result<SplitRequest, DecodeError> {
+pub(super) fn split(version: Version, body: &[u8]) -> Result<SplitRequest, DecodeError> {
     let generation = Generation { generation: 1, rev: 1, from_ms: i64::MIN, shards: vec![ShardId(7)] };
     let generations = GenerationList::new(vec![generation]).unwrap();
     let admit = AdmitLimits::new(1);
@@ -22,13 +22,13 @@ fn split(version: Version, body: &[u8]) -> Result<SplitRequest, DecodeError> {
     Splitter::default().split_decoded(version, body, &rules)
 }
 
-fn split_2(symbols: &[&str], timeseries: Vec<Series2>) -> SplitRequest {
+pub(super) fn split_2(symbols: &[&str], timeseries: Vec<Series2>) -> SplitRequest {
     let symbols = symbols.iter().map(|s| (*s).to_owned()).collect();
     split(Version::V2, &Request2 { symbols, timeseries }.encode_to_vec()).unwrap()
 }
 
 /// Every series with its floats and records, as text.
-fn rows_of(request: &SplitRequest) -> Vec<String> {
+pub(super) fn rows_of(request: &SplitRequest) -> Vec<String> {
     let mut found = Vec::new();
     for part in &request.parts {
         for row in Rows::new(&part.rows).map(Result::unwrap) {
@@ -56,7 +56,7 @@ fn rows_of(request: &SplitRequest) -> Vec<String> {
     found
 }
 
-fn families(request: &SplitRequest) -> Vec<(String, MetricKind, String, String)> {
+pub(super) fn families(request: &SplitRequest) -> Vec<(String, MetricKind, String, String)> {
     let mut found = Vec::new();
     for part in &request.parts {
         let mut rows = Rows::new(&part.rows);
@@ -91,7 +91,8 @@ fn version_1_brings_histograms_exemplars_and_metadata() {
     let request = split(Version::V1, &request.encode_to_vec()).unwrap();
     assert!(request.rejected.is_empty());
     assert_eq!((request.samples, request.metadata), (2, 1));
-    assert_eq!(rows_of(&request), [format!("{{__name__=\"h\"}} 1.5@-9 {H4}@0 #0.5{{trace_id=\"x\"}}@-1 #0.7{{trace_id=\"x\"}}@0")]);
+    let both = format!("{{__name__=\"h\"}} 1.5@-9 {H4}@0 #0.5{{trace_id=\"x\"}}@-1 #0.7{{trace_id=\"x\"}}@0");
+    assert_eq!(rows_of(&request), [both.as_str(), "{__name__=\"e\"} #1{trace_id=\"x\"}@0"]);
     assert_eq!(families(&request), [("h".to_owned(), MetricKind::Histogram, "new".to_owned(), "seconds".to_owned())]);
 }
 
