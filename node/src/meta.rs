@@ -11,6 +11,7 @@ pub mod ingest;
 pub mod keys;
 pub mod machine;
 pub mod placement;
+pub mod propagation;
 pub mod quotas;
 pub mod service;
 pub mod state;
@@ -25,7 +26,7 @@ pub use view::MetaView;
 
 /// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
-pub const LEVEL: u32 = LEVEL_VOTERS;
+pub const LEVEL: u32 = LEVEL_WRITE_RULES_V2;
 
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
@@ -55,3 +56,6 @@ pub const LEVEL_SILENT: u32 = 6;
 
 /// The level from which on time is confirmed by the stores that vote in a group, and no longer by all that are listed.
 pub const LEVEL_VOTERS: u32 = 7;
+
+/// The level from which on shards switch to [`tsdb::entry::RulesVersion::V2`], and a workspace's late window and HA failover timeout can be set.
+pub const LEVEL_WRITE_RULES_V2: u32 = 8;

@@ -17,7 +17,7 @@ use crate::limits::series::ACTIVE_MS;
 use crate::meta::ingest::{IngestRecord, RelabelRule};
 use crate::meta::service::ServiceCommand;
 use crate::meta::state::WorkspaceRecord;
-use crate::meta::{LEVEL_QUOTAS, MetaCommand, MetaResponse};
+use crate::meta::{LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2, MetaCommand, MetaResponse, propagation};
 use crate::node::Node;
 use crate::query::CancelOnDrop;
 use crate::query::admit::Reads;
@@ -63,10 +63,16 @@ pub async fn answer(node: &Node, endpoint: Endpoint, id: &str, request: Request<
         let workspace = node.meta.workspace(id).ok_or_else(missing)?;
         return try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await;
     }
+    if rules.ha_failover_timeout.is_some() {
+        ensure_level(node, LEVEL_WRITE_RULES_V2)?;
+    }
     let now_ms = node.time.now().map_err(unavailable)?;
     let command = ServiceCommand::PutIngestRules { rules };
     match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
-        MetaResponse::Workspace { workspace } => Ok(success(json!(workspace.service.ingest))),
+        MetaResponse::Workspace { workspace } => {
+            propagation::wait(node).await;
+            Ok(success(json!(workspace.service.ingest)))
+        }
         MetaResponse::NotFound { .. } => Err(missing()),
         MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => Err(ApiError::bad_data(reason)),
         other => Err(unavailable(format!("unexpected answer {other:?}"))),

@@ -1,6 +1,7 @@
 //! What a workspace makes of series before it stores them: rules as people write them for Prometheus. What they do is
 //! [`crate::ingest::relabel`]'s.
 
+use model::time::{TimeError, format_duration, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -12,11 +13,61 @@ pub struct IngestRecord {
     pub write_relabel_configs: Vec<RelabelRule>,
     /// Whether of several senders that say by `cluster` and `__replica__` that they send the same one is followed at a time.
     pub ha_deduplication: bool,
+    /// How long the elected replica must be silent before another one is elected. Without it, the timeout follows the scrape interval.
+    /// Set from the level [`LEVEL_WRITE_RULES_V2`](super::LEVEL_WRITE_RULES_V2) on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ha_failover_timeout: Option<FailoverTimeout>,
+}
+
+/// A failover timeout of 1 s to 1 h, written as a Prometheus duration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct FailoverTimeout {
+    ms: u32,
+}
+
+/// Why a text is not a [`FailoverTimeout`].
+#[derive(Debug, thiserror::Error)]
+pub enum FailoverTimeoutError {
+    /// It is not a duration.
+    #[error("ha_failover_timeout: {0}")]
+    Syntax(#[from] TimeError),
+    /// It is too short or too long.
+    #[error("ha_failover_timeout: must be between 1s and 1h, got {}", format_duration(*ms))]
+    OutOfRange {
+        /// The duration given.
+        ms: i64,
+    },
+}
+
+impl FailoverTimeout {
+    /// The timeout in milliseconds.
+    #[must_use]
+    pub fn as_ms(self) -> u32 {
+        self.ms
+    }
+}
+
+impl TryFrom<String> for FailoverTimeout {
+    type Error = FailoverTimeoutError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        match parse_duration(&text)? {
+            ms @ 1000..=3_600_000 => Ok(Self { ms: ms as u32 }),
+            ms => Err(FailoverTimeoutError::OutOfRange { ms }),
+        }
+    }
+}
+
+impl From<FailoverTimeout> for String {
+    fn from(timeout: FailoverTimeout) -> Self {
+        format_duration(i64::from(timeout.ms))
+    }
 }
 
 impl Default for IngestRecord {
     fn default() -> Self {
-        Self { write_relabel_configs: Vec::new(), ha_deduplication: true }
+        Self { write_relabel_configs: Vec::new(), ha_deduplication: true, ha_failover_timeout: None }
     }
 }
 

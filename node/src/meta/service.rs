@@ -130,6 +130,9 @@ pub enum ServiceCommand {
         retention_ms: Option<i64>,
         /// How far behind a series' newest sample a write may be.
         out_of_order_window_ms: Option<i64>,
+        /// How far behind cluster time a series' newest sample may be; from the level [`LEVEL_WRITE_RULES_V2`](super::LEVEL_WRITE_RULES_V2) on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        late_window_ms: Option<i64>,
         /// How far behind now rules are evaluated, in seconds.
         rule_query_offset_s: Option<u32>,
         /// All limits of label sets.

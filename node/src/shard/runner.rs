@@ -5,6 +5,7 @@
 //! gathers until one commits or a full entry is there.
 
 mod queue;
+mod settings;
 
 pub use queue::WriteQueue;
 
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tsdb::entry::{Limits, Origin};
+use tsdb::entry::Origin;
 use tsdb::resolve::{EntryBuilder, PartError, PartInput};
 use tsdb::verdict::{ApplyResponse, PartVerdict};
 
@@ -132,8 +133,13 @@ impl Runner {
             let full = self.local.queue.waiting_bytes() >= ENTRY_BYTES_TARGET;
             let has_place = in_flight.len() < IN_FLIGHT_EAGER || (full && in_flight.len() < IN_FLIGHT_MAX);
             if own.is_empty() && has_place && !self.local.queue.is_empty() {
-                if let Some(flight) = self.propose_waiting() {
-                    in_flight.push(flight);
+                // A sender never retries a refused sample, so none is validated by settings that this node knows to be outdated.
+                if self.due_settings().is_none() {
+                    in_flight.extend(self.propose_waiting());
+                } else if let Some(entry) = self.propose_due() {
+                    own.push(entry);
+                } else {
+                    self.refuse_for_settings();
                 }
                 continue;
             }
@@ -145,6 +151,8 @@ impl Runner {
                 Some(is_applied) = own.next(), if !own.is_empty() => {
                     if is_applied && !self.local.shard.has_map() {
                         own.extend(self.propose_due());
+                    } else if !is_applied && self.due_settings().is_some() {
+                        self.refuse_for_settings();
                     }
                 }
                 _ = upkeep.tick() => {
@@ -249,7 +257,19 @@ impl Runner {
         }))
     }
 
-    /// Proposes what is due next: first budgets, then map, limits, other budgets, and the time. The future tells whether that was applied.
+    /// Tells the waiting parts to come again, because the settings that they must be validated by could not be applied.
+    fn refuse_for_settings(&self) {
+        let outdated = || Outcome::Unavailable("the shard has not applied the workspace's settings yet".to_owned());
+        self.local.queue.refuse_all(&self.may_lead().err().unwrap_or_else(outdated));
+    }
+
+    /// The next entry that brings the shard's settings up to date with the workspace's.
+    fn due_settings(&self) -> Option<Bytes> {
+        let workspace = self.meta.workspace(self.local.workspace.as_str())?;
+        settings::due(&self.local.shard, &workspace.record, self.meta.get().level)
+    }
+
+    /// Proposes what is due next: settings, first budgets, then map, other budgets, and the time. The future tells whether that was applied.
     fn propose_due(&mut self) -> Option<BoxFuture<'static, bool>> {
         let status = self.local.group.status();
         if !status.is_leader || self.disk_full.load(Ordering::Relaxed) {
@@ -268,6 +288,9 @@ impl Runner {
     }
 
     fn due(&mut self, workspace: &Workspace, term: u64) -> Option<Bytes> {
+        if let Some(entry) = self.due_settings() {
+            return Some(entry);
+        }
         let shard = Arc::clone(&self.local.shard);
         let takes_budgets = self.meta.get().level >= LEVEL_USAGE;
         // With them the count of active series begins: before the map, and so before any sample, it misses none.
@@ -277,16 +300,6 @@ impl Runner {
         if !shard.has_map() {
             let first = workspace.record.first_map(self.local.id.0);
             return (!first.is_empty()).then(|| tsdb::entry::open(workspace.record.placement_key, &first));
-        }
-        let limits = workspace.record.limits;
-        if shard.limits().version < limits.version {
-            return Some(tsdb::entry::set_limits(&Limits {
-                version: limits.version,
-                out_of_order_window_ms: limits.out_of_order_window_ms,
-                late_window_ms: limits.late_window_ms,
-                retention_ms: limits.retention_ms,
-                exemplars_max: limits.exemplars_max,
-            }));
         }
         if takes_budgets && let Some(entry) = self.local.desk.due(&shard) {
             return Some(entry);

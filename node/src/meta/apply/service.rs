@@ -101,7 +101,11 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             };
             *place = Some(LoggingRecord { log_group_arn, threshold, created_ms, modified_ms: now_ms });
         }
-        ServiceCommand::PutIngestRules { rules } => workspace.service.ingest = rules,
+        ServiceCommand::PutIngestRules { rules } => {
+            // Shards compare versions, so that a leader with outdated metadata does not restore an earlier timeout.
+            workspace.limits.version += u64::from(rules.ha_failover_timeout != workspace.service.ingest.ha_failover_timeout);
+            workspace.service.ingest = rules;
+        }
         ServiceCommand::DeleteLogging { is_query } => {
             let (place, what) = logging_of(workspace, is_query);
             place.take().ok_or(Refusal::NotFound(what))?;
@@ -111,10 +115,14 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
 }
 
 fn configure(workspace: &mut WorkspaceRecord, command: ServiceCommand) {
-    let ServiceCommand::Configure { retention_ms, out_of_order_window_ms, rule_query_offset_s, label_set_limits } = command else { return };
+    let ServiceCommand::Configure { retention_ms, out_of_order_window_ms, late_window_ms, rule_query_offset_s, label_set_limits } = command
+    else {
+        return;
+    };
     let before = workspace.limits;
     workspace.limits.retention_ms = retention_ms.unwrap_or(before.retention_ms);
     workspace.limits.out_of_order_window_ms = out_of_order_window_ms.unwrap_or(before.out_of_order_window_ms);
+    workspace.limits.late_window_ms = late_window_ms.unwrap_or(before.late_window_ms);
     if workspace.limits != before {
         workspace.limits.version += 1;
     }
