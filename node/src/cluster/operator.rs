@@ -239,6 +239,12 @@ async fn round(node: &Arc<Node>, store: StoreId, reported: &mut Option<Instant>,
         }
     }
     if let Some(since) = led_since {
+        // Before the first workspaces exist, so that their shards validate no write by the rules of an older level.
+        let level = meta.stores.values().map(|store| store.report.level).min().unwrap_or(0);
+        if level > meta.level {
+            tracing::info!(level, "all nodes can: the cluster's feature level rises");
+            propose(node, MetaCommand::RaiseLevel { level }).await?;
+        }
         found_workspaces(node, &meta).await?;
         if node.gate.is_on() && meta.level >= meta::LEVEL_SERVICE && meta.directory.session_keys.is_empty() {
             propose(node, MetaCommand::Access { command: access::admin::session_key(node) }).await?;
@@ -246,11 +252,6 @@ async fn round(node: &Arc<Node>, store: StoreId, reported: &mut Option<Instant>,
         tell_silent(node, &meta, since).await?;
         begin_changes(node, &meta, since).await?;
         scaler::keep_up(node, &meta).await?;
-        let level = meta.stores.values().map(|store| store.report.level).min().unwrap_or(0);
-        if level > meta.level {
-            tracing::info!(level, "all nodes can: the cluster's feature level rises");
-            propose(node, MetaCommand::RaiseLevel { level }).await?;
-        }
     }
     Ok(())
 }
