@@ -4,6 +4,7 @@ mod certs;
 mod ingest_rules;
 mod limits;
 mod show;
+mod windows;
 
 pub use certs::CertsError;
 pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
@@ -71,6 +72,9 @@ async fn ask(args: &CtlArgs) -> Result<Value, CtlError> {
     if let CtlCommand::Limits { workspace, set } = &args.command {
         return limits::ask(&caller, workspace, set).await;
     }
+    if let CtlCommand::Windows { workspace, late, out_of_order } = &args.command {
+        return windows::ask(&caller, workspace, *late, *out_of_order).await;
+    }
     if let CtlCommand::IngestRules(rules) = &args.command {
         return read(&caller.client.send(ingest_rules::request(&caller.url, rules, &caller.credentials)?).await?);
     }
@@ -101,12 +105,16 @@ impl Caller {
 
     /// Replaces what is at `path`.
     async fn put(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
-        let mut request = Request::put(format!("{}/{path}", self.url)).header(CONTENT_TYPE, "application/json");
+        read(&self.send_json(Method::PUT, path, body).await?)
+    }
+
+    async fn send_json(&self, method: Method, path: &str, body: &Value) -> Result<Response<Bytes>, CtlError> {
+        let mut request = Request::builder().method(method).uri(format!("{}/{path}", self.url)).header(CONTENT_TYPE, "application/json");
         if let Some(value) = self.credentials.header() {
             request = request.header(AUTHORIZATION, value);
         }
         let request = request.body(Bytes::from(body.to_string())).map_err(ClientError::from)?;
-        read(&self.client.send(request).await?)
+        Ok(self.client.send(request).await?)
     }
 }
 
@@ -130,6 +138,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         | CtlCommand::Recover { .. }
         | CtlCommand::Certs { .. }
         | CtlCommand::Limits { .. }
+        | CtlCommand::Windows { .. }
         | CtlCommand::IngestRules(_)
         | CtlCommand::Usage { .. } => get("status"),
         CtlCommand::Nodes => get("nodes"),

@@ -61,7 +61,10 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     let seconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
     let handle = PrometheusBuilder::new().set_buckets(&seconds)?.install_recorder()?;
     describe_counter!(INGEST_SAMPLES, "Samples accepted, by workspace.");
-    describe_counter!(DROPPED_EXEMPLARS, "Exemplars out of order, with too long labels or of a series without samples, by workspace.");
+    describe_counter!(
+        DROPPED_EXEMPLARS,
+        "Exemplars not stored: out of order, too old, too far ahead, with invalid or too long labels, or of a refused or unknown series, by workspace."
+    );
     describe_counter!(DISCARDED_SAMPLES, "Samples refused, or dropped by rules of ingestion (`relabel`), by workspace and reason.");
     describe_counter!(DEDUPLICATED_SAMPLES, "Samples passed over because another sender of an HA pair is followed, by workspace.");
     describe_gauge!(WORKSPACES_WITHOUT_KEY, "Workspaces with replicas here whose key this node cannot get.");

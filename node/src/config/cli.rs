@@ -238,6 +238,17 @@ pub enum CtlCommand {
         #[arg(long, value_name = "NAME=NUMBER")]
         set: Vec<String>,
     },
+    /// Show or change how old the samples that a workspace accepts may be.
+    Windows {
+        /// Which workspace.
+        workspace: String,
+        /// Set how old a sample may be that is newer than all others of its series: 1m up to the retention.
+        #[arg(long, value_name = "DURATION", value_parser = model::time::parse_duration)]
+        late: Option<i64>,
+        /// Set how old any sample may be, also one that is older than the newest of its series: 0 to 1d.
+        #[arg(long, value_name = "DURATION", value_parser = model::time::parse_duration)]
+        out_of_order: Option<i64>,
+    },
     /// Show, set or try the relabel and drop rules of a workspace.
     IngestRules(IngestRulesArgs),
     /// Go on with one stopped node's disk after a majority was lost for good. Works on this machine, not on --url.

@@ -58,6 +58,7 @@ const GENERATIONS: &[Column] = &[Field("generation"), Made("from", |row| time(&r
 pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
     match command {
         CtlCommand::Status | CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } => lines(data),
+        CtlCommand::Windows { .. } => lines(data),
         CtlCommand::Usage { .. } => usage(data),
         CtlCommand::IngestRules(rules) => ingest_rules::show(rules, data),
         CtlCommand::Nodes => table(NODES, data),

@@ -10,6 +10,7 @@ mod amp;
 mod cluster;
 mod dependencies;
 mod deploy;
+mod exemplars;
 mod federation;
 mod formats;
 mod hibernate;
@@ -37,3 +38,4 @@ mod tsdb_status;
 mod up;
 #[path = "../../src/ingest/tests/wire.rs"]
 mod wire;
+mod write_settings;

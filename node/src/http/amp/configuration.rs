@@ -6,6 +6,7 @@ use super::shapes::{ResourceType, active};
 use crate::http::respond;
 use crate::meta::service::{LabelSetLimit, ServiceCommand};
 use crate::meta::state::WorkspaceRecord;
+use crate::meta::{LEVEL_WRITE_RULES_V2, propagation};
 use crate::node::Node;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -15,6 +16,8 @@ use std::collections::BTreeMap;
 
 const DAY_MS: i64 = 86_400_000;
 const RETENTION_DAYS_MAX: i64 = 36_500;
+/// A shorter late window would refuse samples that a healthy sender has only just scraped.
+const LATE_WINDOW_MS_MIN: i64 = 60_000;
 /// Limits of label sets that a workspace has at most.
 const LABEL_SETS_MAX: usize = 100;
 const LABELS_MAX: usize = 16;
@@ -28,6 +31,8 @@ struct UpdateBody {
     limits_per_label_set: Option<Vec<LabelSet>>,
     retention_period_in_days: Option<i64>,
     out_of_order_time_window_in_seconds: Option<i64>,
+    /// Not part of AMP's API.
+    late_window_in_seconds: Option<i64>,
     rule_query_offset_in_seconds: Option<i64>,
 }
 
@@ -57,8 +62,26 @@ pub(super) async fn update(node: &Node, input: &Input) -> Result<Response, Contr
     let token = body.client_token.clone();
     let command = checked(body)?;
     let id = input.workspace();
+    if let ServiceCommand::Configure { late_window_ms: Some(late_window_ms), retention_ms, .. } = command {
+        check_late_window(node, id, late_window_ms, retention_ms).await?;
+    }
     change(node, id, command, token, (ResourceType::Workspace, id)).await?;
+    propagation::wait(node).await;
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
+}
+
+/// Checks a new late window against the retention that the same request sets, or else the workspace's.
+async fn check_late_window(node: &Node, id: &str, late_window_ms: i64, retention_ms: Option<i64>) -> Result<(), ControlError> {
+    let (_, workspace) = described(node, id).await?;
+    let retention_ms = retention_ms.unwrap_or(workspace.limits.retention_ms);
+    if !(LATE_WINDOW_MS_MIN..=retention_ms).contains(&late_window_ms) {
+        let range = format!("{} to {}, the retention period", LATE_WINDOW_MS_MIN / 1000, retention_ms / 1000);
+        return Err(ControlError::field("lateWindowInSeconds", &range));
+    }
+    if node.meta.get().level < LEVEL_WRITE_RULES_V2 {
+        return Err(ControlError::Unavailable("the late window can be changed once all nodes are upgraded".to_owned()));
+    }
+    Ok(())
 }
 
 fn description(workspace: &WorkspaceRecord) -> Value {
@@ -76,6 +99,7 @@ fn description(workspace: &WorkspaceRecord) -> Value {
         "limitsPerLabelSet": limits,
         "retentionPeriodInDays": (workspace.limits.retention_ms / DAY_MS).max(1),
         "outOfOrderTimeWindowInSeconds": workspace.limits.out_of_order_window_ms / 1000,
+        "lateWindowInSeconds": workspace.limits.late_window_ms / 1000,
         "ruleQueryOffsetInSeconds": workspace.service.rule_query_offset_s.unwrap_or(0),
     })
 }
@@ -84,10 +108,11 @@ fn checked(body: UpdateBody) -> Result<ServiceCommand, ControlError> {
     let UpdateBody {
         retention_period_in_days: days,
         out_of_order_time_window_in_seconds: window,
+        late_window_in_seconds: late_window,
         rule_query_offset_in_seconds: offset,
         ..
     } = body;
-    if days.is_none() && window.is_none() && offset.is_none() && body.limits_per_label_set.is_none() {
+    if days.is_none() && window.is_none() && late_window.is_none() && offset.is_none() && body.limits_per_label_set.is_none() {
         let message = "nothing to change is given".to_owned();
         return Err(ControlError::Validation { reason: "OTHER", message, field: None });
     }
@@ -109,6 +134,7 @@ fn checked(body: UpdateBody) -> Result<ServiceCommand, ControlError> {
     Ok(ServiceCommand::Configure {
         retention_ms: days.map(|days| days * DAY_MS),
         out_of_order_window_ms: window.map(|seconds| seconds * 1000),
+        late_window_ms: late_window.map(|seconds| seconds.saturating_mul(1000)),
         rule_query_offset_s,
         label_set_limits,
     })
