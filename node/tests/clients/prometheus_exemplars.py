@@ -151,6 +151,8 @@ def start(home, replica, port, target_port, workspaces):
         json.dump(config, out)
     line = [os.environ["PROMETHEUS"], f"--config.file={path}.yml", f"--storage.tsdb.path={path}", f"--web.listen-address=127.0.0.1:{port}"]
     line += ["--enable-feature=exemplar-storage,native-histograms,metadata-wal-records", "--log.level=error"]
+    # By default the first scrape waits 5 s for service discovery.
+    line += ["--scrape.discovery-reload-interval=200ms"]
     return subprocess.Popen(line, env={"HOME": home, "PATH": "/usr/bin:/bin"})
 
 

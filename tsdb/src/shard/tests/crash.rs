@@ -25,8 +25,8 @@ enum Action {
     Limits(i64, i64, i64),
     /// (share of all series, of each metric, of label sets); 0 is none
     Budgets(u64, u64, u64),
-    EnableVersion,
-    FailoverTimeout(Option<u32>),
+    /// An entry that changes the rules version or the HA failover timeout.
+    Rules(Bytes),
     Checkpoint,
     CrashAt(usize),
     /// (kind of selector, milliseconds before entry time of the first and the last deleted sample)
@@ -56,8 +56,8 @@ fn action() -> impl Strategy<Value = Action> {
         2 => Just(Action::Evict),
         1 => (0i64..2 * HOUR, HOUR..30 * HOUR, 30 * HOUR..100 * HOUR).prop_map(|(w, late, kept)| Action::Limits(w, late, kept)),
         2 => (0u64..12, 0u64..5, 0u64..5).prop_map(|(series, metric, set)| Action::Budgets(series, metric, set)),
-        2 => Just(Action::EnableVersion),
-        1 => proptest::option::of(1000u32..100_000).prop_map(Action::FailoverTimeout),
+        2 => Just(Action::Rules(entry::enable_version(RulesVersion::NEWEST))),
+        1 => proptest::option::of(1000u32..100_000).prop_map(|ms| Action::Rules(entry::set_ha_failover_timeout(ms))),
         3 => Just(Action::Checkpoint),
         2 => (0..Step::CHECKPOINT.len()).prop_map(Action::CrashAt),
         3 => (0u8..4, 0i64..30 * HOUR, -HOUR..30 * HOUR).prop_map(|(kind, from, to)| Action::Delete(kind, from.max(to), from.min(to))),
@@ -175,8 +175,7 @@ impl Story {
                 self.apply(entry::set_limits(&limits));
             }
             Action::Budgets(series, metric, set) => self.set_budgets(series, metric, set),
-            Action::EnableVersion => self.apply(entry::enable_version(RulesVersion::NEWEST)),
-            Action::FailoverTimeout(timeout_ms) => self.apply(entry::set_ha_failover_timeout(timeout_ms)),
+            Action::Rules(payload) => self.apply(payload),
             Action::Checkpoint => {
                 self.replica().shard.checkpoint().unwrap();
             }
