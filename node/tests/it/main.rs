@@ -13,6 +13,7 @@ mod cluster;
 mod connections;
 mod dependencies;
 mod deploy;
+mod exemplars;
 mod federation;
 mod formats;
 mod hibernate;
@@ -44,3 +45,4 @@ mod up;
 mod user_files;
 #[path = "../../src/ingest/tests/wire.rs"]
 mod wire;
+mod write_settings;
