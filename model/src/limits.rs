@@ -30,24 +30,30 @@ pub const NODE_PENDING_BYTES_MAX: usize = 512 << 20;
 /// Shards of one generation of a workspace's map.
 pub const SHARDS_PER_WORKSPACE_MAX: u32 = 256;
 
-/// Text of one PromQL query.
-pub const QUERY_BYTES_MAX: usize = 16 << 10;
+/// Text of one PromQL query, unless a node is configured otherwise.
+pub const QUERY_BYTES_DEFAULT: usize = 512 << 10;
+/// Text of one PromQL query under any configuration.
+pub const QUERY_BYTES_MAX: usize = 1 << 20;
 /// Nesting of one PromQL query.
 pub const QUERY_DEPTH_MAX: usize = 200;
 /// Workspaces that one query reads together.
 pub const WORKSPACES_PER_QUERY_MAX: usize = 16;
-/// Text of one regular expression.
-pub const REGEX_BYTES_MAX: usize = 4 << 10;
+/// Text of one regular expression in a request, unless a node is configured otherwise.
+pub const REGEX_BYTES_DEFAULT: usize = 256 << 10;
+/// Text of one regular expression under any configuration. Only this limit applies to stored and replicated expressions.
+pub const REGEX_BYTES_MAX: usize = 1 << 20;
+/// Text of a regular expression that every release compiles. A longer one needs feature level 8 to be replicated.
+pub const SHORT_REGEX_BYTES_MAX: usize = 4 << 10;
 /// Steps of one range query.
 pub const QUERY_POINTS_MAX: i64 = 11_000;
 /// Samples one query may hold at once.
 pub const QUERY_SAMPLES_MAX: usize = 50_000_000;
 /// Queries that run at once on a node.
 pub const QUERY_CONCURRENCY_MAX: usize = 20;
-/// Bytes of the head of an HTTP request.
-pub const HTTP_HEAD_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a form body.
-pub const HTTP_FORM_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the head of an HTTP request: the longest URL that the HTTP library accepts (65,534 bytes) and the headers.
+pub const HTTP_HEAD_BYTES_MAX: usize = 96 << 10;
+/// Bytes of a form body: the longest query with every byte percent-encoded, and the other parameters.
+pub const HTTP_FORM_BYTES_MAX: usize = 3 * QUERY_BYTES_MAX + (64 << 10);
 /// Bytes of a control-plane request: a definition of 1 MiB in base64, and what is around it.
 pub const CONTROL_BODY_BYTES_MAX: usize = 2 << 20;
 /// A frame between nodes.

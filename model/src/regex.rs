@@ -5,18 +5,27 @@
 
 mod cache;
 mod literal;
+mod plain;
+mod size;
 #[cfg(test)]
 mod tests;
 mod translate;
 
 pub use cache::RegexCache;
 
-use crate::limits::REGEX_BYTES_MAX;
+use crate::limits::{REGEX_BYTES_MAX, SHORT_REGEX_BYTES_MAX};
 use literal::Shape;
+use size::Size;
 use std::sync::{Arc, OnceLock};
 
-/// Bytes of a compiled program.
+/// Bytes of the compiled program of a short pattern.
 const PROGRAM_BYTES_MAX: usize = 4 << 20;
+/// Bytes of compiled program that a long pattern may take for each byte of its text.
+const PROGRAM_BYTES_PER_BYTE: usize = 128;
+/// Bytes of the lazy DFA's cache, at least. The engine falls back to a much slower search if few states fit.
+const DFA_BYTES_MIN: usize = 2 << 20;
+/// Bytes that a search may take to track the groups of a long pattern.
+const GROUP_TABLE_BYTES_MAX: usize = 64 << 20;
 
 /// Why a pattern was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,11 +33,13 @@ pub enum RegexError {
     /// Not a pattern RE2 accepts; the text is Go's.
     #[error("error parsing regexp: {0}")]
     Syntax(String),
-    /// Longer than [`REGEX_BYTES_MAX`].
-    #[error("error parsing regexp: pattern of {bytes} bytes is longer than {REGEX_BYTES_MAX}")]
+    /// Longer than the configured limit or than [`REGEX_BYTES_MAX`].
+    #[error("error parsing regexp: pattern of {bytes} bytes is longer than {bytes_max}")]
     TooLong {
         /// Bytes of the pattern.
         bytes: usize,
+        /// The limit.
+        bytes_max: usize,
     },
     /// Its program would exceed the memory that one pattern may take.
     #[error("error parsing regexp: expression is too large")]
@@ -49,26 +60,48 @@ pub struct Regex {
 
 #[derive(Debug)]
 struct Compiled {
-    /// The pattern as the engine reads it, anchored.
+    /// The pattern as the engine reads it, not anchored.
     translated: String,
-    /// Compiled at once unless the shape decides all matches; then when groups are first asked for.
-    engine: OnceLock<Option<regex::Regex>>,
+    /// The engine that tracks groups. Compiled when groups are first asked for, or at once if it also decides matches.
+    engine: OnceLock<Result<regex::Regex, RegexError>>,
+    /// The engine that decides matches of a long pattern. Without groups, a search needs memory linear in the program.
+    without_groups: Option<regex::Regex>,
     group_names: Vec<Option<String>>,
     shape: Shape,
     prefix: String,
+    pattern_bytes: usize,
+    size: Size,
 }
 
 impl Compiled {
-    fn engine(&self) -> Option<&regex::Regex> {
-        self.engine.get_or_init(|| compile(&self.translated, PROGRAM_BYTES_MAX).ok()).as_ref()
+    fn engine(&self) -> Result<&regex::Regex, &RegexError> {
+        let compiled = || {
+            let is_long = self.pattern_bytes > SHORT_REGEX_BYTES_MAX;
+            if is_long && self.size.group_table_bytes(self.group_names.len()) > GROUP_TABLE_BYTES_MAX {
+                return Err(RegexError::TooLarge);
+            }
+            compile(&self.translated, self.pattern_bytes, PROGRAM_BYTES_MAX)
+        };
+        self.engine.get_or_init(compiled).as_ref()
     }
 }
 
-fn compile(translated: &str, program_bytes_max: usize) -> Result<regex::Regex, RegexError> {
-    regex::RegexBuilder::new(translated).size_limit(program_bytes_max).build().map_err(|e| match e {
+fn compile(translated: &str, pattern_bytes: usize, program_bytes_max: usize) -> Result<regex::Regex, RegexError> {
+    let by_length = pattern_bytes * PROGRAM_BYTES_PER_BYTE;
+    let mut builder = regex::RegexBuilder::new(&format!(r"\A(?s:{translated})\z"));
+    builder.size_limit(program_bytes_max.max(by_length)).dfa_size_limit(DFA_BYTES_MIN.max(by_length / 2));
+    builder.build().map_err(|e| match e {
         regex::Error::CompiledTooBig(_) => RegexError::TooLarge,
         other => unsupported(&other),
     })
+}
+
+/// Checks the length of a pattern against a limit.
+///
+/// # Errors
+/// [`RegexError::TooLong`].
+pub fn check_length(pattern: &[u8], bytes_max: usize) -> Result<(), RegexError> {
+    if pattern.len() > bytes_max { Err(RegexError::TooLong { bytes: pattern.len(), bytes_max }) } else { Ok(()) }
 }
 
 impl Regex {
@@ -80,36 +113,65 @@ impl Regex {
         Self::anchored_within(pattern, PROGRAM_BYTES_MAX)
     }
 
-    /// The same for patterns that are kept for long, whose programs may take so many bytes.
+    /// The same for patterns that are kept for long, whose programs may take so many bytes. The program of a long pattern
+    /// may grow in proportion to its text.
     ///
     /// # Errors
     /// See [`RegexError`].
     pub fn anchored_within(pattern: &str, program_bytes_max: usize) -> Result<Self, RegexError> {
-        if pattern.len() > REGEX_BYTES_MAX {
-            return Err(RegexError::TooLong { bytes: pattern.len() });
-        }
+        check_length(pattern.as_bytes(), REGEX_BYTES_MAX)?;
+        let pattern_bytes = pattern.len();
+        let is_long = pattern_bytes > SHORT_REGEX_BYTES_MAX;
         let translated = translate::translate(pattern)?;
-        let body = format!("(?s:{})", translated.pattern);
-        let hir = regex_syntax::parse(&body).map_err(|e| unsupported(&e))?;
-        let shape = Shape::of(&hir);
-        let prefix = literal::prefix(&hir);
-        let translated_whole = format!(r"\A{body}\z");
-        let engine = match shape {
-            Shape::Other => OnceLock::from(Some(compile(&translated_whole, program_bytes_max)?)),
-            _ => OnceLock::new(),
+        if is_long && translated.costly_classes > size::COSTLY_CLASSES_MAX {
+            return Err(RegexError::TooLarge);
+        }
+        let (shape, prefix, size) = if let Some(set) = plain::alternatives(pattern) {
+            let prefix = literal::prefix_of_set(&set);
+            (Shape::Set(set), prefix, Size::of_literals(pattern_bytes))
+        } else {
+            let hir = regex_syntax::parse(&format!("(?s:{})", translated.pattern)).map_err(|e| unsupported(&e))?;
+            (Shape::of(&hir, pattern_bytes), literal::prefix(&hir), Size::of(&hir, translated.costly_classes))
         };
-        let group_names = translated.group_names;
-        Ok(Self { inner: Arc::new(Compiled { translated: translated_whole, engine, group_names, shape, prefix }) })
+        let (mut engine, mut without_groups) = (OnceLock::new(), None);
+        match shape {
+            Shape::Other if is_long => without_groups = Some(compile(&translated.without_groups(), pattern_bytes, program_bytes_max)?),
+            Shape::Other => engine = OnceLock::from(Ok(compile(&translated.pattern, pattern_bytes, program_bytes_max)?)),
+            _ => {}
+        }
+        let translate::Translated { pattern: translated, group_names, .. } = translated;
+        Ok(Self { inner: Arc::new(Compiled { translated, engine, without_groups, group_names, shape, prefix, pattern_bytes, size }) })
+    }
+
+    /// Prepares the pattern for [`Self::expand`], which matches nothing if this fails.
+    ///
+    /// # Errors
+    /// Tracking the groups would take too much memory.
+    pub fn with_groups(self) -> Result<Self, RegexError> {
+        self.inner.engine().map_err(Clone::clone)?;
+        Ok(self)
+    }
+
+    /// An estimate of the memory, in bytes, that compiling the pattern took.
+    #[must_use]
+    pub fn cost(&self) -> usize {
+        let held = match &self.inner.shape {
+            Shape::Set(set) => set.iter().map(|text| size_of::<String>() + text.len()).sum(),
+            Shape::Other => self.inner.size.program_bytes(),
+            Shape::Around { .. } | Shape::Contains(_) => self.inner.pattern_bytes,
+        };
+        held.saturating_add(self.inner.size.class_bytes())
     }
 
     /// Whether the whole of `value` matches.
     #[must_use]
     pub fn is_match(&self, value: &str) -> bool {
-        let by_engine = || value.starts_with(self.prefix()) && self.inner.engine().is_some_and(|engine| engine.is_match(value));
+        let engine = || self.inner.without_groups.as_ref().or_else(|| self.inner.engine().ok());
+        let by_engine = || value.starts_with(self.prefix()) && engine().is_some_and(|engine| engine.is_match(value));
         self.inner.shape.decides(value).unwrap_or_else(by_engine)
     }
 
-    /// All values that match, sorted, if the pattern is a choice of at most 256 literals.
+    /// All values that match, sorted, if the pattern is a choice of at most 256 literals, or of one for each byte of its text.
     #[must_use]
     pub fn set_matches(&self) -> Option<&[String]> {
         if let Shape::Set(set) = &self.inner.shape { Some(set) } else { None }
@@ -125,7 +187,10 @@ impl Regex {
     /// matched and `$$` by a dollar sign, as Go's `Regexp.Expand` does.
     #[must_use]
     pub fn expand(&self, value: &str, template: &str) -> Option<String> {
-        let groups = self.inner.engine()?.captures(value)?;
+        if self.inner.shape.decides(value) == Some(false) {
+            return None;
+        }
+        let groups = self.inner.engine().ok()?.captures(value)?;
         let mut out = String::with_capacity(template.len());
         let mut rest = template;
         while let Some(dollar) = rest.find('$') {

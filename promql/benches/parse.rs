@@ -63,5 +63,16 @@ fn bench(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, bench);
+/// A selector with 5,000 literals, as a dashboard builds it from a variable, and the same with a wildcard after each.
+fn alternation(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("5000 alternatives");
+    for (name, ending) in [("literals", ""), ("wildcards", "-.*")] {
+        let pods: Vec<String> = (0..5_000).map(|i| format!(r"web\\-{i}\\.eu-west{ending}")).collect();
+        let query = format!(r#"m{{pod=~"({})"}}"#, pods.join("|"));
+        group.sample_size(10).bench_function(name, |b| b.iter(|| parse_with(black_box(&query), ALL).expect("a query")));
+    }
+    group.finish();
+}
+
+criterion_group!(benches, bench, alternation);
 criterion_main!(benches);

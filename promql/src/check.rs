@@ -3,8 +3,10 @@
 use crate::ast::{Aggregate, Binary, Cardinality, Expr, ExprKind, Span, ValueType, VectorSelector};
 use crate::functions::Function;
 use crate::lex::is_space;
+use crate::parse::ERRORS_MAX;
 use model::Matcher;
 use model::labels::{METRIC_NAME, quote};
+use std::collections::HashSet;
 
 /// Collects what is wrong with a tree.
 pub(crate) struct Checker<'a> {
@@ -140,7 +142,7 @@ impl<'a> Checker<'a> {
         }
         // The last matcher is the one that the name stands for.
         let in_braces = &selector.matchers[..selector.matchers.len() - 1];
-        for matcher in in_braces.iter().filter(|m| m.name == METRIC_NAME) {
+        for matcher in in_braces.iter().filter(|m| m.name == METRIC_NAME).take(ERRORS_MAX) {
             let (first, second) = (quote(&selector.name), quote(&matcher.value));
             self.error(span, format!("metric name must not be set twice: {first} or {second}"));
         }
@@ -193,7 +195,8 @@ impl<'a> Checker<'a> {
 
     fn check_included_labels(&mut self, binary: &Binary) {
         let Some(matching) = binary.matching.as_ref().filter(|m| m.on) else { return };
-        for label in matching.labels.iter().filter(|l| matching.include.contains(l)) {
+        let included: HashSet<&String> = matching.include.iter().collect();
+        for label in matching.labels.iter().filter(|l| included.contains(l)).take(ERRORS_MAX) {
             let label = quote(label);
             self.error(self.operator_span(binary), format!("label {label} must not occur in ON and GROUP clause at once"));
         }

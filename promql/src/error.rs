@@ -24,11 +24,17 @@ pub enum PlanError {
         /// Distance of evaluation times.
         step_ms: i64,
     },
-    /// Operators are chained or nested deeper than this engine follows.
+    /// Operators are nested deeper than this engine follows.
     #[error("the expression nests deeper than {depth_max} operators")]
     TooDeep {
         /// The limit.
         depth_max: usize,
+    },
+    /// The expression has too many parts.
+    #[error("the expression has more than {nodes_max} operators and operands")]
+    TooLarge {
+        /// The limit.
+        nodes_max: usize,
     },
 }
 
@@ -120,6 +126,9 @@ pub enum EvalError {
     /// `label_replace` got a pattern that is none.
     #[error("invalid regular expression in label_replace(): {0}")]
     InvalidPattern(String),
+    /// `label_replace` got a valid pattern that exceeds a limit.
+    #[error("invalid regular expression in label_replace(): {0}")]
+    OversizedPattern(model::regex::RegexError),
     /// A function got a range whose ends are extended, which it cannot use.
     #[error("{modifier} modifier can only be used with: {allowed} - not with {function}")]
     ExtendedFunction {
@@ -147,8 +156,17 @@ pub enum EvalError {
         label: String,
     },
     /// An info series holds native histograms.
-    #[error("info sample should be float")]
-    InfoIsHistogram,
+    #[error("this should be an info metric, with float samples: {series}")]
+    InfoIsHistogram {
+        /// Its labels.
+        series: String,
+    },
+    /// The result of the query is a range whose ends are extended, and it holds native histograms.
+    #[error("{modifier} modifier is not supported with histograms")]
+    ExtendedHistograms {
+        /// `anchored` or `smoothed`.
+        modifier: &'static str,
+    },
     /// A factor of `double_exponential_smoothing` is out of range.
     #[error("invalid {factor} factor. Expected: 0 < {symbol} < 1, got: {value:.6}")]
     InvalidFactor {

@@ -12,6 +12,7 @@ pub(crate) mod function;
 pub(crate) mod import;
 pub(crate) mod info;
 pub(crate) mod labels;
+pub(crate) mod order;
 pub(crate) mod range;
 pub(crate) mod resets;
 pub(crate) mod selector;
@@ -19,7 +20,7 @@ pub(crate) mod share;
 mod thinning;
 
 use crate::annotations::Annotations;
-use crate::ast::{AggregateOp, ValueType};
+use crate::ast::ValueType;
 use crate::budget::{Budget, Reservation};
 use crate::error::EvalError;
 use crate::plan::{Node, NodeId, NodeKind, Plan, RangeInput};
@@ -65,6 +66,10 @@ pub(crate) struct Evaluator<'p> {
     held: Vec<Reservation>,
     /// What shards computed, by the node whose value it is.
     pub(crate) imports: HashMap<NodeId, Import>,
+    /// Results of segments of long chains that wait for the operator above them.
+    segments: HashMap<NodeId, Block>,
+    /// For each node, whether the order of its series is part of its value.
+    ordered: Vec<bool>,
     /// The node that failed.
     failed_at: Option<NodeId>,
     /// The step at which it failed.
@@ -89,6 +94,8 @@ impl<'p> Evaluator<'p> {
             spare: None,
             held: Vec::new(),
             imports: HashMap::new(),
+            segments: HashMap::new(),
+            ordered: order::of_nodes(plan),
             failed_at: None,
             failed_step: Cell::new(0),
         }
@@ -123,6 +130,9 @@ impl<'p> Evaluator<'p> {
         let at = node.grid.start_ms;
         self.held.push(self.budget.reserve(0, (node.grid.steps as u64).saturating_mul(Seen::STEP_BYTES))?);
         self.seen = Seen::new(node.grid.steps);
+        for span in &self.plan.ineffective_sorts {
+            self.annotations.warn(*span, "sort is ineffective for range queries since results are always ordered by labels");
+        }
         match node.value_type {
             ValueType::String => Ok(Value::String { timestamp_ms: at, value: self.string(root) }),
             ValueType::Scalar => {
@@ -159,21 +169,6 @@ impl<'p> Evaluator<'p> {
                 series.sort_by(|a, b| a.labels.cmp(&b.labels));
                 Ok(Value::Matrix(series))
             }
-        }
-    }
-
-    /// Whether the order of the elements of an instant vector is part of its value: operators that sort give it, those that work
-    /// series by series keep it.
-    fn is_ordered(&self, id: NodeId) -> bool {
-        match &self.node(id).kind {
-            NodeKind::StepInvariant(inner) | NodeKind::Negate(inner) => self.is_ordered(*inner),
-            NodeKind::Aggregate { op, .. } => matches!(op, AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk),
-            NodeKind::Call { function: Function::Sort { .. } | Function::SortByLabel { .. }, .. } => true,
-            NodeKind::Call { function, args } => {
-                function.series_argument().and_then(|index| args.get(index)).is_some_and(|arg| self.is_ordered(*arg))
-            }
-            NodeKind::Binary { left, right, matching: None, .. } => self.is_ordered(*left) || self.is_ordered(*right),
-            _ => false,
         }
     }
 
@@ -286,10 +281,7 @@ impl<'p> Evaluator<'p> {
                 Ok(vec![values.first().copied().unwrap_or(f64::NAN); steps])
             }
             NodeKind::Negate(inner) => Ok(self.scalar(*inner)?.into_iter().map(|v| -v).collect()),
-            NodeKind::Binary { op, left, right, .. } => {
-                let (left, right) = (self.scalar(*left)?, self.scalar(*right)?);
-                Ok(left.into_iter().zip(right).map(|(l, r)| binary::scalar_operation(*op, l, r)).collect())
-            }
+            NodeKind::Binary { .. } => binary::chain::scalar(self, id),
             NodeKind::Call { function, args } => function::scalar(self, node, *function, args),
             _ => unreachable!("the type check lets only scalars be used as scalars"),
         }
@@ -310,7 +302,10 @@ impl<'p> Evaluator<'p> {
         self.see_imported(id);
         let outcome = match self.imports.remove(&id) {
             Some(import) => self.stream_import(id, import, sink),
-            None => self.compute(id, sink),
+            None => match self.segments.remove(&id) {
+                Some(block) => sink(self, block),
+                None => self.compute(id, sink),
+            },
         };
         if outcome.is_err() {
             // The innermost node comes first.
@@ -359,7 +354,10 @@ impl<'p> Evaluator<'p> {
                 let block = aggregate::evaluate(self, node)?;
                 sink(self, block)
             }
-            NodeKind::Binary { .. } => binary::stream(self, node, sink),
+            NodeKind::Binary { .. } => {
+                binary::chain::evaluate_segments(self, id)?;
+                binary::stream(self, id, sink)
+            }
             NodeKind::Number(_) | NodeKind::String(_) | NodeKind::Matrix { .. } => {
                 unreachable!("the type check lets only instant vectors be used as vectors")
             }
@@ -381,7 +379,7 @@ fn kept_reads(plan: &Plan) -> HashMap<SelectId, usize> {
             let count = looks.entry(*select).or_default();
             *count = count.saturating_add(1);
         }
-        if let NodeKind::Call { function: Function::Info { .. }, args } = &node.kind
+        if let NodeKind::Call { function: Function::Info, args } = &node.kind
             && let NodeKind::Vector { select, .. } = &plan.node(args[1]).kind
         {
             looks.insert(*select, usize::MAX);

@@ -29,7 +29,7 @@
 //! | [`script`] | runs Prometheus's test scripts |
 //!
 //! A series has a plain column of floats and, beside it, a sparse list of native histograms; most series have floats alone and pay
-//! nothing for the others. Operators nest 500 deep at most; a query's memory is bounded by its [`Budget`]. Within one series every
+//! nothing for the others. Operators nest 500 deep at most, but chains (`a or b or …`) may be longer; a query's memory is bounded by its [`Budget`]. Within one series every
 //! function keeps Prometheus's order of operations; sums over series are exact, so answers
 //! do not depend on how series are spread over shards.
 
@@ -57,8 +57,8 @@ pub use error::{EvalError, PlanError};
 pub use frame::{DecodeError, Frame, FrameError};
 pub use merge::gather::{Gather, Steps};
 pub use parse::{
-    Options, ParseError, ParseErrors, SequenceValue, SeriesDescription, StartTimestamps, parse, parse_cached, parse_selector, parse_with,
-    series_description, start_timestamps,
+    Limits, Options, ParseError, ParseErrors, SequenceValue, SeriesDescription, StartTimestamps, parse, parse_cached, parse_selector,
+    parse_selectors, parse_with, series_description, start_timestamps,
 };
 pub use plan::explain::{ExplainedNode, ExplainedRead};
 pub use plan::fragment::{Distributed, Fragment};

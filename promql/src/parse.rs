@@ -2,6 +2,7 @@
 
 mod duration;
 mod error;
+mod limits;
 mod modifier;
 mod operator;
 mod selector;
@@ -9,7 +10,9 @@ mod series;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use error::ERRORS_MAX;
 pub use error::{ParseError, ParseErrors};
+pub use limits::Limits;
 pub use series::{SequenceValue, SeriesDescription, StartTimestamps, series_description, start_timestamps};
 
 use crate::ast::{BinaryOp, Expr, ExprKind, Span};
@@ -18,11 +21,11 @@ use crate::functions::{self, Function};
 use crate::lex::{Item, Keyword, Lexer, Token};
 use error::located;
 use model::Matcher;
-use model::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX};
+use model::limits::QUERY_DEPTH_MAX;
 use model::regex::RegexCache;
 use operator::binding_power;
 
-/// Parts of the language that are off unless asked for.
+/// Parts of the language that are off unless asked for, and limits on length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// `promql-experimental-functions`.
@@ -33,18 +36,25 @@ pub struct Options {
     pub extended_range_selectors: bool,
     /// `promql-binop-fill-modifiers`: `fill`, `fill_left` and `fill_right`.
     pub binop_fill_modifiers: bool,
+    /// The longest query and the longest regular expression.
+    pub limits: Limits,
 }
 
 impl Options {
     /// The whole language.
-    pub const ALL: Self =
-        Self { experimental_functions: true, duration_expressions: true, extended_range_selectors: true, binop_fill_modifiers: true };
+    pub const ALL: Self = Self {
+        experimental_functions: true,
+        duration_expressions: true,
+        extended_range_selectors: true,
+        binop_fill_modifiers: true,
+        limits: Limits::DEFAULT,
+    };
 }
 
 /// Parses and checks a query with the default [`Options`].
 ///
 /// # Errors
-/// The text is not a query, does not type-check, or exceeds [`QUERY_BYTES_MAX`] or [`QUERY_DEPTH_MAX`].
+/// The text is not a query, does not type-check, or exceeds its [`Limits`] or [`QUERY_DEPTH_MAX`].
 pub fn parse(text: &str) -> Result<Expr, ParseErrors> {
     parse_with(text, Options::default())
 }
@@ -86,7 +96,20 @@ fn expression(mut parser: Parser<'_>) -> Result<Expr, ParseErrors> {
 /// # Errors
 /// The text is not a vector selector, or every matcher matches the empty value.
 pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, ParseErrors> {
-    let mut parser = Parser::new(text, Options::default());
+    selector_matchers(text, Limits::DEFAULT, &mut limits::patterns_cost_max(text.len()))
+}
+
+/// Parses the selectors of one request as [`parse_selector`] does. Their regular expressions share one memory limit.
+///
+/// # Errors
+/// The errors of the first selector that has any.
+pub fn parse_selectors(texts: &[impl AsRef<str>], limits: Limits) -> Result<Vec<Vec<Matcher>>, ParseErrors> {
+    let mut cost_left = limits::patterns_cost_max(texts.iter().map(|text| text.as_ref().len()).sum());
+    texts.iter().map(|text| selector_matchers(text.as_ref(), limits, &mut cost_left)).collect()
+}
+
+fn selector_matchers(text: &str, limits: Limits, cost_left: &mut usize) -> Result<Vec<Matcher>, ParseErrors> {
+    let mut parser = Parser { patterns_cost_left: *cost_left, ..Parser::new(text, Options { limits, ..Options::default() }) };
     let parsed = parser.whole(|p| match p.item.token {
         Token::LeftBrace => p.vector_selector(None),
         token if is_metric_name(token) => {
@@ -95,6 +118,7 @@ pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, ParseErrors> {
         }
         _ => Err(p.unexpected("", "")),
     });
+    *cost_left = parser.patterns_cost_left;
     let expr = parser.finish(parsed)?;
     let span = expr.span;
     let matchers = if let ExprKind::Vector(selector) = expr.kind { selector.matchers } else { Vec::new() };
@@ -130,16 +154,16 @@ struct Parser<'a> {
     options: Options,
     /// Where compiled patterns are kept, if anywhere.
     patterns: Option<&'a RegexCache>,
+    /// Memory that further patterns may take.
+    patterns_cost_left: usize,
     errors: Vec<(Span, String)>,
 }
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, options: Options) -> Self {
-        let errors = if text.len() > QUERY_BYTES_MAX {
-            vec![(Span::default(), format!("query is longer than {QUERY_BYTES_MAX} bytes"))]
-        } else {
-            Vec::new()
-        };
+        let bytes_max = options.limits.query_bytes;
+        let errors =
+            if text.len() > bytes_max { vec![(Span::default(), format!("query is longer than {bytes_max} bytes"))] } else { Vec::new() };
         let item = Item { token: Token::Eof, span: Span::default() };
         Self {
             text,
@@ -151,6 +175,7 @@ impl<'a> Parser<'a> {
             duration_operators: 0,
             options,
             patterns: None,
+            patterns_cost_left: limits::patterns_cost_max(text.len()),
             errors,
         }
     }
@@ -377,6 +402,11 @@ impl<'a> Parser<'a> {
     fn call(&mut self, name_span: Span) -> Parsed<Expr> {
         let name = self.text_of(name_span);
         let args = self.arguments()?;
+        if name == "label_replace"
+            && let Some(pattern) = args.get(4)
+        {
+            self.check_pattern_argument(pattern);
+        }
         let function = match functions::find(name) {
             Some(function) if function.experimental && !self.options.experimental_functions => {
                 self.error(name_span, format!("function {} is not enabled", model::labels::quote(name)));

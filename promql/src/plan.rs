@@ -6,11 +6,13 @@
 //! `pushdown` judges where each operator can be computed, `fragment` cuts the plan there, `wire` makes bytes of what the shards do,
 //! `residence` tells which series are on one shard although the shard map changed. [`Plan::fragments`] lists the reads of the whole plan.
 
+pub(crate) mod chain;
 pub(crate) mod explain;
 pub(crate) mod fragment;
 mod logical;
 pub(crate) mod pushdown;
 pub(crate) mod residence;
+mod scope;
 mod select_set;
 pub(crate) mod wire;
 
@@ -167,7 +169,8 @@ pub(crate) enum NodeKind {
         shift: TimeShift,
         /// Whether values between samples are interpolated (`smoothed`).
         extended: Option<Extended>,
-        /// Whether resets of native histograms are looked for on reading: below `histogram_count` and its kin.
+        /// Whether native histograms lose their buckets on reading, after counter resets were looked for: below `histogram_count`,
+        /// `histogram_sum` and `histogram_avg`.
         detects_resets: bool,
     },
     /// All samples of each series in a window that ends at each step.
@@ -311,6 +314,8 @@ pub struct Plan {
     pub(crate) root: NodeId,
     pub(crate) selects: Vec<Select>,
     pub(crate) params: QueryParams,
+    /// Calls of sort functions that are evaluated over a range of time, where they have no effect. Empty in fragments.
+    pub(crate) ineffective_sorts: Vec<Span>,
 }
 
 impl Plan {

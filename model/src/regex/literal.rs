@@ -2,7 +2,11 @@
 
 use regex_syntax::hir::{Class, Dot, Hir, HirKind};
 
+/// Members of the set of a short pattern. A longer pattern may have one for each byte of its text.
 const ALTERNATIVES_MAX: usize = 256;
+/// Bytes that the expansion of any pattern may write, and how many more for each byte of its text.
+const EXPANSION_BYTES: usize = 1 << 20;
+const EXPANSION_BYTES_PER_BYTE: usize = 64;
 
 /// Patterns that plain text comparison decides.
 #[derive(Debug)]
@@ -18,8 +22,8 @@ pub(super) enum Shape {
 }
 
 impl Shape {
-    pub(super) fn of(hir: &Hir) -> Self {
-        if let Some(set) = alternatives(hir) {
+    pub(super) fn of(hir: &Hir, pattern_bytes: usize) -> Self {
+        if let Some(set) = alternatives(hir, pattern_bytes) {
             return Self::Set(set);
         }
         let parts = match hir.kind() {
@@ -89,53 +93,68 @@ fn text_of(hir: &Hir) -> Option<&str> {
 }
 
 /// All texts that match, sorted and unique, if they are few.
-fn alternatives(hir: &Hir) -> Option<Vec<String>> {
-    let mut texts = expand(hir)?;
+fn alternatives(hir: &Hir, pattern_bytes: usize) -> Option<Vec<String>> {
+    let mut texts = Expansion::new(pattern_bytes).expand(hir)?;
     texts.sort_unstable();
     texts.dedup();
     Some(texts)
 }
 
-fn expand(hir: &Hir) -> Option<Vec<String>> {
-    match hir.kind() {
-        HirKind::Empty => Some(vec![String::new()]),
-        HirKind::Literal(literal) => Some(vec![std::str::from_utf8(&literal.0).ok()?.to_owned()]),
-        HirKind::Capture(capture) => expand(&capture.sub),
-        HirKind::Class(Class::Unicode(class)) => {
-            let size: u64 = class.ranges().iter().map(|r| u64::from(r.end()) - u64::from(r.start()) + 1).sum();
-            if size > ALTERNATIVES_MAX as u64 {
-                return None;
-            }
-            Some(class.ranges().iter().flat_map(|r| r.start()..=r.end()).map(String::from).collect())
-        }
-        HirKind::Concat(parts) => {
-            let mut texts = vec![String::new()];
-            for part in parts {
-                let endings = expand(part)?;
-                if texts.len().saturating_mul(endings.len()) > ALTERNATIVES_MAX {
-                    return None;
-                }
-                texts = texts.iter().flat_map(|text| endings.iter().map(move |end| format!("{text}{end}"))).collect();
-            }
-            Some(texts)
-        }
-        HirKind::Alternation(choices) => {
-            let mut texts = Vec::new();
-            for choice in choices {
-                texts.extend(expand(choice)?);
-                if texts.len() > ALTERNATIVES_MAX {
-                    return None;
-                }
-            }
-            Some(texts)
-        }
-        HirKind::Repetition(repetition) if (repetition.min, repetition.max) == (0, Some(1)) => {
-            let mut texts = expand(&repetition.sub)?;
-            texts.push(String::new());
-            Some(texts)
-        }
-        HirKind::Class(Class::Bytes(_)) | HirKind::Look(_) | HirKind::Repetition(_) => None,
+/// Lists the texts that a pattern matches, in time and memory proportional to the pattern's length. Its methods return `None` at a limit.
+pub(super) struct Expansion {
+    texts_max: usize,
+    bytes_left: usize,
+}
+
+impl Expansion {
+    pub(super) fn new(pattern_bytes: usize) -> Self {
+        Self { texts_max: ALTERNATIVES_MAX.max(pattern_bytes), bytes_left: EXPANSION_BYTES + EXPANSION_BYTES_PER_BYTE * pattern_bytes }
     }
+
+    fn charge(&mut self, texts: usize, bytes: usize) -> Option<()> {
+        self.bytes_left = self.bytes_left.checked_sub(texts.checked_mul(size_of::<String>())?.checked_add(bytes)?)?;
+        (texts <= self.texts_max).then_some(())
+    }
+
+    /// Every beginning followed by every ending.
+    pub(super) fn product(&mut self, beginnings: &[String], endings: &[String]) -> Option<Vec<String>> {
+        let bytes = |texts: &[String], copies: usize| texts.iter().map(String::len).sum::<usize>().checked_mul(copies);
+        let all_bytes = bytes(beginnings, endings.len())?.checked_add(bytes(endings, beginnings.len())?)?;
+        self.charge(beginnings.len().checked_mul(endings.len())?, all_bytes)?;
+        Some(beginnings.iter().flat_map(|text| endings.iter().map(move |end| [text.as_str(), end].concat())).collect())
+    }
+
+    fn expand(&mut self, hir: &Hir) -> Option<Vec<String>> {
+        match hir.kind() {
+            HirKind::Empty => Some(vec![String::new()]),
+            HirKind::Literal(literal) => Some(vec![std::str::from_utf8(&literal.0).ok()?.to_owned()]),
+            HirKind::Capture(capture) => self.expand(&capture.sub),
+            HirKind::Class(Class::Unicode(class)) => {
+                let size: usize = class.iter().map(|range| range.len()).sum();
+                self.charge(size, size)?;
+                Some(class.iter().flat_map(|r| r.start()..=r.end()).map(String::from).collect())
+            }
+            HirKind::Concat(parts) => parts.iter().try_fold(vec![String::new()], |texts, part| {
+                let endings = self.expand(part)?;
+                self.product(&texts, &endings)
+            }),
+            HirKind::Alternation(choices) => choices.iter().try_fold(Vec::new(), |mut texts, choice| {
+                texts.extend(self.expand(choice)?);
+                (texts.len() <= self.texts_max).then_some(texts)
+            }),
+            HirKind::Repetition(repetition) if (repetition.min, repetition.max) == (0, Some(1)) => {
+                let mut texts = self.expand(&repetition.sub)?;
+                texts.push(String::new());
+                Some(texts)
+            }
+            HirKind::Class(Class::Bytes(_)) | HirKind::Look(_) | HirKind::Repetition(_) => None,
+        }
+    }
+}
+
+/// What every member of a sorted set begins with.
+pub(super) fn prefix_of_set(set: &[String]) -> String {
+    set.first().zip(set.last()).map_or("", |(first, last)| common_prefix(first, last)).to_owned()
 }
 
 /// What every matching text begins with.

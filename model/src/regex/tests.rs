@@ -1,3 +1,5 @@
+mod long;
+
 use super::*;
 use proptest::prelude::*;
 
@@ -81,7 +83,7 @@ fn what_re2_refuses_is_refused_in_its_words() {
 #[test]
 fn long_and_large_patterns_are_refused() {
     let long = "a".repeat(REGEX_BYTES_MAX + 1);
-    assert_eq!(Regex::anchored(&long).unwrap_err(), RegexError::TooLong { bytes: long.len() });
+    assert_eq!(Regex::anchored(&long).unwrap_err(), RegexError::TooLong { bytes: long.len(), bytes_max: REGEX_BYTES_MAX });
     assert_eq!(Regex::anchored(r"(\p{L}{100}|\P{N}{100}){10}").unwrap_err(), RegexError::TooLarge);
     assert!(Regex::anchored(&"(".repeat(4000)).is_err());
     assert!(Regex::anchored(&format!("{}{}", "(".repeat(2000), ")".repeat(2000))).is_err());

@@ -1,9 +1,12 @@
 //! Rewrites an RE2 pattern for the `regex` crate, or refuses it with RE2's text.
 
 use super::RegexError;
+use std::collections::HashSet;
 use std::fmt::Write as _;
 
 const REPEAT_MAX: u32 = 1000;
+/// Characters of a range beyond which case folding is slow: it visits each of them.
+const NARROW_RANGE_MAX: u32 = 256;
 
 /// A pattern in the other dialect.
 #[derive(Debug)]
@@ -12,6 +15,19 @@ pub(super) struct Translated {
     pub(super) pattern: String,
     /// Names of the groups, the first group first.
     pub(super) group_names: Vec<Option<String>>,
+    /// Unicode classes, and wide ranges that are case-folded.
+    pub(super) costly_classes: usize,
+    /// The offset in `pattern` after the opening parenthesis of each group.
+    group_offsets: Vec<usize>,
+}
+
+impl Translated {
+    /// The pattern with groups that do not capture.
+    pub(super) fn without_groups(&self) -> String {
+        let starts = std::iter::once(0).chain(self.group_offsets.iter().copied());
+        let ends = self.group_offsets.iter().copied().chain([self.pattern.len()]);
+        starts.zip(ends).map(|(start, end)| &self.pattern[start..end]).collect::<Vec<_>>().join("?:")
+    }
 }
 
 pub(super) fn translate(pattern: &str) -> Result<Translated, RegexError> {
@@ -21,9 +37,15 @@ pub(super) fn translate(pattern: &str) -> Result<Translated, RegexError> {
         out: String::with_capacity(pattern.len() + 16),
         group_names: Vec::new(),
         groups: vec![Group::default()],
+        group_offsets: Vec::new(),
+        names: HashSet::new(),
+        last_posix_end: pattern.rfind(":]"),
+        folds_case: false,
+        costly_classes: 0,
     };
     scanner.run()?;
-    Ok(Translated { pattern: scanner.out, group_names: scanner.group_names })
+    let Scanner { out, group_names, costly_classes, group_offsets, .. } = scanner;
+    Ok(Translated { pattern: out, group_names, costly_classes, group_offsets })
 }
 
 fn syntax(what: &str, text: &str) -> RegexError {
@@ -47,6 +69,14 @@ struct Scanner<'a> {
     group_names: Vec<Option<String>>,
     /// The open groups; the first stands for the whole pattern.
     groups: Vec<Group>,
+    group_offsets: Vec<usize>,
+    /// The names in `group_names`.
+    names: HashSet<&'a str>,
+    /// The offset of the last `:]`. Searching for one after it, again and again, would take quadratic time.
+    last_posix_end: Option<usize>,
+    /// Whether the flag `i` has occurred.
+    folds_case: bool,
+    costly_classes: usize,
 }
 
 impl<'a> Scanner<'a> {
@@ -177,7 +207,11 @@ impl<'a> Scanner<'a> {
 
     /// Reads `{n}`, `{n,}` or `{n,m}`; none, and nothing read, if the brace is literal.
     fn counts(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
-        let Some((body, _)) = self.rest()[1..].split_once('}') else { return Ok(None) };
+        let after = &self.rest()[1..];
+        let (body, end) = after.split_at(after.bytes().take_while(|b| b.is_ascii_digit() || *b == b',').count());
+        if !end.starts_with('}') {
+            return Ok(None);
+        }
         let whole = &self.rest()[..body.len() + 2];
         let (min, max) = match body.split_once(',') {
             None => (body, Some(body)),
@@ -207,9 +241,7 @@ impl<'a> Scanner<'a> {
         let start = self.position;
         self.take();
         if !self.accept("?") {
-            self.group_names.push(None);
-            self.out.push('(');
-            self.groups.push(Group::default());
+            self.open_capture(None);
             return Ok(());
         }
         if self.accept("P<") || (!self.rest().starts_with("<=") && !self.rest().starts_with("<!") && self.accept("<")) {
@@ -220,15 +252,20 @@ impl<'a> Scanner<'a> {
             if name.is_empty() || !name.bytes().all(|b| b == b'_' || b.is_ascii_alphanumeric()) {
                 return Err(syntax("invalid named capture", self.since(start)));
             }
-            if self.group_names.iter().any(|n| n.as_deref() == Some(name)) {
+            if !self.names.insert(name) {
                 return Err(syntax("duplicate capture group name", name));
             }
-            self.group_names.push(Some(name.to_owned()));
-            self.out.push('(');
-            self.groups.push(Group::default());
+            self.open_capture(Some(name));
             return Ok(());
         }
         self.flags(start)
+    }
+
+    fn open_capture(&mut self, name: Option<&str>) {
+        self.group_names.push(name.map(str::to_owned));
+        self.out.push('(');
+        self.group_offsets.push(self.out.len());
+        self.groups.push(Group::default());
     }
 
     fn flags(&mut self, start: usize) -> Result<(), RegexError> {
@@ -243,6 +280,7 @@ impl<'a> Scanner<'a> {
                 }
                 Some(end @ (':' | ')')) if flag_seen || !negated => {
                     let flags = &self.pattern[flags_start..self.position - 1];
+                    self.folds_case |= flags.contains('i');
                     if end == ':' {
                         let _ = write!(self.out, "(?{flags}:");
                         self.groups.push(Group::default());
@@ -321,6 +359,7 @@ impl<'a> Scanner<'a> {
 
     /// `\pN`, `\p{Greek}`, `\p{^Greek}`: categories and scripts only.
     fn unicode_class(&mut self, start: usize) -> Result<(), RegexError> {
+        self.costly_classes += 1;
         let mut negated = self.rest().as_bytes()[1] == b'P';
         self.position += 2;
         let name = if self.accept("{") {
@@ -416,6 +455,8 @@ impl<'a> Scanner<'a> {
                 return Err(syntax("missing closing ]", &self.pattern[start..]));
             }
             first = false;
+            let is_negated = ["\\D", "\\S", "\\W", "[:^"].iter().any(|start| self.rest().starts_with(start));
+            self.costly_classes += usize::from(self.folds_case && is_negated);
             if self.posix_class()? || self.class_escape()? {
                 continue;
             }
@@ -429,6 +470,7 @@ impl<'a> Scanner<'a> {
                     return Err(syntax("invalid character class range", self.since(range_start)));
                 }
             }
+            self.costly_classes += usize::from(self.folds_case && high as u32 - low as u32 > NARROW_RANGE_MAX);
             let _ = write!(self.out, r"\x{{{:X}}}", low as u32);
             if high != low {
                 let _ = write!(self.out, r"-\x{{{:X}}}", high as u32);
@@ -452,6 +494,9 @@ impl<'a> Scanner<'a> {
         const NAMES: [&str; 14] =
             ["alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "word", "xdigit"];
         let Some(body) = self.rest().strip_prefix("[:") else { return Ok(false) };
+        if self.last_posix_end.is_none_or(|end| end < self.position) {
+            return Ok(false);
+        }
         let Some((name, _)) = body.split_once(":]") else { return Ok(false) };
         let whole = &self.rest()[..name.len() + 4];
         if !NAMES.contains(&name.strip_prefix('^').unwrap_or(name)) {

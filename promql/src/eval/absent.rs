@@ -11,7 +11,7 @@ use std::collections::HashSet;
 
 /// `absent(vector)`.
 pub(crate) fn of_vector<'p>(evaluator: &mut Evaluator<'p>, node: &Node, input: NodeId, sink: Sink<'_, 'p>) -> Result<(), EvalError> {
-    let labels = match &argument(evaluator, input).kind {
+    let labels = match &evaluator.node(input).kind {
         NodeKind::Vector { select, .. } => labels_of(evaluator, *select),
         _ => Labels::empty(),
     };
@@ -35,15 +35,7 @@ pub(crate) fn over_time<'p>(evaluator: &mut Evaluator<'p>, node: &Node, input: N
     emit(evaluator, labels, &present, sink)
 }
 
-/// The node behind folding.
-fn argument<'p>(evaluator: &Evaluator<'p>, id: NodeId) -> &'p Node {
-    match &evaluator.node(id).kind {
-        NodeKind::StepInvariant(inner) => argument(evaluator, *inner),
-        _ => evaluator.node(id),
-    }
-}
-
-/// What an absent series would certainly be labelled with: the labels that exactly one condition, an equality, is about.
+/// What an absent series would certainly be labelled with: the labels whose last condition is their only equality.
 fn labels_of(evaluator: &Evaluator<'_>, select: SelectId) -> Labels {
     let mut builder = LabelsBuilder::default();
     let mut seen = HashSet::new();
@@ -51,7 +43,7 @@ fn labels_of(evaluator: &Evaluator<'_>, select: SelectId) -> Labels {
         if matcher.name == METRIC_NAME {
             continue;
         }
-        if seen.insert(&matcher.name) && matcher.op == MatchOp::Equal {
+        if matcher.op == MatchOp::Equal && seen.insert(&matcher.name) {
             builder.set(&matcher.name, &matcher.value);
         } else {
             builder.remove(&matcher.name);

@@ -12,10 +12,10 @@ pub(crate) mod state;
 
 use super::Evaluator;
 use super::block::{Block, SeriesMeta};
-use super::function::Function;
+use super::function::{Function, math};
 use super::labels::is_metadata;
 use super::selector::SMALL_TILE_BYTES;
-use crate::ast::AggregateOp;
+use crate::ast::{AggregateOp, Span};
 use crate::budget::{Budget, Reservation};
 use crate::error::EvalError;
 use crate::plan::{Node, NodeId, NodeKind};
@@ -140,12 +140,12 @@ pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Res
         }
         AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk => {
             let values = parameter(evaluator, *param)?;
-            rank::evaluate(evaluator, *op, *input, &values, grouping)
+            rank::evaluate(evaluator, node, (*op, *input), &values, grouping)
         }
         AggregateOp::Quantile => {
             let values = parameter(evaluator, *param)?;
             let span = param.map_or(node.span, |param| evaluator.node(param).span);
-            quantile::warn_about(evaluator, &values, span);
+            quantile::warn_about(evaluator, &extremes(&values), span);
             quantile::evaluate(evaluator, *input, &values, grouping)
         }
         AggregateOp::CountValues => {
@@ -156,11 +156,11 @@ pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Res
     }
 }
 
-/// Removes the histograms of an input, and tells of it, where the operator is about numbers only.
-fn leave_out_histograms(evaluator: &mut Evaluator<'_>, op: AggregateOp, input: NodeId, block: &mut Block) {
-    if block.clear_histograms() {
-        info_ignored(evaluator, op, input);
-    }
+/// The values of a parameter that Prometheus reports if they are out of range: the largest if it is positive, the smallest if it is negative,
+/// and NaN, which hides all finite values.
+fn extremes(values: &[f64]) -> Vec<f64> {
+    let (largest, smallest) = (values.iter().copied().fold(0.0, math::max), values.iter().copied().fold(0.0, math::min));
+    [largest, smallest].into_iter().chain(values.iter().copied().find(|value| value.is_nan())).collect()
 }
 
 fn parameter(evaluator: &mut Evaluator<'_>, param: Option<NodeId>) -> Result<Vec<f64>, EvalError> {
@@ -228,7 +228,7 @@ impl Partial {
         (self.groups.metas.split_off(at), self.states.split_off(at))
     }
 
-    /// The results of the aggregation `node`, groups in the order of their labels.
+    /// The results of the aggregation `node`, groups in the order of their labels or, if the input is ordered, of their first series.
     ///
     /// # Errors
     /// There is no room for them beside the states.
@@ -236,7 +236,9 @@ impl Partial {
         let NodeKind::Aggregate { op, input, .. } = &node.kind else { unreachable!("called for aggregations only") };
         let mut result = Block::reserved(node.grid.steps, self.states.len(), evaluator.budget)?;
         let mut groups: Vec<(SeriesMeta, State)> = self.groups.metas.into_iter().zip(self.states).collect();
-        groups.sort_by(|(a, _), (b, _)| a.labels.cmp(&b.labels));
+        if !evaluator.is_ordered(*input) {
+            groups.sort_by(|(a, _), (b, _)| a.labels.cmp(&b.labels));
+        }
         let mut notes = SumNotes::default();
         for (meta, state) in groups {
             result.push_with(meta, |row| state.finish(*op, row, &mut notes));
@@ -256,7 +258,7 @@ pub(crate) fn partial<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Resu
     evaluator.names_unread = (loses_name && !grouping.reads_names()).then_some(*input);
     let tile_bytes = std::mem::replace(&mut evaluator.tile_bytes, SMALL_TILE_BYTES);
     let outcome = evaluator.stream(*input, &mut |evaluator, block| {
-        for (i, meta) in block.series.iter().enumerate() {
+        for (i, meta) in block.series.iter().enumerate().filter(|(i, _)| !block.row(*i).is_empty()) {
             let group = partial.groups.number_of(&meta.labels, grouping, meta.drop_name);
             if group == partial.states.len() {
                 partial.hold(State::new(*op, node.grid.steps), meta.labels.heap_bytes(), evaluator.budget)?;
@@ -269,7 +271,7 @@ pub(crate) fn partial<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Resu
                 partial.held_bytes += grown as u64;
             }
             if !block.row(i).histograms.is_empty() {
-                info_ignored(evaluator, *op, *input);
+                info_ignored(evaluator, *op, evaluator.node(*input).span);
             }
         }
         evaluator.recycle(block);
@@ -280,10 +282,9 @@ pub(crate) fn partial<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Resu
 }
 
 /// Adds the info that an aggregation leaves histograms out, if it does.
-fn info_ignored(evaluator: &mut Evaluator<'_>, op: AggregateOp, input: NodeId) {
+fn info_ignored(evaluator: &mut Evaluator<'_>, op: AggregateOp, span: Span) {
     use AggregateOp as A;
     if matches!(op, A::Min | A::Max | A::Stddev | A::Stdvar | A::Quantile | A::Topk | A::Bottomk) {
-        let span = evaluator.node(input).span;
         evaluator.annotations.info(span, format!("ignored histogram in {} aggregation", op.as_str()));
     }
 }

@@ -1,5 +1,6 @@
 //! Binary operators.
 
+pub(crate) mod chain;
 mod histogram;
 mod matching;
 mod set;
@@ -9,7 +10,7 @@ use super::labels::{drop_name, is_unique_without_name, join_equal};
 use super::{Evaluator, Sink};
 use crate::ast::{BinaryOp, Span, ValueType};
 use crate::error::EvalError;
-use crate::plan::{Node, NodeId, NodeKind};
+use crate::plan::{NodeId, NodeKind};
 use histogram::Notes;
 
 /// The value of `left op right`; comparisons yield 0 or 1.
@@ -102,7 +103,8 @@ fn common(a: Row<'_>, b: Row<'_>) -> impl Iterator<Item = u64> {
 }
 
 /// Streams the result of a binary operator with at least one vector.
-pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node, sink: Sink<'_, 'p>) -> Result<(), EvalError> {
+pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, id: NodeId, sink: Sink<'_, 'p>) -> Result<(), EvalError> {
+    let node = evaluator.node(id);
     let NodeKind::Binary { op, left, right, matching, return_bool } = &node.kind else { unreachable!("called for binary operators only") };
     let operation = Operation { op: *op, return_bool: *return_bool };
     let is_scalar = |id: NodeId| evaluator.node(id).value_type == ValueType::Scalar;
@@ -110,7 +112,9 @@ pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node, sink: Si
         (false, true, _) => with_scalar(evaluator, (operation, node.span), *left, *right, false, sink),
         (true, false, _) => with_scalar(evaluator, (operation, node.span), *right, *left, true, sink),
         (false, false, Some(by)) => {
-            let (left, right) = (evaluator.vector(*left)?, evaluator.vector(*right)?);
+            let is_ordered = evaluator.is_ordered(id);
+            let mut side = |id: NodeId| if is_ordered { evaluator.vector_in_order(id) } else { evaluator.vector(id) };
+            let (left, right) = (side(*left)?, side(*right)?);
             if op.is_set() {
                 let block = set::combine(*op, (left, right), by, evaluator.budget)?;
                 return sink(evaluator, block);

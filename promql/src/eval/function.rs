@@ -49,10 +49,7 @@ pub(crate) enum Function {
     /// `start_timestamp`.
     StartTimestamp,
     /// `info`; the second argument is the selector of the info series, whether or not one was given.
-    Info {
-        /// Whether info series themselves stay as they are.
-        skips_info: bool,
-    },
+    Info,
     /// `time`.
     Time,
     /// `pi`.
@@ -170,6 +167,7 @@ pub(crate) fn scalar(evaluator: &mut Evaluator<'_>, node: &Node, function: Funct
         Function::Pi => vec![std::f64::consts::PI; steps],
         Function::Start => vec![seconds(params.start_ms); steps],
         Function::End => vec![seconds(end_ms); steps],
+        Function::Step if end_ms == params.start_ms => vec![0.0; steps],
         Function::Step => vec![seconds(params.step_ms); steps],
         Function::QueryRange => vec![seconds(end_ms - params.start_ms); steps],
         Function::MaxOf | Function::MinOf => {
@@ -218,8 +216,8 @@ pub(crate) fn stream<'p>(
         Function::Date(part) => map_values(evaluator, args[0], sink, |_, row| row.values.iter_mut().for_each(|v| *v = part.of(*v))),
         Function::Timestamp => timestamp(evaluator, args[0], sink),
         Function::StartTimestamp => start_timestamp(evaluator, args[0], sink),
-        Function::Info { skips_info } => {
-            let block = info::evaluate(evaluator, args, skips_info)?;
+        Function::Info => {
+            let block = info::evaluate(evaluator, args)?;
             sink(evaluator, block)
         }
         Function::Vector => {
@@ -268,11 +266,22 @@ pub(crate) fn map_rows<'p>(
     sink: Sink<'_, 'p>,
     change: impl Fn(&Evaluator<'p>, &mut RowMut<'_>),
 ) -> Result<(), EvalError> {
+    map_series(evaluator, input, sink, drop_name, change)
+}
+
+/// As [`map_rows`], where `rename` changes the labels. It is told whether the removal of names is delayed.
+fn map_series<'p>(
+    evaluator: &mut Evaluator<'p>,
+    input: NodeId,
+    sink: Sink<'_, 'p>,
+    rename: impl Fn(&mut SeriesMeta, bool),
+    change: impl Fn(&Evaluator<'p>, &mut RowMut<'_>),
+) -> Result<(), EvalError> {
     let delayed = evaluator.plan.params.delayed_name_removal;
     let is_unique = delayed || is_unique_without_name(evaluator.plan, input);
     let mut apply = |evaluator: &mut Evaluator<'p>, mut block: Block| {
         for i in 0..block.len() {
-            drop_name(&mut block.series[i], delayed);
+            rename(&mut block.series[i], delayed);
             change(evaluator, &mut block.tile.row_mut(i));
         }
         let block = if is_unique { block } else { join_equal(block, evaluator.budget)? };

@@ -26,14 +26,13 @@ pub(crate) fn says_name(matcher: &Matcher) -> bool {
 /// Which info series is the newest at each step, of those with one name and one set of identifying labels.
 type Newest = Vec<Option<(i64, usize)>>;
 
-/// Evaluates `info(args[0], …)`, where `args[1]` selects the info series. `skips_info` tells that series which are info series
-/// themselves stay as they are.
-pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], skips_info: bool) -> Result<Block, EvalError> {
+/// Evaluates `info(args[0], …)`, where `args[1]` selects the info series. Series that are info series themselves stay as they are.
+pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId]) -> Result<Block, EvalError> {
     let base = evaluator.vector(args[0])?;
     let info_node = evaluator.node(args[1]);
     let NodeKind::Vector { select, .. } = &info_node.kind else { unreachable!("the plan gives a selector") };
     let matchers = Selected::of(&evaluator.plan.select(*select).matchers);
-    let enriched: Vec<bool> = base.series.iter().map(|meta| !(skips_info && matchers.is_info(&meta.labels))).collect();
+    let enriched: Vec<bool> = base.series.iter().map(|meta| !matchers.is_info(&meta.labels)).collect();
     let identities = identities(&base, &enriched);
     let info = if identities.is_empty() { Block::new(base.steps()) } else { sample_times(evaluator, info_node, &identities)? };
     let _held = evaluator.budget.reserve(0, (info.len() as u64).saturating_mul(info.steps() as u64).saturating_mul(24))?;
@@ -86,18 +85,19 @@ fn is_about(identities: &Identities<'_>, labels: &Labels) -> bool {
 }
 
 fn refuse_histograms<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node, identities: &Identities<'_>) -> Result<(), EvalError> {
-    let mut has_histograms = false;
+    let mut first: Option<Labels> = None;
     stream_newest(
         evaluator,
         node,
         &mut |_, block| {
             let of_interest = block.series.iter().enumerate().filter(|(_, meta)| is_about(identities, &meta.labels));
-            has_histograms |= of_interest.into_iter().any(|(row, _)| !block.row(row).histograms.is_empty());
+            let found = of_interest.filter(|(row, _)| !block.row(*row).histograms.is_empty()).map(|(_, meta)| meta.labels.clone());
+            first = found.chain(first.take()).min();
             Ok(())
         },
         Of::Value,
     )?;
-    if has_histograms { Err(EvalError::InfoIsHistogram) } else { Ok(()) }
+    first.map_or(Ok(()), |labels| Err(EvalError::InfoIsHistogram { series: labels.to_string() }))
 }
 
 fn times_of<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node, identities: &Identities<'_>, seen: &mut Seen) -> Result<Block, EvalError> {

@@ -3,6 +3,7 @@
 pub(crate) mod function;
 pub(crate) mod histogram;
 pub(crate) mod over_time;
+mod parameters;
 pub(crate) mod rate;
 pub(crate) mod regression;
 pub(crate) mod window;
@@ -23,6 +24,7 @@ use model::Labels;
 use model::histogram::{CounterResetHint, FloatHistogram};
 use model::labels::quote;
 use model::sample::{STALE_NAN_BITS, is_stale};
+use parameters::Parameters;
 use rate::Ends;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -60,7 +62,8 @@ pub(crate) fn stream<'p>(
     let range_id = args[function.range_argument()];
     let argument = range_argument(evaluator.node(range_id));
     check_extended(argument.extended, function)?;
-    let params = parameters(evaluator, function, args)?;
+    let mut parameters = Parameters::evaluate(evaluator, function, args)?;
+    let (span, first_span) = (argument.span, evaluator.node(args[0]).span);
     let delayed = evaluator.plan.params.delayed_name_removal;
     let is_unique = delayed || function.keeps_name() || is_unique_without_name(evaluator.plan, range_id);
     let mut all = (!is_unique).then(|| Block::new(node.grid.steps));
@@ -76,8 +79,10 @@ pub(crate) fn stream<'p>(
             drop_name(&mut meta, delayed);
         }
         windows.count(samples);
+        parameters.note_use(&windows, samples);
         let annotations = &mut evaluator.annotations;
-        let mut call = RangeCall { function, windows: &windows, params: &params, labels: &labels, span: argument.span, annotations };
+        let mut call =
+            RangeCall { function, windows: &windows, params: &parameters.values, labels: &labels, span, first_span, annotations };
         block.push_with(meta, |row| call.compute(samples, row));
         if block.len() > before && block.row(before).count() > 0 {
             annotate(evaluator, function, &labels, argument.span);
@@ -95,6 +100,7 @@ pub(crate) fn stream<'p>(
         }
         Ok(())
     })?;
+    parameters.report(evaluator, first_span)?;
     windows.count_into(&mut evaluator.seen, inner);
     match all {
         Some(mut all) => {
@@ -127,27 +133,6 @@ fn refused(extended: Extended, function: &'static str) -> EvalError {
     EvalError::ExtendedFunction { modifier: extended.as_str(), allowed, function }
 }
 
-/// The other arguments' values at each step.
-fn parameters(evaluator: &mut Evaluator<'_>, function: RangeFunction, args: &[NodeId]) -> Result<Vec<Vec<f64>>, EvalError> {
-    let mut params = Vec::new();
-    for (i, arg) in args.iter().enumerate() {
-        if i != function.range_argument() {
-            params.push(evaluator.scalar(*arg)?);
-        }
-    }
-    match function {
-        RangeFunction::Quantile => {
-            let span = evaluator.node(args[0]).span;
-            super::aggregate::quantile::warn_about(evaluator, &params[0], span);
-        }
-        RangeFunction::DoubleExponentialSmoothing => {
-            regression::check_factors(params[0].iter().copied(), params[1].iter().copied())?;
-        }
-        _ => {}
-    }
-    Ok(params)
-}
-
 /// A function over ranges and what it is computed with, beside the samples of one series.
 pub(crate) struct RangeCall<'a> {
     /// The function.
@@ -160,6 +145,8 @@ pub(crate) struct RangeCall<'a> {
     pub(crate) labels: &'a Labels,
     /// Where the range vector stands in the query.
     pub(crate) span: Span,
+    /// Where the first argument stands in the query.
+    pub(crate) first_span: Span,
     /// Where annotations go.
     pub(crate) annotations: &'a mut Annotations,
 }
@@ -383,6 +370,9 @@ pub(crate) fn matrix_value(evaluator: &mut Evaluator<'_>, node: &Node) -> Result
         let within = samples.between(start_ms.saturating_sub(back_ms), end_ms.saturating_add(ahead_ms));
         if within.times.is_empty() && within.histograms.is_empty() {
             return Ok(());
+        }
+        if let Some(extended) = argument.extended.filter(|_| !within.histograms.is_empty()) {
+            return Err(EvalError::ExtendedHistograms { modifier: extended.as_str() });
         }
         let samples = within.times.len() as u64 + within.histograms.iter().map(|h| histogram_samples(&h.histogram)).sum::<u64>();
         let bytes = within.times.len() * 16 + within.histograms.iter().map(|h| histogram_bytes(&h.histogram)).sum::<usize>();

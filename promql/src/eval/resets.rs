@@ -36,21 +36,21 @@ impl<'p> Evaluator<'p> {
     }
 }
 
-/// Copies of histograms that tell of resets.
+/// Copies of histograms that tell of resets and have only schema, count and sum.
 fn detected(histograms: &[HistogramSample]) -> Vec<HistogramSample> {
-    let mut copies = histograms.to_vec();
-    let mut previous: Option<Arc<FloatHistogram>> = None;
-    for sample in &mut copies {
-        if is_stale(sample.histogram.sum) {
-            continue;
+    let mut previous: Option<&FloatHistogram> = None;
+    let mut copies = Vec::with_capacity(histograms.len());
+    for sample in histograms {
+        let FloatHistogram { mut counter_reset_hint, schema, count, sum, .. } = *sample.histogram;
+        if !is_stale(sum) {
+            if let Some(previous) = previous.filter(|_| counter_reset_hint == CounterResetHint::Unknown) {
+                counter_reset_hint =
+                    if sample.histogram.detect_reset(previous) { CounterResetHint::Reset } else { CounterResetHint::NotReset };
+            }
+            previous = Some(&sample.histogram);
         }
-        let as_stored = Arc::clone(&sample.histogram);
-        if let Some(previous) = previous.as_ref().filter(|_| as_stored.counter_reset_hint == CounterResetHint::Unknown) {
-            let is_reset = as_stored.detect_reset(previous);
-            let hint = if is_reset { CounterResetHint::Reset } else { CounterResetHint::NotReset };
-            Arc::make_mut(&mut sample.histogram).counter_reset_hint = hint;
-        }
-        previous = Some(as_stored);
+        let histogram = Arc::new(FloatHistogram { counter_reset_hint, schema, count, sum, ..FloatHistogram::default() });
+        copies.push(HistogramSample { histogram, ..*sample });
     }
     copies
 }

@@ -39,7 +39,7 @@ fn gists(plan: &Plan) -> HashMap<NodeId, Gist> {
             }
             NodeKind::Call { function: Function::AbsentOverTime, args } => gists.extend([(args[0], Gist::default())]),
             // It looks at the samples of info series themselves.
-            NodeKind::Call { function: Function::Info { .. }, args } => drop(gists.remove(&args[1])),
+            NodeKind::Call { function: Function::Info, args } => drop(gists.remove(&args[1])),
             _ => {}
         }
     }

@@ -3,6 +3,9 @@
 use crate::ast::Span;
 use std::fmt;
 
+/// Errors that are reported for one query. Finding the line of each takes a pass over the text.
+pub(crate) const ERRORS_MAX: usize = 100;
+
 /// One reason to refuse a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
@@ -26,7 +29,7 @@ impl fmt::Display for ParseError {
     }
 }
 
-/// All reasons to refuse a query, in the order they were found; never empty. Displays as the first one.
+/// The first 100 reasons to refuse a query, in the order they were found; never empty. Displays as the first one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseErrors(pub Vec<ParseError>);
 
@@ -47,5 +50,5 @@ pub(super) fn located(text: &str, errors: Vec<(Span, String)>) -> ParseErrors {
         let line = if text.is_empty() { 0 } else { lines };
         ParseError { span, line, column: (before.len() - line_begin) as u32 + 1, message }
     };
-    ParseErrors(errors.into_iter().map(locate).collect())
+    ParseErrors(errors.into_iter().take(ERRORS_MAX).map(locate).collect())
 }

@@ -69,14 +69,7 @@ impl Parser<'_> {
         }
         let value = self.advance();
         let pattern = self.utf8(value.span);
-        let matcher = match self.patterns {
-            Some(cache) => Matcher::cached(cache, name, op, pattern),
-            None => Matcher::new(name, op, pattern),
-        };
-        match matcher {
-            Ok(matcher) => matchers.push(matcher),
-            Err(error) => self.error(Span { start: label.span.start, end: value.span.end }, error.to_string()),
-        }
+        matchers.extend(self.limited_matcher(Span { start: label.span.start, end: value.span.end }, name, op, pattern)?);
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 use super::*;
 use crate::ast::ValueType;
+use model::limits::QUERY_BYTES_DEFAULT;
 use proptest::prelude::*;
 use serde::Deserialize;
 
@@ -254,12 +255,12 @@ fn on_small_stack(test: impl FnOnce() + Send + 'static) {
 #[test]
 fn long_chains_do_not_recurse() {
     on_small_stack(|| {
-        let query = format!("a{}", " + a".repeat((QUERY_BYTES_MAX - 1) / 4));
+        let query = format!("a{}", " + a".repeat((QUERY_BYTES_DEFAULT - 1) / 4));
         let expr = parse(&query).unwrap();
         assert_eq!(expr.to_string(), query);
         assert_eq!(expr.value_type(), ValueType::Vector);
         assert!(expr.clone() == expr);
-        let scalars = parse(&format!("1{}", "+1".repeat((QUERY_BYTES_MAX - 1) / 2))).unwrap();
+        let scalars = parse(&format!("1{}", "+1".repeat((QUERY_BYTES_DEFAULT - 1) / 2))).unwrap();
         assert_eq!(scalars.value_type(), ValueType::Scalar);
     });
 }
@@ -278,8 +279,8 @@ fn deep_nesting_and_long_texts_are_refused() {
         assert!(parse(&subqueries).unwrap_err().to_string().ends_with("expression is nested deeper than 200 levels"));
         assert!(parse(&"(".repeat(10_000)).is_err());
         deep_durations_are_refused();
-        let long = parse(&" ".repeat(QUERY_BYTES_MAX + 1)).unwrap_err().to_string();
-        assert_eq!(long, "1:1: parse error: query is longer than 16384 bytes");
+        let long = parse(&" ".repeat(QUERY_BYTES_DEFAULT + 1)).unwrap_err().to_string();
+        assert_eq!(long, "1:1: parse error: query is longer than 524288 bytes");
     });
 }
 
@@ -362,7 +363,7 @@ fn extended_selectors_and_fill_modifiers_are_checked() {
 #[test]
 fn long_chains_format_in_bounded_space() {
     on_small_stack(|| {
-        let query = format!("a{}", " + a".repeat((QUERY_BYTES_MAX - 1) / 4));
+        let query = format!("a{}", " + a".repeat((QUERY_BYTES_DEFAULT - 1) / 4));
         let expr = parse(&query).unwrap();
         assert_eq!(crate::format(&expr), query, "what would grow too long is not split");
         let shorter = parse(&format!("a{}", " + a".repeat(500))).unwrap();

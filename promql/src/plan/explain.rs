@@ -1,17 +1,22 @@
 //! A plan as a tree for people: what is done where, and where the shares of the shards come in.
 
 use super::fragment::{Distributed, Entry, Merge};
+use super::logical::DEPTH_MAX;
 use super::pushdown::{self, Site};
 use super::{Node, NodeId, NodeKind, RangeInput};
 use crate::source::Select;
 use model::Timestamp;
+use std::collections::HashMap;
+
+/// Bytes of the query that are shown with an operator. Each operator of a chain covers all operands before it.
+const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// One operator.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExplainedNode {
     /// What it is: `aggregate sum`, `binary /`, `call`, `select`, …
     pub operator: String,
-    /// The part of the query that it stands for.
+    /// The part of the query that it stands for, cut off after 16 KiB.
     pub text: String,
     /// Where it is computed: `shards`, `root`, or `anywhere` if it reads nothing.
     pub site: &'static str,
@@ -25,7 +30,7 @@ pub struct ExplainedNode {
     pub step_ms: i64,
     /// Number of evaluation times.
     pub steps: usize,
-    /// The operators whose values it takes.
+    /// The operators whose values it takes. Those more than 500 levels deep, in a long chain, are left out.
     pub inputs: Vec<ExplainedNode>,
 }
 
@@ -44,43 +49,47 @@ impl Distributed {
     /// The plan of `query`, the text that was parsed.
     #[must_use]
     pub fn explain(&self, query: &str) -> ExplainedNode {
-        let explain = Explain { distributed: self, sites: pushdown::sites(&self.root), query };
-        explain.node(self.root.root)
+        let exports = self.entries.iter().copied().zip(0..).collect();
+        let explain = Explain { distributed: self, sites: pushdown::sites(&self.root), exports, query };
+        explain.node(self.root.root, 1)
     }
 }
 
 struct Explain<'a> {
     distributed: &'a Distributed,
     sites: Vec<Site>,
+    /// The number of the export of each entry.
+    exports: HashMap<Entry, usize>,
     query: &'a str,
 }
 
 impl Explain<'_> {
-    /// Recurses as deep as operators nest, which a plan limits.
-    fn node(&self, id: NodeId) -> ExplainedNode {
+    fn node(&self, id: NodeId, level: usize) -> ExplainedNode {
         let plan = &self.distributed.root;
         let node = plan.node(id);
         let mut kind = node.kind.clone();
         let select = kind.select_mut().copied();
+        let text = self.query.get(node.span.start as usize..node.span.end as usize).unwrap_or_default();
+        let inputs = if level < DEPTH_MAX { node.kind.children() } else { Vec::new() };
         ExplainedNode {
             operator: operator(node),
-            text: self.query.get(node.span.start as usize..node.span.end as usize).unwrap_or_default().to_owned(),
+            text: text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned(),
             site: match self.sites[id.0 as usize] {
                 Site::Constant => "anywhere",
                 Site::Shard => "shards",
                 Site::Root => "root",
             },
-            merge: self.merge(|entry| entry == Entry::Node(id) || select.is_some_and(|select| entry == Entry::Select(select))),
+            merge: self.merge(Entry::Node(id)).or_else(|| self.merge(Entry::Select(select?))),
             reads: select.map(|select| read(plan.select(select))),
             start_ms: node.grid.start_ms,
             step_ms: node.grid.step_ms,
             steps: node.grid.steps,
-            inputs: node.kind.children().into_iter().map(|child| self.node(child)).collect(),
+            inputs: inputs.into_iter().map(|child| self.node(child, level + 1)).collect(),
         }
     }
 
-    fn merge(&self, enters: impl Fn(Entry) -> bool) -> Option<&'static str> {
-        let at = self.distributed.entries.iter().position(|entry| enters(*entry))?;
+    fn merge(&self, entry: Entry) -> Option<&'static str> {
+        let at = *self.exports.get(&entry)?;
         let fragment = &self.distributed.fragment;
         Some(match fragment.merge_of(*fragment.exports.get(at)?) {
             Merge::Join => "series",

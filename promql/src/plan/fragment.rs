@@ -55,7 +55,7 @@ pub struct Distributed {
 }
 
 /// Where the merged shares of an export enter the root's plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Entry {
     /// They are what comes out of this node.
     Node(NodeId),
@@ -112,6 +112,18 @@ impl Cut<'_> {
     }
 
     fn at(&mut self, id: NodeId) {
+        let chain: Vec<NodeId> = self.plan.chain(id).take_while(|id| self.sites[id.0 as usize] == Site::Root).collect();
+        let Some(innermost) = chain.last() else { return self.at_operand(id) };
+        self.below(self.plan.node(*innermost));
+        for id in chain.iter().rev().skip(1) {
+            if let NodeKind::Binary { right, .. } = self.plan.node(*id).kind {
+                self.at(right);
+            }
+        }
+    }
+
+    /// Cuts at a node other than a binary operator of the root.
+    fn at_operand(&mut self, id: NodeId) {
         let node = self.plan.node(id);
         match self.sites[id.0 as usize] {
             Site::Constant => {}
@@ -187,7 +199,7 @@ impl Fragment {
         }
         let mut moved = HashMap::new();
         let mut reads = HashMap::new();
-        let mut part = Plan { nodes: Vec::new(), root: NodeId(0), selects: Vec::new(), params: plan.params };
+        let mut part = Plan { nodes: Vec::new(), root: NodeId(0), selects: Vec::new(), params: plan.params, ineffective_sorts: Vec::new() };
         let mut read = |selects: &mut Vec<_>, id: SelectId| {
             *reads.entry(id).or_insert_with(|| {
                 let moved = SelectId(selects.len() as u32);

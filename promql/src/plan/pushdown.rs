@@ -8,6 +8,7 @@ use super::{Node, NodeId, NodeKind, Plan, RangeInput};
 use crate::ast::{AggregateOp, BinaryOp, Cardinality, ValueType, VectorMatching};
 use crate::eval::function::Function;
 use crate::eval::labels::{is_metadata, is_unique_without_name};
+use crate::eval::order;
 use crate::functions;
 use model::MatchOp;
 use std::sync::LazyLock;
@@ -73,7 +74,7 @@ pub(crate) fn name(function: Function) -> Option<&'static str> {
 
 /// Whether the last argument of a function is a selector of which it reads the samples themselves.
 pub(crate) fn reads_samples(node: &Node) -> bool {
-    matches!(&node.kind, NodeKind::Call { function: Function::Info { .. }, .. })
+    matches!(&node.kind, NodeKind::Call { function: Function::Info, .. })
 }
 
 /// The site of every node, by its number.
@@ -191,6 +192,10 @@ impl Judge<'_> {
         }
         if site == Site::Constant {
             return Site::Constant;
+        }
+        // The order of the result would be lost when the shares of the shards are merged.
+        if matches!(op, AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk) && order::applies(self.plan, node) {
+            return Site::Root;
         }
         let keeps_groups_whole = *without && !grouping.iter().any(|name| chooses_shard(name));
         let keeps_series = *op == AggregateOp::LimitRatio;

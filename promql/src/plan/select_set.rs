@@ -2,23 +2,32 @@
 
 use crate::source::{Select, SelectId};
 use model::{Matcher, Timestamp};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 
 /// Collects reads; reads of the same series whose time ranges touch become one.
 #[derive(Debug, Default)]
 pub(crate) struct SelectSet {
     selects: Vec<Select>,
+    /// Indices into `selects` by the hash of the matchers.
+    by_hash: HashMap<u64, Vec<usize>>,
+    hasher: RandomState,
 }
 
 impl SelectSet {
     /// Notes that samples in `(start_ms, end_ms]` are needed, or the newest of them.
     pub(crate) fn add(&mut self, matchers: &[Matcher], (start_ms, end_ms): (Timestamp, Timestamp), newest_only: bool) -> SelectId {
-        let touches = |s: &&mut Select| s.matchers == matchers && start_ms <= s.end_ms && s.start_ms <= end_ms;
-        if let Some(known) = self.selects.iter_mut().find(touches) {
+        let hash = self.hasher.hash_one(matchers.iter().map(|m| (&m.name, m.op, &m.value)).collect::<Vec<_>>());
+        let candidates = self.by_hash.entry(hash).or_default();
+        let touches = |s: &Select| start_ms <= s.end_ms && s.start_ms <= end_ms && s.matchers == matchers;
+        if let Some(at) = candidates.iter().find(|at| touches(&self.selects[**at])) {
+            let known = &mut self.selects[*at];
             known.newest_only &= newest_only && (known.start_ms, known.end_ms) == (start_ms, end_ms);
             known.start_ms = known.start_ms.min(start_ms);
             known.end_ms = known.end_ms.max(end_ms);
             return known.id;
         }
+        candidates.push(self.selects.len());
         let id = SelectId(self.selects.len() as u32);
         self.selects.push(Select { id, matchers: matchers.to_vec(), within: Vec::new(), start_ms, end_ms, newest_only });
         id

@@ -20,8 +20,12 @@ use model::Matcher;
 use prost::Message;
 use std::sync::Arc;
 
-/// Version of the encoding: the newest, and the first in which series can have a common label.
-const VERSION: u32 = 4;
+/// Version of the encoding: the newest. Only fragments that are too deep or too large for older nodes have it.
+const VERSION: u32 = 5;
+/// Nodes of a fragment of an older version.
+const OLDER_NODES_MAX: usize = 20_000;
+/// The first version in which series can have a common label.
+const VERSION_LABELLED: u32 = 4;
 /// Version of fragments without one, which older nodes read.
 const VERSION_PLAIN: u32 = 3;
 
@@ -181,6 +185,17 @@ const BINARY: u32 = 9;
 const STEP_INVARIANT: u32 = 10;
 
 impl Fragment {
+    /// The oldest version that can express the fragment. Nodes before version 5 recurse along the whole of a chain.
+    fn version(&self) -> u32 {
+        if self.plan.nodes.len() > OLDER_NODES_MAX || self.plan.depth(usize::MAX) > super::logical::DEPTH_MAX {
+            VERSION
+        } else if self.label.is_some() {
+            VERSION_LABELLED
+        } else {
+            VERSION_PLAIN
+        }
+    }
+
     /// The fragment as bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -190,7 +205,7 @@ impl Fragment {
             Export::Raw(select) => WireExport { form: 3, of: select.0 },
         };
         let wire = WireFragment {
-            version: if self.label.is_some() { VERSION } else { VERSION_PLAIN },
+            version: self.version(),
             params: Some(self.plan.params),
             nodes: self.plan.nodes.iter().map(node_to_wire).collect(),
             selects: self.plan.selects.iter().map(select_to_wire).collect(),
@@ -221,7 +236,8 @@ impl Fragment {
         };
         let exports = wire.exports.iter().map(export).collect::<Result<Vec<_>, _>>()?;
         let label = wire.label.map(|WireLabel { name, value }| CommonLabel { name, value });
-        let fragment = Self { plan: Arc::new(Plan { nodes, root: NodeId(0), selects, params }), exports, label };
+        let fragment =
+            Self { plan: Arc::new(Plan { nodes, root: NodeId(0), selects, params, ineffective_sorts: Vec::new() }), exports, label };
         check::check(&fragment)?;
         Ok(fragment)
     }

@@ -1,20 +1,11 @@
 //! Prometheus's own scripts through fragments and frames.
 
-use crate::harness::{agree, ask, fingerprint, over_the_wire, placed, steps_of, within_over_the_wire};
+use crate::harness::{agree, all_series, ask, fingerprint, over_the_wire, placed, steps_of, within_over_the_wire};
 use crate::promqltest::{SCRIPTS, script};
 use model::{Labels, MatchOp, Matcher};
 use promql::script::{Settings, run};
-use promql::{
-    Budget, Distributed, EvalError, Gather, MemorySource, Plan, QueryOutput, QueryParams, RawSeries, Select, SelectId, SeriesSource, Value,
-    parse,
-};
+use promql::{Budget, Distributed, EvalError, Gather, MemorySource, Plan, QueryOutput, QueryParams, RawSeries, Value, parse};
 use std::cell::{Cell, RefCell};
-
-fn all_series(source: &MemorySource) -> Vec<RawSeries> {
-    let everything =
-        Select { id: SelectId(0), matchers: Vec::new(), within: Vec::new(), start_ms: i64::MIN, end_ms: i64::MAX, newest_only: false };
-    source.select(&everything, None).expect("memory can be read").series.iter().map(|series| RawSeries::clone(series)).collect()
-}
 
 /// Runs every query of the scripts with all operators in one place, over one shard and over several that talk in bytes; all answer
 /// alike, the several to the byte like the one.
@@ -50,6 +41,7 @@ fn compare(delayed_name_removal: bool) {
 
 /// Every query of the scripts over shards that may read some of the series answers as if there were no others.
 #[test]
+#[ignore = "needs FLOTILLA_CONFORMANCE"]
 fn what_may_not_be_read_is_as_if_it_were_not_there() {
     let regex = |name: &str, op, value: &str| Matcher::new(name, op, value).expect("a pattern");
     let sets = [

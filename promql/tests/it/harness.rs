@@ -5,8 +5,8 @@ use model::hash::{jump_hash, placement_hash};
 use promql::parse::{Options, parse_with};
 use promql::script::{Settings, run};
 use promql::{
-    Budget, Distributed, EvalError, Fragment, Frame, Gather, MemorySource, Plan, QueryOutput, QueryParams, RawSeries, Residence,
-    SeriesSource, Steps,
+    Budget, Distributed, EvalError, Fragment, Frame, Gather, MemorySource, Plan, QueryOutput, QueryParams, RawSeries, Residence, Select,
+    SelectId, SeriesSource, Steps,
 };
 use proptest::prelude::*;
 
@@ -147,4 +147,21 @@ pub(crate) fn placed(series: &[RawSeries], shards: u32, key: u64) -> Vec<MemoryS
         of_shards[jump_hash(placement_hash(&one.labels, key), shards) as usize].push(one.clone());
     }
     of_shards.into_iter().map(MemorySource::new).collect()
+}
+
+/// All series of a source.
+pub(crate) fn all_series(source: &MemorySource) -> Vec<RawSeries> {
+    let everything =
+        Select { id: SelectId(0), matchers: Vec::new(), within: Vec::new(), start_ms: i64::MIN, end_ms: i64::MAX, newest_only: false };
+    source.select(&everything, None).expect("memory can be read").series.iter().map(|series| RawSeries::clone(series)).collect()
+}
+
+/// Runs a script over one shard and over three that talk in bytes.
+pub(crate) fn check_sharded(script: &str, delayed_name_removal: bool) {
+    let evaluate = |plan: &Plan, text: &str, source: &MemorySource, budget: &Budget| {
+        over_the_wire(&Distributed::new(plan.clone()), text, &placed(&all_series(source), 3, 42), budget)
+    };
+    let settings = Settings { delayed_name_removal, ..Settings::prometheus() };
+    check_with(script, settings);
+    check_with(script, Settings { evaluate: &evaluate, ..settings });
 }

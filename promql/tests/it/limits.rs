@@ -62,8 +62,8 @@ fn long_chains_of_operators_are_followed_to_a_limit() {
     let scalars = format!("1{}", " - 1".repeat(400));
     assert!(matches!(evaluate(&scalars, QueryParams::instant(0), &Budget::default()), Ok(Value::Scalar { value: -399.0, .. })));
     let refused = |query: &str| Plan::new(&parse(query).unwrap(), QueryParams::instant(0)).unwrap_err();
-    assert_eq!(refused(&chain(4_000)), PlanError::TooDeep { depth_max: 500 });
-    let nested = (0..60).fold("1".to_owned(), |inner, _| format!("({inner}{})", "+1".repeat(60)));
+    assert_eq!(refused(&chain(40_000)), PlanError::TooLarge { nodes_max: 65_536 });
+    let nested = (0..60).fold("m".to_owned(), |inner, _| format!("abs({inner}{})", "+1".repeat(60)));
     assert_eq!(refused(&nested), PlanError::TooDeep { depth_max: 500 });
 }
 

@@ -242,7 +242,7 @@ fn classic_histograms_interpolate_and_mend_their_counts() {
            {} 1
 
          eval instant at 0 histogram_quantile(0.5, odd_bucket)
-           expect warn msg: PromQL warning: bucket label \"le\" is missing or has a malformed value of \"x\" for metric name \"odd_bucket\" (1:25)
+           expect warn msg: PromQL warning: bucket label \"le\" is missing or has a malformed value of \"x\" (1:25)
         ",
     );
 }

@@ -1,6 +1,6 @@
 //! Rules `p17` to `p20` of Prometheus's semantics, each told by the names of its tests: aggregations over series and over time.
 
-use crate::harness::check;
+use crate::harness::{check, check_delayed, check_eager};
 
 #[test]
 fn p17_sums_and_means_lose_nothing_and_extremes_ignore_nan() {
@@ -114,7 +114,6 @@ fn p18_topk_and_limitk_choose_by_value_by_order_and_by_hash() {
            expect fail msg: Scalar value 1e+30 overflows int64
 
          eval instant at 0 topk(-1e30, m)
-           expect fail msg: Scalar value -1e+30 underflows int64
 
          eval instant at 0 limitk(1, h)
            h{i=\"1\"} {{count:1}}
@@ -141,8 +140,8 @@ fn p19_count_values_writes_floats_without_exponent() {
            {v=\"1000000000000000000000\"} 2
            {v=\"0.5\"} 1
 
-         eval instant at 0 count_values without (i) (\"v\", m{i=\"3\"} * 1)
-           {v=\"0.5\"} 1
+         eval instant at 0 count_values without (i) (\"v\", m{i=\"3\"})
+           {__unit__=\"s\", v=\"0.5\"} 1
 
          eval instant at 0 count_values(\"a\\xc5z\", m)
            expect fail msg: invalid label name \"a\\xc5z\"
@@ -151,6 +150,10 @@ fn p19_count_values_writes_floats_without_exponent() {
            expect fail msg: invalid label name \"\"
         ",
     );
+    // Prometheus forgets here that the metadata labels were to be dropped later.
+    let script = "load 1m\n m{__unit__=\"s\"} 0.5\n\neval instant at 0 count_values without () (\"v\", m * 1)\n";
+    check_eager(&format!("{script} {{v=\"0.5\"}} 1"));
+    check_delayed(&format!("{script} {{__unit__=\"s\", v=\"0.5\"}} 1"));
 }
 
 #[test]

@@ -1,6 +1,12 @@
 //! Rules `p21` to `p25` of Prometheus's semantics, each told by the names of its tests: functions of instant vectors.
 
-use crate::harness::check;
+use crate::harness::{check, check_delayed, check_eager};
+
+/// Runs a script whose warnings name `metric` only if the removal of names is delayed.
+fn check_naming(metric: &str, script: &str) {
+    check_delayed(script);
+    check_eager(&script.replace(&format!(" for metric name \"{metric}\""), ""));
+}
 
 #[test]
 fn p21_absent_has_the_labels_that_one_equality_alone_is_about() {
@@ -27,7 +33,8 @@ fn p21_absent_has_the_labels_that_one_equality_alone_is_about() {
 
 #[test]
 fn p22_classic_quantiles_mend_their_buckets_and_need_the_infinite_one() {
-    check(
+    check_naming(
+        "good_bucket",
         "load 1m
            good_bucket{le=\"1\"} 2
            good_bucket{le=\"2\"} 4
@@ -64,7 +71,8 @@ fn p22_classic_quantiles_mend_their_buckets_and_need_the_infinite_one() {
 
 #[test]
 fn p22_native_quantiles_interpolate_on_a_logarithmic_scale() {
-    check(
+    check_naming(
+        "both_bucket",
         "load 1m
            h {{schema:0 count:8 sum:8 z_bucket:0 offset:1 buckets:[4 4]}}
            c {{schema:-53 count:4 sum:4 custom_values:[1 2] buckets:[0 4]}}

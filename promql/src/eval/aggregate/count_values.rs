@@ -17,7 +17,7 @@ const GROUP_BYTES: usize = 256;
 /// `count_values(label, …)`: how many series of each group have each value.
 pub(super) fn evaluate(evaluator: &mut Evaluator<'_>, input: NodeId, label: &[u8], grouping: Grouping<'_>) -> Result<Block, EvalError> {
     let name = std::str::from_utf8(label).ok().filter(|name| !name.is_empty()).ok_or_else(|| invalid_name(label))?;
-    let is_hidden = grouping.without && grouping.names(name);
+    let is_hidden = grouping.without && !grouping.keeps(name);
     let block = evaluator.vector(input)?;
     let mut groups = Groups::default();
     let mut by_value: HashMap<(usize, Counted), usize> = HashMap::new();
@@ -36,7 +36,7 @@ pub(super) fn evaluate(evaluator: &mut Evaluator<'_>, input: NodeId, label: &[u8
                 if !is_hidden {
                     labels.set(name, &value.to_string());
                 }
-                groups.number(labels.build(), meta.drop_name)
+                groups.number(labels.build(), false)
             });
             if group == counts.len() {
                 // Every value makes a series: the row that it will take is paid for when it appears.

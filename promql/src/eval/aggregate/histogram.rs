@@ -145,7 +145,7 @@ impl HistogramSum {
     /// Notes what is to be told about the sum.
     fn note(&self, notes: &mut SumNotes) {
         let saw = |hint: CounterResetHint| self.hints >> hint as u8 & 1 == 1;
-        notes.collided |= saw(CounterResetHint::Reset) && saw(CounterResetHint::NotReset);
+        notes.collided |= saw(CounterResetHint::Reset) && saw(CounterResetHint::NotReset) && !self.is_mixed;
         notes.reconciled |= self.is_reconciled && !self.is_mixed;
         if self.is_mixed {
             notes.mixed_schemas.insert(self.metric_name.clone());

@@ -48,8 +48,10 @@ pub(crate) fn warn_about(evaluator: &mut Evaluator<'_>, quantiles: &[f64], span:
 
 /// `quantile(q, …)`.
 pub(super) fn evaluate(evaluator: &mut Evaluator<'_>, input: NodeId, q: &[f64], grouping: Grouping<'_>) -> Result<Block, EvalError> {
-    let mut block = evaluator.vector(input)?;
-    super::leave_out_histograms(evaluator, AggregateOp::Quantile, input, &mut block);
+    let mut block = if evaluator.is_ordered(input) { evaluator.vector_in_order(input)? } else { evaluator.vector(input)? };
+    if block.clear_histograms() {
+        super::info_ignored(evaluator, AggregateOp::Quantile, evaluator.node(input).span);
+    }
     let mut groups = Groups::default();
     let numbers = groups.of_block(&block, grouping);
     let mut members = vec![Vec::new(); groups.len()];

@@ -6,24 +6,29 @@ use crate::ast::{AggregateOp, Span};
 use crate::error::EvalError;
 use crate::eval::Evaluator;
 use crate::eval::block::{Block, set_bits};
-use crate::plan::NodeId;
+use crate::eval::order;
+use crate::plan::{Node, NodeId};
 use std::cmp::Ordering;
 
 /// Evaluates `op` with parameter `k` at each step.
 pub(super) fn evaluate(
     evaluator: &mut Evaluator<'_>,
-    op: AggregateOp,
-    input: NodeId,
+    node: &Node,
+    (op, input): (AggregateOp, NodeId),
     k: &[f64],
     grouping: Grouping<'_>,
 ) -> Result<Block, EvalError> {
+    let is_ordered = evaluator.is_ordered(input);
+    let mut block = if is_ordered { evaluator.vector_in_order(input)? } else { evaluator.vector(input)? };
     let limits = limits(k)?;
-    let mut block = evaluator.vector(input)?;
     if limits.iter().all(|k| *k == 0) {
         return Ok(Block::new(block.steps()));
     }
     if op != AggregateOp::Limitk {
-        super::leave_out_histograms(evaluator, op, input, &mut block);
+        if (0..block.len()).flat_map(|row| block.row(row).histograms).any(|(step, _)| limits[*step] > 0) {
+            super::info_ignored(evaluator, op, node.span);
+        }
+        block.clear_histograms();
     }
     let mut groups = Groups::default();
     let numbers = groups.of_block(&block, grouping);
@@ -33,9 +38,9 @@ pub(super) fn evaluate(
     let bytes = steps * (groups.len() * size_of::<Vec<usize>>() + candidates * size_of::<usize>());
     let _held = evaluator.budget.reserve(0, bytes as u64)?;
     // Candidates of each group at each step: the best so far, then those not compared with them yet. They are told by their places in
-    // the order of labels, which decide between equals.
+    // the order of the input, or else of labels, which decide between equals.
     let mut chosen: Vec<Vec<usize>> = vec![Vec::new(); groups.len() * steps];
-    let rows = rows_by_labels(&block);
+    let rows = if is_ordered { (0..block.len()).collect() } else { rows_by_labels(&block) };
     let best = Best { op, block: &block, rows: &rows };
     for (place, row) in rows.iter().enumerate() {
         evaluator.budget.check()?;
@@ -50,9 +55,11 @@ pub(super) fn evaluate(
     for (i, candidates) in chosen.iter_mut().enumerate() {
         best.finish(i % steps, candidates, limits[i % steps]);
     }
-    if evaluator.plan.params.step_ms == 0 && steps == 1 {
+    if order::applies(evaluator.plan, node) {
         let mut order: Vec<usize> = (0..groups.len()).collect();
-        order.sort_by(|a, b| groups.metas[*a].labels.cmp(&groups.metas[*b].labels));
+        if !is_ordered {
+            order.sort_by(|a, b| groups.metas[*a].labels.cmp(&groups.metas[*b].labels));
+        }
         return Ok(in_order(&block, order.iter().map(|group| &chosen[*group])));
     }
     by_row(evaluator, &block, &chosen)
@@ -63,7 +70,7 @@ pub(super) fn limit_ratio(evaluator: &mut Evaluator<'_>, input: NodeId, ratios: 
     if ratios.iter().any(|ratio| ratio.is_nan()) {
         return Err(EvalError::RatioIsNan);
     }
-    for ratio in ratios.iter().filter(|ratio| ratio.abs() > 1.0) {
+    for ratio in super::extremes(ratios).iter().filter(|ratio| ratio.abs() > 1.0) {
         let (found, capped) = (general(*ratio), general(ratio.clamp(-1.0, 1.0)));
         let text = format!("ratio value should be between -1 and 1, got {found}, capping to {capped}");
         evaluator.annotations.warn(span, text);
@@ -120,19 +127,22 @@ impl Best<'_> {
 
 /// How many series each step may have.
 fn limits(k: &[f64]) -> Result<Vec<usize>, EvalError> {
+    /// The largest float below 2^63, which Prometheus already refuses.
+    const OVERFLOW: f64 = 9_223_372_036_854_774_784.0;
+    if k.iter().all(|k| *k < 1.0) {
+        return Ok(vec![0; k.len()]);
+    }
     if k.iter().any(|k| k.is_nan()) {
         return Err(EvalError::ParameterIsNan);
     }
-    let limit = |k: &f64| {
-        if *k <= i64::MIN as f64 {
-            return Err(EvalError::ParameterOutOfRange { value: general(*k), direction: "under" });
-        }
-        if *k >= i64::MAX as f64 {
-            return Err(EvalError::ParameterOutOfRange { value: general(*k), direction: "over" });
-        }
-        Ok((*k as i64).max(0) as usize)
-    };
-    k.iter().map(limit).collect()
+    let (smallest, largest) = k.iter().fold((0.0, 0.0), |(smallest, largest), k| (k.min(smallest), k.max(largest)));
+    if smallest <= i64::MIN as f64 {
+        return Err(EvalError::ParameterOutOfRange { value: general(smallest), direction: "under" });
+    }
+    if largest >= OVERFLOW {
+        return Err(EvalError::ParameterOutOfRange { value: general(largest), direction: "over" });
+    }
+    Ok(k.iter().map(|k| *k as usize).collect())
 }
 
 /// Which of two values comes first; NaN last.

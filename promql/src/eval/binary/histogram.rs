@@ -4,7 +4,7 @@ use super::Operation;
 use crate::annotations::Annotations;
 use crate::ast::{BinaryOp, Span};
 use crate::eval::block::{Row, RowMut, is_set};
-use crate::eval::range::histogram::{collision_text, reconciled_text};
+use crate::eval::range::histogram::{collision_text, is_equal, reconciled_text};
 use model::histogram::{CounterResetHint, FloatHistogram, Keep};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,6 +30,8 @@ impl Operand<'_> {
 enum Outcome {
     Float(f64),
     Histogram(Arc<FloatHistogram>),
+    /// A comparison that does not hold. Unlike operands that cannot be combined, these count as matched.
+    Filtered,
 }
 
 /// What is to be told about the operations of one operator.
@@ -86,14 +88,20 @@ fn operands<'a>(left: Row<'a>, right: Row<'a>, step: usize) -> Option<(Operand<'
     }
 }
 
-/// Sets the results at the steps of `at` at which a side is a histogram; `out` has what became of the floats.
-pub(super) fn pairs(operation: Operation, (left, right): (Row<'_>, Row<'_>), at: &[u64], out: &mut RowMut<'_>, notes: &mut Notes) {
+/// Sets the results at the steps of `at` at which a side is a histogram; `out` has what became of the floats. Clears the
+/// steps whose operands cannot be combined from `at`.
+pub(super) fn pairs(operation: Operation, (left, right): (Row<'_>, Row<'_>), at: &mut [u64], out: &mut RowMut<'_>, notes: &mut Notes) {
     let mut steps: Vec<usize> = left.histograms.iter().chain(right.histograms).map(|(step, _)| *step).collect();
     steps.sort_unstable();
     steps.dedup();
-    for step in steps.into_iter().filter(|step| is_set(at, *step)) {
+    steps.retain(|step| is_set(at, *step));
+    for step in steps {
         let Some((left, right)) = operands(left, right, step) else { continue };
-        set(out, step, evaluate(operation, left, right, notes));
+        let outcome = evaluate(operation, left, right, notes);
+        if outcome.is_none() {
+            at[step / 64] &= !(1 << (step % 64));
+        }
+        set(out, step, outcome);
     }
 }
 
@@ -118,7 +126,7 @@ fn set(out: &mut RowMut<'_>, step: usize, outcome: Option<Outcome>) {
     match outcome {
         Some(Outcome::Float(value)) => out.set(step, value),
         Some(Outcome::Histogram(histogram)) => out.set_histogram(step, histogram),
-        None => {}
+        Some(Outcome::Filtered) | None => {}
     }
 }
 
@@ -143,7 +151,7 @@ fn evaluate(operation: Operation, left: Operand<'_>, right: Operand<'_>, notes: 
             if operation.return_bool {
                 return Some(Outcome::Float(f64::from(u8::from(holds))));
             }
-            holds.then(|| Outcome::Histogram(Arc::clone(left)))
+            Some(if holds { Outcome::Histogram(Arc::clone(left)) } else { Outcome::Filtered })
         }
         _ => notes.incompatible(left, right),
     }
@@ -156,21 +164,14 @@ fn combined(op: BinaryOp, left: &FloatHistogram, right: &FloatHistogram, notes: 
         notes.incompatible_buckets = true;
         return None;
     };
-    notes.collision |= reconciled.counter_reset_collision;
+    if reconciled.counter_reset_collision {
+        notes.collision = true;
+        return None;
+    }
     notes.reconciled |= reconciled.custom_bounds;
     if op == BinaryOp::Sub {
         result.counter_reset_hint = CounterResetHint::Gauge;
     }
     result.compact(0);
     Some(Outcome::Histogram(Arc::new(result)))
-}
-
-/// Whether both are the same but for empty buckets.
-fn is_equal(left: &FloatHistogram, right: &FloatHistogram) -> bool {
-    let compact = |h: &FloatHistogram| {
-        let mut copy = h.clone();
-        copy.compact(0);
-        copy
-    };
-    left.equals(right) || compact(left).equals(&compact(right))
 }

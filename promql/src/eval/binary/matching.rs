@@ -7,6 +7,7 @@ use crate::error::EvalError;
 use crate::eval::Evaluator;
 use crate::eval::block::{Block, Row, SeriesMeta, set_bits};
 use crate::eval::labels::{is_metadata, join_equal};
+use crate::eval::order::sorted;
 use model::labels::METRIC_NAME;
 use model::{Labels, LabelsBuilder};
 use std::collections::HashMap;
@@ -75,10 +76,14 @@ pub(super) fn combine(
         join.many.hold(evaluator.budget)?
     } else {
         let block = Block::reserved(join.many.steps(), join.many.len(), evaluator.budget)?;
-        let mut out = Output { operation, swapped, block, notes };
+        let mut out = Output { operation, swapped, block, places: Vec::new(), notes };
         join.pairs(evaluator, &of_many, &ones, &mut out, &mut earliest)?;
         join.fill_missing(evaluator, (&of_many, &of_one), &mut out, &mut earliest)?;
-        out.block
+        if out.block.steps() > 1 || out.places.is_sorted() {
+            out.block
+        } else {
+            sorted(&out.block, evaluator.budget, |a, b| out.places[a].cmp(&out.places[b]))?
+        }
     };
     if let Some((step, error)) = earliest.0 {
         evaluator.fail_at(step);
@@ -149,8 +154,8 @@ impl Join<'_> {
                 continue;
             }
             let meta = self.result_meta(&self.many.series[row].labels, &self.one.series[*other].labels);
-            // One pair alone meets no other.
-            if rows_of[*signature] > 1 {
+            // One pair alone meets no other, and floats cannot be trimmed, so they do not match.
+            if rows_of[*signature] > 1 && !self.operation.is_trim() {
                 self.note_match(*signature, &meta, &both, earliest);
             }
             if self.operation.is_trim() {
@@ -215,8 +220,8 @@ impl Join<'_> {
                     continue;
                 }
                 let meta = self.result_meta(&self.many.series[row].labels, &self.one.series[*other].labels);
-                self.note_match(*signature, &meta, &both, earliest);
-                out.push(meta, (self.many.row(row), self.one.row(*other)), &both);
+                let matched = out.push(row, meta.clone(), (self.many.row(row), self.one.row(*other)), both);
+                self.note_match(*signature, &meta, &matched, earliest);
             }
         }
         Ok(())
@@ -234,9 +239,7 @@ impl Join<'_> {
         for (fill, is_one_missing) in [(self.fill_one, true), (self.fill_many, false)] {
             let Some(fill) = fill else { continue };
             let filled = Filled::new(steps, fill);
-            let (present, signatures) = if is_one_missing { (&self.one, of_many) } else { (&self.many, of_one) };
-            let of_present = if is_one_missing { of_one } else { of_many };
-            let taken = presence(present, of_present);
+            let (signatures, taken) = if is_one_missing { (of_many, presence(&self.one, of_one)) } else { (of_one, self.matched_steps()) };
             for (row, signature) in signatures.iter().enumerate() {
                 evaluator.budget.check()?;
                 let own = if is_one_missing { self.many.row(row) } else { self.one.row(row) };
@@ -253,12 +256,23 @@ impl Join<'_> {
                     true => self.result_meta(&series.labels, &stand_in),
                     false => self.result_meta(&stand_in, &series.labels),
                 };
-                self.note_match(*signature, &meta, &alone, earliest);
                 let rows = if is_one_missing { (self.many.row(row), filled.row()) } else { (filled.row(), self.one.row(row)) };
-                out.push(meta, rows, &alone);
+                let place = if is_one_missing { row } else { self.many.len() + row };
+                let matched = out.push(place, meta.clone(), rows, alone);
+                self.note_match(*signature, &meta, &matched, earliest);
             }
         }
         Ok(())
+    }
+
+    /// For each signature, the steps at which it has matched.
+    fn matched_steps(&self) -> HashMap<usize, Vec<u64>> {
+        let mut matched: HashMap<usize, Vec<u64>> = HashMap::new();
+        for ((signature, _), steps) in &self.matched {
+            let words = matched.entry(*signature).or_insert_with(|| vec![0; steps.len()]);
+            words.iter_mut().zip(steps).for_each(|(any, word)| *any |= word);
+        }
+        matched
     }
 
     /// Notes the steps at which a signature, or one result of it, has matched before.
@@ -324,26 +338,32 @@ struct Output<'a> {
     operation: Operation,
     swapped: bool,
     block: Block,
+    /// The position of each result in an ordered vector: that of its series of the "many" side, or after all of those.
+    places: Vec<usize>,
     notes: &'a mut Notes,
 }
 
 impl Output<'_> {
-    /// Adds the result of a row of each side, (many, one), at the steps whose bits are set.
-    fn push(&mut self, meta: SeriesMeta, (many, one): (Row<'_>, Row<'_>), at: &[u64]) {
+    /// Adds the result of a row of each side, (many, one), at the steps whose bits are set. Returns the steps that count as a match:
+    /// those at which the operator accepts the operands.
+    fn push(&mut self, place: usize, meta: SeriesMeta, (many, one): (Row<'_>, Row<'_>), mut at: Vec<u64>) -> Vec<u64> {
         let operation = self.operation;
         let keeps_left_value = self.swapped && operation.op.is_comparison() && !operation.return_bool;
         let (left, right) = if self.swapped { (one, many) } else { (many, one) };
-        self.block.push_with(meta, |out| {
+        let is_pushed = self.block.push_with(meta, |out| {
             // A comparison keeps the value of the left operand, whichever side is the "one" side.
             let (base, other, swapped) = if keeps_left_value { (one, many, false) } else { (many, one, self.swapped) };
             out.values.copy_from_slice(base.values);
-            out.valid.iter_mut().zip(at).zip(left.valid.iter().zip(right.valid)).for_each(|((out, at), (a, b))| *out = at & a & b);
+            out.valid.iter_mut().zip(&at).zip(left.valid.iter().zip(right.valid)).for_each(|((out, at), (a, b))| *out = at & a & b);
             if operation.is_trim() && out.as_row().count() > 0 {
                 self.notes.add_floats();
+                at.iter_mut().zip(out.valid.iter()).for_each(|(at, floats)| *at &= !floats);
             }
             operation.apply(out, other.values, swapped);
-            histogram::pairs(operation, (left, right), at, out, self.notes);
+            histogram::pairs(operation, (left, right), &mut at, out, self.notes);
         });
+        self.places.extend(is_pushed.then_some(place));
+        at
     }
 }
 

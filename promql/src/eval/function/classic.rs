@@ -40,10 +40,10 @@ pub(super) fn quantile(q: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Correc
     let correction = make_monotonic(buckets);
     let last = buckets.len() - 1;
     if last == 0 || buckets[last].count == 0.0 {
-        return (f64::NAN, None);
+        return (f64::NAN, correction);
     }
     let rank = q * buckets[last].count;
-    let at = buckets[..last].partition_point(|bucket| bucket.count < rank || bucket.count.is_nan() || rank.is_nan());
+    let at = first_reaching(&buckets[..last], rank);
     if at == last {
         return (buckets[last - 1].upper, correction);
     }
@@ -53,6 +53,17 @@ pub(super) fn quantile(q: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Correc
     let end = buckets[at].upper;
     let (start, below) = if at == 0 { (0.0, 0.0) } else { (buckets[at - 1].upper, buckets[at - 1].count) };
     (start + (end - start) * ((rank - below) / (buckets[at].count - below)), correction)
+}
+
+/// The first bucket whose count reaches `rank`. Counts of NaN break the order, so the result depends on which buckets are probed: these are
+/// the ones that Prometheus probes.
+fn first_reaching(buckets: &[Bucket], rank: f64) -> usize {
+    let (mut low, mut high) = (0, buckets.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        if buckets[middle].count >= rank { high = middle } else { low = middle + 1 }
+    }
+    low
 }
 
 /// The share of observations between two values.
@@ -68,7 +79,9 @@ pub(super) fn fraction(lower: f64, upper: f64, buckets: &mut Vec<Bucket>) -> f64
     if lower >= upper {
         return 0.0;
     }
-    (rank_of(upper, buckets, total) - rank_of(lower, buckets, total)) / total
+    // Counts that are not monotonic can put a rank above the total.
+    let [lower, upper] = [lower, upper].map(|bound| rank_of(bound, buckets, total)).map(|rank| if rank > total { total } else { rank });
+    (upper - lower) / total
 }
 
 /// How many observations lie below `bound`, by linear interpolation within its bucket.

@@ -2,7 +2,7 @@
 
 use super::classic::{self, Bucket, Correction};
 use super::label::invalid_name;
-use super::map_rows;
+use super::map_series;
 use super::native::{self, NanEffect};
 use crate::annotations::MonotonicityFix;
 use crate::ast::Span;
@@ -13,7 +13,7 @@ use crate::eval::labels::{drop_name, join_equal};
 use crate::eval::{Evaluator, Sink};
 use crate::plan::NodeId;
 use model::histogram::FloatHistogram;
-use model::labels::quote;
+use model::labels::{METRIC_NAME, quote};
 use model::{Labels, LabelsBuilder};
 use std::collections::{BTreeSet, HashMap};
 
@@ -61,7 +61,12 @@ impl Statistic {
 
 /// Streams a statistic of the native histograms of a vector; floats are ignored.
 pub(crate) fn statistic<'p>(evaluator: &mut Evaluator<'p>, input: NodeId, of: Statistic, sink: Sink<'_, 'p>) -> Result<(), EvalError> {
-    map_rows(evaluator, input, sink, |_, row| {
+    // Unlike other functions, these keep `__type__` and `__unit__` unless the removal of names is delayed.
+    let rename = |meta: &mut SeriesMeta, delayed: bool| match delayed {
+        true => meta.drop_name = true,
+        false => meta.labels = meta.labels.filtered(|name| name != METRIC_NAME),
+    };
+    map_series(evaluator, input, sink, rename, |_, row| {
         row.valid.fill(0);
         for (step, histogram) in std::mem::take(row.histograms) {
             row.set(step, of.of(&histogram));
@@ -152,7 +157,7 @@ pub(crate) fn quantiles<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], sink
 
 /// As OpenMetrics writes floats: never without a point or an exponent.
 fn open_metrics_float(value: f64) -> String {
-    let text = model::number::DisplayGeneral(value).to_string();
+    let text = model::number::DisplayGeneral(if value == 0.0 { 0.0 } else { value }).to_string();
     if value.is_finite() && !text.contains(['.', 'e']) { format!("{text}.0") } else { text }
 }
 
@@ -194,7 +199,7 @@ impl Histograms {
             rivals.push((number, *row));
             let has_bucket = |step: usize| classics[number].buckets.iter().any(|(_, bucket)| block.row(*bucket).get(step).is_some());
             if block.row(*row).histograms.iter().any(|(step, _)| has_bucket(*step)) {
-                let name = of_metric(labels.metric_name());
+                let name = of_metric(labels, delayed);
                 evaluator.annotations.warn(node.span, format!("vector contains a mix of classic and native histograms{name}"));
             }
         }
@@ -206,6 +211,17 @@ impl Histograms {
     fn measure(&self, evaluator: &mut Evaluator<'_>, measure: Measure<'_>) -> Result<Block, EvalError> {
         let rows = self.classics.len() + self.natives.len();
         let mut result = Block::reserved(self.block.steps(), rows, evaluator.budget)?;
+        for row in &self.natives {
+            evaluator.budget.check()?;
+            let mut meta = self.block.series[*row].clone();
+            let name = of_metric(&meta.labels, self.delayed);
+            drop_name(&mut meta, self.delayed);
+            let mut effects = Vec::new();
+            result.push_with(meta, |out| effects = self.measure_native(*row, measure, out));
+            for effect in effects {
+                evaluator.annotations.info(self.span, format!("{}{name}", effect.text()));
+            }
+        }
         for (number, classic) in self.classics.iter().enumerate() {
             evaluator.budget.check()?;
             let mut fix = None;
@@ -213,17 +229,6 @@ impl Histograms {
             if let Some(fix) = fix {
                 let name = if self.delayed { classic.metric_name.as_str() } else { "" };
                 evaluator.annotations.info_monotonicity(self.span, name, fix);
-            }
-        }
-        for row in &self.natives {
-            evaluator.budget.check()?;
-            let mut meta = self.block.series[*row].clone();
-            let name = if self.delayed { of_metric(meta.labels.metric_name()) } else { String::new() };
-            drop_name(&mut meta, self.delayed);
-            let mut effects = Vec::new();
-            result.push_with(meta, |out| effects = self.measure_native(*row, measure, out));
-            for effect in effects {
-                evaluator.annotations.info(self.span, format!("{}{name}", effect.text()));
             }
         }
         Ok(result)
@@ -283,7 +288,8 @@ fn add_bucket(
     let name = meta.labels.metric_name();
     let bound = meta.labels.get(BUCKET_LABEL).unwrap_or("");
     let Ok(upper) = model::number::parse_float(bound) else {
-        let text = format!("bucket label \"le\" is missing or has a malformed value of {}{}", quote(bound), of_metric(name));
+        let name = of_metric(&meta.labels, evaluator.plan.params.delayed_name_removal);
+        let text = format!("bucket label \"le\" is missing or has a malformed value of {}{name}", quote(bound));
         evaluator.annotations.warn(span, text);
         return;
     };
@@ -297,7 +303,8 @@ fn add_bucket(
     classics[number].buckets.push((upper, row));
 }
 
-/// What annotations add to their texts if there is a name.
-fn of_metric(name: &str) -> String {
-    if name.is_empty() { String::new() } else { format!(" for metric name {}", quote(name)) }
+/// What annotations add to their texts if there is a name and its removal is delayed.
+fn of_metric(labels: &Labels, delayed: bool) -> String {
+    let name = labels.metric_name();
+    if name.is_empty() || !delayed { String::new() } else { format!(" for metric name {}", quote(name)) }
 }

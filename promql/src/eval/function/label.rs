@@ -6,7 +6,7 @@ use crate::eval::labels::join_equal;
 use crate::eval::{Evaluator, Sink};
 use crate::plan::NodeId;
 use model::labels::{METRIC_NAME, quote};
-use model::regex::Regex;
+use model::regex::{Regex, RegexError};
 use model::{Labels, LabelsBuilder};
 
 /// A label name given as a string; any UTF-8 text but the empty one is one.
@@ -22,7 +22,10 @@ fn label_name(bytes: Vec<u8>, refuse: impl Fn(String) -> EvalError) -> Result<St
 pub(crate) fn replace<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], sink: Sink<'_, 'p>) -> Result<(), EvalError> {
     let text = |evaluator: &Evaluator<'_>, at: usize| String::from_utf8_lossy(&evaluator.string(args[at])).into_owned();
     let pattern = text(evaluator, 4);
-    let regex = Regex::anchored(&pattern).map_err(|_| EvalError::InvalidPattern(pattern))?;
+    let regex = Regex::anchored(&pattern).and_then(Regex::with_groups).map_err(|error| match error {
+        RegexError::TooLong { .. } | RegexError::TooLarge => EvalError::OversizedPattern(error),
+        RegexError::Syntax(_) | RegexError::Unsupported { .. } => EvalError::InvalidPattern(pattern),
+    })?;
     let destination = label_name(evaluator.string(args[1]), EvalError::InvalidReplaceDestination)?;
     let (replacement, source) = (text(evaluator, 2), text(evaluator, 3));
     relabel(evaluator, args[0], sink, &destination, |labels| regex.expand(labels.get(&source).unwrap_or(""), &replacement))
@@ -30,12 +33,12 @@ pub(crate) fn replace<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], sink: 
 
 /// `label_join(v, destination, separator, source, …)`.
 pub(crate) fn join<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], sink: Sink<'_, 'p>) -> Result<(), EvalError> {
-    let destination = label_name(evaluator.string(args[1]), EvalError::InvalidJoinDestination)?;
     let separator = String::from_utf8_lossy(&evaluator.string(args[2])).into_owned();
     let mut sources = Vec::new();
     for arg in &args[3..] {
         sources.push(label_name(evaluator.string(*arg), EvalError::InvalidJoinSource)?);
     }
+    let destination = label_name(evaluator.string(args[1]), EvalError::InvalidJoinDestination)?;
     relabel(evaluator, args[0], sink, &destination, |labels| {
         let values: Vec<&str> = sources.iter().map(|name| labels.get(name).unwrap_or("")).collect();
         Some(values.join(&separator))
@@ -50,7 +53,7 @@ fn relabel<'p>(
     destination: &str,
     value: impl Fn(&Labels) -> Option<String>,
 ) -> Result<(), EvalError> {
-    let mut block = evaluator.vector(input)?;
+    let mut block = if evaluator.is_ordered(input) { evaluator.vector_in_order(input)? } else { evaluator.vector(input)? };
     for meta in &mut block.series {
         let Some(new) = value(&meta.labels) else { continue };
         let mut builder = LabelsBuilder::from_labels(&meta.labels);

@@ -140,7 +140,7 @@ fn rank_within(bucket: &Bucket, value: f64, rank: f64, is_even: bool) -> f64 {
         // Nothing is interpolated in buckets without end: one counts with neither of its ends, the other with both.
         return match bucket.lower == f64::NEG_INFINITY {
             true => bucket.count,
-            false => rank + bucket.count * (value - bucket.lower) / (bucket.upper - bucket.lower),
+            false => rank + bucket.count * ((value - bucket.lower) / (bucket.upper - bucket.lower)),
         };
     }
     let [log_lower, log_upper, log_value] = [bucket.lower, bucket.upper, value].map(|v| v.abs().log2());

@@ -1,13 +1,12 @@
 //! `sort`, `sort_desc` and `sort_by_label`: orders of an instant vector. Range results are ordered by labels anyway.
 
-use crate::budget::Budget;
 use crate::error::EvalError;
-use crate::eval::block::Block;
+use crate::eval::order::{self, sorted};
 use crate::eval::{Evaluator, Sink};
 use crate::plan::{Node, NodeId};
 use std::cmp::Ordering;
 
-/// `sort` and `sort_desc`; NaN comes last in both, histograms are left out. Labels decide between equals.
+/// `sort` and `sort_desc`; NaN comes last in both, histograms are left out. Equal values keep the order of the input.
 pub(crate) fn by_value<'p>(
     evaluator: &mut Evaluator<'p>,
     node: &Node,
@@ -15,18 +14,18 @@ pub(crate) fn by_value<'p>(
     descending: bool,
     sink: Sink<'_, 'p>,
 ) -> Result<(), EvalError> {
-    let mut block = evaluator.vector(input)?;
+    let has_effect = order::applies(evaluator.plan, node);
+    let mut block = if has_effect { evaluator.vector_in_order(input)? } else { evaluator.vector(input)? };
     // What has no number has no place in the order.
     block.clear_histograms();
-    if is_range_query(evaluator, node) {
+    if !has_effect {
         return sink(evaluator, block);
     }
     let value = |i: usize| block.row(i).get(0).unwrap_or(f64::NAN);
-    let sorted = reordered(&block, evaluator.budget, |a, b| {
+    let sorted = sorted(&block, evaluator.budget, |a, b| {
         let (left, right) = (value(a), value(b));
         let order = if descending { right.partial_cmp(&left) } else { left.partial_cmp(&right) };
-        let order = order.unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()));
-        order.then_with(|| block.series[a].labels.cmp(&block.series[b].labels))
+        order.unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()))
     })?;
     sink(evaluator, sorted)
 }
@@ -41,33 +40,16 @@ pub(crate) fn by_label<'p>(
 ) -> Result<(), EvalError> {
     let names: Vec<String> = args[1..].iter().map(|arg| String::from_utf8_lossy(&evaluator.string(*arg)).into_owned()).collect();
     let block = evaluator.vector(args[0])?;
-    if is_range_query(evaluator, node) {
+    if !order::applies(evaluator.plan, node) {
         return sink(evaluator, block);
     }
-    let sorted = reordered(&block, evaluator.budget, |a, b| {
+    let sorted = sorted(&block, evaluator.budget, |a, b| {
         let (a, b) = (&block.series[a].labels, &block.series[b].labels);
         let by_names = names.iter().map(|name| natural(a.get(name).unwrap_or(""), b.get(name).unwrap_or("")));
         let order = by_names.fold(Ordering::Equal, Ordering::then).then_with(|| a.cmp(b));
         if descending { order.reverse() } else { order }
     })?;
     sink(evaluator, sorted)
-}
-
-fn is_range_query(evaluator: &mut Evaluator<'_>, node: &Node) -> bool {
-    if evaluator.plan.params.step_ms == 0 {
-        return false;
-    }
-    let text = "sort is ineffective for range queries since results are always ordered by labels";
-    evaluator.annotations.warn(node.span, text);
-    true
-}
-
-fn reordered(block: &Block, budget: &Budget, compare: impl Fn(usize, usize) -> Ordering) -> Result<Block, EvalError> {
-    let mut order: Vec<usize> = (0..block.len()).collect();
-    order.sort_by(|a, b| compare(*a, *b));
-    let mut sorted = Block::reserved(block.steps(), block.len(), budget)?;
-    order.iter().for_each(|i| sorted.push(block.series[*i].clone(), block.row(*i)));
-    Ok(sorted)
 }
 
 /// Compares texts piece by piece: runs of digits as numbers, all else byte by byte.

@@ -11,6 +11,7 @@ use super::window::Samples;
 use super::{RangeCall, RangeFunction};
 use crate::eval::block::RowMut;
 use crate::source::HistogramSample;
+use model::histogram::FloatHistogram;
 use model::labels::quote;
 use std::ops::Range;
 
@@ -44,7 +45,7 @@ impl RangeCall<'_> {
             F::Changes => self.count_pairs(samples, row, |previous, current| match (previous, current) {
                 (Of::Float(_), Of::Float(at)) => is_change(samples, at),
                 (Of::Histogram(before), Of::Histogram(at)) => {
-                    !samples.histograms[at].histogram.equals(&samples.histograms[before].histogram)
+                    !is_equal(&samples.histograms[at].histogram, &samples.histograms[before].histogram)
                 }
                 _ => true,
             }),
@@ -135,4 +136,14 @@ fn in_order(samples: Samples<'_>) -> Vec<(i64, Of)> {
 fn is_histogram_reset(previous: &HistogramSample, current: &HistogramSample) -> bool {
     is_start_reset((previous.start_ms, previous.timestamp_ms), (current.start_ms, current.timestamp_ms))
         || current.histogram.detect_reset(&previous.histogram)
+}
+
+/// Whether both are the same but for empty buckets.
+pub(crate) fn is_equal(left: &FloatHistogram, right: &FloatHistogram) -> bool {
+    let compact = |h: &FloatHistogram| {
+        let mut copy = h.clone();
+        copy.compact(0);
+        copy
+    };
+    left.count.to_bits() == right.count.to_bits() && (left.equals(right) || compact(left).equals(&compact(right)))
 }

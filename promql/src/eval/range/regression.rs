@@ -53,14 +53,10 @@ pub(crate) fn predict_linear(samples: Samples<'_>, windows: &Windows, seconds: &
 }
 
 /// Checks the factors of `double_exponential_smoothing`.
-pub(crate) fn check_factors(smoothing: impl Iterator<Item = f64>, trend: impl Iterator<Item = f64>) -> Result<(), EvalError> {
-    let outside = |value: &f64| *value <= 0.0 || *value >= 1.0;
-    for (sf, tf) in smoothing.zip(trend) {
-        if outside(&sf) {
-            return Err(EvalError::InvalidFactor { factor: "smoothing", symbol: "sf", value: sf });
-        }
-        if outside(&tf) {
-            return Err(EvalError::InvalidFactor { factor: "trend", symbol: "tf", value: tf });
+pub(crate) fn check_factors(smoothing: f64, trend: f64) -> Result<(), EvalError> {
+    for (factor, symbol, value) in [("smoothing", "sf", smoothing), ("trend", "tf", trend)] {
+        if value <= 0.0 || value >= 1.0 {
+            return Err(EvalError::InvalidFactor { factor, symbol, value });
         }
     }
     Ok(())

@@ -4,11 +4,10 @@ use super::{FragmentError, malformed};
 use crate::ast::{AggregateOp, BinaryOp, ValueType};
 use crate::eval::function::Function;
 use crate::functions;
+use crate::plan::chain::{NODES_MAX, SEGMENT_OPERATORS};
 use crate::plan::fragment::{Export, Fragment};
 use crate::plan::{Node, NodeId, NodeKind, Plan, RangeInput, pushdown};
 
-/// Operators of a fragment, at most.
-const NODES_MAX: usize = 20_000;
 /// Levels of operators; the planner's limit and what folding adds.
 const DEPTH_MAX: usize = 1_100;
 
@@ -18,24 +17,20 @@ pub(super) fn check(fragment: &Fragment) -> Result<(), FragmentError> {
     if plan.nodes.len() > NODES_MAX || fragment.exports.len() > NODES_MAX {
         return Err(malformed("too many operators"));
     }
-    let mut depths = Vec::with_capacity(plan.nodes.len());
     for (number, node) in plan.nodes.iter().enumerate() {
-        let mut depth = 0;
-        for child in node.kind.children() {
-            // Children come first, so there are no circles.
-            let below = (child.0 as usize) < number;
-            depth = depth.max(*depths.get(child.0 as usize).filter(|_| below).ok_or_else(|| malformed("operand after its operator"))?);
+        // Children come first, so there are no circles.
+        if node.kind.children().iter().any(|child| child.0 as usize >= number) {
+            return Err(malformed("operand after its operator"));
         }
-        if depth >= DEPTH_MAX {
-            return Err(malformed("operators nest too deep"));
-        }
-        depths.push(depth + 1);
         if node.grid.step_ms < 1 || u32::try_from(node.grid.steps).is_err() {
             return Err(malformed("impossible times"));
         }
         if !fits(plan, node) {
             return Err(malformed(format!("operator {number} does not fit its operands")));
         }
+    }
+    if plan.depth(SEGMENT_OPERATORS) > DEPTH_MAX {
+        return Err(malformed("operators nest too deep"));
     }
     if fragment.exports.iter().all(|export| can_be_sent(plan, *export)) { Ok(()) } else { Err(malformed("result that cannot be sent")) }
 }

@@ -25,9 +25,7 @@ const QUERIES: [&str; 18] = [
 ];
 
 fn fragment(query: &str) -> Fragment {
-    let all =
-        Options { experimental_functions: true, duration_expressions: true, extended_range_selectors: true, binop_fill_modifiers: true };
-    let expr = parse_with(query, all).expect(query);
+    let expr = parse_with(query, Options::ALL).expect(query);
     let times = if matches!(query, "m[5m]" | "topk(3, m @ 5) or bottomk(time() / 100, -m)") || query.starts_with('"') {
         QueryParams::instant(50)
     } else {
@@ -62,7 +60,7 @@ fn a_common_label_travels_and_only_fragments_with_one_are_of_the_newer_version()
         let plain = fragment(query);
         assert_eq!(version(&plain), VERSION_PLAIN, "{query}");
         let Some(labelled) = plain.labelled("team", "a") else { continue };
-        assert_eq!(version(&labelled), VERSION, "{query}");
+        assert_eq!(version(&labelled), VERSION_LABELLED, "{query}");
         assert_eq!(Fragment::decode(&labelled.encode()).expect(query).label, labelled.label, "{query}");
     }
     assert!(fragment("m{team=\"b\"}").labelled("team", "a").is_none(), "no read finds a series");
@@ -114,5 +112,16 @@ proptest! {
             let budget = crate::budget::Budget::new(1_000_000, 1 << 24);
             let _ = read.execute(&source, &budget, &mut |_| Ok(()));
         }
+    }
+}
+
+#[test]
+fn only_chains_that_older_nodes_cannot_evaluate_have_the_newest_version() {
+    for (operators, version) in [(499, VERSION_PLAIN), (500, VERSION), (5_000, VERSION)] {
+        let expr = crate::parse(&format!("m{}", " + m".repeat(operators))).unwrap();
+        let plan = Plan::new(&expr, QueryParams::instant(0)).unwrap();
+        let encoded = Fragment { plan: Arc::new(plan), exports: Vec::new(), label: None }.encode();
+        assert_eq!(WireFragment::decode(&encoded[..]).unwrap().version, version, "{operators}");
+        assert!(Fragment::decode(&encoded).is_ok());
     }
 }

@@ -40,7 +40,7 @@ impl RangeCall<'_> {
             _ if !times.is_empty() => {
                 let name = quote(self.labels.metric_name());
                 let text = format!("ignored histograms in a range containing both floats and histograms for metric name {name}");
-                self.annotations.info(self.span, text);
+                self.annotations.info(self.first_span, text);
             }
             _ => {}
         }
@@ -48,18 +48,19 @@ impl RangeCall<'_> {
 
     /// The sum or mean of histograms.
     fn total(&mut self, histograms: &[HistogramSample]) -> Option<FloatHistogram> {
+        let all: Vec<&FloatHistogram> = histograms.iter().map(|h| &*h.histogram).collect();
+        let mut reconciled = false;
+        let result = if self.function == RangeFunction::Sum { sum(&all, &mut reconciled) } else { mean(&all, &mut reconciled) };
+        if result.is_err() {
+            self.warn_mixed_schemas();
+            return None;
+        }
         let has = |hint: CounterResetHint| histograms.iter().any(|h| h.histogram.counter_reset_hint == hint);
         if has(CounterResetHint::Reset) && has(CounterResetHint::NotReset) {
             self.annotations.warn(self.span, collision_text("aggregation"));
         }
-        let all: Vec<&FloatHistogram> = histograms.iter().map(|h| &*h.histogram).collect();
-        let mut reconciled = false;
-        let result = if self.function == RangeFunction::Sum { sum(&all, &mut reconciled) } else { mean(&all, &mut reconciled) };
         if reconciled {
             self.info_reconciled("aggregation");
-        }
-        if result.is_err() {
-            self.warn_mixed_schemas();
         }
         result.ok()
     }

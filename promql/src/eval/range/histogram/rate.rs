@@ -135,6 +135,9 @@ impl RangeCall<'_> {
         let is_custom = base.uses_custom_buckets();
         let (first, last) = (&within[0].histogram, &within[within.len() - 1].histogram);
         if last.uses_custom_buckets() != is_custom {
+            if self.function != RangeFunction::Delta && (is_gauge(first) || is_gauge(last)) {
+                self.warn_not_counter();
+            }
             return false;
         }
         if self.function == RangeFunction::Delta {
