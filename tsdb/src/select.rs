@@ -222,6 +222,11 @@ fn keep<S: Source + ?Sized>(source: &S, matcher: &Matcher, about: &About<'_>, am
     Ok(())
 }
 
+/// Members of a set that are always looked up one by one.
+const LOOKUPS_MAX: usize = 256;
+/// Values that a scan passes in the time of one look-up, which reads two pages of a segment. A larger set takes one scan if that is cheaper.
+const VALUES_PER_LOOKUP: u64 = 16;
+
 /// Hands over the values that tell about a matcher.
 fn each_about<S: Source + ?Sized>(source: &S, matcher: &Matcher, about: &About<'_>, each: Visit<'_>) -> Result<(), S::Error> {
     let name = matcher.name.as_str();
@@ -229,6 +234,10 @@ fn each_about<S: Source + ?Sized>(source: &S, matcher: &Matcher, about: &About<'
         About::Nothing => Ok(()),
         About::All => source.visit(name, Values::ALL, each),
         About::One(value) => source.visit(name, Values::One(value), each),
+        About::Set(set) if set.len() > LOOKUPS_MAX && source.value_count(name) <= set.len() as u64 * VALUES_PER_LOOKUP => {
+            let keep = |value: &str| set.binary_search_by(|member| member.as_str().cmp(value)).is_ok();
+            source.visit(name, Values::Where { prefix: matcher.regex().map_or("", Regex::prefix), keep: &keep }, each)
+        }
         About::Set(set) => set.iter().try_for_each(|value| source.visit(name, Values::One(value), each)),
         About::Pattern { prefix, finds } => {
             let keep = |value: &str| matcher.regex().is_some_and(|regex: &Regex| regex.is_match(value)) == finds;

@@ -78,3 +78,16 @@ proptest! {
         prop_assert_eq!(found, expected);
     }
 }
+
+#[test]
+fn a_large_set_selects_the_same_by_scan_and_by_look_ups() {
+    let members: Vec<String> = (0..300).map(|i| format!("pod-{}", 2 * i)).collect();
+    for values in [500, 5_000] {
+        let series = (0..values).map(|i| Labels::from_pairs([("x", format!("pod-{i}").as_str())])).collect();
+        let source = Model { all: (0..values).collect(), series };
+        let found = |op| select(&source, &[Matcher::new("x", op, members.join("|")).unwrap()]).unwrap();
+        let expected: RoaringBitmap = (0..values.min(600)).step_by(2).collect();
+        assert_eq!(found(MatchOp::Regex), expected);
+        assert_eq!(found(MatchOp::NotRegex), &source.all - expected);
+    }
+}
