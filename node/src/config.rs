@@ -242,12 +242,22 @@ pub struct QueryConfig {
     pub max_concurrency: usize,
     /// Samples that one query may hold in memory; at least 1.
     pub max_samples: usize,
+    /// The longest query and regular expression that requests to this node may hold. Replicated data is not subject to them.
+    pub lengths: promql::Limits,
     /// Bytes of results that are kept; 0 keeps none.
     pub cache_bytes: u64,
     /// Results of queries whose evaluation took less than this are not kept.
     pub cache_min_time: Duration,
     /// Experimental parts of the language that are turned on.
     pub features: QueryFeatures,
+}
+
+impl QueryConfig {
+    /// What the parser accepts.
+    #[must_use]
+    pub fn parser_options(&self) -> promql::Options {
+        promql::Options { limits: self.lengths, ..self.features.parser_options() }
+    }
 }
 
 /// Own metrics in the workspace `system`.

@@ -30,6 +30,9 @@ pub const LEVEL: u32 = LEVEL_VOTERS;
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
 
+/// From this level on, deletes and relabel rules may hold regular expressions of more than 4 KiB, and relabel rules may exceed 64 KiB.
+pub const LEVEL_LONG_PATTERNS: u32 = 8;
+
 /// The level from which on workspaces have what [`service`] describes.
 pub const LEVEL_SERVICE: u32 = 2;
 

@@ -22,6 +22,7 @@ pub mod frames;
 pub mod frontend;
 pub mod log;
 pub mod pace;
+pub mod parse;
 pub mod result;
 pub mod scatter;
 pub mod storage;

@@ -58,6 +58,7 @@ impl QueryFeatures {
             duration_expressions: true,
             extended_range_selectors: self.extended_range_selectors,
             binop_fill_modifiers: self.binop_fill_modifiers,
+            limits: promql::Limits::DEFAULT,
         }
     }
 }

@@ -158,6 +158,10 @@ fn read(reader: &mut Reader<'_>) -> Config {
             lookback_delta: reader.read(&s::QUERY_LOOKBACK_DELTA, value::positive_duration),
             max_concurrency: reader.read(&s::QUERY_MAX_CONCURRENCY, value::count),
             max_samples: reader.read(&s::QUERY_MAX_SAMPLES, value::count),
+            lengths: promql::Limits {
+                query_bytes: reader.read(&s::QUERY_MAX_LENGTH, |text| value::length(text, model::limits::QUERY_BYTES_MAX)),
+                regex_bytes: reader.read(&s::QUERY_MAX_REGEX_LENGTH, |text| value::length(text, model::limits::REGEX_BYTES_MAX)),
+            },
             cache_bytes: reader.read(&s::QUERY_CACHE, value::bytes),
             cache_min_time: reader.read(&s::QUERY_CACHE_MIN_TIME, value::duration),
             features: reader.read(&s::QUERY_ENABLE_FEATURE, |text| QueryFeatures::parse(text).map_err(ValueError::Feature)),

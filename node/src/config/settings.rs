@@ -116,6 +116,8 @@ settings! {
     QUERY_LOOKBACK_DELTA = "query.lookback_delta", "query.lookback-delta", "DURATION", "5m", "How old the newest sample of a series may be for an instant selector to return it.";
     QUERY_MAX_CONCURRENCY = "query.max_concurrency", "query.max-concurrency", "N", "20", "Queries that this node evaluates at once.";
     QUERY_MAX_SAMPLES = "query.max_samples", "query.max-samples", "N", "50000000", "Samples that one query may hold in memory.";
+    QUERY_MAX_LENGTH = "query.max_length", "query.max-length", "BYTES", "512KiB", "Longest query or match[] selector that this node accepts, at most 1MiB.";
+    QUERY_MAX_REGEX_LENGTH = "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Longest regular expression that this node accepts in a query, a match[] selector or a relabel rule, at most 1MiB.";
     QUERY_CACHE = "query.cache", "query.cache", "BYTES", "128MiB", "Memory for results of range queries, out of storage.memory and at most a sixteenth of it; 0 turns the cache off.";
     QUERY_CACHE_MIN_TIME = "query.cache_min_time", "query.cache-min-time", "DURATION", "1ms", "Results of range queries whose evaluation took less than this are not kept.";
     QUERY_ENABLE_FEATURE = "query.enable_feature", "enable-feature", "A,B,C", "", "Experimental parts of PromQL, named as Prometheus names them: promql-experimental-functions, promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal, promql-per-step-stats, use-start-timestamps, type-and-unit-labels.";

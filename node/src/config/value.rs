@@ -40,6 +40,14 @@ pub enum ValueError {
         /// Smallest size.
         min: &'static str,
     },
+    /// A length of 0 or above the limit.
+    #[error("{text:?} is not between 1 and {bytes_max} bytes")]
+    Length {
+        /// The text.
+        text: String,
+        /// The limit.
+        bytes_max: usize,
+    },
     /// Too frequent or too rare heartbeats.
     #[error("{text:?} is not between 50ms and 5s")]
     Heartbeat {
@@ -196,6 +204,12 @@ pub(super) fn memory(text: &str) -> Result<u64, ValueError> {
         size if size < MEMORY_BYTES_MIN => Err(ValueError::TooSmall { text: text.to_owned(), min: "64MiB" }),
         size => Ok(size),
     }
+}
+
+/// Reads a length from 1 to `bytes_max` bytes.
+pub(super) fn length(text: &str, bytes_max: usize) -> Result<usize, ValueError> {
+    let length = usize::try_from(bytes(text)?).ok().filter(|length| (1..=bytes_max).contains(length));
+    length.ok_or_else(|| ValueError::Length { text: text.to_owned(), bytes_max })
 }
 
 /// Least memory that storage can work with.

@@ -1,13 +1,15 @@
 //! Prometheus's `admin/tsdb`: deletes, and rewriting what they touch. Off unless `web.enable_admin_api` is set.
 
 use super::error::{ApiError, ErrorType};
+use super::limits_api::ensure_level;
 use super::params::Params;
 use crate::cluster::admin::{self, AdminError};
+use crate::meta::LEVEL_LONG_PATTERNS;
 use crate::meta::state::WorkspaceRecord;
 use crate::node::Node;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use model::Matcher;
+use model::limits::SHORT_REGEX_BYTES_MAX;
 use std::sync::Arc;
 
 /// Deletes what the series that match any of `match[]` hold between `start` and `end`, both included; by default all of time.
@@ -18,8 +20,10 @@ pub async fn delete_series(node: &Arc<Node>, workspace: &WorkspaceRecord, params
     ensure_enabled(node)?;
     let selectors = params.required_matches()?;
     let (start_ms, end_ms) = params.interval()?;
-    let parse = |text| promql::parse_selector(text).map_err(|e| ApiError::invalid_parameter("match[]", e));
-    let matcher_sets: Vec<Vec<Matcher>> = selectors.into_iter().map(parse).collect::<Result<_, _>>()?;
+    let matcher_sets = super::query_api::matcher_sets(node, &selectors).await?;
+    if matcher_sets.iter().flatten().any(|matcher| matcher.regex().is_some() && matcher.value.len() > SHORT_REGEX_BYTES_MAX) {
+        ensure_level(node, LEVEL_LONG_PATTERNS)?;
+    }
     admin::delete_series(node, &workspace.id, start_ms, end_ms, &matcher_sets).await.map_err(api_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

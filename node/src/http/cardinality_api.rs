@@ -48,7 +48,7 @@ impl Asked {
                 limit.ok_or_else(|| ApiError::invalid_parameter("limit", "0 to 500"))?
             }
         };
-        Ok(Self { matchers: selector(params)?, since_ms, limit })
+        Ok(Self { matchers: selector(node, params)?, since_ms, limit })
     }
 
     /// Counts over all shards; of one label, only the series that have it.
@@ -79,10 +79,12 @@ async fn read(node: &Node, workspace: &WorkspaceRecord, spec: ReadSpec) -> Resul
     scatter(node, workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)
 }
 
-fn selector(params: &Params) -> Result<Vec<Matcher>, ApiError> {
+fn selector(node: &Node, params: &Params) -> Result<Vec<Matcher>, ApiError> {
     match params.get("selector") {
         "" => Ok(Vec::new()),
-        text => promql::parse_selector(text).map_err(|e| ApiError::invalid_parameter("selector", e)),
+        text => promql::parse_selectors(&[text], node.config.query.lengths)
+            .map(|sets| sets.concat())
+            .map_err(|e| ApiError::invalid_parameter("selector", e)),
     }
 }
 
@@ -144,7 +146,7 @@ fn answer(body: &Value) -> Result<Response, ApiError> {
 /// # Errors
 /// As [`label_names`]; also 400 without `selector`.
 pub async fn active_series(node: &Node, workspace: &WorkspaceRecord, params: &Params) -> Result<Response, ApiError> {
-    let matchers = selector(params)?;
+    let matchers = selector(node, params)?;
     if matchers.is_empty() {
         return Err(ApiError::bad_data("missing 'selector' parameter"));
     }

@@ -26,8 +26,8 @@ pub async fn query_exemplars(node: &Node, workspaces: &Federation, params: &Para
     if end_ms < start_ms {
         return Err(ApiError::bad_data("end timestamp must not be before start timestamp"));
     }
-    let options = node.config.query.features.parser_options();
-    let expr = promql::parse_with(checked_query(params)?, options).map_err(ApiError::bad_data)?;
+    let options = node.config.query.parser_options();
+    let expr = promql::parse_with(checked_query(node, params)?, options).map_err(ApiError::bad_data)?;
     let matcher_sets = selectors(&expr);
     if matcher_sets.is_empty() {
         return Ok(StatusCode::NO_CONTENT.into_response());

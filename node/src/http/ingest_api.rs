@@ -12,12 +12,13 @@ use super::routes::Endpoint;
 use crate::cluster::operator::{newest, propose};
 use crate::ingest::admit::AdmitLimits;
 use crate::ingest::relabel::Relabel;
+use crate::ingest::relabel::compile::{are_long, check_lengths};
 use crate::ingest::relabel::dry_run::try_on;
 use crate::limits::series::ACTIVE_MS;
 use crate::meta::ingest::{IngestRecord, RelabelRule};
 use crate::meta::service::ServiceCommand;
 use crate::meta::state::WorkspaceRecord;
-use crate::meta::{LEVEL_QUOTAS, MetaCommand, MetaResponse};
+use crate::meta::{LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, MetaCommand, MetaResponse};
 use crate::node::Node;
 use crate::query::CancelOnDrop;
 use crate::query::admit::Reads;
@@ -56,12 +57,16 @@ pub async fn answer(node: &Node, endpoint: Endpoint, id: &str, request: Request<
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     let rules = parse(&body, is_json)?;
     let written = rules.write_relabel_configs.clone();
+    check_lengths(&written, node.config.query.lengths.regex_bytes).map_err(ApiError::bad_data)?;
     // Patterns may take a while.
     let relabel = node.compute(move || Relabel::new(&written)).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     ensure_level(node, LEVEL_QUOTAS)?;
     if endpoint == Endpoint::TryIngestRules {
         let workspace = node.meta.workspace(id).ok_or_else(missing)?;
         return try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await;
+    }
+    if are_long(&rules.write_relabel_configs) {
+        ensure_level(node, LEVEL_LONG_PATTERNS)?;
     }
     let now_ms = node.time.now().map_err(unavailable)?;
     let command = ServiceCommand::PutIngestRules { rules };

@@ -10,7 +10,7 @@ use crate::query::CancelOnDrop;
 use crate::query::federation::{Federation, Member, WORKSPACE_LABEL};
 use crate::query::fragment_service::{Found, ReadKind, ReadSpec};
 use axum::response::Response;
-use model::{Labels, Matcher};
+use model::Labels;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
@@ -88,10 +88,7 @@ async fn read<'w>(
     limit: Option<usize>,
 ) -> Result<Parts<'w>, ApiError> {
     let (start_ms, end_ms) = params.interval()?;
-    let matcher_sets: Vec<Vec<Matcher>> = params
-        .all("match[]")
-        .map(|text| promql::parse_selector(text).map_err(|e| ApiError::invalid_parameter("match[]", e)))
-        .collect::<Result<_, _>>()?;
+    let matcher_sets = super::query_api::matcher_sets(node, &params.all("match[]").collect::<Vec<_>>()).await?;
     // One more than asked for tells that there is more.
     let limit = limit.map(|l| l.saturating_add(1));
     let spec = ReadSpec { matcher_sets, limit, ..ReadSpec::new(kind, start_ms, end_ms) };

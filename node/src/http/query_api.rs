@@ -15,7 +15,7 @@ use crate::query::fragment_service::ReadError;
 use crate::query::frontend::{self, QueryRequest};
 use axum::http::HeaderValue;
 use axum::response::Response;
-use model::limits::QUERY_BYTES_MAX;
+use model::Matcher;
 use promql::error::EvalError;
 use promql::plan::QueryParams;
 use stats::{StatsLevel, Thresholds};
@@ -79,7 +79,7 @@ async fn answer(
     options: Options,
     asker: &Asker,
 ) -> Result<Response, ApiError> {
-    let text = checked_query(params)?;
+    let text = checked_query(node, params)?;
     let features = &node.config.query.features;
     let request = QueryRequest {
         text: text.into(),
@@ -130,13 +130,24 @@ async fn answer(
 ///
 /// # Errors
 /// 400 if it is.
-pub(super) fn checked_query(params: &Params) -> Result<&str, ApiError> {
-    let text = params.get("query");
-    if text.len() > QUERY_BYTES_MAX {
-        let cause = format!("query of {} bytes is longer than {QUERY_BYTES_MAX}", text.len());
+pub(super) fn checked_query<'p>(node: &Node, params: &'p Params) -> Result<&'p str, ApiError> {
+    let (text, bytes_max) = (params.get("query"), node.config.query.lengths.query_bytes);
+    if text.len() > bytes_max {
+        let cause = format!("query of {} bytes is longer than {bytes_max}", text.len());
         return Err(ApiError::invalid_parameter("query", cause));
     }
     Ok(text)
+}
+
+/// Parses the `match[]` selectors of a request.
+///
+/// # Errors
+/// 400 for a text that is not a selector or exceeds a limit.
+pub(super) async fn matcher_sets(node: &Node, selectors: &[&str]) -> Result<Vec<Vec<Matcher>>, ApiError> {
+    crate::query::parse::selectors(node, selectors).await.map_err(|error| match error {
+        QueryError::Parse(error) => ApiError::invalid_parameter("match[]", error),
+        other => api_error(other),
+    })
 }
 
 fn api_error(error: QueryError) -> ApiError {

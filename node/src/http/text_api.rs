@@ -34,6 +34,6 @@ pub fn parse_query(node: &Node, params: &Params) -> Result<Response, ApiError> {
 }
 
 fn parse(node: &Node, params: &Params) -> Result<Expr, ApiError> {
-    let options = node.config.query.features.parser_options();
-    promql::parse_with(checked_query(params)?, options).map_err(|e| ApiError::invalid_parameter("query", e))
+    let options = node.config.query.parser_options();
+    promql::parse_with(checked_query(node, params)?, options).map_err(|e| ApiError::invalid_parameter("query", e))
 }

@@ -79,7 +79,7 @@ pub struct Answer {
 pub async fn run(node: &Node, workspaces: &Federation, request: QueryRequest) -> Result<Answer, QueryError> {
     let began = Instant::now();
     charge(node, workspaces).await?;
-    let expr = promql::parse_cached(&request.text, node.config.query.features.parser_options(), &node.patterns)?;
+    let expr = super::parse::query(node, &request.text).await?;
     let plan = Plan::new(&expr, request.params)?;
     check_length(workspaces, &plan)?;
     let explained = request.explain.then(|| Distributed::new(plan.clone()).explain(&request.text));

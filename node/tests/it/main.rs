@@ -21,6 +21,7 @@ mod keys;
 mod large;
 mod limits;
 mod local;
+mod long_queries;
 mod members;
 mod oidc;
 mod query;

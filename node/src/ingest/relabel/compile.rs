@@ -2,15 +2,18 @@
 
 use super::Edited;
 use crate::meta::ingest::{Action, RelabelRule};
-use model::regex::{Regex, RegexError};
+use model::limits::SHORT_REGEX_BYTES_MAX;
+use model::regex::{Regex, RegexError, check_length};
 use std::borrow::Cow;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Rules of one workspace.
 pub const RULES_MAX: usize = 100;
 /// Bytes of all that is written in them.
-pub const RULES_BYTES_MAX: usize = 64 << 10;
-/// Bytes of one compiled pattern: every node keeps those of all workspaces.
+pub const RULES_BYTES_MAX: usize = 1 << 20;
+/// The same limit before feature level 8.
+const SHORT_RULES_BYTES_MAX: usize = 64 << 10;
+/// Bytes of one compiled short pattern: every node keeps those of all workspaces.
 const PROGRAM_BYTES_MAX: usize = 512 << 10;
 
 /// Why rules cannot be used.
@@ -99,6 +102,23 @@ pub(super) fn steps(rules: &[RelabelRule]) -> Result<Vec<Step>, RulesError> {
     rules.iter().enumerate().map(of).collect()
 }
 
+/// Checks new rules against this node's limit on regular expressions. Stored rules are not checked: another node may have accepted them.
+///
+/// # Errors
+/// The first rule whose pattern is too long.
+pub fn check_lengths(rules: &[RelabelRule], regex_bytes_max: usize) -> Result<(), RulesError> {
+    (1..).zip(rules).try_for_each(|(number, rule)| {
+        check_length(rule.regex.as_bytes(), regex_bytes_max).map_err(|error| RulesError::Rule { number, fault: error.into() })
+    })
+}
+
+/// Whether rules exceed what nodes before feature level 8 can compile.
+#[must_use]
+pub fn are_long(rules: &[RelabelRule]) -> bool {
+    rules.iter().any(|rule| rule.regex.len() > SHORT_REGEX_BYTES_MAX)
+        || rules.iter().map(RelabelRule::text_bytes).sum::<usize>() > SHORT_RULES_BYTES_MAX
+}
+
 /// Tells rules from others; 0 for none.
 pub(super) fn fingerprint(rules: &[RelabelRule]) -> u64 {
     if rules.is_empty() { 0 } else { serde_json::to_vec(rules).map_or(1, |written| xxh3_64(&written).max(1)) }
@@ -110,13 +130,15 @@ fn step(rule: &RelabelRule) -> Result<Step, Fault> {
     let (source, target) = (Source { labels: source_labels, separator }, target_label);
     // Compiled in any case, so that what is no pattern is refused.
     let regex = Regex::anchored_within(&regex, PROGRAM_BYTES_MAX)?;
+    // A short pattern is accepted as before feature level 8, and its groups are compiled on first use.
+    let with_groups = |regex: Regex| if rule.regex.len() > SHORT_REGEX_BYTES_MAX { regex.with_groups() } else { Ok(regex) };
     Ok(match action {
         Action::Keep | Action::Drop => Step::Match { source, regex, keeps: action == Action::Keep },
         Action::KeepEqual | Action::DropEqual => Step::Equal { source, target, keeps: action == Action::KeepEqual },
-        Action::Replace => Step::Replace { source, regex, target, replacement },
+        Action::Replace => Step::Replace { source, regex: with_groups(regex)?, target, replacement },
         Action::HashMod => Step::HashMod { source, target, modulus },
         Action::Lowercase | Action::Uppercase => Step::Case { source, target, is_upper: action == Action::Uppercase },
-        Action::LabelMap => Step::LabelMap { regex, replacement },
+        Action::LabelMap => Step::LabelMap { regex: with_groups(regex)?, replacement },
         Action::LabelDrop | Action::LabelKeep => Step::LabelNames { regex, keeps: action == Action::LabelKeep },
     })
 }

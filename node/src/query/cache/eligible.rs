@@ -5,7 +5,7 @@ use promql::ast::ValueType;
 use promql::ast::{Aggregate, AggregateOp, At, Binary, Duration, Expr, ExprKind, VectorSelector};
 
 /// Functions that look at the bounds of the query, or judge all of its series at once.
-const WHOLE_RANGE_FUNCTIONS: [&str; 6] = ["end", "info", "label_join", "label_replace", "range", "start"];
+const WHOLE_RANGE_FUNCTIONS: [&str; 7] = ["end", "info", "label_join", "label_replace", "range", "start", "step"];
 
 /// Levels of operators that are looked at; what nests deeper is simply not kept.
 const DEPTH_MAX: usize = 200;
