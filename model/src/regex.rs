@@ -123,9 +123,7 @@ impl Regex {
         let pattern_bytes = pattern.len();
         let is_long = pattern_bytes > SHORT_REGEX_BYTES_MAX;
         let translated = translate::translate(pattern)?;
-        if is_long && translated.costly_classes > size::COSTLY_CLASSES_MAX {
-            return Err(RegexError::TooLarge);
-        }
+
         let (shape, prefix, size) = if let Some(set) = plain::alternatives(pattern) {
             let prefix = literal::prefix_of_set(&set);
             (Shape::Set(set), prefix, Size::of_literals(pattern_bytes))

@@ -29,7 +29,8 @@
 //! | [`script`] | runs Prometheus's test scripts |
 //!
 //! A series has a plain column of floats and, beside it, a sparse list of native histograms; most series have floats alone and pay
-//! nothing for the others. Operators nest 500 deep at most, but chains (`a or b or …`) may be longer; a query's memory is bounded by its [`Budget`]. Within one series every
+//! nothing for the others. Operators nest 500 deep at most, but chains (`a or b or …`) may be longer; a query's
+//! memory is bounded by its [`Budget`]. Within one series every
 //! function keeps Prometheus's order of operations; sums over series are exact, so answers
 //! do not depend on how series are spread over shards.
 

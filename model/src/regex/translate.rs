@@ -1,6 +1,8 @@
 //! Rewrites an RE2 pattern for the `regex` crate, or refuses it with RE2's text.
 
 use super::RegexError;
+use super::size::COSTLY_CLASSES_MAX;
+use crate::limits::SHORT_REGEX_BYTES_MAX;
 use std::collections::HashSet;
 use std::fmt::Write as _;
 
@@ -163,6 +165,13 @@ impl<'a> Scanner<'a> {
             return Err(syntax("missing closing )", self.pattern));
         }
         Ok(())
+    }
+
+    /// Counts a class if it is costly, and refuses a long pattern that has too many of those.
+    fn count_class(&mut self, is_costly: bool) -> Result<(), RegexError> {
+        self.costly_classes += usize::from(is_costly);
+        let is_over = self.costly_classes > COSTLY_CLASSES_MAX && self.pattern.len() > SHORT_REGEX_BYTES_MAX;
+        if is_over { Err(RegexError::TooLarge) } else { Ok(()) }
     }
 
     fn forget_atom(&mut self) {
@@ -359,7 +368,7 @@ impl<'a> Scanner<'a> {
 
     /// `\pN`, `\p{Greek}`, `\p{^Greek}`: categories and scripts only.
     fn unicode_class(&mut self, start: usize) -> Result<(), RegexError> {
-        self.costly_classes += 1;
+        self.count_class(true)?;
         let mut negated = self.rest().as_bytes()[1] == b'P';
         self.position += 2;
         let name = if self.accept("{") {
@@ -456,7 +465,7 @@ impl<'a> Scanner<'a> {
             }
             first = false;
             let is_negated = ["\\D", "\\S", "\\W", "[:^"].iter().any(|start| self.rest().starts_with(start));
-            self.costly_classes += usize::from(self.folds_case && is_negated);
+            self.count_class(self.folds_case && is_negated)?;
             if self.posix_class()? || self.class_escape()? {
                 continue;
             }
@@ -470,7 +479,7 @@ impl<'a> Scanner<'a> {
                     return Err(syntax("invalid character class range", self.since(range_start)));
                 }
             }
-            self.costly_classes += usize::from(self.folds_case && high as u32 - low as u32 > NARROW_RANGE_MAX);
+            self.count_class(self.folds_case && high as u32 - low as u32 > NARROW_RANGE_MAX)?;
             let _ = write!(self.out, r"\x{{{:X}}}", low as u32);
             if high != low {
                 let _ = write!(self.out, r"-\x{{{:X}}}", high as u32);

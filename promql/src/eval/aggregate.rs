@@ -156,8 +156,8 @@ pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Res
     }
 }
 
-/// The values of a parameter that Prometheus reports if they are out of range: the largest if it is positive, the smallest if it is negative,
-/// and NaN, which hides all finite values.
+/// The values of a parameter that Prometheus reports if they are out of range: the largest if it is positive, the smallest if it is
+/// negative, and NaN, which hides all finite values.
 fn extremes(values: &[f64]) -> Vec<f64> {
     let (largest, smallest) = (values.iter().copied().fold(0.0, math::max), values.iter().copied().fold(0.0, math::min));
     [largest, smallest].into_iter().chain(values.iter().copied().find(|value| value.is_nan())).collect()
