@@ -224,7 +224,8 @@ fn keep<S: Source + ?Sized>(source: &S, matcher: &Matcher, about: &About<'_>, am
 
 /// Members of a set that are always looked up one by one.
 const LOOKUPS_MAX: usize = 256;
-/// Values that a scan passes in the time of one look-up, which reads two pages of a segment. A larger set takes one scan if that is cheaper.
+/// Values that a scan passes in the time of one look-up, which reads two pages of a segment. A larger set takes one scan if that is
+/// cheaper.
 const VALUES_PER_LOOKUP: u64 = 16;
 
 /// Hands over the values that tell about a matcher.
