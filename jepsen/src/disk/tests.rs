@@ -1,30 +1,30 @@
 use super::*;
 use crate::sandbox;
 
-/// Tells the ignored test that it runs in namespaces of its own.
+/// Tells the test that it runs in namespaces of its own.
 const IS_INSIDE: &str = "JEPSEN_TEST_IS_INSIDE";
 
-/// Runs the ignored test inside a sandbox, with its files in `directory`; false where there are none.
-fn inside(directory: &Path) -> bool {
-    if let Err(why) = sandbox::probe() {
-        assert!(!why.is_empty());
-        return false;
-    }
+/// Runs the test again in new namespaces, with its files in `directory`.
+fn run_in_namespaces(directory: &Path) {
+    sandbox::probe().expect("namespaces can be created");
     let own = std::env::current_exe().unwrap();
-    let name = "disk::tests::in_sandbox_disks_lose_fill_age_and_vanish";
+    let name = "disk::tests::disks_lose_fill_age_and_vanish_as_asked";
     let arguments = ["--exact", name, "--ignored", "--nocapture", "--test-threads=1"];
     let mut command = std::process::Command::new("unshare");
     command.args(["--net", "--mount", "--propagation", "private", "--"]).arg(own).args(arguments);
     let output = command.env(IS_INSIDE, "1").env("TMPDIR", directory).output().unwrap();
     let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && text.contains("1 passed"), "{text}");
-    true
 }
 
 #[test]
+#[ignore = "needs loop devices"]
 fn disks_lose_fill_age_and_vanish_as_asked() {
+    if std::env::var_os(IS_INSIDE).is_some() {
+        return lose_fill_age_and_vanish();
+    }
     let directory = tempfile::tempdir().unwrap();
-    assert_eq!(inside(directory.path()), sandbox::probe().is_ok());
+    run_in_namespaces(directory.path());
     // The kernel takes a namespace apart after its last process has ended.
     let mut left = String::new();
     for _ in 0..200 {
@@ -37,15 +37,8 @@ fn disks_lose_fill_age_and_vanish_as_asked() {
     panic!("{left}");
 }
 
-#[test]
-#[ignore = "needs namespaces of its own; the test above runs it in some"]
-fn in_sandbox_disks_lose_fill_age_and_vanish() {
+fn lose_fill_age_and_vanish() {
     let directory = tempfile::tempdir().unwrap();
-    if std::env::var_os(IS_INSIDE).is_none() {
-        // Somebody runs all ignored tests.
-        assert_eq!(inside(directory.path()), sandbox::probe().is_ok());
-        return;
-    }
     let disk = Disk::create(directory.path().join("disktest.img"), directory.path().join("m")).unwrap();
     let (synced, lost) = (disk.path().join("synced"), disk.path().join("lost"));
     std::fs::write(&synced, b"kept").unwrap();

@@ -1,4 +1,4 @@
-//! The engine on an ext4 that fails under it. Where no loop device can be mounted these tests show nothing, and say so.
+//! The engine on an ext4 that fails under it.
 
 use super::*;
 use std::io::{BufRead, BufReader, Write};
@@ -20,21 +20,14 @@ struct Ext4 {
 }
 
 impl Ext4 {
-    fn mounted() -> Option<Self> {
-        let disk = Self::try_mount();
-        if disk.is_none() {
-            // Past the test's captured output, so that everybody sees what this machine did not test.
-            writeln!(io::stderr(), "\nskipped {}: no loop device can be mounted", std::thread::current().name().unwrap()).unwrap();
-        }
-        disk
-    }
-
-    fn try_mount() -> Option<Self> {
+    fn mounted() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh"]).current_dir(folder.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut disk = Self { shell: command.spawn().ok()?, folder };
-        disk.run(&format!("mkdir disk && truncate -s 2G image && mkfs.ext4 -q -E lazy_journal_init=1 image && {MOUNT}")).then_some(disk)
+        let mut disk = Self { shell: command.spawn().expect("unshare starts"), folder };
+        let create = format!("mkdir disk && truncate -s 2G image && mkfs.ext4 -q -E lazy_journal_init=1 image && {MOUNT}");
+        assert!(disk.run(&create), "cannot mount an ext4 image on a loop device");
+        disk
     }
 
     fn run(&mut self, command: &str) -> bool {
@@ -65,9 +58,10 @@ fn append(engine: &RocksEngine, index: u64) -> io::Result<()> {
 }
 
 #[test]
+#[ignore = "needs loop devices"]
 fn pitfall_17_a_sync_that_succeeds_beside_an_aborted_journal_is_a_failed_write() {
     for abort in ABORTS {
-        let Some(mut disk) = Ext4::mounted() else { return };
+        let mut disk = Ext4::mounted();
         // The log lies elsewhere, so that its sync succeeds every time.
         let elsewhere = tempfile::tempdir().unwrap();
         let mut engine = RocksEngine::open(elsewhere.path(), RocksOptions::default()).unwrap();
@@ -80,8 +74,9 @@ fn pitfall_17_a_sync_that_succeeds_beside_an_aborted_journal_is_a_failed_write()
 }
 
 #[test]
+#[ignore = "needs loop devices"]
 fn pitfall_17_what_was_acknowledged_while_the_journal_aborted_is_there() {
-    let Some(mut disk) = Ext4::mounted() else { return };
+    let mut disk = Ext4::mounted();
     for abort in ABORTS.iter().cycle().take(10) {
         let folders: Vec<_> = (0..8).map(|log| disk.path().join(format!("log-{log}"))).collect();
         let open = |folder: &PathBuf| RocksEngine::open(folder, RocksOptions::default()).unwrap();

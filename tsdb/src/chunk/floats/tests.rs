@@ -93,7 +93,12 @@ proptest! {
                 prop_assert_eq!(resets, falls);
             }
         } else {
-            prop_assert!(values.len() / EXCEPTION_SHARE < values.len());
+            // Only a NaN, a raw column, or a few exceptions among decimals leave a column without a summary.
+            let bytes = encoded(&values);
+            let is_raw = bytes[0] == RAW && bytes.len() == 1 + 8 * values.len();
+            let exceptions = values.iter().filter(|v| scaled(**v, bytes[0] & EXPONENT).is_none()).count();
+            let has_exceptions = (DECIMAL..=DECIMAL_LAST).contains(&bytes[0]) && (1..=values.len() / EXCEPTION_SHARE).contains(&exceptions);
+            prop_assert!(values.iter().any(|v| v.is_nan()) || is_raw || has_exceptions, "tag {}, {exceptions} exceptions", bytes[0]);
         }
     }
 
