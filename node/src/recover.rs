@@ -21,6 +21,7 @@ use model::{Clock, ShardId, StoreId, seal};
 use raft::recover::{StoppedReplica, last_entry, proposals, stand_alone};
 use raft::{LogEngine, OpenError, RocksEngine, RocksOptions, StateMachine};
 use serde::Serialize;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,7 +153,8 @@ pub fn run(data: &Path, key_file: Option<&Path>, accept_loss: bool) -> Result<Re
         membership.cluster_id = Some(random_hex());
         membership.founders.clear();
         // The mark first: a start between the two finds a cluster of another id, and nothing to tell its meta group yet.
-        std::fs::write(&mark, b"").map_err(|source| RecoverError::Io { path: mark, source })?;
+        let marked = File::create(&mark).and_then(|file| file.sync_all()).and_then(|()| File::open(data)?.sync_all());
+        marked.map_err(|source| RecoverError::Io { path: mark, source })?;
         identity.store(data)?;
     }
     let mut groups = Vec::new();

@@ -1,6 +1,6 @@
 //! What can go wrong, as facts. Nothing of openraft shows through.
 
-use crate::log_store::CodecError;
+use crate::log_store::{CodecError, MissingEntry};
 use model::{LogPoint, ReplicaId, ShardId, StoreId};
 use std::io;
 use std::path::PathBuf;
@@ -49,10 +49,7 @@ impl OpenError {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::LedgerDamaged { .. } | Self::LossDamaged { .. } => true,
-            // Files of a newer RocksDB count as corruption there. They are whole.
-            Self::Database { source, .. } => {
-                source.kind() == rocksdb::ErrorKind::Corruption && !source.as_ref().contains("newer version of RocksDB")
-            }
+            Self::Database { source, .. } => halt_of_database(source) == Some(Halt::Damage),
             Self::File { .. } => false,
         }
     }
@@ -166,6 +163,14 @@ pub enum GroupError {
     /// The replica cannot go on from what it has stored.
     #[error(transparent)]
     Halted(#[from] HaltedReplica),
+    /// The log is encrypted with a key that is not available. The replica opens once it is.
+    #[error("group {shard}: {reason}")]
+    MissingKey {
+        /// The group.
+        shard: ShardId,
+        /// Which key is missing.
+        reason: String,
+    },
     /// The setting contradicts itself.
     #[error("raft configuration: {0}")]
     Config(String),
@@ -387,7 +392,24 @@ pub(crate) fn halt_of(error: &io::Error) -> Option<Halt> {
     if let Some(error) = error.downcast_ref::<StateMachineError>() {
         return error.halt;
     }
-    error.downcast_ref::<CodecError>().is_some_and(CodecError::is_unknown_format).then_some(Halt::UnknownFormat)
+    if let Some(error) = error.downcast_ref::<CodecError>() {
+        return (!error.is_missing_key()).then_some(if error.is_unknown_format() { Halt::UnknownFormat } else { Halt::Damage });
+    }
+    if let Some(error) = error.downcast_ref::<rocksdb::Error>() {
+        return halt_of_database(error);
+    }
+    error.is::<MissingEntry>().then_some(Halt::Damage)
+}
+
+fn halt_of_database(error: &rocksdb::Error) -> Option<Halt> {
+    // Files of a newer RocksDB count as corruption there. They are whole.
+    let halt = if error.as_ref().contains("newer version of RocksDB") { Halt::UnknownFormat } else { Halt::Damage };
+    (error.kind() == rocksdb::ErrorKind::Corruption).then_some(halt)
+}
+
+/// Whether an error of a group's log means that an encryption key is not available.
+pub(crate) fn is_missing_key(error: &io::Error) -> bool {
+    error.get_ref().and_then(|error| error.downcast_ref::<CodecError>()).is_some_and(CodecError::is_missing_key)
 }
 
 impl From<StateMachineError> for io::Error {

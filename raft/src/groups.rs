@@ -7,7 +7,7 @@ mod log;
 use crate::barrier::Barrier;
 use crate::blocking::blocking;
 use crate::config::RaftConfig;
-use crate::error::{GroupError, Halt, HaltedReplica, LossCause, LostReplica, halt_of};
+use crate::error::{GroupError, Halt, HaltedReplica, LossCause, LostReplica, halt_of, is_missing_key};
 use crate::group::{Group, GroupStatus, Inner, Probes, Sleep, Transfers, Watcher, stand_after_start};
 use crate::log_store::{LogEngine, LogLoss, LogStore, LogWriter, PurgeGuard, TailBudget};
 use crate::snapshot::{Arrival, Senders};
@@ -245,7 +245,10 @@ impl Groups {
     }
 
     async fn start(&self, spec: GroupSpec, state_machine: Arc<dyn StateMachine>) -> Result<Group, GroupError> {
-        let failed = |error: std::io::Error| not_opened(&spec, halt_of(&error), error.to_string());
+        let failed = |error: std::io::Error| match is_missing_key(&error) {
+            true => GroupError::MissingKey { shard: spec.shard, reason: error.to_string() },
+            false => not_opened(&spec, halt_of(&error), error.to_string()),
+        };
         let guarded = Arc::clone(&state_machine);
         let guard: PurgeGuard = Arc::new(move || guarded.durable().map(|durable| durable.point.index));
         self.writer.register(spec.replica, &spec.workspace);
@@ -264,6 +267,8 @@ impl Groups {
         if let Some(durable) = durable {
             store.follow_checkpoint(durable).map_err(failed)?;
         }
+        let verified = store.clone();
+        blocking(move || verified.verify()).await.flatten().map_err(failed)?;
         let (applied, applied_seen) = watch::channel(None);
         let halted = Arc::<Halted>::default();
         let clock = Arc::clone(&self.clock);

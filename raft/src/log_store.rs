@@ -11,7 +11,7 @@
 //! | vote | before it returns | one write-ahead log with the entries, so a vote precedes the entries of its term |
 //! | append | before the callback | callbacks strictly in order |
 //! | truncate | rides on the next synced batch | before later appends |
-//! | purge | no | only behind a synced checkpoint |
+//! | purge | before files are dropped for it | only behind a synced checkpoint |
 //! | committed | rides on the next append | - |
 //!
 //! The writer drains workspaces by deficit round robin: a flood of one delays another's append by one batch at most. What one replica
@@ -34,6 +34,7 @@ pub mod recover;
 mod replica;
 mod rocks;
 mod tail;
+mod verify;
 mod write;
 
 #[cfg(test)]
@@ -51,4 +52,5 @@ pub use rocks::{RocksEngine, RocksOptions};
 pub(crate) use codec::Codec;
 pub(crate) use replica::{LogStore, PurgeGuard};
 pub(crate) use tail::TailBudget;
+pub(crate) use verify::MissingEntry;
 pub(crate) use write::LogWriter;

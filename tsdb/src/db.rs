@@ -80,7 +80,14 @@ impl Db {
             std::fs::remove_dir_all(&ingest_folder).map_err(file_error(&ingest_folder))?;
         }
         std::fs::create_dir_all(&ingest_folder).map_err(file_error(&ingest_folder))?;
+        let is_new = !rocks_folder.exists();
         let rocks = rocksdb::DB::open_cf_descriptors(&families.database_options(), &rocks_folder, families.descriptors())?;
+        if is_new {
+            // RocksDB syncs only its own directory. The log is purged behind checkpoints, so the path to them must be durable too.
+            for folder in [options.path.clone(), options.path.join("..")] {
+                std::fs::File::open(&folder).and_then(|folder| folder.sync_all()).map_err(file_error(&folder))?;
+            }
+        }
         let engine = Engine {
             rocks,
             seal: options.seal,

@@ -12,7 +12,7 @@ use std::io;
 /// Whether nothing of a log from its `purged` point to its `last` entry counts beside `checkpoint`: it ends before it, or holds another
 /// entry in its place. What stands behind that other entry was appended by leaders that had it, so none of it is committed either.
 ///
-/// One read.
+/// At most two reads.
 ///
 /// # Errors
 /// The log cannot be read.
@@ -29,10 +29,14 @@ pub(super) fn supersedes(
     if last.is_none_or(|last| last.index < index) {
         return Ok(true);
     }
-    // Without an entry in its place the log has a hole, which is damage: nothing is given up for it.
-    match engine.entries(codec.replica, index, index + 1, 0)?.first() {
-        Some((_, value)) => Ok(codec.decode_entry(index, value)?.log_id != checkpoint),
-        None => Ok(false),
+    let id_at = |index: u64| -> io::Result<Option<LogId>> {
+        let found = engine.entries(codec.replica, index, index + 1, 0)?;
+        found.first().map(|(_, value)| Ok(codec.decode_entry(index, value)?.log_id)).transpose()
+    };
+    match id_at(index)? {
+        Some(id) => Ok(id != checkpoint),
+        // The entry's file was dropped. The entries after it may be acknowledged, so they stay unless they are of an earlier leader.
+        None => Ok(id_at(index + 1)?.is_some_and(|next| next < checkpoint)),
     }
 }
 

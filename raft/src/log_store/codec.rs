@@ -45,6 +45,12 @@ impl CodecError {
     pub fn is_unknown_format(&self) -> bool {
         matches!(self, Self::UnknownVersion(_) | Self::UnknownKind(_) | Self::Open(seal::OpenError::UnknownVersion(_)))
     }
+
+    /// Whether the value may be intact and its key is not available.
+    #[must_use]
+    pub fn is_missing_key(&self) -> bool {
+        matches!(self, Self::Seal(_) | Self::Open(seal::OpenError::NoKey(_) | seal::OpenError::NoBoot(_)))
+    }
 }
 
 impl From<CodecError> for std::io::Error {

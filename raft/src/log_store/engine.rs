@@ -65,6 +65,7 @@ impl LogOp {
 /// 1. `write` is atomic and takes effect in call order; only one thread calls it.
 /// 2. When a `write` with `sync` returned `Ok`, it and every earlier one survive a power cut.
 /// 3. After an `Err` nothing is known about the batch; the caller stops.
+/// 4. A power cut keeps a batch whole or not at all, and that includes the entries that it removes.
 pub trait LogEngine: Send + Sync + fmt::Debug + 'static {
     /// Writes a batch; with `sync` it and all earlier ones are durable when it returns.
     ///

@@ -6,7 +6,9 @@ use super::engine::{LogEngine, LogOp};
 use super::keys::StateTag;
 use super::read::LogReader;
 use super::tail::{Tail, TailBudget};
+use super::verify;
 use super::write::LogWriter;
+use crate::error::{Halt, halt_of};
 use crate::types::{Entry, LogId, Payload, TypeConfig, Vote, log_id_of};
 use model::LogPoint;
 use model::limits;
@@ -119,6 +121,22 @@ impl ReplicaLog {
         LogOp::PutState { replica: self.codec.replica, tag, value }
     }
 
+    /// Removes the entries up to and including `log_id`, which a synced checkpoint must cover.
+    fn purge(&self, log_id: LogId) -> io::Result<()> {
+        {
+            let mut state = self.state.lock();
+            state.purged = state.purged.max(Some(log_id));
+            state.last = state.last.max(Some(log_id));
+            state.first = state.first.max(log_id.index + 1);
+            state.tail.purge(log_id.index);
+            state.written = state.written.max(log_id.index + 1);
+        }
+        let codec = &self.codec;
+        let index = log_id.index + u64::from(planted::is(Bug::PurgeTooFar));
+        let purged = self.put_state(StateTag::Purged, codec.encode_log_id(StateTag::Purged, Some(log_id))?);
+        self.writer.enqueue(codec.replica, vec![LogOp::Purge { replica: codec.replica, index }, purged])
+    }
+
     /// Average bytes of the entries appended since the log was opened.
     pub(crate) fn entry_bytes_mean(&self) -> u64 {
         let state = self.state.lock();
@@ -213,6 +231,31 @@ impl LogStore {
         (state.purged, state.last) = (Some(durable), Some(durable));
         (state.first, state.written) = (durable.index + 1, durable.index + 1);
         Ok(())
+    }
+
+    /// Reads the whole log once; call it after [`Self::follow_checkpoint`]. Blocks.
+    ///
+    /// If entries that the checkpoint covers are missing or damaged, the log is purged up to the checkpoint. Versions up to feature level 7 left
+    /// such gaps when the power failed between the removal of a file and the sync of its purge.
+    ///
+    /// # Errors
+    /// An entry after the checkpoint is missing or damaged, or any entry needs a key or a newer binary.
+    pub(crate) fn verify(&self) -> io::Result<()> {
+        let log = &self.log;
+        let (first, end, checkpoint) = {
+            let state = log.state.lock();
+            (state.first, state.last.map_or(0, |last| last.index + 1), state.restored)
+        };
+        let uncovered = checkpoint.map_or(first, |checkpoint| first.max(checkpoint.index + 1));
+        verify::entries(&*log.engine, &log.codec, uncovered..end)?;
+        match (verify::entries(&*log.engine, &log.codec, first..uncovered), checkpoint) {
+            (Err(error), Some(checkpoint)) if halt_of(&error) == Some(Halt::Damage) => {
+                let (shard, replica) = (log.codec.shard, log.codec.replica);
+                tracing::warn!(%shard, %replica, %error, %checkpoint, "purging an incomplete log up to the checkpoint; no data is lost");
+                log.purge(checkpoint)
+            }
+            (result, _) => result,
+        }
     }
 
     /// Puts new entries into memory, where they can be read at once, and returns their stored form.
@@ -336,17 +379,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 return Err(io::Error::other(format!("purge to {log_id} refused: the synced checkpoint is at {durable:?}")));
             }
         }
-        {
-            let mut state = self.log.state.lock();
-            state.purged = state.purged.max(Some(log_id));
-            state.last = state.last.max(Some(log_id));
-            state.first = state.first.max(log_id.index + 1);
-            state.tail.purge(log_id.index);
-            state.written = state.written.max(log_id.index + 1);
-        }
-        let codec = &self.log.codec;
-        let index = log_id.index + u64::from(planted::is(Bug::PurgeTooFar));
-        let purged = self.log.put_state(StateTag::Purged, codec.encode_log_id(StateTag::Purged, Some(log_id))?);
-        self.log.writer.enqueue(codec.replica, vec![LogOp::Purge { replica: codec.replica, index }, purged])
+        self.log.purge(log_id)
     }
 }

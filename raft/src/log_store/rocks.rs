@@ -15,6 +15,7 @@ use rocksdb::{
 };
 use rocksdb::{WriteBatch, WriteOptions};
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io};
@@ -74,6 +75,8 @@ impl RocksEngine {
             None if exists => return Err(OpenError::LedgerDamaged { path: directory.join("LEDGER"), reason: "missing beside a log" }),
             None => {
                 ledger::write(directory, 0).map_err(file_error)?;
+                // The new directory's own entry, and the rename of a damaged log that it replaces.
+                File::open(directory.join("..")).and_then(|parent| parent.sync_all()).map_err(file_error)?;
                 0
             }
         };
@@ -132,18 +135,22 @@ impl RocksEngine {
         Ok(batch)
     }
 
-    /// Gives whole files of purged entries back at once; what is left goes with compaction.
+    /// Gives whole files of purged entries back at once; what is left goes with compaction. `ops` must be durable.
     fn drop_files(&self, ops: &[LogOp]) -> io::Result<()> {
         let log = self.family(CF_LOG)?;
-        for op in ops {
-            let (replica, last) = match op {
-                LogOp::Purge { replica, index } => (*replica, *index),
-                LogOp::Destroy { replica } => (*replica, u64::MAX),
-                _ => continue,
-            };
+        for (replica, last) in ops.iter().filter_map(removed_prefix) {
             self.db.delete_file_in_range_cf(log, keys::entry(replica, 0), keys::entry(replica, last)).map_err(io::Error::other)?;
         }
         Ok(())
+    }
+}
+
+/// The replica and the last index of the log prefix that `op` removes, if it removes one.
+fn removed_prefix(op: &LogOp) -> Option<(ReplicaId, u64)> {
+    match op {
+        LogOp::Purge { replica, index } => Some((*replica, *index)),
+        LogOp::Destroy { replica } => Some((*replica, u64::MAX)),
+        LogOp::PutEntry { .. } | LogOp::Truncate { .. } | LogOp::PutState { .. } => None,
     }
 }
 
@@ -214,6 +221,8 @@ fn family_options(memtable_bytes: usize, blocks: &BlockBasedOptions) -> Options 
 impl LogEngine for RocksEngine {
     fn write(&self, ops: &[LogOp], sync: bool) -> io::Result<()> {
         let batch = self.batch(ops)?;
+        // RocksDB syncs the removal of a file in its MANIFEST, but not the write-ahead log that holds the reason for it.
+        let sync = sync || ops.iter().any(|op| removed_prefix(op).is_some());
         let options = if sync { &self.synced } else { &self.unsynced };
         self.unflushed.fetch_add(batch.size_in_bytes() as u64, Ordering::Relaxed);
         self.db.write_opt(batch, options).map_err(io::Error::other)?;

@@ -1,4 +1,5 @@
 mod checkpoint;
+mod gaps;
 mod sealed;
 
 use super::*;

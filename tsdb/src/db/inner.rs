@@ -152,7 +152,8 @@ impl Engine {
 
     /// Deletes the keys from `from` up to, not including, `to`; whole files go at once.
     ///
-    /// The caller proves that no view needs any of them: whole files are dropped in spite of RocksDB snapshots.
+    /// The caller proves that no view needs any of them: whole files are dropped in spite of RocksDB snapshots. The record
+    /// that frees the keys must be synced already, because the removal of a file is durable at once.
     pub(crate) fn delete_range(&self, family: Family, from: &[u8], to: &[u8]) -> Result<(), StoreError> {
         let last = before(to);
         self.rocks.delete_file_in_range_cf(self.handle(family), from, &last)?;

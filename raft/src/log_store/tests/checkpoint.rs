@@ -43,20 +43,6 @@ async fn a_log_goes_on_behind_a_checkpoint_that_it_contradicts_or_does_not_reach
 }
 
 #[tokio::test]
-async fn a_log_with_a_hole_is_left_as_it_is() {
-    let engine: Arc<dyn LogEngine> = MemoryEngine::new();
-    let mut opened = open(&engine, 0);
-    opened.store.blocking_append((0..5).map(|index| entry(3, index, b"old"))).await.unwrap();
-    opened.writer.enqueue(REPLICA.1, vec![LogOp::Purge { replica: REPLICA.1, index: 2 }]).unwrap();
-    opened.store.save_vote(&Vote::new(3, 1)).await.unwrap();
-    drop(opened);
-    let mut opened = open(&engine, 0);
-    opened.store.follow_checkpoint(point_of(id(3, 2))).unwrap();
-    assert_eq!(opened.store.get_log_state().await.unwrap().last_purged_log_id, None);
-    assert_eq!(engine.last_index(REPLICA.1).unwrap(), Some(4));
-}
-
-#[tokio::test]
 async fn c12_a_replica_stands_alone_behind_its_checkpoint_when_the_log_contradicts_it() {
     let engine: Arc<dyn LogEngine> = MemoryEngine::new();
     let mut opened = open(&engine, 0);
