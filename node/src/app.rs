@@ -330,6 +330,7 @@ fn open<H: Host>(
         started: rand::rng().random(),
         heard_starts: RwLock::default(),
         heard_synced: RwLock::default(),
+        availability: crate::cluster::availability::Availability::default(),
         horizon,
         loads: parking_lot::Mutex::default(),
         meta_machine: parking_lot::Mutex::default(),

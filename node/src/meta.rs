@@ -25,7 +25,7 @@ pub use view::MetaView;
 
 /// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
-pub const LEVEL: u32 = LEVEL_VOTERS;
+pub const LEVEL: u32 = LEVEL_SILENT_SINCE;
 
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
@@ -55,3 +55,6 @@ pub const LEVEL_SILENT: u32 = 6;
 
 /// The level from which on time is confirmed by the stores that vote in a group, and no longer by all that are listed.
 pub const LEVEL_VOTERS: u32 = 7;
+
+/// The level from which the meta group records since when each store has been unreachable.
+pub const LEVEL_SILENT_SINCE: u32 = 8;

@@ -35,6 +35,7 @@ const QUERY_CACHE: &str = "flotilla_query_cache_slices_total";
 const QUERY_CACHE_BYTES: &str = "flotilla_query_cache_bytes";
 const STAMPING: &str = "flotilla_clock_stamping";
 const GROUPS_BELOW_TARGET: &str = "flotilla_cluster_groups_below_target";
+const UNAVAILABLE_REPLICAS: &str = "flotilla_cluster_unavailable_replicas";
 const CHANGES: &str = "flotilla_cluster_changes";
 const SILENT_NODES: &str = "flotilla_cluster_silent_nodes";
 const PENDING_GENERATIONS: &str = "flotilla_cluster_pending_generations";
@@ -99,8 +100,12 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     );
     describe_gauge!(QUERY_CACHE_BYTES, "Bytes of results that are kept.");
     describe_gauge!(STAMPING, "1 while this node may stamp entries, 0 while its clock is off or unknown to a majority.");
-    describe_gauge!(GROUPS_BELOW_TARGET, "Groups with fewer replicas than they should have, as the leader of the meta group sees it.");
+    describe_gauge!(
+        GROUPS_BELOW_TARGET,
+        "Groups with fewer available replicas than they should have, as the leader of the meta group sees it."
+    );
     describe_gauge!(CHANGES, "Changes of replicas under way, as the leader of the meta group sees it.");
+    describe_gauge!(UNAVAILABLE_REPLICAS, "Replicas in the cluster that take no part in their groups, by cause, as this node sees it.");
     describe_gauge!(SILENT_NODES, "Nodes that do not answer the leader of the meta group.");
     describe_gauge!(PENDING_GENERATIONS, "Workspaces whose number of shards is about to change.");
     describe_gauge!(DRAINING_NODES, "Nodes that are being emptied, or are empty and not yet removed.");
@@ -301,6 +306,11 @@ pub fn set_cluster(counts: [usize; 5]) {
     for (name, count) in [GROUPS_BELOW_TARGET, CHANGES, SILENT_NODES, PENDING_GENERATIONS, DRAINING_NODES].into_iter().zip(counts) {
         gauge!(name).set(count as f64);
     }
+}
+
+/// Sets the number of replicas in the cluster that are unavailable for `cause`.
+pub fn set_unavailable_replicas(cause: &'static str, replicas: usize) {
+    gauge!(UNAVAILABLE_REPLICAS, "cause" => cause).set(replicas as f64);
 }
 
 /// Counts an attempt to hand a leadership over.

@@ -1,5 +1,6 @@
 //! What all parts of the process share: handles, no behaviour.
 
+use crate::cluster::availability::{self, Availability};
 use crate::cluster::bootstrap;
 use crate::cluster::horizon::Horizon;
 use crate::cluster::identity::Identity;
@@ -92,6 +93,8 @@ pub struct Node {
     pub heard_starts: RwLock<BTreeMap<StoreId, u64>>,
     /// How far the logs of stores were synced, as they told; never goes back.
     pub heard_synced: RwLock<BTreeMap<StoreId, u64>>,
+    /// Which replicas do not run, here and on other nodes.
+    pub availability: Availability,
     /// Which replicas this store may have held and forgotten.
     pub horizon: Horizon,
     /// What shards have to do, while this node leads the meta group.
@@ -155,6 +158,7 @@ impl Node {
     pub fn metrics_text(&self) -> Option<String> {
         metrics_process::Collector::default().collect();
         crate::metrics::set_halted_replicas(self.groups.halted().len());
+        availability::publish_metrics(self);
         let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
         self.exposition.as_ref().map(|of_process| of_process.render() + &raft::metrics::exposition(&groups))
     }

@@ -205,6 +205,7 @@ fn cell(value: &Value) -> String {
                 format!("{store}{mark}")
             }
             (_, _, Some(reason)) => cell(reason),
+            _ if fields.contains_key("cause") => format!("shard {} on node {} ({})", value["shard"], value["node"], cell(&value["cause"])),
             _ => value.to_string(),
         },
         other => other.to_string(),

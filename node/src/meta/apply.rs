@@ -42,7 +42,7 @@ impl MetaState {
             MetaCommand::RaiseLevel { level } => self.raise_level(level),
             MetaCommand::ReportTime { store_id, now_ms, synced } => self.report_time(store_id, now_ms, synced),
             MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),
-            MetaCommand::ReportSilent { stores } => self.report_silent(stores),
+            MetaCommand::ReportSilent { stores, now_ms } => self.report_silent(stores, now_ms),
             MetaCommand::CreateWorkspace {
                 id,
                 alias,

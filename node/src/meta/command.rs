@@ -146,6 +146,9 @@ pub enum MetaCommand {
     ReportSilent {
         /// All of these stores.
         stores: BTreeSet<u64>,
+        /// Cluster time of the proposer, from the level [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE) on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        now_ms: Option<i64>,
     },
     /// Creates a workspace with its first generation.
     CreateWorkspace {

@@ -31,6 +31,10 @@ pub struct MetaState {
     /// [`LEVEL_SILENT`](super::LEVEL_SILENT).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<u64>,
+    /// The cluster time at which each of these stores was first reported. Empty before the cluster's level is
+    /// [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub silent_since_ms: BTreeMap<u64, i64>,
     /// Workspaces by id.
     pub workspaces: BTreeMap<String, WorkspaceRecord>,
     /// Shards of all workspaces by id.

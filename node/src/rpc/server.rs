@@ -94,6 +94,7 @@ impl NodeRpc for NodeService {
             synced: self.node.groups.log_synced(),
             heard_synced: self.node.remembered_synced(caller),
             started: self.node.started,
+            stopped: crate::cluster::availability::report(&self.node),
         }))
     }
 

@@ -75,7 +75,7 @@ impl Drop for Alone {
 }
 
 /// Gives the first page of checkpoints another first byte, under right checksums; gives the one that was there.
-fn set_format(data: &Path, is_meant: fn(&ShardIdentity) -> bool, format: u8) -> u8 {
+pub(crate) fn set_format(data: &Path, is_meant: fn(&ShardIdentity) -> bool, format: u8) -> u8 {
     let options = DbOptions { path: data.join("chunkdb"), memory_bytes: 8 << 20, seal: Seal::identity(), faults: FaultPlan::default() };
     let db = Db::open(options).unwrap();
     let mut former = None;

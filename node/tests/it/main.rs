@@ -7,6 +7,7 @@ mod access_audit;
 mod access_series;
 mod admin;
 mod amp;
+mod availability;
 mod cluster;
 mod dependencies;
 mod deploy;
