@@ -55,14 +55,14 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether every group has as many replicas as it should, wherever they are, and none is changing.
+    /// Whether every group has as many replicas as it should, and none is changing.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.groups_at_target == self.groups && self.changes == 0
     }
 
-    /// Whether every group has all of its replicas, and none of them on a silent store: those of a wiped disk count for their groups until they
-    /// are replaced. A silent store without replicas may stay on the list for ever.
+    /// Whether every group has all of its replicas, and none of them on a silent store, which nodes up to feature level 7 count
+    /// towards the target. A silent store without replicas may stay on the list for ever.
     #[must_use]
     pub fn is_whole(&self, stores: &[Store]) -> bool {
         let is_replaced = |id: &u64| stores.iter().any(|store| store.id == *id && store.replicas == 0);

@@ -283,14 +283,11 @@ async fn gather(node: &Arc<Node>) {
 
 /// Sets the gauges of what the leader of the meta group watches over.
 fn show(node: &Node, meta: &MetaState) {
-    let below = meta.records().filter(|record| {
-        let voters = record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter && !r.is_lost).count();
-        voters < super::planner::target_of(meta, record)
-    });
+    let below = super::availability::Overview::of(node, meta).groups_below_target(meta);
     let silent = meta.stores.keys().filter(|store| node.is_silent(**store)).count();
     let pending = meta.workspaces.values().filter(|workspace| workspace.pending.is_some()).count();
     let draining = meta.stores.values().filter(|store| store.is_draining).count();
-    metrics::set_cluster([below.count(), meta.changes.len(), silent, pending, draining]);
+    metrics::set_cluster([below, meta.changes.len(), silent, pending, draining]);
 }
 
 async fn act(node: &Arc<Node>, meta: &MetaState) -> Result<(), super::operator::MetaError> {

@@ -3,6 +3,7 @@
 
 use super::planner::{self, Seen, Wanted};
 use super::scaler;
+use super::silence::Silence;
 use crate::access;
 use crate::config::Config;
 use crate::meta::command::{decode, encode};
@@ -17,7 +18,6 @@ use model::{ShardId, StoreId, WorkspaceId};
 use proto::node::ProposeMetaRequest;
 use raft::ProposeError;
 use rand::RngExt;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -268,19 +268,13 @@ async fn tell_disk(node: &Node, meta: &MetaState, store: StoreId) -> Result<(), 
 
 /// Tells the meta group who does not answer. A dead store is the emptiest and would get every new shard; with two of them none had a majority.
 async fn tell_silent(node: &Node, meta: &MetaState, led_since: Instant) -> Result<(), MetaError> {
-    let stores: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| node.is_silent(*store)).collect();
-    if meta.level >= meta::LEVEL_SILENT && led_since.elapsed() >= SETTLE && stores != meta.silent {
-        propose(node, MetaCommand::ReportSilent { stores }).await?;
+    let led = led_since.elapsed();
+    if led >= SETTLE
+        && let Some(command) = Silence::observe(node, meta, led).report(meta)
+    {
+        propose(node, command).await?;
     }
     Ok(())
-}
-
-/// Stores that have not answered for as long as `--cluster.replace-after`, counted at the earliest from when this node began to lead.
-fn silent_stores(node: &Node, meta: &MetaState, led_since: Instant) -> BTreeSet<u64> {
-    let Some(patience) = node.config.cluster.replace_after else { return BTreeSet::new() };
-    let (now, heard_at) = (node.clock.monotonic(), node.heard_at.read());
-    let silence = |store: u64| heard_at.get(&StoreId(store)).map_or(Duration::MAX, |at| now.saturating_sub(*at)).min(led_since.elapsed());
-    meta.stores.keys().copied().filter(|store| *store != node.store_id().0 && silence(*store) >= patience).collect()
 }
 
 /// Begins the changes of replicas that the cluster needs now, and forgets the disks that these have made needless.
@@ -291,12 +285,15 @@ async fn begin_changes(node: &Arc<Node>, meta: &MetaState, led_since: Instant) -
     }
     let Ok(now_ms) = node.time.now() else { return Ok(()) };
     let costs = node.loads.lock().costs(meta, node.clock.monotonic());
-    let seen = Seen { silent: silent_stores(node, meta, led_since), costs };
+    let silence = Silence::observe(node, meta, led_since.elapsed());
+    let timed_out = silence.timed_out(meta, node.config.cluster.replace_after);
+    let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs };
     for shard in planner::hopeless(meta, &seen.silent) {
         tracing::warn!(shard, "change of replicas cancelled: a node that should get one is silent or has no room");
         propose(node, MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
     }
-    for store_id in planner::superseded(meta, &seen.silent) {
+    // A removed store can never return, so removal waits for the full timeout: its address may only have gone to another node.
+    for store_id in planner::superseded(meta, &timed_out) {
         tracing::info!(store = store_id, "a lost disk is removed: its node has another");
         propose(node, MetaCommand::RemoveStore { store_id }).await?;
     }

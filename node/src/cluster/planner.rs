@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What the leader of the meta group sees of stores and shards, beside what is decided.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Seen {
-    /// Stores that have not answered for so long that they are to be replaced.
+    /// Stores that have not answered for so long that they are to be replaced, or whose node is back with an empty disk.
     pub silent: BTreeSet<u64>,
     /// What a replica of each shard takes; none before all shards were looked at for long enough, and until then nothing is balanced.
     pub costs: Option<BTreeMap<u64, Cost>>,

@@ -1,6 +1,7 @@
 //! Carries out placement on this node: opens the replicas that the meta group puts here, closes and destroys those it no longer does.
 
 use crate::app::LOG_SINCE_CHECKPOINT_MAX;
+use crate::cluster::availability::{Cause, Overview};
 use crate::cluster::operator;
 use crate::compute;
 use crate::keys::fetch;
@@ -18,6 +19,7 @@ use model::{ReplicaId, ShardId, StoreId, WorkspaceId};
 use raft::{GroupError, GroupSpec, Halt, HaltedReplica};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -80,6 +82,16 @@ impl ReconcileError {
     pub fn lacks_key(&self) -> bool {
         matches!(self, Self::Store(StoreError::Sealed { source: OpenError::NoKey(_), .. }))
     }
+
+    /// Classifies the error for status and for the decision to replace the replica.
+    fn cause(&self) -> Cause {
+        match self {
+            Self::Store(StoreError::Sealed { source: OpenError::NoKey(_) | OpenError::NoBoot(_), .. } | StoreError::NotSealed(_))
+            | Self::Group(GroupError::MissingKey { .. }) => Cause::MissingKey,
+            Self::Group(GroupError::Lost(_)) => Cause::Lost,
+            _ => self.halt().map_or(Cause::Failed, Cause::from),
+        }
+    }
 }
 
 /// Follows the meta state until dropped.
@@ -106,6 +118,7 @@ async fn reconcile(node: &Arc<Node>, meta: &MetaState, confirmed: &mut Option<u6
     if meta.cluster_id.is_none() {
         return true;
     }
+    node.availability.retain_listed(meta);
     let mut done = set_horizon(node, meta, confirmed).await;
     // After a start strays wait for the meta group, which may have no leader yet: only their own successors wait with them.
     let strays = strays(node, meta);
@@ -187,10 +200,22 @@ async fn open_or_tell(node: &Arc<Node>, record: &ShardRecord, replica: ReplicaId
 
 /// Tells that a replica was not opened. One whose checkpoint is damaged is given up if the others are a quorum without it, so that
 /// another takes its place; else it is all there is, and its operator must decide. One that another version of this program reads stays as
-/// it is.
+/// it is, and so does one that lacks a key. After any other error the replica is retried for a while, and then given up if the others work.
 fn not_opened(node: &Node, record: &ShardRecord, replica: ReplicaId, error: &ReconcileError) {
     let (shard, halt) = (ShardId(record.shard), error.halt());
-    if halt == Some(Halt::Damage) && is_quorum(record, |other| other.replica != replica.0) {
+    let cause = match error.cause() {
+        // The replay of the log reports a missing key only as text.
+        Cause::Failed if shard != ShardId::META && !node.keys.seal.serves_workspace(&WorkspaceId::new(&record.workspace)) => {
+            Cause::MissingKey
+        }
+        cause => cause,
+    };
+    // An error that hits every replica, or a full disk, is not cured by abandoning intact data.
+    let overview = Overview::of(node, &node.meta.get());
+    let others_work = is_quorum(record, |other| other.replica != replica.0 && overview.cause(other).is_none());
+    let is_replaceable = others_work && !node.disk_full.load(Ordering::Relaxed);
+    let is_timed_out = node.availability.note_failure(replica, cause, is_replaceable, node.clock.monotonic());
+    if is_timed_out || (halt == Some(Halt::Damage) && is_quorum(record, |other| other.replica != replica.0)) {
         let lost = node.groups.give_up(shard, replica);
         tracing::error!(%error, "{lost}");
         return;

@@ -65,6 +65,7 @@ async fn ping(node: &Node, address: &str) {
     } else {
         node.unfit.write().remove(&store);
     }
+    node.availability.note_report(store, &reply.stopped);
     node.heard_at.write().insert(store, node.clock.monotonic());
     node.heard_starts.write().insert(store, reply.started);
     let mut synced = node.heard_synced.write();

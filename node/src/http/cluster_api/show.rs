@@ -1,10 +1,10 @@
 //! What `/cluster` tells, as JSON.
 
+use crate::cluster::availability::Overview;
 use crate::cluster::loads;
-use crate::cluster::planner::target_of;
 use crate::meta::MetaState;
 use crate::meta::placement::{held, kept_stores, led, replication_target};
-use crate::meta::state::{GenerationRecord, ReplicaChange, ReplicaRole, ShardRecord, StoreRecord, WorkspaceRecord};
+use crate::meta::state::{GenerationRecord, ReplicaChange, ShardRecord, StoreRecord, WorkspaceRecord};
 use crate::node::Node;
 use model::ShardId;
 use proto::node::SeenLoad;
@@ -51,7 +51,10 @@ impl Heard {
 }
 
 pub(super) fn status(node: &Node, meta: &MetaState) -> Value {
-    let counts = |shard: &ShardRecord| shard.replicas.iter().filter(|r| r.role == ReplicaRole::Voter && !r.is_lost).count();
+    let overview = Overview::of(node, meta);
+    let unavailable = overview.unavailable(meta).map(
+        |(record, replica, cause)| json!({"shard": record.shard, "replica": replica.replica, "node": replica.store, "cause": cause.name()}),
+    );
     let leaderless: Vec<u64> =
         node.groups.list().iter().map(raft::Group::status).filter(|s| s.leader.is_none()).map(|s| s.shard.0).collect();
     let leader = node.groups.group(ShardId::META).and_then(|group| group.status().leader).map(|(_, store)| store.0);
@@ -68,7 +71,8 @@ pub(super) fn status(node: &Node, meta: &MetaState) -> Value {
         "shards": meta.shards.len(),
         "replicationTarget": replication_target(kept_stores(meta)),
         "groups": meta.records().count(),
-        "groupsAtTarget": meta.records().filter(|shard| counts(shard) >= target_of(meta, shard)).count(),
+        "groupsAtTarget": meta.records().count() - overview.groups_below_target(meta),
+        "unavailableReplicas": unavailable.collect::<Vec<_>>(),
         "groupsHere": node.groups.list().len(),
         "groupsWithoutLeaderHere": leaderless,
         "changes": meta.changes.len(),
@@ -89,6 +93,7 @@ pub(super) fn store(node: &Node, meta: &MetaState, store: &StoreRecord) -> Value
         "name": store.report.name,
         "zone": store.report.zone,
         "state": state,
+        "silentSinceMs": meta.silent_since_ms.get(&id),
         "level": store.report.level,
         "replicas": held(meta, id),
         "groupsMax": store.report.groups_max,

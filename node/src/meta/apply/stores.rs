@@ -69,9 +69,11 @@ impl MetaState {
         }
     }
 
-    pub(super) fn report_silent(&mut self, stores: BTreeSet<u64>) -> MetaResponse {
-        self.revision += u64::from(self.silent != stores);
-        self.silent = stores;
+    pub(super) fn report_silent(&mut self, stores: BTreeSet<u64>, now_ms: Option<i64>) -> MetaResponse {
+        let since = |store: &u64| Some((*store, self.silent_since_ms.get(store).copied().or(now_ms)?));
+        let since_ms = stores.iter().filter_map(since).collect();
+        self.revision += u64::from(self.silent != stores || self.silent_since_ms != since_ms);
+        (self.silent, self.silent_since_ms) = (stores, since_ms);
         MetaResponse::Done
     }
 
@@ -101,7 +103,7 @@ mod tests {
         (4..=5).for_each(|store| register(&mut state, store, ""));
         assert!(!String::from_utf8_lossy(&encode(&state)).contains("silent"), "an older binary can read it");
         for (id, silent) in [("two", vec![4, 5]), ("three", vec![3, 4, 5])] {
-            state.apply(MetaCommand::ReportSilent { stores: silent.iter().copied().collect() });
+            state.apply(MetaCommand::ReportSilent { stores: silent.iter().copied().collect(), now_ms: None });
             workspace(&mut state, id, 3);
             for shard in state.shards.values().filter(|shard| shard.workspace == id) {
                 assert_eq!(shard.replicas.iter().map(|replica| replica.store).collect::<BTreeSet<_>>(), BTreeSet::from([1, 2, 3]));
@@ -109,7 +111,7 @@ mod tests {
             }
         }
         assert!(matches!(state.apply(created("large", GROUPS_MAX, None)), MetaResponse::Full { .. }), "their room is none");
-        state.apply(MetaCommand::ReportSilent { stores: BTreeSet::new() });
+        state.apply(MetaCommand::ReportSilent { stores: BTreeSet::new(), now_ms: None });
         workspace(&mut state, "large", GROUPS_MAX);
     }
 
