@@ -3,9 +3,11 @@
 use crate::invariants::{self, Invariant};
 use crate::trace::Trace;
 use crate::world::{Change, World};
-use model::{LogPoint, ReplicaId, StoreId};
+use model::{LogPoint, ReplicaId, ShardId, StoreId};
+use node::meta::MetaView;
 use parking_lot::Mutex;
 use raft::{AppliedEntry, GroupStatus, LogOp};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -82,6 +84,8 @@ pub struct Watcher {
     pub violation: Option<String>,
     /// Entries that were seen applied, by all replicas. Without any, most rules hold whatever happens.
     pub applied_count: u64,
+    /// Each whole node's view of the meta group.
+    pub meta_views: BTreeMap<StoreId, MetaView>,
     invariants: Vec<Box<dyn Invariant>>,
 }
 
@@ -94,7 +98,8 @@ impl Watch {
     #[must_use]
     pub fn new(keep: bool) -> Self {
         let (world, trace) = (World::default(), Trace::new(keep));
-        let watcher = Watcher { world, trace, violation: None, applied_count: 0, invariants: invariants::all() };
+        let watcher =
+            Watcher { world, trace, violation: None, applied_count: 0, meta_views: BTreeMap::new(), invariants: invariants::all() };
         Self(Arc::new(Mutex::new(watcher)))
     }
 
@@ -144,6 +149,14 @@ impl Watcher {
         }
     }
 
+    /// Records `shard` as removed if the meta state at `store` has allocated its id and no longer lists it.
+    fn note_if_removed(&mut self, store: StoreId, shard: ShardId) {
+        let meta = self.meta_views.get(&store).map(MetaView::get);
+        if meta.is_some_and(|meta| shard.0 < meta.next_shard && meta.record(shard).is_none()) {
+            self.world.removed_shards.insert(shard);
+        }
+    }
+
     /// A store writes a batch.
     pub fn write(&mut self, store: StoreId, ops: &[LogOp]) {
         let changes = match self.world.decode(ops) {
@@ -152,6 +165,9 @@ impl Watcher {
         };
         self.trace.hash(|| format!("{store} {changes:?}"));
         for (replica, change) in &changes {
+            if matches!(change, Change::Destroy) {
+                self.note_if_removed(store, self.world.group_of(*replica));
+            }
             self.see(&Event::Writing { replica: *replica, change });
             self.world.changed(store, *replica, change);
         }

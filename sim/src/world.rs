@@ -112,6 +112,8 @@ pub struct World {
     pub groups: BTreeMap<ReplicaId, ShardId>,
     /// Where it is.
     pub homes: BTreeMap<ReplicaId, StoreId>,
+    /// Shards that the meta group has removed as a whole, and of which a replica has been destroyed since.
+    pub removed_shards: BTreeSet<ShardId>,
 }
 
 impl World {

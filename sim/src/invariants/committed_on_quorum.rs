@@ -1,7 +1,7 @@
 //! What is applied anywhere is durable on a majority of the voters.
 //!
-//! A replica that was destroyed counts with what it had synced by then: when a whole shard goes, its answer may still be on the way to a leader
-//! that goes a moment later.
+//! A destroyed replica does not count, unless its shard is removed as a whole. Then it counts with what it had synced: its answer may still be
+//! on the way to a leader that is destroyed a moment later.
 
 use super::Invariant;
 use crate::watch::Event;
@@ -43,6 +43,7 @@ impl Invariant for CommittedOnQuorum {
             self.pending.entry(world.group_of(*replica)).or_default().insert(entry.point, voters.clone());
         }
         if let Event::Writing { replica, change: Change::Destroy } = event
+            && world.removed_shards.contains(&world.group_of(*replica))
             && let Some(seen) = world.replica(*replica)
         {
             self.destroyed.entry(*replica).or_insert_with(|| seen.clone());
@@ -71,5 +72,38 @@ impl Invariant for CommittedOnQuorum {
             return Ok(());
         }
         Err(format!("shard {shard}: replica {replica} applied {point}, which no majority of {:?} has synced", self.voters.get(&shard)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::EntrySeen;
+    use model::StoreId;
+
+    const SHARD: ShardId = ShardId(1);
+
+    /// Replicas 1 and 2 of three sync an entry, replica 2 is destroyed, and replica 1 applies the entry.
+    fn apply_after_destroy(is_shard_removed: bool) -> Result<(), String> {
+        let (mut rule, mut world) = (CommittedOnQuorum::default(), World::default());
+        let point = LogPoint { index: 5, ..LogPoint::default() };
+        rule.voters.insert(SHARD, vec![(1..=3).map(ReplicaId).collect()]);
+        world.removed_shards.extend(is_shard_removed.then_some(SHARD));
+        let put = Change::Put(EntrySeen { point, hash: 1, voters: None });
+        for (id, change) in [(1, put.clone()), (2, put), (2, Change::Destroy)] {
+            let (replica, store) = (ReplicaId(id), StoreId(id));
+            world.register(replica, SHARD, store);
+            rule.see(&Event::Writing { replica, change: &change }, &world)?;
+            world.changed(store, replica, &change);
+            world.written(store, vec![(replica, change)]);
+            world.synced(store);
+        }
+        rule.see(&Event::Applied { replica: ReplicaId(1), point, hash: 1 }, &world)
+    }
+
+    #[test]
+    fn a_destroyed_replica_counts_only_if_its_whole_shard_is_removed() {
+        assert_eq!(apply_after_destroy(true), Ok(()));
+        assert!(apply_after_destroy(false).unwrap_err().contains("no majority"));
     }
 }

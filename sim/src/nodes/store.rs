@@ -76,7 +76,9 @@ impl Store {
         };
         let host = SimHost { clock: self.clock.clone(), log: self.log(), fatal: Arc::clone(&self.fatal) };
         let (running, known_as) = (Arc::clone(&self.running), Arc::clone(&self.known_as));
+        let log = self.log();
         let ready = move |node: Arc<Node>| {
+            log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta.clone()));
             *known_as.lock() = Some(node.store_id());
             let (inside, mut queue) = mpsc::channel(INSIDE_WAITING_MAX);
             let worker = Arc::clone(&node);
