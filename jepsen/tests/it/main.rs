@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a failed test")]
 #![allow(clippy::disallowed_methods, reason = "tests have real clocks and processes")]
 
+mod power;
 mod time;
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::{Mutex, PoisonError};
@@ -207,14 +207,12 @@ fn a_real_cluster_survives_a_short_run() {
 }
 
 #[test]
+#[ignore = "needs loop devices"]
 fn a_real_cluster_survives_faults_of_all_kinds() {
     let _alone = REAL.lock().unwrap_or_else(PoisonError::into_inner);
     let words = "--workload all --nemesis all --nodes 4 --time 25s --seed 2 --rate 1500";
     let (output, out) = assert_passed(2, run(&flotilla(), words));
-    // Past the test's captured output, so that everybody sees what this machine did not test.
-    for line in text(&output).lines().filter(|line| line.starts_with("skipped ")) {
-        writeln!(std::io::stderr(), "\na_real_cluster_survives_faults_of_all_kinds: {line}").unwrap();
-    }
+    assert!(!text(&output).lines().any(|line| line.starts_with("skipped ")), "{}", text(&output));
     let tally: serde_json::Value = serde_json::from_slice(&std::fs::read(out.path().join("tally.json")).unwrap()).unwrap();
     for compared in ["acked", "compared", "deletes", "histograms", "contests", "digests", "records", "limited"] {
         assert!(tally[compared].as_u64() > Some(0), "{compared}: {tally}");
