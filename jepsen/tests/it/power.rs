@@ -187,8 +187,12 @@ impl Run {
         }
     }
 
+    fn logged(&self, message: &str) -> usize {
+        fs::read_to_string(&self.cluster.specs()[0].log).unwrap().matches(message).count()
+    }
+
     fn rewrites(&self) -> usize {
-        fs::read_to_string(&self.cluster.specs()[0].log).unwrap().matches("parts rewritten").count()
+        self.logged("parts rewritten")
     }
 
     fn chunk_bytes(&self) -> u64 {
@@ -272,5 +276,6 @@ fn i1_acknowledged_samples_survive_power_cuts_at_file_drops_day_rewrites_and_ret
         run.cut_when_retention_frees_a_day().await;
         run.power_cycle(3).await;
         assert_eq!(run.cluster.panics(), []);
+        assert_eq!(run.logged("purging an incomplete log"), 0, "a file was dropped before its purge was durable");
     });
 }
