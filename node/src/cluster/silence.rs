@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_store_is_wiped_if_it_is_unreachable_and_a_newer_one_has_its_address() {
-        let mut meta = cluster(LEVEL_SILENT);
+        let mut meta = founded(&["", "", ""]);
         let again = StoreReport { rpc_address: meta.stores[&2].report.rpc_address.clone(), ..report("empty", "") };
         meta.apply(MetaCommand::RegisterStore { store_id: None, report: again });
         assert_eq!(new_leader(&[2, 3], 1).wiped(&meta).collect::<Vec<_>>(), [2]);
