@@ -62,3 +62,6 @@ pub const LEVEL_VOTERS: u32 = 7;
 
 /// The level from which on shards switch to [`tsdb::entry::RulesVersion::V2`], and a workspace's late window and HA failover timeout can be set.
 pub const LEVEL_WRITE_RULES_V2: u32 = 8;
+
+/// The level from which the meta group records since when each store has been unreachable.
+pub const LEVEL_SILENT_SINCE: u32 = 8;

@@ -66,6 +66,7 @@ async fn ping(node: &Node, address: &str) {
         node.unfit.write().remove(&store);
     }
     node.conditions.record(store, reply.conditions);
+    node.availability.note_report(store, &reply.stopped);
     node.heard_at.write().insert(store, node.clock.monotonic());
     node.heard_starts.write().insert(store, reply.started);
     let mut synced = node.heard_synced.write();

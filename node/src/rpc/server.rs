@@ -95,6 +95,7 @@ impl NodeRpc for NodeService {
             heard_synced: self.node.remembered_synced(caller),
             started: self.node.started,
             conditions: crate::conditions::own(&self.node),
+            stopped: crate::cluster::availability::report(&self.node),
         }))
     }
 
