@@ -1,6 +1,7 @@
 //! `flotilla ctl`: the routes under `/cluster`, and rules of workspaces, for people, as tables or as JSON.
 
 mod certs;
+mod health;
 mod ingest_rules;
 mod limits;
 mod show;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fmt::Display;
+use std::io::Write;
 use std::time::Duration;
 
 /// Time for one whole answer: a change waits for the meta group.
@@ -36,7 +38,7 @@ pub enum CtlError {
     #[error(transparent)]
     Certs(#[from] CertsError),
     /// The runtime.
-    #[error("cannot ask: {0}")]
+    #[error("cannot run the command: {0}")]
     Io(#[from] std::io::Error),
     /// The recovery.
     #[error(transparent)]
@@ -118,12 +120,15 @@ impl Caller {
     }
 }
 
-/// What an answer holds, or why there is none.
+/// Returns the data of a response, or its error. Prints its warnings to standard error.
 fn read(answer: &Response<Bytes>) -> Result<Value, CtlError> {
     let status = answer.status();
     let text = String::from_utf8_lossy(answer.body());
     let mut body: Value = serde_json::from_str(&text).unwrap_or(Value::Null);
     if status.is_success() {
+        for warning in body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            writeln!(std::io::stderr().lock(), "warning: {warning}")?;
+        }
         return Ok(body["data"].take());
     }
     let error = body["error"].as_str().or(body["message"].as_str()).unwrap_or(text.trim());

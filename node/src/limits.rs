@@ -1,4 +1,4 @@
-//! What workspaces may take, and what they took (`core.md` C9).
+//! What workspaces may take, and what they took (`invariants.md` C9).
 //!
 //! | module | does |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! One budget, `storage.memory`, and the shares of everything that stores (`core.md` C16).
+//! One budget, `storage.memory`, and the shares of everything that stores (`invariants.md` C16).
 //!
 //! Memory is taken as load needs it; a share is a ceiling. Where a share is full, something gives way before the next one is touched:
 //! heads by an early checkpoint and, if that frees nothing, by refusing new series; caches by forgetting; buffers by refusing requests.

@@ -1,4 +1,4 @@
-//! `flotilla ctl recover`: makes a cluster of one node out of what is left when a majority is lost for good (`core.md` C12).
+//! `flotilla ctl recover`: makes a cluster of one node out of what is left when a majority is lost for good (`invariants.md` C12).
 //!
 //! Works on a stopped node's data directory. It makes every group on it a group of its own and gives the cluster another id, so that nodes of
 //! the old one are not listened to. At the next start the node tells its meta group ([`at_start`]), which forgets the other stores.

@@ -26,7 +26,7 @@
 //! | [`db`], [`store`], [`keys`] | the chunk database |
 //!
 //! Invariant: the result of apply is a function of the log alone: there is no clock, no randomness and no hash-map order in it, and
-//! nothing in it depends on what a checkpoint flushed or on which series left the head (`core.md` C1).
+//! nothing in it depends on what a checkpoint flushed or on which series left the head (`invariants.md` C1).
 //!
 //! When you add a field to what apply changes, `state::pages` and `shard::checkpoint` refuse to compile until you say how a
 //! checkpoint holds it. When you change an entry, a page or a key, its version byte and golden test change too.

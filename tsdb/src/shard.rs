@@ -6,7 +6,7 @@
 //! readers                Head, then Index, in short read sections; parts through a view of the store
 //! ```
 //!
-//! Locks are always taken in that order. The result of apply depends on the log alone (`core.md` C1): never on what a checkpoint
+//! Locks are always taken in that order. The result of apply depends on the log alone (`invariants.md` C1): never on what a checkpoint
 //! flushed, on which series left the head, or on a clock.
 
 mod active;

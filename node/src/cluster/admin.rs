@@ -1,4 +1,4 @@
-//! Deletes and what is left of them on disk: brought to every shard of a workspace, done when all have done it (`core.md` C8, C14).
+//! Deletes and what is left of them on disk: brought to every shard of a workspace, done when all have done it (`invariants.md` C8, C14).
 
 use crate::node::Node;
 use crate::query::fragment_service::{KnownMap, ready};

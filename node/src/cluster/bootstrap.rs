@@ -1,4 +1,4 @@
-//! How the first nodes become exactly one cluster (`core.md` C12).
+//! How the first nodes become exactly one cluster (`invariants.md` C12).
 //!
 //! A node with an empty disk asks every node of `--initial-nodes`, itself included. [`decide`] is the whole rule:
 //! it founds only if all of them answer with the same list and each is either empty or a founder that counted this very disk among

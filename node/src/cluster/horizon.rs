@@ -1,4 +1,4 @@
-//! Which replicas a store cannot have held before its log lost its end (`core.md` C12).
+//! Which replicas a store cannot have held before its log lost its end (`invariants.md` C12).
 //!
 //! Of a replica that was made after an image of the disk, the image holds nothing: it looks like a new one, and would vote as if it had
 //! acknowledged nothing. Ids only grow, so the first id that was free when the loss was found tells the two apart.

@@ -1,5 +1,5 @@
 //! What shards have to do, as their leaders count it: gathered by the leader of the meta group, which spreads leaders and replicas by it and
-//! gives workspaces more or fewer shards (`core.md` C8).
+//! gives workspaces more or fewer shards (`invariants.md` C8).
 //!
 //! It lives in memory: a new leader of the meta group counts anew, and changes nothing before it has seen enough.
 

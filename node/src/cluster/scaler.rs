@@ -1,4 +1,4 @@
-//! Brings generations of shard maps to the shards and their answers to the meta group (`core.md` C8).
+//! Brings generations of shard maps to the shards and their answers to the meta group (`invariants.md` C8).
 //!
 //! ```text
 //! begin (any node) -> barrier of all current shards -> BeginScale -> pending
@@ -123,7 +123,7 @@ async fn carry_on(node: &Arc<Node>, local: Arc<LocalShard>) {
     let id = record.id.clone();
     let entry = match &step {
         Step::Open(map) => tsdb::entry::open(record.placement_key, map),
-        // Only the shard's runner moves its time, within the bounds of `core.md` C5.
+        // Only the shard's runner moves its time, within the bounds of `invariants.md` C5.
         Step::Fence(generation) => tsdb::entry::fence(local.shard.time_ms(), generation),
         Step::Unfence { generation, rev } => tsdb::entry::unfence(*generation, *rev),
         Step::Accept { rev } => return tell(node, shard, &step, MetaCommand::AcceptFence { id, rev: *rev, shard: shard.0 }).await,

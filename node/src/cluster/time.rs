@@ -1,4 +1,4 @@
-//! Cluster time (`core.md` C5): an estimate of the median clock of a majority of nodes, and what a leader may stamp.
+//! Cluster time (`invariants.md` C5): an estimate of the median clock of a majority of nodes, and what a leader may stamp.
 
 use model::limits::FUTURE_MS_MAX;
 use model::{Clock, StoreId, Timestamp};

@@ -1,6 +1,6 @@
 //! Answers of the cluster for people: tables and lines.
 
-use super::ingest_rules;
+use super::{health, ingest_rules};
 use crate::config::{CtlCommand, OperatorCommand};
 use model::time::{DisplayDuration, format_time};
 use serde_json::Value;
@@ -35,7 +35,7 @@ const SHARDS: &[Column] = &[
     Field("preferredLeader"),
     Field("replicas"),
     Field("version"),
-    Field("samplesPerSecond"),
+    Made("samples/s", |row| cell(&row["samplesPerSecond"])),
     Field("series"),
     Field("change"),
 ];
@@ -66,25 +66,29 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Workspace { id: None } => table(WORKSPACES, data),
         CtlCommand::Workspace { id: Some(_) } => workspace(data),
         CtlCommand::Operator { command: None } => table(OPERATORS, data),
-        CtlCommand::Scale { cancel: true, .. } => "undone, unless it was decided before".to_owned(),
-        CtlCommand::Scale { .. } => "begun: `flotilla ctl workspaces` shows when it is decided and from when it holds".to_owned(),
-        CtlCommand::Drain { cancel: false, .. } => "draining: `flotilla ctl nodes` shows when it is drained".to_owned(),
-        CtlCommand::Move { .. } => "begun: `flotilla ctl operators` shows it until it is done".to_owned(),
-        CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
-            "it is being undone, unless it has gone through already".to_owned()
+        CtlCommand::Scale { cancel: true, .. } => "cancelled, unless the change was already committed".to_owned(),
+        CtlCommand::Scale { .. } => {
+            "started: `flotilla ctl workspaces` shows when the change is committed and when it takes effect".to_owned()
         }
-        CtlCommand::RotateKey { .. } => format!("done: it has {} data keys, the newest seals", cell(&data["keys"])),
-        CtlCommand::RewrapKey { .. } => "done: `flotilla ctl status` shows which nodes may still have it in files as it was".to_owned(),
+        CtlCommand::Drain { cancel: false, .. } => "draining: `flotilla ctl nodes` shows when it is drained".to_owned(),
+        CtlCommand::Move { .. } => "started: `flotilla ctl operators` shows its progress".to_owned(),
+        CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
+            "cancelling, unless the change has already completed".to_owned()
+        }
+        CtlCommand::RotateKey { .. } => {
+            format!("done: the workspace has {} data keys, and new data is encrypted with the newest", cell(&data["keys"]))
+        }
+        CtlCommand::RewrapKey { .. } => "done: `flotilla ctl status` shows which nodes may still store the old wrapping".to_owned(),
         CtlCommand::Drain { .. } | CtlCommand::Remove { .. } | CtlCommand::Leader { .. } => "done".to_owned(),
     }
 }
 
-/// The fields of the status, then each warning on a line of its own.
+/// The summary, the fields of the status, then each warning on a line of its own.
 fn status(data: &Value) -> String {
     let mut fields = data.clone();
     let warnings = fields.as_object_mut().and_then(|fields| fields.remove("warnings")).unwrap_or_default();
     let warnings = warnings.as_array().into_iter().flatten().map(|warning| format!("WARNING: {}", cell(warning)));
-    std::iter::once(lines(&fields)).chain(warnings).collect::<Vec<_>>().join("\n")
+    [health::summary(data), String::new(), lines(&fields)].into_iter().chain(warnings).collect::<Vec<_>>().join("\n")
 }
 
 /// One workspace: what is set, its generations, its shards.
@@ -100,7 +104,7 @@ fn workspace(data: &Value) -> String {
         ["out-of-order window".to_owned(), duration("out_of_order_window_ms")],
         ["pending".to_owned(), pending(data)],
         ["data keys".to_owned(), cell(&data["keys"])],
-        ["newest from".to_owned(), time(&data["keyMadeMs"])],
+        ["newest key created".to_owned(), time(&data["keyMadeMs"])],
         ["wrapped by".to_owned(), cell(&data["kmsKeyArn"])],
     ];
     let head = aligned(&head.map(Vec::from));
@@ -163,7 +167,7 @@ fn progress(row: &Value) -> String {
             format!("{shards} shards from {from}, {} of {} agree", cell(&row["accepted"]), cell(&row["needed"]))
         }
         _ => {
-            let mark = if row["is_cancelled"] == true { ", being undone" } else { "" };
+            let mark = if row["is_cancelled"] == true { ", cancelling" } else { "" };
             format!("store {} to {}{mark}", cell(&row["from"]), cell(&row["to"]))
         }
     }
@@ -183,7 +187,7 @@ pub(super) fn lines(data: &Value) -> String {
 
 fn table(columns: &[Column], data: &Value) -> String {
     let title = |column: &Column| match column {
-        Field(name) | Made(name, _) => name.to_uppercase(),
+        Field(name) | Made(name, _) => header(name),
     };
     let shown = |row: &Value, column: &Column| match column {
         Field(name) => cell(&row[*name]),
@@ -192,6 +196,11 @@ fn table(columns: &[Column], data: &Value) -> String {
     let mut rows = vec![columns.iter().map(title).collect()];
     rows.extend(data.as_array().into_iter().flatten().map(|row| columns.iter().map(|column| shown(row, column)).collect()));
     aligned(&rows)
+}
+
+/// Turns a field's name into upper-case words: `httpAddress` becomes `HTTP ADDRESS`.
+fn header(name: &str) -> String {
+    name.chars().flat_map(|c| c.is_ascii_uppercase().then_some(' ').into_iter().chain([c.to_ascii_uppercase()])).collect()
 }
 
 /// One value in a table; of replicas and changes what tells them apart.
@@ -260,11 +269,8 @@ mod tests {
             {"id": 12, "workspace": "w", "leader": null, "preferredLeader": 2, "replicas": [], "version": 1, "change": null},
         ]);
         let shown = show(&CtlCommand::Shards, &shards);
-        let rows: Vec<Vec<&str>> = shown.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert_eq!(
-            rows[0],
-            ["ID", "WORKSPACE", "LEADER", "PREFERREDLEADER", "REPLICAS", "VERSION", "SAMPLESPERSECOND", "SERIES", "CHANGE"]
-        );
+        let rows = rows(&shown);
+        assert_eq!(rows[0], ["ID", "WORKSPACE", "LEADER", "PREFERRED LEADER", "REPLICAS", "VERSION", "SAMPLES/S", "SERIES", "CHANGE"]);
         assert_eq!(rows[1], ["7", "default", "1", "1", "1,4(joining),3(lost)", "2", "-", "-", "lost"]);
         assert_eq!(rows[2], ["12", "w", "-", "2", "-", "1", "-", "-", "-"]);
         let places: Vec<usize> = shown.lines().map(|line| line.find(['W', 'd', 'w']).unwrap()).collect();
@@ -320,7 +326,7 @@ mod tests {
             {"kind": "scale", "workspace": "w", "shards": 6, "from_ms": 2_000, "accepted": 1, "needed": 3, "reason": "load", "began_ms": 1_000},
         ]);
         let shown = rows(&show(&CtlCommand::Operator { command: None }, &under_way));
-        assert_eq!(shown[1], ["replicas", "shard 7", "asked", "store 2 to 4, being undone", "1970-01-01T00:00:01.000Z"]);
+        assert_eq!(shown[1], ["replicas", "shard 7", "asked", "store 2 to 4, cancelling", "1970-01-01T00:00:01.000Z"]);
         assert_eq!(shown[2], ["drain", "node n3", "-", "5 replicas left", "-"]);
         assert_eq!(shown[3][3], "6 shards from 1970-01-01T00:00:02.000Z, 1 of 3 agree");
     }

@@ -1,4 +1,4 @@
-//! Remote write: decode, admit and split off the reactor, route, and tell the sender what `core.md` C7 says.
+//! Remote write: decode, admit and split off the reactor, route, and tell the sender what `invariants.md` C7 says.
 
 use super::error::WriteError;
 use super::extract::{ReadLimits, read_body};
@@ -122,7 +122,7 @@ async fn store(
     // Decoded, and once more as rows on their way to the shards.
     let decoded = claimed_bytes(&body).min(REMOTE_WRITE_DECODED_BYTES_MAX);
     let _room = node.write_room.grow(room, 2 * decoded).await.ok_or_else(no_room)?;
-    // A sender drops what is refused, so only a time that a majority has reached expires anything (`core.md` C5); the shard judges the rest.
+    // A sender drops what is refused, so only a time that a majority has reached expires anything (`invariants.md` C5); the shard judges the rest.
     let retention_ms = workspace.record.limits.retention_ms;
     let oldest_ms = node.meta.confirmed_ms().map_or(i64::MIN, |now_ms| now_ms.saturating_sub(retention_ms));
     let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
@@ -148,7 +148,7 @@ async fn store(
 }
 
 /// Splits the request by the newest shard map and writes its parts; again as long as a shard has a newer map. What was stored already is
-/// met again unchanged, so that the last round's verdicts tell of the whole request, and of each sample once (`core.md` C8).
+/// met again unchanged, so that the last round's verdicts tell of the whole request, and of each sample once (`invariants.md` C8).
 async fn write_by_newest_map(
     node: &Node,
     workspace: &Arc<Workspace>,

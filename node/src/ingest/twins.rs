@@ -1,5 +1,5 @@
 //! Senders that write the same series, as the two Prometheus servers of an HA pair do: told apart by the label `__replica__` beside one that
-//! they share, `cluster` (`core.md` C10).
+//! they share, `cluster` (`invariants.md` C10).
 //!
 //! It is decided for each series, so that a request may hold those of several pairs and of none. `__replica__` is no part of what is stored.
 

@@ -1,4 +1,4 @@
-//! The rates of a workspace over all nodes, of samples (`core.md` C9) and of queries: the leader of the meta group holds a bucket for each, and
+//! The rates of a workspace over all nodes, of samples (`invariants.md` C9) and of queries: the leader of the meta group holds a bucket for each, and
 //! nodes lease from it what they need for a second.
 //!
 //! ```text
@@ -250,7 +250,7 @@ impl Leases {
         }
     }
 
-    /// Gives back what was taken and not used. Samples that were not stored: because another sender of the same series is followed (`core.md`
+    /// Gives back what was taken and not used. Samples that were not stored: because another sender of the same series is followed (`invariants.md`
     /// C10), so that a pair takes no more of the rate than one, or because a shard gave no answer and the sender has to repeat them.
     pub fn put_back(&self, of: Metered, workspace: &str, number: u64) {
         if number > 0

@@ -1,4 +1,4 @@
-//! Brings the limits of active series to the shards (`core.md` C9): the leader of the meta group asks the shards' leaders what they use, splits
+//! Brings the limits of active series to the shards (`invariants.md` C9): the leader of the meta group asks the shards' leaders what they use, splits
 //! each limit by it, and they propose their shares as entries of the shards' own logs.
 //!
 //! Everything follows from the limits and from what the shards hold, so that whoever leads next goes on from there.

@@ -1,4 +1,4 @@
-//! How a limit of active series is split over the shards of a workspace (`core.md` C9): each has what it uses and an equal part of the rest, and
+//! How a limit of active series is split over the shards of a workspace (`invariants.md` C9): each has what it uses and an equal part of the rest, and
 //! none gets more before others have given it up.
 
 /// What one shard uses of a limit.

@@ -62,7 +62,7 @@ impl KnownMap {
 /// Waits until the replica holds what every write acknowledged before the call left; answers up to which entry that is.
 ///
 /// # Errors
-/// It lags or its leader is not known, or the shard has a newer map of that time than the asker (`core.md` C8).
+/// It lags or its leader is not known, or the shard has a newer map of that time than the asker (`invariants.md` C8).
 pub(crate) async fn ready(node: &Node, local: &LocalShard, known: KnownMap, deadline: Instant) -> Result<u64, ReadError> {
     let shard = local.id;
     let unavailable = |reason: String| ReadError::Unavailable { shard, reason };

@@ -136,7 +136,7 @@ async fn keep_start_short(node: &Node) {
     }
 }
 
-/// The longest replay that a checkpoint can shorten now, if all together take longer than a start may (`core.md` C2).
+/// The longest replay that a checkpoint can shorten now, if all together take longer than a start may (`invariants.md` C2).
 fn overlong(replays: &[(Duration, bool)], cores: usize) -> Option<usize> {
     let max = REPLAY_MAX * u32::try_from(cores).unwrap_or(u32::MAX);
     let all: Duration = replays.iter().map(|(time, _)| *time).sum();

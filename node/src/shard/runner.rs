@@ -1,7 +1,7 @@
 //! What a replica does while it leads: gathers parts of many requests into entries, stamps and proposes them, and keeps the shard's
 //! log supplied with its map, its limits and the time.
 //!
-//! No timer delays a proposal (`core.md` C16): with fewer than two own entries in flight the queue goes out at once, otherwise it
+//! No timer delays a proposal (`invariants.md` C16): with fewer than two own entries in flight the queue goes out at once, otherwise it
 //! gathers until one commits or a full entry is there.
 
 mod queue;

@@ -40,6 +40,19 @@ async fn json_may_have_a_byte_order_mark_and_a_count_an_exponent() {
 }
 
 #[test]
+fn ctl_warns_of_a_second_document_in_a_rules_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_up, caller) = start(&dir);
+    let file = dir.path().join("rules.yml");
+    fs::write(&file, "- {regex: a, action: labeldrop}\n---\n- {regex: b, action: labeldrop}\n").unwrap();
+    let arguments = ["ctl", "--url", &caller.urls[0], "--json", "ingest-rules", "default", "--set"];
+    let output = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(arguments).arg(file).output().unwrap();
+    let rules: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(rules["write_relabel_configs"], serde_json::json!([{"regex": "a", "action": "labeldrop"}]));
+    assert!(String::from_utf8_lossy(&output.stderr).starts_with("warning: line 3: only the first YAML document is read"));
+}
+
+#[test]
 fn a_node_warns_at_its_start_if_the_system_has_no_ca_certificates() {
     let (dir, no_certificates) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (port, log) = (free_ports(2), dir.path().join("log"));

@@ -1,4 +1,4 @@
-//! What the logs of all groups take together (`core.md` C16).
+//! What the logs of all groups take together (`invariants.md` C16).
 
 use super::Groups;
 use crate::blocking::blocking;

@@ -1,4 +1,4 @@
-//! Making one replica a group of its own after the others were lost for good (`core.md` C12).
+//! Making one replica a group of its own after the others were lost for good (`invariants.md` C12).
 
 use super::checkpoint;
 use super::codec::Codec;

@@ -1,4 +1,4 @@
-//! What a shard may use of its workspace's limits of active series (`core.md` C9).
+//! What a shard may use of its workspace's limits of active series (`invariants.md` C9).
 //!
 //! ```text
 //! budgets: version u64 | active_ms i64 | budget | budget | metrics n, (metric u32 | share)* | sets n, (matchers | budget)*

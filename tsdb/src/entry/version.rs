@@ -1,4 +1,4 @@
-//! The version of the rules by which a shard applies writes (`core.md` C1).
+//! The version of the rules by which a shard applies writes (`invariants.md` C1).
 
 use super::{EntryError, Kind, begin};
 use crate::error::Corruption;

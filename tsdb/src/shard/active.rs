@@ -1,4 +1,4 @@
-//! Active series and what of its workspace's limits the shard uses (`core.md` C9): counted anew at some entries, kept up by writes in between.
+//! Active series and what of its workspace's limits the shard uses (`invariants.md` C9): counted anew at some entries, kept up by writes in between.
 
 use super::Shard;
 use crate::entry::{Budgets, put_budgets, read_budgets};

@@ -1,4 +1,4 @@
-//! Making the state durable (`core.md` C2): freeze at a log point, write without locks, flip the store, let go of what parts hold.
+//! Making the state durable (`invariants.md` C2): freeze at a log point, write without locks, flip the store, let go of what parts hold.
 
 use super::flush::{Flushed, write_parts};
 use super::{Shard, SinceCheckpoint};

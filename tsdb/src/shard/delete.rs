@@ -1,4 +1,4 @@
-//! Deletes (`core.md` C14) and the end of days that are older than retention (C5).
+//! Deletes (`invariants.md` C14) and the end of days that are older than retention (C5).
 
 use super::Shard;
 use crate::entry::Delete;

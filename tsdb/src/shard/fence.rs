@@ -1,4 +1,4 @@
-//! Generations that are not decided yet (`core.md` C8): whether this shard can stop taking what they put elsewhere.
+//! Generations that are not decided yet (`invariants.md` C8): whether this shard can stop taking what they put elsewhere.
 
 use super::Shard;
 use crate::state::{Replicated, is_newer_than, is_on, places};

@@ -1,4 +1,4 @@
-//! The verdict on one sample (`core.md` C6).
+//! The verdict on one sample (`invariants.md` C6).
 
 use crate::entry::{Limits, RulesVersion};
 use crate::head::{Found, Line, STORABLE_MS};

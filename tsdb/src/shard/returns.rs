@@ -2,7 +2,7 @@
 //! judged: for 100,000 of them, one after the other, the shard would stand still for seconds.
 //!
 //! The head still knows who left lately, and nothing is read for them. Of the others the store is asked together, in the order of its keys,
-//! so that what lies side by side is read once. Verdicts are in both cases what they were if the series had never left (`core.md` C1, C6).
+//! so that what lies side by side is read once. Verdicts are in both cases what they were if the series had never left (`invariants.md` C1, C6).
 
 use super::Shard;
 use super::apply::Fault;

@@ -1,4 +1,4 @@
-//! Which of several senders of the same series a shard follows (`core.md` C10): the first that comes, until it has been silent for a while.
+//! Which of several senders of the same series a shard follows (`invariants.md` C10): the first that comes, until it has been silent for a while.
 
 mod interval;
 

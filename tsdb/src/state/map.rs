@@ -1,4 +1,4 @@
-//! The generations a shard was told, and which samples they put there (`core.md` C8).
+//! The generations a shard was told, and which samples they put there (`invariants.md` C8).
 
 use model::planted::{self, Bug};
 use model::{Generation, ShardId, Timestamp, hash::jump_hash};

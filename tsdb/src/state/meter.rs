@@ -1,4 +1,4 @@
-//! Active series and refused samples, as apply counts them from the first `SetBudgets` on (`core.md` C9).
+//! Active series and refused samples, as apply counts them from the first `SetBudgets` on (`invariants.md` C9).
 //!
 //! A series is active while its newest sample is not older than the cutoff. The cutoff moves only where all series are counted anew, and
 //! never back: none as young as that has left any replica's head, so that replicas whose heads differ count the same. A series that was

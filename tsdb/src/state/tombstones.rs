@@ -1,4 +1,4 @@
-//! Deletes that are not yet carried out on disk (`core.md` C14).
+//! Deletes that are not yet carried out on disk (`invariants.md` C14).
 //!
 //! A delete hides what entries before it wrote, and nothing that comes later: apply cuts the chunks of the series it meets, so a
 //! chunk lies wholly before or wholly after it, and the chunk's log index tells which.

@@ -1,4 +1,4 @@
-//! Series that a shard did not begin because of a limit (`core.md` C9).
+//! Series that a shard did not begin because of a limit (`invariants.md` C9).
 
 use super::{put_ordinals, read_ordinals};
 use crate::error::Corruption;

@@ -1,4 +1,4 @@
-//! What is left of a cluster whose majority was lost for good (`core.md` C12).
+//! What is left of a cluster whose majority was lost for good (`invariants.md` C12).
 
 use crate::meta::command::MetaResponse;
 use crate::meta::placement;

@@ -1,4 +1,4 @@
-//! Generations of shard maps (`core.md` C8): what may begin, and the one decision on each revision.
+//! Generations of shard maps (`invariants.md` C8): what may begin, and the one decision on each revision.
 
 use crate::meta::command::MetaResponse;
 use crate::meta::state::{GenerationRecord, MetaState, PendingGeneration, ScaleReason, WorkspaceRecord};

@@ -62,7 +62,7 @@ pub struct GenerationRecord {
     pub shards: Vec<u64>,
 }
 
-/// A generation that waits until every shard has stopped taking what it puts elsewhere (`core.md` C8).
+/// A generation that waits until every shard has stopped taking what it puts elsewhere (`invariants.md` C8).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PendingGeneration {

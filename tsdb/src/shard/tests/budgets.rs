@@ -1,4 +1,4 @@
-//! Limits of active series (`core.md` C9).
+//! Limits of active series (`invariants.md` C9).
 
 use super::*;
 use crate::cardinality::Cardinality;

@@ -1,4 +1,4 @@
-//! When a shard switches from one replica of an HA pair to the other (`core.md` C10).
+//! When a shard switches from one replica of an HA pair to the other (`invariants.md` C10).
 
 use super::*;
 use crate::entry::{RulesVersion, Twin};

@@ -1,4 +1,4 @@
-//! Several senders of the same series (`core.md` C10).
+//! Several senders of the same series (`invariants.md` C10).
 
 use super::records::record_rows;
 use super::*;

@@ -1,4 +1,4 @@
-//! What changes at the `EnableVersion` entry, and that nothing changes before it (`core.md` C1).
+//! What changes at the `EnableVersion` entry, and that nothing changes before it (`invariants.md` C1).
 
 use super::*;
 use crate::entry::{RulesVersion, Twin};

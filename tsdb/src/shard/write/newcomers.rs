@@ -1,4 +1,4 @@
-//! Series that the shard never had: each begins with its first accepted sample, unless there are too many of its kind (`core.md` C9).
+//! Series that the shard never had: each begins with its first accepted sample, unless there are too many of its kind (`invariants.md` C9).
 
 use super::{Writer, as_stored, metric_number};
 use crate::entry::{Budget, Created, EntryError, RulesVersion, WriteRow, WriteRows};
