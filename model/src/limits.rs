@@ -51,7 +51,8 @@ pub const QUERY_SAMPLES_MAX: usize = 50_000_000;
 /// Queries that run at once on a node.
 pub const QUERY_CONCURRENCY_MAX: usize = 20;
 /// Bytes of the head of an HTTP request: the longest URL that the HTTP library accepts (65,534 bytes) and the headers.
-pub const HTTP_HEAD_BYTES_MAX: usize = 96 << 10;
+/// A power of two, because the library checks the limit only as its buffer doubles.
+pub const HTTP_HEAD_BYTES_MAX: usize = 128 << 10;
 /// Bytes of a form body: the longest query with every byte percent-encoded, and the other parameters.
 pub const HTTP_FORM_BYTES_MAX: usize = 3 * QUERY_BYTES_MAX + (64 << 10);
 /// Bytes of a control-plane request: a definition of 1 MiB in base64, and what is around it.

@@ -97,8 +97,8 @@ async fn hostile_requests_get_their_status() {
         ("unknown path", head("GET /nothing", ""), 404),
         ("path traversal", head("GET /../../etc/passwd", ""), 404),
         ("encoded path traversal", head("GET /%2e%2e/%2e%2e/etc/passwd", ""), 404),
-        ("head of 63 KiB", head("GET /-/healthy", &format!("x: {}\r\n", "a".repeat(63 << 10))), 200),
-        ("head of 65 KiB", head("GET /-/healthy", &format!("x: {}\r\n", "a".repeat(65 << 10))), 431),
+        ("head of 127 KiB", head("GET /-/healthy", &format!("x: {}\r\n", "a".repeat(127 << 10))), 200),
+        ("head of 129 KiB", head("GET /-/healthy", &format!("x: {}\r\n", "a".repeat(129 << 10))), 431),
         ("two hundred headers", head("GET /-/healthy", &"x: y\r\n".repeat(200)), 431),
         ("bare carriage return", head("GET /-/healthy", "x: a\rb\r\n"), 400),
         ("not HTTP", b"\x16\x03\x01 hello\r\n\r\n".to_vec(), 400),
@@ -139,7 +139,7 @@ async fn http2_is_served_on_the_same_port() {
         request.body(tonic::body::Body::empty()).unwrap()
     };
     let mut channel = channel;
-    for (padding, expected) in [(10, 200), (80 << 10, 431)] {
+    for (padding, expected) in [(10, 200), (144 << 10, 431)] {
         std::future::poll_fn(|cx| Service::<axum::http::Request<tonic::body::Body>>::poll_ready(&mut channel, cx)).await.unwrap();
         let response = Service::call(&mut channel, request(padding)).await.unwrap();
         assert_eq!(response.status().as_u16(), expected);
