@@ -66,78 +66,63 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     let seconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
     let handle = PrometheusBuilder::new().set_buckets(&seconds)?.install_recorder()?;
     describe_counter!(INGEST_SAMPLES, "Samples accepted, by workspace.");
-    describe_counter!(
-        DROPPED_EXEMPLARS,
-        "Exemplars not stored: out of order, too old, too far ahead, with invalid or too long labels, or of a refused or unknown series, by workspace."
-    );
-    describe_counter!(DISCARDED_SAMPLES, "Samples refused, or dropped by rules of ingestion (`relabel`), by workspace and reason.");
-    describe_counter!(DEDUPLICATED_SAMPLES, "Samples passed over because another sender of an HA pair is followed, by workspace.");
-    describe_gauge!(WORKSPACES_WITHOUT_KEY, "Workspaces with replicas here whose key this node cannot get.");
-    describe_counter!(KEY_REQUESTS, "Requests to wrap or unwrap data keys, by who was asked and outcome.");
-    describe_gauge!(
-        OLD_KEYS,
-        "1 while files of this node may hold wrapped keys of deleted workspaces or such that were wrapped anew since."
-    );
-    describe_counter!(
-        KNOWN_LOOKUPS,
-        "Series in write requests, by how the node knew them: predicted from the one before, in the table, or new to it."
-    );
-    describe_gauge!(KNOWN_SERIES, "Series that this node knows by the bytes of their labels.");
-    describe_gauge!(MEMORY_SHARE, "Shares of storage.memory in bytes, by what they are for.");
-    describe_gauge!(MEMORY_USED, "Bytes in use of each share of storage.memory.");
-    describe_gauge!(ACTIVE_SERIES, "Series with recent samples in the shards this node leads, by workspace.");
+    describe_counter!(DROPPED_EXEMPLARS, "Exemplars that could not be stored, by workspace.");
+    describe_counter!(DISCARDED_SAMPLES, "Samples rejected or dropped by ingest rules, by workspace and reason.");
+    describe_counter!(DEDUPLICATED_SAMPLES, "Samples discarded because another HA replica is elected, by workspace.");
+    describe_gauge!(WORKSPACES_WITHOUT_KEY, "Workspaces with replicas on this node whose data key the node cannot unwrap.");
+    describe_counter!(KEY_REQUESTS, "Requests to wrap or unwrap data keys, by provider and outcome.");
+    describe_gauge!(OLD_KEYS, "1 while this node's files may contain wrapped keys that are due for erasure.");
+    describe_counter!(KNOWN_LOOKUPS, "Lookups in the node's series cache, by result: predicted, table or new.");
+    describe_gauge!(KNOWN_SERIES, "Series in the node's series cache.");
+    describe_gauge!(MEMORY_SHARE, "Size of each memory pool of storage.memory in bytes.");
+    describe_gauge!(MEMORY_USED, "Bytes in use in each memory pool of storage.memory.");
+    describe_gauge!(ACTIVE_SERIES, "Active series in the shards that this node leads, by workspace.");
     describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
-    describe_histogram!(REWRITE_SECONDS, "Time to rewrite parts of a day into one.");
-    describe_counter!(DAMAGED_READS, "Reads that met damaged data on this node and went to another replica.");
-    describe_counter!(SCRUBBED_BYTES, "Stored bytes read to find damage.");
-    describe_counter!(SCRUBBED_DAMAGED, "Stored parts found damaged.");
-    describe_counter!(REPAIRS, "Damaged days fetched from another replica, by outcome.");
-    describe_gauge!(QUARANTINED, "Days of shards on this node that hold a damaged part; must be 0.");
-    describe_gauge!(AWAITS_RESTART, "1 if the chunk database has a damaged file that goes only with a restart of this node; must be 0.");
-    describe_gauge!(HALTED_REPLICAS, "Replicas on this node that stand still because this binary cannot read what they hold; must be 0.");
-    describe_gauge!(BACKGROUND_ERRORS, "Failed flushes and compactions of the chunk database since the start; must be 0.");
-    describe_histogram!(QUERY_SECONDS, "Time to answer a query.");
-    describe_counter!(FOLDED_AUDIT_RECORDS, "Reads and denied requests without an audit record of their own.");
-    describe_counter!(PACED_QUERIES, "Queries after which their place rested for the sake of other workspaces, by workspace.");
-    describe_counter!(REFUSED_QUERIES, "Queries that got no place to run, by workspace and reason.");
-    describe_counter!(LOST_QUERY_LOG_LINES, "Expensive queries that could not be logged.");
-    describe_counter!(
-        QUERY_CACHE,
-        "Days of range queries, by what the result cache had of them: hit, partial, miss; whole if it had to be left out."
-    );
-    describe_gauge!(QUERY_CACHE_BYTES, "Bytes of results that are kept.");
-    describe_gauge!(STAMPING, "1 while this node may stamp entries, 0 while its clock is off or unknown to a majority.");
-    describe_gauge!(
-        GROUPS_BELOW_TARGET,
-        "Groups with fewer available replicas than they should have, as the leader of the meta group sees it."
-    );
-    describe_gauge!(CHANGES, "Changes of replicas under way, as the leader of the meta group sees it.");
-    describe_gauge!(UNAVAILABLE_REPLICAS, "Replicas in the cluster that take no part in their groups, by cause, as this node sees it.");
-    describe_gauge!(SILENT_NODES, "Nodes that do not answer the leader of the meta group.");
-    describe_gauge!(PENDING_GENERATIONS, "Workspaces whose number of shards is about to change.");
-    describe_gauge!(DRAINING_NODES, "Nodes that are being emptied, or are empty and not yet removed.");
-    describe_counter!(LEADER_TRANSFERS, "Leaderships that this node handed over, by outcome: taken, not_taken, refused.");
-    describe_gauge!(DISK_FREE, "Free bytes of the disk that holds the data.");
-    describe_gauge!(DISK_FULL, "1 while the node refuses writes because less than storage.min_free is free.");
-    describe_counter!(REFUSED_WRITES, "Write requests that were not stored as a whole, by reason.");
-    describe_counter!(UNFINISHED_PARTS, "Parts of write requests for which no shard answered in time, by what the last attempt met.");
-    describe_counter!(CHANGE_STEPS, "Steps of changes of replicas and of shard maps that this node took, by step and outcome.");
-    describe_counter!(TLS_HANDSHAKES, "Connections that were let in, by door (`web`, `rpc`) and whether they are encrypted.");
-    describe_counter!(TLS_REFUSALS, "Connections refused, by door, side (`accept`, `connect`) and reason.");
-    describe_counter!(TLS_RELOADS, "Changed certificates, by door and whether they could be taken up.");
-    describe_gauge!(TLS_EXPIRY, "When this node's certificate ends, in seconds since 1970, by door.");
+    describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
+    describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
+    describe_counter!(SCRUBBED_BYTES, "Bytes read by the scrubber.");
+    describe_counter!(SCRUBBED_DAMAGED, "Damaged parts found by the scrubber.");
+    describe_counter!(REPAIRS, "Attempts to fetch a damaged day from another replica, by outcome.");
+    describe_gauge!(QUARANTINED, "Days of this node's replicas that contain a damaged part. Should be 0.");
+    describe_gauge!(AWAITS_RESTART, "1 if the chunk database has a damaged file that only a restart can remove.");
+    describe_gauge!(HALTED_REPLICAS, "Replicas on this node that halted because this binary cannot read their format. Should be 0.");
+    describe_gauge!(BACKGROUND_ERRORS, "Failed flushes and compactions of the chunk database since the node started. Should be 0.");
+    describe_histogram!(QUERY_SECONDS, "Query duration.");
+    describe_counter!(FOLDED_AUDIT_RECORDS, "Reads and denials that were aggregated instead of getting their own audit record.");
+    describe_counter!(PACED_QUERIES, "Queries after which the workspace was throttled, by workspace.");
+    describe_counter!(REFUSED_QUERIES, "Queries that did not get a query slot, by workspace and reason.");
+    describe_counter!(LOST_QUERY_LOG_LINES, "Query log records that could not be written.");
+    describe_counter!(QUERY_CACHE, "Days of range queries, by result cache outcome: hit, partial, miss or whole (cache bypassed).");
+    describe_gauge!(QUERY_CACHE_BYTES, "Size of the result cache in bytes.");
+    describe_gauge!(STAMPING, "1 if this node's clock agrees with a majority, so that it may timestamp log entries.");
+    describe_gauge!(GROUPS_BELOW_TARGET, "Raft groups with fewer available voters than their target. Reported by the meta leader.");
+    describe_gauge!(CHANGES, "Replica changes in progress. Reported by the meta leader.");
+    describe_gauge!(UNAVAILABLE_REPLICAS, "Unavailable replicas in the whole cluster as seen by this node, by cause.");
+    describe_gauge!(SILENT_NODES, "Unreachable nodes. Reported by the meta leader.");
+    describe_gauge!(PENDING_GENERATIONS, "Workspaces with a pending change of their number of shards.");
+    describe_gauge!(DRAINING_NODES, "Nodes that are draining, or drained but not yet removed.");
+    describe_counter!(LEADER_TRANSFERS, "Attempts to transfer leadership, by outcome: taken, not_taken or refused.");
+    describe_gauge!(DISK_FREE, "Free space on the data disk in bytes.");
+    describe_gauge!(DISK_FULL, "1 while the node rejects writes because free space is below storage.min_free.");
+    describe_counter!(REFUSED_WRITES, "Write requests that were not stored completely, by reason.");
+    describe_counter!(UNFINISHED_PARTS, "Parts of write requests without a result from their shard, by the last failure.");
+    describe_counter!(CHANGE_STEPS, "Steps of replica and shard map changes that this node executed, by step and outcome.");
+    describe_counter!(TLS_HANDSHAKES, "Accepted connections, by listener (label `door`) and whether they are encrypted.");
+    describe_counter!(TLS_REFUSALS, "Rejected connections, by listener (label `door`), side (`accept` or `connect`) and reason.");
+    describe_counter!(TLS_RELOADS, "Reloads of changed certificate files, by listener (label `door`) and outcome.");
+    describe_gauge!(TLS_EXPIRY, "Expiry of this node's certificate as a Unix timestamp, by listener (label `door`).");
     describe_connections_and_probes();
     describe_counter!(HTTP_REQUESTS, "HTTP requests, by handler and status code.");
-    describe_histogram!(HTTP_SECONDS, "Time to answer an HTTP request, by handler.");
-    describe_gauge!(BUILD_INFO, "1, labelled with the version of this binary.");
+    describe_histogram!(HTTP_SECONDS, "HTTP request duration, by handler.");
+    describe_gauge!(BUILD_INFO, "Always 1. The labels give the version of this binary.");
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "application" => "flotilla").set(1.0);
     Ok(handle)
 }
 
 fn describe_connections_and_probes() {
-    describe_gauge!(FAILED_KEY_PROBES, "Workspaces whose key is in memory but could not be unwrapped by the last probe; must be 0.");
-    describe_gauge!(OPEN_CONNECTIONS, "Accepted connections that are open, by listener (`web`, `rpc`).");
-    describe_gauge!(CONNECTIONS_LIMIT, "Most open connections, by listener; follows from the limit of open files.");
+    describe_gauge!(FAILED_KEY_PROBES, "Workspaces whose data key is in memory but could not be unwrapped by the last probe. Should be 0.");
+    describe_gauge!(OPEN_CONNECTIONS, "Open incoming connections, by listener (`web` or `rpc`).");
+    describe_gauge!(CONNECTIONS_LIMIT, "Maximum number of incoming connections, by listener. Derived from the limit of open files.");
     describe_counter!(EVICTED_CONNECTIONS, "Idle connections closed to admit new ones, by listener.");
 }
 

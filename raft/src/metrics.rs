@@ -40,21 +40,17 @@ pub const LEFT_BEHIND: &str = "flotilla_raft_left_behind_total";
 
 /// Registers the descriptions.
 pub fn describe() {
-    describe_histogram!(PROPOSE_SECONDS, Unit::Seconds, "Time from a proposal to its answer by apply.");
-    describe_histogram!(FSYNC_SECONDS, Unit::Seconds, "Time of one synced batch of the Raft log, all groups together.");
-    describe_gauge!(LOST_REPLICAS, Unit::Count, "Replicas that are lost and wait to be replaced.");
-    describe_gauge!(ASLEEP_REPLICAS, Unit::Count, "Replicas whose timers stand still because nobody uses their groups.");
-    describe_counter!(EXPIRED_REQUESTS, Unit::Count, "Requests of other stores dropped because their deadline had passed.");
-    describe_counter!(FALSE_STORES, Unit::Count, "Connections refused because the peer's certificate is another store's.");
-    describe_counter!(SNAPSHOTS, Unit::Count, "Copies of shards sent to or received from other nodes, by direction and outcome.");
-    describe_counter!(SNAPSHOT_BYTES, Unit::Bytes, "Bytes of such copies, by direction.");
-    describe_counter!(SNAPSHOT_RESUMED_BYTES, Unit::Bytes, "Bytes of such copies not sent again when a broken transfer went on.");
-    describe_gauge!(LOG_KEPT, Unit::Bytes, "Log entries of all groups that are not purged yet.");
-    describe_counter!(
-        LEFT_BEHIND,
-        Unit::Count,
-        "Replicas elsewhere that lagged so far that the log they lack was purged: they take a copy."
-    );
+    describe_histogram!(PROPOSE_SECONDS, Unit::Seconds, "Time from proposing an entry to receiving its result.");
+    describe_histogram!(FSYNC_SECONDS, Unit::Seconds, "Time to write and sync one batch of the Raft log, for all groups.");
+    describe_gauge!(LOST_REPLICAS, Unit::Count, "Lost replicas that are waiting for replacement.");
+    describe_gauge!(ASLEEP_REPLICAS, Unit::Count, "Hibernating replicas.");
+    describe_counter!(EXPIRED_REQUESTS, Unit::Count, "Requests from other nodes that were dropped because their deadline had passed.");
+    describe_counter!(FALSE_STORES, Unit::Count, "Connections rejected because the peer's certificate belongs to another store.");
+    describe_counter!(SNAPSHOTS, Unit::Count, "Snapshots sent and received, by direction and outcome.");
+    describe_counter!(SNAPSHOT_BYTES, Unit::Bytes, "Snapshot bytes, by direction.");
+    describe_counter!(SNAPSHOT_RESUMED_BYTES, Unit::Bytes, "Snapshot bytes not sent again because a transfer resumed.");
+    describe_gauge!(LOG_KEPT, Unit::Bytes, "Size of the unpurged log entries of all groups.");
+    describe_counter!(LEFT_BEHIND, Unit::Count, "Lagging replicas that need a snapshot because this node purged its log.");
 }
 
 pub(crate) fn observe_propose(took: Duration) {

@@ -22,26 +22,18 @@ pub const INDEX_CACHE_BYTES: &str = "flotilla_index_cache_bytes";
 
 /// Describes every metric of this crate to the recorder.
 pub fn describe() {
-    describe_counter!(INVARIANT_VIOLATIONS, Unit::Count, "Rules of the replicated core found broken, by rule; must stay 0.");
-    describe_counter!(METADATA_DROPPED, Unit::Count, "Metadata of metric families passed over because a shard keeps enough of them.");
-    describe_counter!(
-        ELECTIONS,
-        Unit::Count,
-        "Senders of an HA pair that replicas of shards on this node began to follow, by workspace: one for each shard at first, then one for each failover."
-    );
-    describe_counter!(
-        INDEX_CACHE,
-        Unit::Count,
-        "Matchers looked up in the index of stored days, by whether the answer was kept in memory."
-    );
-    describe_gauge!(INDEX_CACHE_BYTES, Unit::Bytes, "Bytes of kept answers of matchers over the index of stored days.");
+    describe_counter!(INVARIANT_VIOLATIONS, Unit::Count, "Violations of replication invariants, by rule. Should be 0.");
+    describe_counter!(METADATA_DROPPED, Unit::Count, "Metric metadata dropped because a shard is at its limit.");
+    describe_counter!(ELECTIONS, Unit::Count, "HA elections on this node, by workspace: initially one per shard, then one per failover.");
+    describe_counter!(INDEX_CACHE, Unit::Count, "Matcher lookups in the index cache, by result: hit or miss.");
+    describe_gauge!(INDEX_CACHE_BYTES, Unit::Bytes, "Size of the index cache in bytes.");
     for rule in ["C1", "C4", "C12"] {
         counter!(INVARIANT_VIOLATIONS, "rule" => rule).absolute(0);
     }
     describe_counter!(
         SERIES_LOOKUPS,
         Unit::Count,
-        "Series in the rows that a leader resolved: predicted from the one before, found in the table, or new to the head."
+        "Series lookups in the shards that this node leads, by result: predicted, table or new."
     );
 }
 

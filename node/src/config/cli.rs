@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand};
 use super::Flags;
 use crate::client::{Credentials, Trust};
 
-/// A Prometheus-compatible metrics service that loses nothing.
+/// A replicated, Prometheus-compatible metrics service.
 #[derive(Debug, Parser)]
 #[command(name = "flotilla", version, about)]
 pub struct Cli {
@@ -22,13 +22,13 @@ pub struct Cli {
 pub enum Command {
     /// Run one node.
     Serve(ServeArgs),
-    /// Run a whole local cluster as child processes; one Ctrl-C stops it.
+    /// Run a local cluster as child processes. Ctrl-C stops all nodes.
     Up(UpArgs),
-    /// Look at a cluster and ask changes of it.
+    /// Inspect and administer a cluster.
     Ctl(CtlArgs),
     /// Print the version and exit.
     Version,
-    /// Exit 0 if a URL answers 200 within two seconds, else 1. Meant for container health checks.
+    /// Exit with 0 if a URL returns 200 within two seconds, otherwise with 1. For container health checks.
     Health(HealthArgs),
 }
 
@@ -52,10 +52,10 @@ pub struct UpArgs {
     /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
     pub nodes: u16,
-    /// HTTP port of the first node. Node i takes this plus 2(i-1), and the port above for RPC.
+    /// HTTP port of the first node. Node i uses this port plus 2(i-1) for HTTP, and the next port for RPC.
     #[arg(long, value_name = "PORT", default_value_t = 9480, value_parser = clap::value_parser!(u16).range(1..))]
     pub http_port: u16,
-    /// Encrypt all connections, with certificates of an authority that is made below the data directory: in DIR/tls.
+    /// Use TLS for all connections. Creates a CA and certificates in the subdirectory tls of the data directory.
     #[arg(long)]
     pub tls: bool,
     /// Settings that every node gets; `--data` is the directory above the nodes' own.
@@ -72,10 +72,10 @@ const NODES_MAX: i64 = 15;
 /// Arguments about the configuration itself.
 #[derive(Debug, Clone, Default, Args)]
 pub struct FileArgs {
-    /// YAML file with settings; environment and flags win over it.
+    /// YAML configuration file. Environment variables and flags override it.
     #[arg(id = "config_file", long = "config.file", value_name = "FILE")]
     pub path: Option<PathBuf>,
-    /// Check the configuration, print what it comes to, and exit.
+    /// Validate the configuration, print the effective settings and exit.
     #[arg(id = "config_check", long = "config.check")]
     pub check: bool,
 }
@@ -83,19 +83,19 @@ pub struct FileArgs {
 /// Arguments of `flotilla ctl`.
 #[derive(Debug, Args)]
 pub struct CtlArgs {
-    /// Any node of the cluster.
+    /// URL of any node of the cluster.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9480", env = "FLOTILLA_URL", global = true)]
     pub url: String,
-    /// Access key and secret, where access is controlled. Without this and a token: FLOTILLA_USER.
+    /// Access key and secret. Default: FLOTILLA_USER, unless --token is given.
     #[arg(long, value_name = "KEY:SECRET", global = true)]
     pub user: Option<String>,
-    /// An API token instead. Without this and a user: FLOTILLA_TOKEN.
+    /// API token. Default: FLOTILLA_TOKEN, unless --user or FLOTILLA_USER is given.
     #[arg(long, value_name = "TOKEN", global = true, conflicts_with = "user")]
     pub token: Option<String>,
     /// Whom to trust where the URL begins with https.
     #[command(flatten)]
     pub trust: TrustArgs,
-    /// Print the answer as JSON.
+    /// Print the response as JSON.
     #[arg(long, global = true)]
     pub json: bool,
     /// What to do.
@@ -128,13 +128,13 @@ impl CtlArgs {
 /// Whom to trust, and who to be.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TrustArgs {
-    /// Authorities that the server's certificate may come from, PEM. Default: the system's.
+    /// PEM file with the CAs that verify the server. Default: the system's CAs.
     #[arg(long = "ca", value_name = "FILE", env = "FLOTILLA_CA", global = true)]
     pub ca: Option<PathBuf>,
-    /// Own certificate, where servers ask for one, PEM.
+    /// PEM file with the client certificate.
     #[arg(long = "cert", value_name = "FILE", env = "FLOTILLA_CERT", global = true, requires = "key")]
     pub cert: Option<PathBuf>,
-    /// Its private key, PEM.
+    /// PEM file with the private key of the client certificate.
     #[arg(long = "key", value_name = "FILE", env = "FLOTILLA_KEY", global = true, requires = "cert")]
     pub key: Option<PathBuf>,
 }
@@ -150,120 +150,120 @@ impl TrustArgs {
 /// Subcommands of `flotilla ctl`. Nodes are named by their id or their name.
 #[derive(Debug, Subcommand)]
 pub enum CtlCommand {
-    /// Show whether all is well.
+    /// Show the health of the cluster.
     Status,
     /// List the nodes.
     Nodes,
     /// List the shards, the meta group first.
     Shards,
-    /// List what is under way: changes of replicas, nodes that are being emptied, workspaces whose number of shards is about to change.
+    /// List operations in progress: replica changes, draining nodes and pending changes of the number of shards.
     #[command(visible_alias = "operators")]
     Operator {
         /// Or do something about it.
         #[command(subcommand)]
         command: Option<OperatorCommand>,
     },
-    /// Have a node emptied: leaders go first, then replicas.
+    /// Move all leaders and then all replicas off a node.
     Drain {
-        /// Which node.
+        /// Node ID or name.
         node: String,
-        /// Take it back: the node may hold replicas again.
+        /// Cancel the drain, so that the node can hold replicas again.
         #[arg(long)]
         cancel: bool,
     },
-    /// Forget a node that holds no replica any more.
+    /// Remove a node that holds no replicas from the cluster.
     Remove {
-        /// Which node.
+        /// Node ID or name.
         node: String,
     },
     /// Move a replica of a shard to another node.
     Move {
-        /// Which shard; 0 is the meta group.
+        /// Shard ID. 0 is the meta group.
         shard: u64,
-        /// The node that has it.
+        /// ID or name of the source node.
         #[arg(long)]
         from: String,
-        /// The node that gets it.
+        /// ID or name of the destination node.
         #[arg(long)]
         to: String,
     },
     /// Make a node the preferred leader of a shard.
     Leader {
-        /// Which shard.
+        /// Shard ID.
         shard: u64,
-        /// A node that holds a replica of it.
+        /// ID or name of a node that holds a replica of the shard.
         #[arg(long)]
         to: String,
     },
-    /// List the workspaces; or show one with its limits, its generations and where its shards are.
+    /// List the workspaces, or show the limits, generations and shard placement of one.
     #[command(visible_alias = "workspaces")]
     Workspace {
-        /// Which one to show.
+        /// ID of the workspace to show.
         id: Option<String>,
     },
-    /// Give a workspace another number of shards, or have that undone while it is pending.
+    /// Change the number of shards of a workspace, or cancel a pending change.
     Scale {
-        /// Which workspace.
+        /// Workspace ID.
         workspace: String,
-        /// How many shards.
+        /// New number of shards.
         #[arg(long, required_unless_present = "cancel")]
         shards: Option<u32>,
-        /// Undo the change that is pending.
+        /// Cancel the pending change.
         #[arg(long, conflicts_with = "shards")]
         cancel: bool,
     },
-    /// Give a workspace another data key, for what is written from now on.
+    /// Create a new data key for a workspace. Existing data keeps its key.
     RotateKey {
-        /// Which workspace.
+        /// Workspace ID.
         workspace: String,
     },
-    /// Have a workspace's newest data key wrapped anew: by a key of AWS KMS or Vault, or by that of the key file.
+    /// Rewrap the newest data key of a workspace with a key in AWS KMS or Vault, or with the key file.
     RewrapKey {
-        /// Which workspace.
+        /// Workspace ID.
         workspace: String,
-        /// The key; without it that of the key file.
+        /// ARN of the wrapping key. Default: the key file.
         #[arg(long, value_name = "ARN")]
         kms_key_arn: Option<String>,
     },
-    /// Show what a workspace took since it was created, and holds now.
+    /// Show the cumulative and current usage of a workspace.
     Usage {
-        /// Which workspace.
+        /// Workspace ID.
         workspace: String,
     },
-    /// Show or change what a workspace may take.
+    /// Show or change the limits of a workspace.
     Limits {
-        /// Which workspace.
+        /// Workspace ID.
         workspace: String,
-        /// Sets a limit, or takes it away where no number follows; may be given several times. The others stay.
+        /// Set a limit, or remove it if the number is omitted. Can be repeated. Other limits are unchanged.
         #[arg(long, value_name = "NAME=NUMBER")]
         set: Vec<String>,
     },
-    /// Show or change how old the samples that a workspace accepts may be.
+    /// Show or change the late and out-of-order windows of a workspace.
     Windows {
-        /// Which workspace.
+        /// Workspace ID.
         workspace: String,
-        /// Set how old a sample may be that is newer than all others of its series: 1m up to the retention.
+        /// Set the maximum age of a sample that is the newest of its series, from 1m to the retention period.
         #[arg(long, value_name = "DURATION", value_parser = model::time::parse_duration)]
         late: Option<i64>,
-        /// Set how old any sample may be, also one that is older than the newest of its series: 0 to 1d.
+        /// Set the maximum age of a sample that is not the newest of its series, from 0 to 1d.
         #[arg(long, value_name = "DURATION", value_parser = model::time::parse_duration)]
         out_of_order: Option<i64>,
     },
-    /// Show, set or try the relabel and drop rules of a workspace.
+    /// Show, set or test the relabel and drop rules of a workspace.
     IngestRules(IngestRulesArgs),
-    /// Go on with one stopped node's disk after a majority was lost for good. Works on this machine, not on --url.
+    /// Recover from a stopped node's data directory after the permanent loss of a majority. Runs locally and ignores --url.
     Recover {
         /// The node's data directory.
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
-        /// The key file, if the node encrypts what it stores.
+        /// Key file, if the node uses encryption at rest.
         #[arg(long = "storage.encryption-key-file", value_name = "PATH")]
         key_file: Option<PathBuf>,
-        /// Do it: what only the other nodes have is lost. Without it, only show how far each log reaches.
+        /// Perform the recovery. Data that only other nodes have is lost. Without this flag, only show where each log ends.
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Make a cluster's own certificates, as files on this machine.
+    /// Create and inspect certificates in local files.
     Certs {
         /// Which.
         #[command(subcommand)]
@@ -272,7 +272,7 @@ pub enum CtlCommand {
     /// The same as `operator cancel`.
     #[command(hide = true)]
     Cancel {
-        /// Of which shard.
+        /// Shard ID.
         shard: u64,
     },
 }
@@ -280,9 +280,9 @@ pub enum CtlCommand {
 /// Subcommands of `flotilla ctl operator`.
 #[derive(Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// Have a change of replicas undone, and leave the shard as it is for 15 minutes unless another is asked for.
+    /// Cancel a replica change and suspend automatic changes to the shard for 15 minutes.
     Cancel {
-        /// Of which shard.
+        /// Shard ID.
         shard: u64,
     },
 }
@@ -290,12 +290,12 @@ pub enum OperatorCommand {
 /// Arguments of `flotilla ctl ingest-rules`.
 #[derive(Debug, Args)]
 pub struct IngestRulesArgs {
-    /// Which workspace.
+    /// Workspace ID.
     pub workspace: String,
-    /// Set the rules of this YAML file: a list as under `write_relabel_configs` of prometheus.yml. An empty list removes all.
+    /// Set the rules from a YAML file, a list like `write_relabel_configs` in prometheus.yml. An empty list removes all rules.
     #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
     pub set: Option<PathBuf>,
-    /// Change nothing, but show what the rules of this file would do to the series that are there.
+    /// Show the effect of the rules in this file on the existing series, without changing anything.
     #[arg(long, value_name = "FILE")]
     pub dry_run: Option<PathBuf>,
 }
@@ -303,56 +303,56 @@ pub struct IngestRulesArgs {
 /// Subcommands of `flotilla ctl certs`.
 #[derive(Debug, Subcommand)]
 pub enum CertsCommand {
-    /// Make the cluster's authority: DIR/ca.crt for every node and client, DIR/ca.key to sign with. Keep the key off the nodes.
+    /// Create the cluster CA: DIR/ca.crt for all nodes and clients, and the signing key DIR/ca.key. Do not copy the key to nodes.
     Ca {
-        /// Where the files go.
+        /// Output directory.
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
-        /// The cluster's name, as --cluster.name of its nodes.
+        /// Cluster name. Must match --cluster.name on the nodes.
         #[arg(long, value_name = "NAME", default_value = "flotilla", value_parser = super::value::cluster_name)]
         cluster_name: String,
-        /// Days until it ends.
+        /// Validity period in days.
         #[arg(long, value_name = "N", default_value_t = 3650)]
         days: u32,
-        /// Replace files that are there.
+        /// Overwrite existing files.
         #[arg(long)]
         force: bool,
     },
-    /// Make a node's certificate, for other nodes and for HTTPS: DIR/NAME.crt and DIR/NAME.key.
+    /// Create a node certificate for RPC and HTTPS: DIR/NAME.crt and DIR/NAME.key.
     Node {
         /// The node's name.
         name: String,
-        /// Where the authority is and the files go.
+        /// Directory that contains the CA and receives the new files.
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
-        /// Names and IP addresses under which clients reach it.
+        /// Host names and IP addresses at which clients reach the node.
         #[arg(long = "host", value_name = "A,B,C", value_delimiter = ',', default_values_t = ["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()])]
         hosts: Vec<String>,
-        /// Bind it to one store id: a node that lost its disk then needs another certificate.
+        /// Bind the certificate to one store ID. A node that loses its disk then needs a new certificate.
         #[arg(long, value_name = "ID")]
         store_id: Option<u64>,
-        /// Days until it ends.
+        /// Validity period in days.
         #[arg(long, value_name = "N", default_value_t = 365)]
         days: u32,
-        /// Replace files that are there.
+        /// Overwrite existing files.
         #[arg(long)]
         force: bool,
     },
-    /// Make a certificate of someone who asks the API: DIR/NAME.crt and DIR/NAME.key. No node takes it for a node's.
+    /// Create a client certificate for the API: DIR/NAME.crt and DIR/NAME.key. It is not valid as a node certificate.
     Client {
-        /// Its name.
+        /// The client's name.
         name: String,
-        /// Where the authority is and the files go.
+        /// Directory that contains the CA and receives the new files.
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
-        /// Days until it ends.
+        /// Validity period in days.
         #[arg(long, value_name = "N", default_value_t = 365)]
         days: u32,
-        /// Replace files that are there.
+        /// Overwrite existing files.
         #[arg(long)]
         force: bool,
     },
-    /// Show what certificates say.
+    /// Show the contents of certificates.
     Show {
         /// PEM files.
         #[arg(required = true)]
@@ -366,7 +366,7 @@ pub struct HealthArgs {
     /// Whom to trust where the URL begins with https.
     #[command(flatten)]
     pub trust: TrustArgs,
-    /// URL to ask, for example `http://127.0.0.1:9480/-/ready`.
+    /// URL to check.
     #[arg(default_value = "http://127.0.0.1:9480/-/ready")]
     pub url: String,
 }
