@@ -244,12 +244,10 @@ impl Groups {
         })
     }
 
-    async fn start(&self, spec: GroupSpec, state_machine: Arc<dyn StateMachine>) -> Result<Group, GroupError> {
-        let failed = |error: std::io::Error| match is_missing_key(&error) {
-            true => GroupError::MissingKey { shard: spec.shard, reason: error.to_string() },
-            false => not_opened(&spec, halt_of(&error), error.to_string()),
-        };
-        let guarded = Arc::clone(&state_machine);
+    /// Opens a replica's log, reconciles it with the checkpoint, and checks that it can be read.
+    async fn open_log(&self, spec: &GroupSpec, state_machine: &Arc<dyn StateMachine>) -> Result<LogStore, GroupError> {
+        let failed = |error| unreadable(spec, &error);
+        let guarded = Arc::clone(state_machine);
         let guard: PurgeGuard = Arc::new(move || guarded.durable().map(|durable| durable.point.index));
         self.writer.register(spec.replica, &spec.workspace);
         let store = LogStore::open(
@@ -261,7 +259,7 @@ impl Groups {
         )
         .map_err(failed)?;
         let durable = state_machine.durable().map(|durable| durable.point);
-        if let Some(cause) = self.loss(&spec, &store, durable).map_err(failed)? {
+        if let Some(cause) = self.loss(spec, &store, durable).map_err(failed)? {
             return Err(GroupError::Lost(LostReplica { shard: spec.shard, replica: spec.replica, cause }));
         }
         if let Some(durable) = durable {
@@ -269,13 +267,18 @@ impl Groups {
         }
         let verified = store.clone();
         blocking(move || verified.verify()).await.flatten().map_err(failed)?;
+        Ok(store)
+    }
+
+    async fn start(&self, spec: GroupSpec, state_machine: Arc<dyn StateMachine>) -> Result<Group, GroupError> {
+        let store = self.open_log(&spec, &state_machine).await?;
         let (applied, applied_seen) = watch::channel(None);
         let halted = Arc::<Halted>::default();
         let clock = Arc::clone(&self.clock);
         let (transfers, probes) = (Arc::<Transfers>::default(), Arc::<Probes>::default());
         let (pool, applied) = (self.pool.clone(), Arc::new(applied));
         let machine = Machine::new(Arc::clone(&state_machine), pool, clock, applied, Arc::clone(&halted), Arc::clone(&transfers));
-        let machine = machine.map_err(failed)?;
+        let machine = machine.map_err(|error| unreadable(&spec, &error))?;
         let network = PeerFactory {
             mux: Arc::clone(&self.mux),
             identity: self.identity.clone(),
@@ -381,6 +384,13 @@ impl Groups {
         let engine = Arc::clone(&self.engine);
         blocking(move || engine.flush()).await?
     }
+}
+
+fn unreadable(spec: &GroupSpec, error: &std::io::Error) -> GroupError {
+    if is_missing_key(error) {
+        return GroupError::MissingKey { shard: spec.shard, reason: error.to_string() };
+    }
+    not_opened(spec, halt_of(error), error.to_string())
 }
 
 fn not_opened(spec: &GroupSpec, halt: Option<Halt>, reason: String) -> GroupError {
