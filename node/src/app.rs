@@ -294,7 +294,6 @@ fn open<H: Host>(
     shares.publish();
     let membership = identity.membership.clone().ok_or_else(|| AppError::Setting("the node has no place in a cluster".to_owned()))?;
     let raft_identity = raft_identity(&membership)?;
-    let bytes = |share: u64| usize::try_from(share).unwrap_or(usize::MAX);
     let clock = host.clock();
     let key_file = config.storage.encryption_key_file.as_deref();
     let keys = NodeKeys::open(&config.node.data, key_file, StoreId(membership.store_id))?.asking(External::new(&config, &clock)?);
@@ -345,7 +344,7 @@ fn open<H: Host>(
         patterns: RegexCache::default(),
         queries: Lane::for_queries(),
         writes: Lane::for_writes(),
-        known: Arc::new(KnownSeries::new(bytes(shares.known_series))),
+        known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
         splitters: Arc::default(),
         exposition,
         disk_full: Arc::default(),
