@@ -1,9 +1,14 @@
 //! The load generator: writes and queries against one server after another, and what both took.
 
+pub mod cost;
+pub mod idle;
+pub mod neighbours;
+pub mod overload;
+
+use crate::check::workload::Workload;
 use crate::client::{Client, QueryAnswer};
-use crate::dice::Dice;
-use crate::history::Outcome;
-use crate::workload::Workload;
+use crate::util::dice::Dice;
+use crate::util::history::Outcome;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -1,7 +1,10 @@
 //! Compares what a query answered with what was issued and acknowledged.
 
-use crate::ranges::RangeSet;
-use crate::workload::{STALE_NAN, SeriesKey, Workload};
+pub mod ledger;
+pub mod workload;
+
+use crate::check::workload::{STALE_NAN, SeriesKey, Workload};
+use crate::util::ranges::RangeSet;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -169,7 +172,7 @@ impl Answer<'_> {
                     .labels
                     .iter()
                     .flat_map(|(n, v)| n.bytes().chain(v.bytes()))
-                    .fold(1 << 63, |h, b| crate::dice::splitmix64(h ^ u64::from(b)));
+                    .fold(1 << 63, |h, b| crate::util::dice::splitmix64(h ^ u64::from(b)));
                 findings.note(Breach::Phantom, place, 0, || {
                     format!("{}: series {:?} was not asked for or not written", self.source, row.labels)
                 });
@@ -262,7 +265,7 @@ pub fn text_is(text: &str, bits: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::METRIC;
+    use crate::check::workload::METRIC;
 
     const STEPS: Range<u64> = 10..20;
 

@@ -1,9 +1,14 @@
 //! HTTP to one node: remote write, queries, readiness and metrics.
 
+pub mod admin;
+pub mod sender;
+pub mod sign;
+pub mod tunnel;
+
 use crate::check::SeriesPoints;
-use crate::history::Outcome;
-use crate::records::Requests;
-use crate::workload::seconds;
+use crate::check::workload::seconds;
+use crate::util::history::Outcome;
+use crate::workloads::records::Requests;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

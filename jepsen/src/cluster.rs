@@ -1,18 +1,24 @@
 //! The nodes of a run and what they stand on: network, disks, clocks; [`process`] starts and ends them.
 
+pub mod clock;
+pub mod disk;
+pub mod machine;
+pub mod net;
 mod place;
 pub mod process;
+pub mod proxy;
+pub mod sandbox;
+pub mod switch;
 
 pub use process::Ended;
 
 use crate::check::Findings;
-use crate::clock;
-use crate::disk::Disk;
-use crate::net::Links;
-use crate::proxy::Proxy;
-use crate::proxy::owner::Pids;
-use crate::switch::{Switch, SwitchError, address};
-use crate::tool::ToolError;
+use crate::cluster::disk::Disk;
+use crate::cluster::net::Links;
+use crate::cluster::proxy::Proxy;
+use crate::cluster::proxy::owner::Pids;
+use crate::cluster::switch::{Switch, SwitchError, address};
+use crate::util::tool::ToolError;
 use place::{proxied, spec};
 use process::Process;
 use std::net::SocketAddr;

@@ -17,9 +17,9 @@ pub use recovery::{GOALS_MS, LEFT_ALONE, Recovery};
 
 use crate::client::sum_metric;
 use crate::cluster::Cluster;
-use crate::dice::Dice;
-use crate::history::{Op, Outcome};
-use crate::load::Shared;
+use crate::util::dice::Dice;
+use crate::util::history::{Op, Outcome};
+use crate::workloads::load::Shared;
 use order::Order;
 use parking_lot::Mutex;
 use recovery::RECOVERY_MAX;
@@ -142,8 +142,8 @@ enum NotInjected {
     Broken(String),
 }
 
-impl From<crate::tool::ToolError> for NotInjected {
-    fn from(error: crate::tool::ToolError) -> Self {
+impl From<crate::util::tool::ToolError> for NotInjected {
+    fn from(error: crate::util::tool::ToolError) -> Self {
         Self::Broken(error.to_string())
     }
 }

@@ -1,14 +1,19 @@
 //! The verdict of a run in words.
 
-use crate::availability::Availability;
+pub mod availability;
+pub mod coverage;
+pub mod html;
+pub mod tally;
+
 use crate::check::Breach;
-use crate::erase::EraseFigures;
-use crate::html::Promise;
-use crate::load::Shared;
-use crate::meta::MetaFigures;
 use crate::nemesis::{Class, Fault, FaultLog};
-use crate::quotas::LimitedFigures;
-use crate::tally::{Tally, spread};
+use crate::report::availability::Availability;
+use crate::report::html::Promise;
+use crate::report::tally::{Tally, spread};
+use crate::workloads::erase::EraseFigures;
+use crate::workloads::load::Shared;
+use crate::workloads::meta::MetaFigures;
+use crate::workloads::quotas::LimitedFigures;
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -272,9 +277,9 @@ fn summary(shared: &Shared, figures: &Figures) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::workload::Workload;
     use crate::client::Client;
-    use crate::history::History;
-    use crate::workload::Workload;
+    use crate::util::history::History;
 
     fn shared(dir: &std::path::Path) -> Shared {
         let workload = Workload { seed: 9, t0_ms: 0, step_ms: 100, lanes: vec![50, 60] };

@@ -1,26 +1,29 @@
 //! One run from the first start to the verdict.
 
-use crate::audit;
-use crate::availability;
+pub mod roll;
+pub mod soak;
+
 use crate::check::Breach;
+use crate::check::workload::Workload;
 use crate::client::Client;
+use crate::cluster::disk::Disk;
+use crate::cluster::machine::Machine;
 use crate::cluster::{Cluster, ClusterError, Setup};
-use crate::coverage;
-use crate::digests;
-use crate::disk::Disk;
-use crate::history::History;
-use crate::html::{self, Page};
-use crate::load::{self, Beside, Shared};
-use crate::machine::Machine;
-use crate::meta;
-use crate::metering;
 use crate::nemesis::{Asked, Class, Fault, Nemesis, Pace};
-use crate::quotas;
-use crate::records;
+use crate::report::availability;
+use crate::report::coverage;
+use crate::report::html::{self, Page};
 use crate::report::{Figures, Report};
-use crate::tool::ToolError;
-use crate::watch::check_violations;
-use crate::workload::Workload;
+use crate::util::history::History;
+use crate::util::tool::ToolError;
+use crate::workloads::audit;
+use crate::workloads::digests;
+use crate::workloads::load::{self, Beside, Shared};
+use crate::workloads::meta;
+use crate::workloads::metering;
+use crate::workloads::quotas;
+use crate::workloads::records;
+use crate::workloads::watch::check_violations;
 use model::clock::{Clock, SystemClock};
 use std::path::PathBuf;
 use std::sync::Arc;

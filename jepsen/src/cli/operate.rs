@@ -1,13 +1,13 @@
 //! Commands that operate a healthy cluster as its operator or its users might: restarts, overload, many idle workspaces.
 
 use super::{binary_inside, interrupted, parse_time, say};
+use crate::bench::cost;
+use crate::bench::idle;
+use crate::bench::neighbours;
+use crate::bench::overload;
 use crate::cluster::Setup;
-use crate::cost;
-use crate::idle;
-use crate::neighbours;
-use crate::overload;
-use crate::roll::{self, scratch};
 use crate::run::RunError;
+use crate::run::roll::{self, scratch};
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Where nodes live: their addresses and files, and free ports on 127.0.0.1.
 
 use super::{ClusterError, NodeSpec, Setup, Wires};
-use crate::net::Links;
-use crate::proxy::owner::Pids;
-use crate::proxy::{IdentifyCaller, Proxy};
+use crate::cluster::net::Links;
+use crate::cluster::proxy::owner::Pids;
+use crate::cluster::proxy::{IdentifyCaller, Proxy};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;

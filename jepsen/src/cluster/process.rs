@@ -2,7 +2,7 @@
 
 use super::{Cluster, ClusterError, NodeSpec, Wires};
 use crate::check::{Breach, Findings};
-use crate::clock;
+use crate::cluster::clock;
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Stdio;
 use std::sync::atomic::Ordering;

@@ -1,8 +1,8 @@
 //! Faults of wall clocks: a file per node says by how much its clock is off.
 
 use super::{Attempt, Fault, Heal, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::clock;
-use crate::dice::Dice;
+use crate::cluster::clock;
+use crate::util::dice::Dice;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

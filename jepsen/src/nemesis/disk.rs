@@ -1,10 +1,10 @@
 //! Faults of disks.
 
 use super::{Attempt, Fault, Heal, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::clock;
-use crate::dice::Dice;
-use crate::disk::Disk;
-use crate::tool::ToolError;
+use crate::cluster::clock;
+use crate::cluster::disk::Disk;
+use crate::util::dice::Dice;
+use crate::util::tool::ToolError;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

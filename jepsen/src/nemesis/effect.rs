@@ -6,7 +6,7 @@
 use super::{Fault, Nemesis};
 use crate::check::Breach;
 use crate::client::{QueryAnswer, sum_metric};
-use crate::load::canary_step;
+use crate::workloads::load::canary_step;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;

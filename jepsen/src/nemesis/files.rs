@@ -1,7 +1,7 @@
 //! Faults of files: what a disk or a person may do to what a node stored. Only one node of a run suffers them.
 
 use super::{Attempt, Fault, Heal, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::dice::Dice;
+use crate::util::dice::Dice;
 use serde_json::{Value, json};
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -1,8 +1,8 @@
 //! Faults of membership: who is in the cluster, who holds and leads what.
 
 use super::{Attempt, Fault, Heal, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::admin::{Asked, Shard};
-use crate::dice::Dice;
+use crate::client::admin::{Asked, Shard};
+use crate::util::dice::Dice;
 use reqwest::Method;
 use serde_json::json;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Faults of the network.
 
 use super::{Attempt, Fault, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::dice::Dice;
-use crate::net::{Effect, Gate, Link};
+use crate::cluster::net::{Effect, Gate, Link};
+use crate::util::dice::Dice;
 use serde_json::json;
 use std::sync::Arc;
 

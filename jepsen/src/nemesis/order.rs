@@ -1,7 +1,7 @@
 //! Which kind of fault comes next.
 
 use super::Fault;
-use crate::dice::Dice;
+use crate::util::dice::Dice;
 use std::collections::VecDeque;
 
 /// A fault that could not happen is tried again behind so many others.

@@ -1,7 +1,7 @@
 //! Faults of processes.
 
 use super::{Attempt, Fault, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::dice::Dice;
+use crate::util::dice::Dice;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,10 +1,10 @@
 //! The stopwatch: how long until the cluster is itself again after a heal that no other fault disturbs.
 
 use super::{Fault, Nemesis};
-use crate::admin::{by_group, has_caught_up, highest};
 use crate::check::Breach;
-use crate::history::{NO_LEADER, NOT_READY, RECOVERED};
-use crate::load;
+use crate::client::admin::{by_group, has_caught_up, highest};
+use crate::util::history::{NO_LEADER, NOT_READY, RECOVERED};
+use crate::workloads::load;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;

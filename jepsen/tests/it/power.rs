@@ -4,12 +4,13 @@
 //! databases to their synced lengths. Unlike a disk that fails at a random time, this hits the critical moment in every run, and needs no root.
 
 use crate::{REAL, flotilla};
+use jepsen::check::workload::{seconds, write_request};
 use jepsen::client::{Client, QueryAnswer};
+use jepsen::cluster::clock;
 use jepsen::cluster::{Cluster, Setup};
-use jepsen::dice::Dice;
-use jepsen::tool::{call, text};
-use jepsen::workload::{seconds, write_request};
-use jepsen::{clock, run};
+use jepsen::run;
+use jepsen::util::dice::Dice;
+use jepsen::util::tool::{call, text};
 use model::clock::{Clock, SystemClock};
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,10 +1,11 @@
 //! Real nodes with shifted clocks: a sender drops what is refused, so a node that is not sure of the time refuses nothing for its age.
 
 use crate::{REAL, flotilla};
+use jepsen::check::workload::{seconds, write_request};
 use jepsen::client::{Client, QueryAnswer};
+use jepsen::cluster::clock;
 use jepsen::cluster::{Cluster, Setup};
-use jepsen::workload::{seconds, write_request};
-use jepsen::{clock, run};
+use jepsen::run;
 use model::clock::{Clock, SystemClock};
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};

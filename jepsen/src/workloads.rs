@@ -1,0 +1,13 @@
+//! What a run writes and reads, and the checks of each workload.
+
+pub mod audit;
+pub mod digests;
+pub mod erase;
+pub mod histograms;
+pub mod load;
+pub mod meta;
+pub mod metering;
+pub mod quotas;
+pub mod records;
+pub mod rivals;
+pub mod watch;
