@@ -305,8 +305,7 @@ fn open<H: Host>(
     let (log_folder, chunks) = (config.node.data.join("raftdb"), chunk_options(&config, &shares, &keys));
     let (engine, db) = databases::open(host, &log_folder, log_options(&shares, heard), &chunks, heard.is_some())?;
     let horizon = Horizon::open(&log_folder, engine.loss());
-    let in_use = raft::boots_in_use(&*engine).map_err(|source| AppError::Io { what: "keys in use", source })?;
-    keys.retire_boots(&in_use)?;
+    keys.retire_boots(&raft::boots_in_use(&*engine).map_err(|source| AppError::Io { what: "keys in use", source })?)?;
     let transport = TonicTransport::dialling(raft_identity.clone(), dialer);
     let reserve_spent = Arc::new(AtomicBool::new(false));
     let raft_config = raft_config(&config, host, &shares, (keys.seal.clone(), Arc::clone(&reserve_spent)));
