@@ -11,7 +11,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Returns once every reachable node has all metadata that was committed before the call, or after [`TIMEOUT`].
+/// Returns once every reachable node has all metadata that was committed before the call, or after two seconds.
 ///
 /// Call it before acknowledging a setting that decides which samples are refused: the client may write to any node next.
 pub async fn wait(node: &Node) {
