@@ -2,13 +2,13 @@
 #![allow(missing_docs)]
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use ingest::admit::AdmitLimits;
+use ingest::decode::{BodyLimits, SnappyBuffer, Version, WriteRequestReader};
+use ingest::known::KnownSeries;
+use ingest::split::{SplitRules, Splitter};
+use meta::ingest::{Action, RelabelRule};
+use meta::relabel::Relabel;
 use model::{Generation, GenerationList, ShardId};
-use node::ingest::admit::AdmitLimits;
-use node::ingest::decode::{BodyLimits, SnappyBuffer, Version, WriteRequestReader};
-use node::ingest::known::KnownSeries;
-use node::ingest::relabel::Relabel;
-use node::ingest::split::{SplitRules, Splitter};
-use node::meta::ingest::{Action, RelabelRule};
 use prost::Message;
 use proto::prometheus::{Label, Sample, TimeSeries, WriteRequest};
 use std::collections::HashMap;

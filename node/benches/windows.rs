@@ -11,12 +11,12 @@ mod cpu_time;
 mod shard;
 
 use model::{Labels, ShardId};
-use node::query::storage::ShardSeries;
-use node::shard::scrubber::Suspicion;
 use promql::{Budget, EvalError, Options, Plan, QueryParams, Select, SeriesSet, SeriesSource, SourceError, Thin, Visitor, parse_with};
 use shard::{Fed, T0};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use storage::read::storage::ShardSeries;
+use storage::shard::scrubber::Suspicion;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,49 +1,57 @@
 //! A node from its start to its end: bind, find a place in a cluster, open what is stored, serve, drain.
 
-pub(crate) mod databases;
 mod rpc_serve;
 
-use crate::access::Gate;
-use crate::client::ClientError;
-use crate::cluster::horizon::Horizon;
-use crate::cluster::identity::{Identity, IdentityError, Membership};
-use crate::cluster::reconcile::ReconcileError;
-use crate::cluster::second_look::SecondLook;
-use crate::cluster::{bootstrap, loads, mover, operator, reconcile, scaler, time::ClusterTime, upkeep, watch};
-use crate::compute::Lane;
-use crate::conditions::{self, PeerConditions};
-use crate::config::Config;
-use crate::connections;
-use crate::host::{Host, Listen, System};
-use crate::http::router::{self, Shared};
-use crate::http::serve::{Drained, ServeLimits, serve};
-use crate::ingest::known::KnownSeries;
-use crate::keys::external::External;
-use crate::keys::{self, KeysError, NodeKeys};
-use crate::limits::leases::Leases;
-use crate::limits::ledger::{self, Ledger};
-use crate::limits::precedence::Precedence;
-use crate::limits::{report, series};
-use crate::memory::{Shares, WriteRoom};
-use crate::meta::MetaView;
-use crate::node::Node;
-use crate::query::active::ActiveQueries;
-use crate::query::admit::QuerySlots;
-use crate::query::cache::ResultCache;
-use crate::query::log::{self as query_log, QueryLog};
-use crate::query::pace::Pace;
-use crate::rpc::client::Peers;
-use crate::rpc::server::{NodeService, ProbeOnly, probe_reply};
-use crate::shard::{ShardRegistry, compactor, keeper, scrubber};
-use crate::signals::{StopOn, StopSignals};
-use crate::task::Tasks;
-use crate::tls::{Tls, TlsError};
-use crate::{access, metrics, recover, self_metrics, up};
+use crate::cli::up;
+use crate::rpc::{NodeService, ProbeOnly, probe_reply};
+use crate::{metrics, recover};
+use api::ApiHandle;
+use api::access;
+use api::access::Gate;
+use api::http::router;
+use api::http::router::Shared;
+use api::http::serve::{Drained, ServeLimits, serve};
+use base::client::ClientError;
+use base::compute::Lane;
+use base::config::Config;
+use base::connections;
+use base::host::{Host, Listen, System};
+use base::memory::{Shares, WriteRoom};
+use base::signals::{StopOn, StopSignals};
+use base::task::Tasks;
+use base::tls::{Tls, TlsError};
+use cluster::identity::{Identity, IdentityError, Membership};
+use cluster::peer_conditions::PeerConditions;
+use cluster::peers::Peers;
+use cluster::second_look::SecondLook;
+use cluster::time::ClusterTime;
+use cluster::view::MetaView;
+use cluster::{ClusterHandle, ClusterParts};
+use cluster::{bootstrap, watch};
+use control::ControlHandle;
+use control::{loads, mover, operator, scaler, upkeep};
+use ingest::IngestHandle;
+use ingest::known::KnownSeries;
+use ingest::self_metrics;
+use ingest::usage_report;
+use limits::LimitsHandle;
+use limits::leases::Leases;
+use limits::ledger;
+use limits::ledger::Ledger;
+use limits::precedence::Precedence;
+use limits::series;
 use metrics_exporter_prometheus::PrometheusHandle;
 use model::regex::RegexCache;
 use model::seal::Seal;
 use model::{ReplicaId, ShardId, StoreId};
 use parking_lot::RwLock;
+use query::QueryHandle;
+use query::active::ActiveQueries;
+use query::admit::QuerySlots;
+use query::cache::ResultCache;
+use query::log as query_log;
+use query::log::QueryLog;
+use query::pace::Pace;
 use raft::transport::Dialer;
 use raft::{Groups, RaftConfig, RocksOptions, TonicTransport};
 use rand::RngExt;
@@ -53,14 +61,21 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use storage::conditions;
+use storage::horizon::Horizon;
+use storage::keys;
+use storage::keys::external::External;
+use storage::keys::{KeysError, NodeKeys};
+use storage::reconcile;
+use storage::reconcile::ReconcileError;
+use storage::shard::{ShardRegistry, compactor, keeper, scrubber};
+use storage::{StorageHandle, StorageParts, databases};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tsdb::db::DbOptions;
 use tsdb::error::StoreError;
 use tsdb::store::faults::FaultPlan;
 
-/// Log of a replica since its last checkpoint at which the next one is due.
-pub(crate) const LOG_SINCE_CHECKPOINT_MAX: u64 = 128 << 20;
 /// Time that open HTTP requests get at the end.
 const HTTP_DRAIN: Duration = Duration::from_secs(10);
 /// Time that background tasks get at the end.
@@ -89,12 +104,9 @@ pub enum AppError {
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The log.
+    /// The log or the chunk database.
     #[error(transparent)]
-    Log(#[from] raft::OpenError),
-    /// The chunk database.
-    #[error(transparent)]
-    Store(#[from] StoreError),
+    Databases(#[from] databases::OpenError),
     /// A Raft group.
     #[error(transparent)]
     Group(#[from] raft::GroupError),
@@ -117,8 +129,6 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
     let io_error = |what| move |source| AppError::Io { what, source };
     let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
     let exposition = metrics::install().ok();
-    raft::metrics::describe();
-    tsdb::metrics::describe();
     connections::raise_descriptor_limit();
     conditions::log_at_start(&config);
     // Before anything is written: a wrong key leaves the directory as it is.
@@ -148,7 +158,7 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
 ///
 /// # Errors
 /// See [`AppError`].
-pub async fn run_on<H: Host>(config: Config, host: &H, ready: impl FnOnce(Arc<Node>)) -> Result<(), AppError> {
+pub async fn run_on<H: Host>(config: Config, host: &H, ready: impl FnOnce(Arc<ApiHandle>)) -> Result<(), AppError> {
     std::fs::create_dir_all(&config.node.data).map_err(|source| AppError::Io { what: "data directory", source })?;
     let tls = Tls::open(&config)?;
     let Door { shared, http, http_stop: _open } = open_door(&config, host, &tls).await?;
@@ -184,7 +194,7 @@ async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<RpcSe
 
 /// A node that serves.
 struct Started<L: Listen> {
-    node: Arc<Node>,
+    node: Arc<ApiHandle>,
     rpc: RpcServer<L>,
 }
 
@@ -220,7 +230,7 @@ async fn start<H: Host>(
     };
     let (node, raft_service) = open(config, host, identity, (peers, dialer, heard), exposition)?;
     rpc.serve(NodeService::new(Arc::clone(&node)), raft_service);
-    operator::refresh_peers(&node);
+    operator::refresh_peers(node.control());
     open_meta(&node, heard.is_some()).await?;
     keys::restart::note_stored(&node);
     spawn_tasks(&node);
@@ -294,7 +304,7 @@ fn open<H: Host>(
     identity: Identity,
     (peers, dialer, heard): (Peers, Dialer, Option<u64>),
     exposition: Option<PrometheusHandle>,
-) -> Result<(Arc<Node>, RaftServer), AppError> {
+) -> Result<(Arc<ApiHandle>, RaftServer), AppError> {
     let shares = Shares::of(config.storage.memory_bytes, config.query.cache_bytes);
     shares.publish();
     let membership = identity.membership.clone().ok_or_else(|| AppError::Setting("the node has no place in a cluster".to_owned()))?;
@@ -310,81 +320,34 @@ fn open<H: Host>(
     let reserve_spent = Arc::new(AtomicBool::new(false));
     let raft_config = raft_config(&config, host, &shares, (keys.seal.clone(), Arc::clone(&reserve_spent)));
     let groups = Groups::open(raft_config, raft_identity.clone(), engine, transport, Arc::clone(&clock))?;
-    let node = Arc::new(Node {
-        tasks: Tasks::default(),
-        time: Arc::new(ClusterTime::new(Arc::clone(&clock))),
-        clock,
-        identity: RwLock::new(identity),
-        raft_identity,
-        keys,
-        meta: MetaView::default(),
-        second_look: SecondLook::default(),
-        fatal: host.fatal(),
-        barrier: groups.barrier(),
-        db,
-        shards: ShardRegistry::default(),
-        leaders: crate::ingest::route::LeaderHints::default(),
-        heard: RwLock::default(),
-        heard_at: RwLock::default(),
-        conditions: PeerConditions::default(),
-        gate: Gate::new(&config),
-        leases: Leases::default(),
-        ledger: Ledger::default(),
-        audit: access::Recorder::default(),
-        started: rand::rng().random(),
-        heard_starts: RwLock::default(),
-        heard_synced: RwLock::default(),
-        availability: crate::cluster::availability::Availability::default(),
-        horizon,
-        loads: parking_lot::Mutex::default(),
-        meta_machine: parking_lot::Mutex::default(),
-        peers,
-        write_room: WriteRoom::new(shares.write_room),
-        pace: Pace::default(),
-        precedence: Precedence::default(),
-        slots: QuerySlots::new(config.query.max_concurrency),
-        active: ActiveQueries::default(),
-        results: ResultCache::new(shares.results, config.query.cache_min_time),
-        query_log: QueryLog::default(),
-        patterns: RegexCache::default(),
-        queries: Lane::for_queries(),
-        writes: Lane::for_writes(),
-        known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
-        splitters: Arc::default(),
-        exposition,
-        disk_full: Arc::default(),
-        free_bytes: AtomicU64::new(u64::MAX),
-        reserve_spent,
-        shares,
-        head_room: Arc::default(),
-        unfit: RwLock::default(),
-        rewriting: tokio::sync::Mutex::default(),
-        idle: AtomicBool::new(false),
-        draining: AtomicBool::new(false),
-        config,
-        groups: Arc::clone(&groups),
-    });
-    Ok((node, raft::transport::server(groups.inbox())))
+    let raft_service = raft::transport::server(groups.inbox());
+    let (identity, fatal) = (RwLock::new(identity), host.fatal());
+    let parts = ClusterParts { config, clock, identity, raft_identity, groups, fatal, peers, shares, exposition, reserve_spent };
+    let storage = Arc::new(StorageHandle::new(Arc::new(ClusterHandle::new(parts)), StorageParts { keys, db, horizon }));
+    let limits = Arc::new(LimitsHandle::new(storage));
+    let (ingest, query) = (IngestHandle::new(Arc::clone(&limits)), QueryHandle::new(Arc::clone(&limits)));
+    let node = Arc::new(ApiHandle::new(Arc::new(ingest), Arc::new(query), Arc::new(ControlHandle::new(limits))));
+    Ok((node, raft_service))
 }
 
 /// Opens this node's replica of the meta group: the one on its disk, or, while the cluster is being founded, a founder's. One that is lost, or
 /// damaged while `others_answer`, is left out: the node's other replicas serve on, the meta state comes from the members that are left.
-async fn open_meta(node: &Arc<Node>, others_answer: bool) -> Result<(), AppError> {
+async fn open_meta(node: &Arc<ApiHandle>, others_answer: bool) -> Result<(), AppError> {
     let Membership { cluster_id, founders, .. } =
-        node.identity.read().membership.clone().ok_or_else(|| AppError::Setting("the node has no place in a cluster".to_owned()))?;
+        node.identity().read().membership.clone().ok_or_else(|| AppError::Setting("the node has no place in a cluster".to_owned()))?;
     // Beside a lost one there may be its successor, whose id is higher.
-    let stored = node.db.shards().into_iter().filter(|s| s.shard == ShardId::META).map(|s| s.replica).max();
+    let stored = node.db().shards().into_iter().filter(|s| s.shard == ShardId::META).map(|s| s.replica).max();
     // The id of a founder that has left the meta group must not vote again.
     let founding = Some(ReplicaId(node.store_id().0)).filter(|_| !founders.is_empty() && cluster_id.is_none());
     let Some(replica) = stored.or(founding) else { return Ok(()) };
-    let group = match reconcile::open_meta(node, replica).await {
+    let group = match reconcile::open_meta(node.storage(), replica).await {
         Ok(group) => group,
         Err(ReconcileError::Group(raft::GroupError::Lost(lost))) => {
             tracing::error!(error = %lost, "replica of the meta group not opened");
             return Ok(());
         }
         Err(error) if others_answer && error.is_damage() => {
-            let lost = node.groups.give_up(ShardId::META, replica);
+            let lost = node.groups().give_up(ShardId::META, replica);
             tracing::error!(%error, "{lost}");
             return Ok(());
         }
@@ -401,67 +364,67 @@ async fn open_meta(node: &Arc<Node>, others_answer: bool) -> Result<(), AppError
     Ok(())
 }
 
-fn spawn_tasks(node: &Arc<Node>) {
-    let tasks = &node.tasks;
-    tasks.spawn("identity", watch::identity(Arc::clone(node)));
+fn spawn_tasks(node: &Arc<ApiHandle>) {
+    let tasks = node.tasks();
+    tasks.spawn("identity", watch::identity(Arc::clone(node.cluster())));
     tasks.spawn("recovery", recover::at_start(Arc::clone(node)));
-    tasks.spawn("clocks", watch::clocks(Arc::clone(node)));
-    tasks.spawn("meta fetch", watch::meta(Arc::clone(node)));
-    tasks.spawn("meta operator", operator::run(Arc::clone(node)));
-    tasks.spawn("reconciler", reconcile::run(Arc::clone(node)));
-    tasks.spawn("disk space", upkeep::disk(Arc::clone(node)));
-    tasks.spawn("hibernation", upkeep::hibernation(Arc::clone(node)));
-    tasks.spawn("leadership", upkeep::leadership(Arc::clone(node)));
-    tasks.spawn("replica changes", mover::run(Arc::clone(node)));
-    tasks.spawn("loads", loads::run(Arc::clone(node)));
+    tasks.spawn("clocks", watch::clocks(Arc::clone(node.cluster())));
+    tasks.spawn("meta fetch", watch::meta(Arc::clone(node.cluster())));
+    tasks.spawn("meta operator", operator::run(Arc::clone(node.control())));
+    tasks.spawn("reconciler", reconcile::run(Arc::clone(node.storage())));
+    tasks.spawn("disk space", upkeep::disk(Arc::clone(node.control())));
+    tasks.spawn("hibernation", upkeep::hibernation(Arc::clone(node.control())));
+    tasks.spawn("leadership", upkeep::leadership(Arc::clone(node.control())));
+    tasks.spawn("replica changes", mover::run(Arc::clone(node.control())));
+    tasks.spawn("loads", loads::run(Arc::clone(node.control())));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
     tasks.spawn("issuers", access::issuers::run(Arc::clone(node)));
-    tasks.spawn("query log", query_log::run(Arc::clone(node)));
-    tasks.spawn("limits of series", series::run(Arc::clone(node)));
-    tasks.spawn("usage", ledger::run(Arc::clone(node)));
-    tasks.spawn("shard maps", scaler::run(Arc::clone(node)));
-    tasks.spawn("age of keys", keys::change::run(Arc::clone(node)));
-    tasks.spawn("key probes", keys::probe::run(Arc::clone(node)));
-    tasks.spawn("keys that are to be gone", keys::shred::run(Arc::clone(node)));
-    tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(node)));
-    tasks.spawn("compactor", compactor::run(Arc::clone(node)));
-    if let Some(period) = node.config.storage.scrub_period {
-        tasks.spawn("scrubber", scrubber::run(Arc::clone(node), period));
+    tasks.spawn("query log", query_log::run(Arc::clone(node.query())));
+    tasks.spawn("limits of series", series::run(Arc::clone(node.limits())));
+    tasks.spawn("usage", ledger::run(Arc::clone(node.limits())));
+    tasks.spawn("shard maps", scaler::run(Arc::clone(node.control())));
+    tasks.spawn("age of keys", control::keys::change::run(Arc::clone(node.control())));
+    tasks.spawn("key probes", keys::probe::run(Arc::clone(node.storage())));
+    tasks.spawn("keys that are to be gone", control::keys::shred::run(Arc::clone(node.control())));
+    tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(node.storage())));
+    tasks.spawn("compactor", compactor::run(Arc::clone(node.storage())));
+    if let Some(period) = node.config().storage.scrub_period {
+        tasks.spawn("scrubber", scrubber::run(Arc::clone(node.storage()), period));
     }
-    if let Some(interval) = node.config.self_metrics.interval {
-        tasks.spawn("own metrics", self_metrics::run(Arc::clone(node), interval));
-        tasks.spawn("usage of workspaces", report::run(Arc::clone(node), interval));
+    if let Some(interval) = node.config().self_metrics.interval {
+        tasks.spawn("own metrics", self_metrics::run(Arc::clone(node.ingest()), interval));
+        tasks.spawn("usage of workspaces", usage_report::run(Arc::clone(node.ingest()), interval));
     }
 }
 
 /// Stops a node so that its next start has nothing to replay: leadership away, requests done, checkpoints written, log purged.
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, rpc } = started;
-    node.draining.store(true, Ordering::Relaxed);
-    upkeep::give_away(&node).await;
+    node.draining().store(true, Ordering::Relaxed);
+    upkeep::give_away(node.control()).await;
     http_stop.cancel();
     if let Ok(drained) = http.await
         && drained.cut > 0
     {
         tracing::warn!(connections = drained.cut, "connections cut");
     }
-    node.tasks.drain(TASK_DRAIN).await;
+    node.tasks().drain(TASK_DRAIN).await;
     access::recorder::flush(&node).await;
-    query_log::flush(&node).await;
+    query_log::flush(node.query()).await;
     ledger::flush(&node).await;
-    for local in node.shards.all() {
+    for local in node.shards().all() {
         keeper::checkpoint(&local).await;
     }
-    let meta = node.meta_machine.lock().clone();
+    let meta = node.meta_machine().lock().clone();
     if let Some(machine) = meta {
         keeper::checkpoint_meta(&node, &machine).await;
     }
     rpc.stop().await;
-    if let Err(e) = node.db.flush() {
+    if let Err(e) = node.db().flush() {
         tracing::warn!(error = %e, "chunk database not flushed");
     }
-    node.db.stop_compactions();
-    if let Err(e) = node.groups.shutdown().await {
+    node.db().stop_compactions();
+    if let Err(e) = node.groups().shutdown().await {
         tracing::error!(error = %e, "raft log not flushed");
     }
 }

@@ -1,31 +1,9 @@
-//! The process: everything that moves. It joins the pure crates to sockets, disks and clocks.
+//! The `flotilla` process: builds the layers in `node/crates`, serves them over RPC, and implements the command line.
 
-pub mod access;
 pub mod app;
-pub mod client;
-pub mod cluster;
-pub mod compute;
-pub mod conditions;
-pub mod config;
-pub mod connections;
-pub mod ctl;
-pub mod host;
-pub mod http;
-pub mod ingest;
-pub mod keys;
-pub mod limits;
-pub mod memory;
-pub mod meta;
+pub mod cli;
 pub mod metrics;
-pub mod node;
-pub mod probe;
-pub mod query;
 pub mod recover;
 pub mod rpc;
-pub mod self_metrics;
-pub mod shard;
-pub mod signals;
-pub mod task;
-pub mod telemetry;
-pub mod tls;
-pub mod up;
+#[cfg(test)]
+mod tests;

@@ -3,12 +3,14 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use base::config::{Config, is_allocator_told};
+use base::signals::StopOn;
+use base::{client, memory, telemetry};
 use clap::Parser;
 use node::app;
-use node::config::{Cli, Command, Config, ServeArgs, is_allocator_told};
-use node::probe::{Target, check};
-use node::signals::StopOn;
-use node::{client, ctl, memory, telemetry, up};
+use node::cli::args::{Cli, Command, ServeArgs};
+use node::cli::probe::{Target, check};
+use node::cli::{ctl, up};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -3,19 +3,16 @@
 //! Works on a stopped node's data directory. It makes every group on it a group of its own and gives the cluster another id, so that nodes of
 //! the old one are not listened to. At the next start the node tells its meta group ([`at_start`]), which forgets the other stores.
 
-use crate::app::databases;
-use crate::client::ClientError;
-use crate::cluster::identity::{Identity, IdentityError, random_hex};
-use crate::cluster::operator::propose;
-use crate::config::{Config, ConfigError, FileArgs, Flags, settings};
-use crate::keys::external::{External, ProviderError};
-use crate::keys::fetch::take_all;
-use crate::keys::{KeysError, NodeKeys};
-use crate::memory::Shares;
-use crate::meta::machine::MetaMachine;
-use crate::meta::{MetaCommand, MetaResponse, MetaView};
-use crate::node::Node;
-use crate::task;
+use api::ApiHandle;
+use base::client::ClientError;
+use base::config::{Config, ConfigError, FileArgs, Flags, settings};
+use base::memory::Shares;
+use base::task;
+use cluster::identity::{Identity, IdentityError, random_hex};
+use cluster::identity::{RECOVERY_MARK, is_recovery_pending};
+use cluster::meta_client::propose;
+use cluster::view::MetaView;
+use meta::{MetaCommand, MetaResponse};
 use model::clock::SystemClock;
 use model::{Clock, ShardId, StoreId, seal};
 use raft::recover::{StoppedReplica, last_entry, proposals, stand_alone};
@@ -26,12 +23,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
+use storage::databases;
+use storage::keys::external::{External, ProviderError};
+use storage::keys::fetch::take_all;
+use storage::keys::{KeysError, NodeKeys};
+use storage::meta_machine::MetaMachine;
 use tsdb::db::{Db, DbOptions};
 use tsdb::error::StoreError;
 use tsdb::store::faults::FaultPlan;
 
-/// Stands in the data directory from the recovery until the meta group knows of it.
-const MARK: &str = "recovered";
 const PAUSE: Duration = Duration::from_millis(200);
 /// Memory for databases that are opened for a moment.
 const MEMORY_BYTES: u64 = 64 << 20;
@@ -148,7 +148,7 @@ pub fn run(data: &Path, key_file: Option<&Path>, accept_loss: bool) -> Result<Re
     let options = DbOptions { path: databases::chunks(data), memory_bytes, seal: keys.seal.clone(), faults: FaultPlan::default() };
     let db = Db::open(options)?;
     let keys = take_keys((&engine, &db), keys, (data, store))?;
-    let mark = data.join(MARK);
+    let mark = data.join(RECOVERY_MARK);
     if accept_loss {
         membership.cluster_id = Some(random_hex());
         membership.founders.clear();
@@ -207,18 +207,12 @@ fn key_keepers(data: &Path) -> Result<External, RecoverError> {
     Ok(External::new(&config, &clock)?)
 }
 
-/// Whether the meta group is yet to be told of a recovery.
-#[must_use]
-pub fn is_pending(data: &Path) -> bool {
-    data.join(MARK).exists()
-}
-
 /// Tells the meta group of a recovery, if there was one: it forgets all other stores. Runs until that is done.
-pub async fn at_start(node: Arc<Node>) {
-    let mark = node.config.node.data.join(MARK);
-    let Some(cluster_id) = node.identity.read().membership.as_ref().and_then(|m| m.cluster_id.clone()) else { return };
-    while is_pending(&node.config.node.data) {
-        let now_ms = node.time.now().unwrap_or_else(|_| node.clock.now_ms());
+pub async fn at_start(node: Arc<ApiHandle>) {
+    let mark = node.config().node.data.join(RECOVERY_MARK);
+    let Some(cluster_id) = node.identity().read().membership.as_ref().and_then(|m| m.cluster_id.clone()) else { return };
+    while is_recovery_pending(&node.config().node.data) {
+        let now_ms = node.time().now().unwrap_or_else(|_| node.clock().now_ms());
         let command = MetaCommand::AcceptLoss { survivor: node.store_id().0, cluster_id: cluster_id.clone(), now_ms };
         match propose(&node, command).await {
             Ok(MetaResponse::Done) => {

@@ -1,4 +1,283 @@
-//! Requests between nodes, beside Raft's own transport.
+//! Answers requests of other nodes.
 
-pub mod client;
-pub mod server;
+use cluster::meta_client;
+use api::ApiHandle;
+use bytes::Bytes;
+use control::{loads, operator};
+use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::BoxStream;
+use ingest::route::{reply_of, write_local};
+use limits::{leases, series, usage};
+use meta::MetaCommand;
+use meta::command::{decode, encode};
+use model::{ShardId, StoreId};
+use proto::node::node_rpc_server::NodeRpc;
+use proto::node::{
+    AdminReply, AdminRequest, BudgetsReply, BudgetsRequest, ExecuteFrame, ExecuteRequest, FetchMetaReply, FetchMetaRequest, Header,
+    LeaseReply, LeaseRequest, LoadsReply, LoadsRequest, PingReply, PingRequest, ProbeReply, ProbeRequest, ProposeMetaReply,
+    ProposeMetaRequest, ReadFrame, ReadRequest, UsageReply, UsageRequest, WriteReply, WriteRequest,
+};
+use query::CancelOnDrop;
+use query::ask::{spec_of, to_wire};
+use raft::ProposeError;
+use raft::transport::Proven;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::admin;
+use storage::read::execute::execute_local;
+use storage::read::fragment_service::{read_local, to_frames};
+use storage::read::scatter::{from_wire, status_of};
+use storage::shard::LocalShard;
+use storage::shard::runner::{Outcome, Part};
+use storage::shard::twin::Twin;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+/// The service of a node that is part of a cluster.
+#[derive(Clone, Debug)]
+pub struct NodeService {
+    node: Arc<ApiHandle>,
+}
+
+impl NodeService {
+    /// Serves for `node`.
+    #[must_use]
+    pub fn new(node: Arc<ApiHandle>) -> Self {
+        Self { node }
+    }
+
+    /// Checks that the caller is of this cluster and the store that its certificate names; answers what is left of its deadline.
+    #[allow(clippy::result_large_err)]
+    fn admit<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
+        let proven: Proven = request.extensions().get().copied().unwrap_or_default();
+        let header = header(request.get_ref());
+        let header = header.ok_or_else(|| Status::invalid_argument("request without header"))?;
+        let (ours, theirs) = (self.node.cluster_id(), &header.cluster_id);
+        if !ours.is_empty() && !theirs.is_empty() && ours != *theirs {
+            return Err(Status::permission_denied(format!("cluster id differs: ours is {ours}, theirs is {theirs}")));
+        }
+        // One that has not joined yet has no number.
+        if header.from_store != 0 {
+            proven.check(StoreId(header.from_store)).map_err(|e| Status::permission_denied(e.to_string()))?;
+        }
+        Ok(Duration::from_millis(u64::from(header.timeout_ms)))
+    }
+
+    /// This node's replica of a shard of `workspace`.
+    #[allow(clippy::result_large_err)]
+    fn replica(&self, shard: u64, workspace: &str) -> Result<Arc<LocalShard>, Status> {
+        let shard = ShardId(shard);
+        let local = self.node.shards().get(shard).ok_or_else(|| Status::unavailable(format!("shard {shard} is not here")))?;
+        if local.workspace.as_str() != workspace {
+            return Err(Status::permission_denied(format!("shard {shard} is not of workspace {workspace}")));
+        }
+        Ok(local)
+    }
+}
+
+#[tonic::async_trait]
+impl NodeRpc for NodeService {
+    type ReadStream = BoxStream<'static, Result<ReadFrame, Status>>;
+    type ExecuteStream = BoxStream<'static, Result<ExecuteFrame, Status>>;
+
+    async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
+        Ok(Response::new(probe_reply(self.node.config(), &self.node.identity().read())))
+    }
+
+    async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        let header = request.into_inner().header;
+        let caller = StoreId(header.map_or(0, |header| header.from_store));
+        Ok(Response::new(PingReply {
+            now_ms: self.node.clock().now_ms(),
+            store_id: self.node.store_id().0,
+            unfit: !self.node.is_fit(),
+            synced: self.node.groups().log_synced(),
+            heard_synced: self.node.remembered_synced(caller),
+            started: self.node.started(),
+            conditions: storage::conditions::own(&self.node),
+            stopped: cluster::availability::report(&self.node),
+        }))
+    }
+
+    async fn propose_meta(&self, request: Request<ProposeMetaRequest>) -> Result<Response<ProposeMetaReply>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        // What cannot be read must not get into the log: every replica would stop at it.
+        let command = decode::<MetaCommand>(&request.command).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        // Who joins has no id yet, and may know no node but this one. Members find the leader by themselves, so nothing goes in circles.
+        if request.header.as_ref().is_some_and(|header| header.from_store == 0) {
+            let answer = meta_client::propose(&self.node, command).await.map_err(|e| Status::unavailable(e.to_string()))?;
+            return Ok(Response::new(ProposeMetaReply { response: encode(&answer) }));
+        }
+        let group = self.node.groups().group(ShardId::META).ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
+        let answer = tokio::time::timeout(left, group.propose(request.command, None)).await;
+        match answer {
+            Ok(Ok(response)) => Ok(Response::new(ProposeMetaReply { response })),
+            Ok(Err(e @ ProposeError::Unknown)) => Err(Status::unknown(e.to_string())),
+            Ok(Err(e)) => Err(Status::failed_precondition(e.to_string())),
+            Err(_) => Err(Status::deadline_exceeded("not committed in time")),
+        }
+    }
+
+    async fn fetch_meta(&self, request: Request<FetchMetaRequest>) -> Result<Response<FetchMetaReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        let meta = self.node.meta().get();
+        let state = if meta.revision > request.revision { encode(meta.as_ref()) } else { Bytes::new() };
+        Ok(Response::new(FetchMetaReply { revision: meta.revision, state }))
+    }
+
+    async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        let _serving = self.node.precedence().serve(&request.workspace);
+        let parts = join_all(request.parts.into_iter().map(|part| async move {
+            let outcome = match <[u8; 16]>::try_from(part.batch_id.as_ref()) {
+                Ok(id) => {
+                    let twin = part.twin.map(|twin| Arc::new(Twin { cluster: twin.cluster.into(), replica: twin.replica.into() }));
+                    let part_of_shard = Part { batch_id: u128::from_le_bytes(id), generation: part.generation, rows: part.rows, twin };
+                    write_local(self.node.ingest(), ShardId(part.shard), part_of_shard, left).await
+                }
+                Err(_) => Outcome::Unavailable("batch id is not 16 bytes".to_owned()),
+            };
+            reply_of(outcome)
+        }))
+        .await;
+        Ok(Response::new(WriteReply { parts }))
+    }
+
+    async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        let local = self.replica(request.shard, &request.workspace)?;
+        let spec = from_wire(&request)?;
+        let _serving = self.node.precedence().serve(&request.workspace);
+        let cancel = CancelOnDrop::default();
+        let found =
+            read_local(&self.node, local, spec, Instant::now() + left, Arc::clone(&cancel.cancelled)).await.map_err(|e| status_of(&e))?;
+        let frames = to_frames(&found).into_iter().map(|payload| Ok(ReadFrame { payload }));
+        Ok(Response::new(futures::stream::iter(frames).boxed()))
+    }
+
+    async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<Self::ExecuteStream>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        let local = self.replica(request.shard, &request.workspace)?;
+        let spec = spec_of(&request)?;
+        let _serving = self.node.precedence().serve(&request.workspace);
+        let deadline = Instant::now() + left;
+        let cancel = CancelOnDrop::default();
+        let frames = execute_local(&self.node, local, spec, deadline, Arc::clone(&cancel.cancelled)).await.map_err(|e| status_of(&e))?;
+        // The stream owns the receiver and the flag: when the caller goes away both are dropped and the work ends.
+        let frames = futures::stream::unfold((frames, cancel), |(mut frames, cancel)| async move {
+            let sent = frames.recv().await?;
+            Some((sent.map(|sent| to_wire(&sent)).map_err(|e| status_of(&e)), (frames, cancel)))
+        });
+        Ok(Response::new(frames.take_until(tokio::time::sleep_until(deadline)).boxed()))
+    }
+
+    async fn admin(&self, request: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        admin::serve(self.node.storage(), &request, left).await.map(Response::new)
+    }
+
+    async fn loads(&self, request: Request<LoadsRequest>) -> Result<Response<LoadsReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(loads::own(self.node.control())))
+    }
+
+    async fn lease(&self, request: Request<LeaseRequest>) -> Result<Response<LeaseReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        let reply = leases::serve(&self.node, request.get_ref());
+        reply.map(Response::new).ok_or_else(|| Status::failed_precondition("this node does not lead the meta group"))
+    }
+
+    async fn budgets(&self, request: Request<BudgetsRequest>) -> Result<Response<BudgetsReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(series::serve(self.node.limits(), request.get_ref()).await))
+    }
+
+    async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<UsageReply>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(usage::serve(self.node.limits(), request.get_ref(), left).await))
+    }
+}
+
+/// What this node tells one that founds or joins.
+#[must_use]
+pub fn probe_reply(config: &base::config::Config, identity: &cluster::identity::Identity) -> ProbeReply {
+    let membership = identity.membership.as_ref();
+    ProbeReply {
+        initial_nodes: cluster::bootstrap::initial_nodes(config),
+        incarnation: identity.incarnation.clone(),
+        initialised: membership.is_some(),
+        cluster_id: membership.and_then(|m| m.cluster_id.clone()).unwrap_or_default(),
+        founders: membership.map(|m| m.founders.clone().into_iter().collect()).unwrap_or_default(),
+    }
+}
+
+/// The service of a node that has neither founded nor joined: it answers probes only.
+#[derive(Clone, Debug)]
+pub struct ProbeOnly {
+    /// What it answers.
+    pub reply: ProbeReply,
+}
+
+const NOT_JOINED: &str = "this node has not joined a cluster";
+
+#[tonic::async_trait]
+impl NodeRpc for ProbeOnly {
+    type ReadStream = BoxStream<'static, Result<ReadFrame, Status>>;
+    type ExecuteStream = BoxStream<'static, Result<ExecuteFrame, Status>>;
+
+    async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
+        Ok(Response::new(self.reply.clone()))
+    }
+
+    async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn propose_meta(&self, _: Request<ProposeMetaRequest>) -> Result<Response<ProposeMetaReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn fetch_meta(&self, _: Request<FetchMetaRequest>) -> Result<Response<FetchMetaReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn write(&self, _: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn read(&self, _: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn execute(&self, _: Request<ExecuteRequest>) -> Result<Response<Self::ExecuteStream>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn admin(&self, _: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn loads(&self, _: Request<LoadsRequest>) -> Result<Response<LoadsReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn lease(&self, _: Request<LeaseRequest>) -> Result<Response<LeaseReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn budgets(&self, _: Request<BudgetsRequest>) -> Result<Response<BudgetsReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn usage(&self, _: Request<UsageRequest>) -> Result<Response<UsageReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+}

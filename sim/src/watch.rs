@@ -3,8 +3,8 @@
 use crate::invariants::{self, Invariant};
 use crate::trace::Trace;
 use crate::world::{Change, World};
+use cluster::view::MetaView;
 use model::{LogPoint, ReplicaId, ShardId, StoreId};
-use node::meta::MetaView;
 use parking_lot::Mutex;
 use raft::{AppliedEntry, GroupStatus, LogOp};
 use std::collections::BTreeMap;

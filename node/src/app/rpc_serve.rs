@@ -1,11 +1,12 @@
 //! The RPC listener: first only probes are answered on it, then, on the same socket, everything.
 
-use crate::connections::{self, Bounded};
-use crate::host::Listen;
-use crate::rpc::client::message_bytes_max;
-use crate::rpc::server::{NodeService, ProbeOnly};
-use crate::tls::accept::{Acceptor, incoming};
+use crate::rpc::{NodeService, ProbeOnly};
 use axum::http::{Request, Response};
+use base::connections;
+use base::connections::Bounded;
+use base::host::Listen;
+use base::tls::accept::{Acceptor, incoming};
+use cluster::peers::message_bytes_max;
 use futures::future::Either;
 use proto::node::node_rpc_server::{NodeRpc, NodeRpcServer};
 use std::convert::Infallible;

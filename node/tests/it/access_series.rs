@@ -3,7 +3,8 @@
 use crate::access::{ROOT, Who, World, methods, path_of, start};
 use crate::cluster::{Caller, now_ms, series};
 use crate::local::Up;
-use node::http::routes::{self, Endpoint, WorkspaceSource};
+use api::http::routes;
+use api::http::routes::{Endpoint, WorkspaceSource};
 use prost::Message;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, TimeSeries, WriteRequest};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};

@@ -2,7 +2,7 @@
 
 use crate::access::{ROOT, methods, path_of};
 use crate::single::Single;
-use node::http::routes;
+use api::http::routes;
 use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::Value;
 use std::process::Command;

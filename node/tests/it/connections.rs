@@ -8,7 +8,7 @@ use std::io::Write;
 use std::net::TcpStream;
 
 fn idle(port: u16, count: usize, sent: &[u8]) -> Vec<TcpStream> {
-    node::connections::raise_descriptor_limit();
+    base::connections::raise_descriptor_limit();
     let connect = |_| {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stream.write_all(sent).unwrap();
@@ -45,7 +45,7 @@ async fn idle_connections_beyond_a_low_hard_limit_make_way_for_new_clients() {
     let _kept_alive = idle(node.port, 100, b"GET /-/healthy HTTP/1.1\r\nhost: a\r\n\r\n");
     let _silent = (idle(node.port, 300, b""), idle(node.port + 1, 150, b""));
     assert_serves(&node).await;
-    let mut rpc = node::rpc::client::Peers::default().client(&format!("127.0.0.1:{}", node.port + 1)).unwrap();
+    let mut rpc = cluster::peers::Peers::default().client(&format!("127.0.0.1:{}", node.port + 1)).unwrap();
     rpc.probe(ProbeRequest::default()).await.unwrap();
     assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"web\"}") > Some(400 - 96));
     assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"rpc\"}") > Some(150 - 32));

@@ -15,6 +15,10 @@ struct Row {
 /// Anything that talks to the network or waits for it.
 const NETWORK: &[&str] = &["tokio", "hyper", "axum", "tonic", "reqwest", "rustls", "socket2", "mio"];
 
+/// The crates that make up the process, lowest first. Each may import [`LIBRARIES`] in addition to what its row allows.
+const LAYERS: &[&str] = &["base", "meta", "cluster", "storage", "limits", "ingest", "query", "control", "api", "node"];
+const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml"];
+
 const TABLE: &[Row] = &[
     Row { name: "model", may_import: &[], never: &["rocksdb", "openraft", "prost", "serde"] },
     Row { name: "promql", may_import: &["model"], never: &["rocksdb", "openraft", "tonic", "proto", "metrics"] },
@@ -24,13 +28,22 @@ const TABLE: &[Row] = &[
     Row { name: "raft", may_import: &["model", "proto"], never: &["axum"] },
     Row { name: "sched", may_import: &[], never: &["serde"] },
     Row { name: "yaml", may_import: &[], never: &["rocksdb", "openraft", "prost"] },
-    Row { name: "node", may_import: &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml"], never: &[] },
-    Row { name: "sim", may_import: &["model", "node", "raft", "tsdb"], never: &[] },
+    Row { name: "base", may_import: &[], never: &[] },
+    Row { name: "meta", may_import: &[], never: &["axum"] },
+    Row { name: "cluster", may_import: &["base", "meta"], never: &[] },
+    Row { name: "storage", may_import: &["base", "meta", "cluster"], never: &[] },
+    Row { name: "limits", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
+    Row { name: "ingest", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
+    Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
+    Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
+    Row { name: "api", may_import: &["base", "meta", "cluster", "storage", "limits", "ingest", "query", "control"], never: &[] },
+    Row { name: "node", may_import: LAYERS, never: &[] },
+    Row { name: "sim", may_import: &["model", "raft", "base", "meta", "cluster", "storage", "api", "node"], never: &[] },
     Row { name: "jepsen", may_import: &["model", "proto"], never: &["rocksdb", "openraft", "axum"] },
 ];
 
 /// Crates that decide and store, and move nothing.
-const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml"];
+const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "meta"];
 
 /// Crates that import openraft themselves.
 const IMPORTS_OPENRAFT: &[&str] = &["raft"];
@@ -129,7 +142,8 @@ fn crates_import_only_what_the_table_allows() {
     let graph = Graph::resolve();
     for row in TABLE {
         // A crate may turn on a feature of its own for its tests.
-        let allowed: BTreeSet<&str> = row.may_import.iter().copied().chain([row.name]).collect();
+        let libraries = if LAYERS.contains(&row.name) { LIBRARIES } else { &[] };
+        let allowed: BTreeSet<&str> = row.may_import.iter().chain(libraries).copied().chain([row.name]).collect();
         let extra: Vec<_> = graph.internal(row.name).difference(&allowed).copied().collect();
         assert!(extra.is_empty(), "{} must not import {extra:?}", row.name);
     }
@@ -143,6 +157,13 @@ fn trees_are_free_of_what_the_table_bans() {
         let network = if SYNCHRONOUS.contains(&row.name) { NETWORK } else { &[] };
         let found: Vec<_> = row.never.iter().chain(network).filter(|name| tree.contains(**name)).collect();
         assert!(found.is_empty(), "{found:?} must not be in the tree of {}", row.name);
+    }
+}
+
+#[test]
+fn the_log_filter_names_every_layer() {
+    for layer in LAYERS {
+        assert!(base::telemetry::OWN_TARGETS.contains(layer), "the logs of {layer} would be filtered out");
     }
 }
 
@@ -166,7 +187,8 @@ fn one_rustls_provider_is_in_the_tree() {
 #[test]
 fn docker_is_given_every_crate() {
     let given = include_str!("../../../.dockerignore");
-    for row in TABLE {
+    // The layers are inside the directory of `node`.
+    for row in TABLE.iter().filter(|row| row.name == "node" || !LAYERS.contains(&row.name)) {
         assert!(given.lines().any(|line| line.strip_prefix('!') == Some(row.name)), "cargo cannot read the workspace without {}", row.name);
     }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use base::config::Config;
+use base::config::settings::{ENV_PREFIX, SETTINGS};
 use clap::Parser;
-use node::config::settings::{ENV_PREFIX, SETTINGS};
-use node::config::{Cli, Command, Config};
+use node::cli::args::{Cli, Command};
 use serde_json::Value;
 
 fn root() -> PathBuf {

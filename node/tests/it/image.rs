@@ -4,7 +4,7 @@ use crate::cluster::{Caller, eventually_async, now_ms, series};
 use crate::integrity::metric;
 use crate::local::{Up, eventually, free_ports};
 use crate::members::{Joined, caller, ctl, id_of, wait_placed};
-use node::rpc::client::{Peers, header, request};
+use cluster::peers::{Peers, header, request};
 use proto::node::{PingReply, PingRequest};
 use reqwest::StatusCode;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use crate::cluster::{Caller, eventually_async, now_ms, series};
 use crate::local::{PATIENCE, Up};
 use crate::senders::wait_level;
-use node::rpc::client::{Peers, header, request};
+use cluster::peers::{Peers, header, request};
 use proto::node::BudgetsRequest;
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;

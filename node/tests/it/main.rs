@@ -45,6 +45,6 @@ mod tls;
 mod tsdb_status;
 mod up;
 mod user_files;
-#[path = "../../src/ingest/tests/wire.rs"]
+#[path = "../../crates/ingest/src/tests/wire.rs"]
 mod wire;
 mod write_settings;

@@ -18,7 +18,7 @@ const SCRAPE_MS: i64 = 500;
 
 /// Waits until the cluster does what the newest binary can.
 pub(crate) fn wait_level(caller: &Caller) {
-    let is_raised = |url: &String| ctl(url, &["status"]).is_ok_and(|status| status["level"] == node::meta::LEVEL);
+    let is_raised = |url: &String| ctl(url, &["status"]).is_ok_and(|status| status["level"] == meta::LEVEL);
     eventually("the feature level is raised", || caller.urls.iter().all(is_raised).then_some(()));
 }
 

@@ -3,17 +3,17 @@
 use crate::cluster::{eventually_async, now_ms, series};
 use crate::local::{Up, eventually, free_ports};
 use axum::http::{Method, Request, StatusCode};
+use base::client::{Credentials, HttpClient, Trust};
+use base::config::{RpcTls, TlsMode};
+use base::tls::NodeConnector;
+use base::tls::authority::{Authority, Life};
+use base::tls::material::Source;
+use base::tls::watched::Watched;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use cluster::peers::{Peers, header, request};
 use model::{Clock, StoreId, clock::SystemClock};
-use node::client::{Credentials, HttpClient, Trust};
-use node::config::{RpcTls, TlsMode};
-use node::rpc::client::{Peers, header, request};
-use node::tls::NodeConnector;
-use node::tls::authority::{Authority, Life};
-use node::tls::material::Source;
-use node::tls::watched::Watched;
 use prost::Message;
 use proto::node::PingRequest;
 use proto::prometheus::WriteRequest;
@@ -255,7 +255,7 @@ async fn every_refusal_between_nodes_closes_the_connection_and_is_counted() {
     let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
     let ours = Authority::open(&read("ca.crt"), &read("ca.key")).unwrap();
     let (foreign, foreign_ca) = Authority::create("flotilla", now()).unwrap();
-    let put = |name: &str, issued: &node::tls::authority::Issued| {
+    let put = |name: &str, issued: &base::tls::authority::Issued| {
         fs::write(folder.join(format!("{name}.crt")), &issued.certificate).unwrap();
         fs::write(folder.join(format!("{name}.key")), &issued.key).unwrap();
     };
@@ -314,7 +314,7 @@ async fn every_refusal_between_nodes_closes_the_connection_and_is_counted() {
 
 /// Whether a node lets in who shows this certificate: then it sends the first frame of HTTP/2.
 async fn shows(folder: &Path, name: Option<&str>, port: u16) -> bool {
-    use node::tls::material::{authorities, certificates, private_key};
+    use base::tls::material::{authorities, certificates, private_key};
     use rustls::pki_types::ServerName;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -1,9 +1,9 @@
 //! `flotilla up` as its user sees it: real processes.
 
 use crate::local::{Up, eventually, free_ports, is_alive};
-use node::client::Trust;
-use node::config::Address;
-use node::probe::{Target, check};
+use base::client::Trust;
+use base::config::Address;
+use node::cli::probe::{Target, check};
 use rustix::process::{Signal, getpgid, kill_process};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};

@@ -1,12 +1,12 @@
 //! At rest, all nodes know the same of the cluster, and all replicas of a shard hold the same.
 
 use super::store::Store;
+use api::ApiHandle;
+use meta::MetaState;
 use model::{ShardId, StoreId};
-use node::meta::MetaState;
-use node::node::Node;
-use node::shard::LocalShard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use storage::shard::LocalShard;
 
 /// What is still waited for, until all agree.
 ///
@@ -18,7 +18,7 @@ pub(super) fn look(stores: &BTreeMap<StoreId, Arc<Store>>) -> Result<Option<Stri
         let Some(node) = store.node() else { return Ok(Some(format!("store {id} to be ready"))) };
         nodes.insert(node.store_id(), node);
     }
-    let states: Vec<(StoreId, Arc<MetaState>)> = nodes.iter().map(|(id, node)| (*id, node.meta.get())).collect();
+    let states: Vec<(StoreId, Arc<MetaState>)> = nodes.iter().map(|(id, node)| (*id, node.meta().get())).collect();
     let Some((_, newest)) = states.iter().max_by_key(|(_, state)| state.revision) else { return Ok(None) };
     for (id, state) in &states {
         if state.revision < newest.revision {
@@ -44,14 +44,14 @@ pub(super) fn look(stores: &BTreeMap<StoreId, Arc<Store>>) -> Result<Option<Stri
 }
 
 /// The open replicas of a shard, all of which have applied the same entries; or what is waited for.
-fn replicas(nodes: &BTreeMap<StoreId, Arc<Node>>, state: &MetaState, shard: u64) -> Result<Vec<Arc<LocalShard>>, String> {
+fn replicas(nodes: &BTreeMap<StoreId, Arc<ApiHandle>>, state: &MetaState, shard: u64) -> Result<Vec<Arc<LocalShard>>, String> {
     if state.changes.contains_key(&shard) {
         return Err(format!("a change of shard {shard}"));
     }
     let records = state.shards.get(&shard).into_iter().flat_map(|record| &record.replicas);
     let mut replicas: Vec<Arc<LocalShard>> = Vec::new();
     for record in records {
-        let local = nodes.get(&StoreId(record.store)).and_then(|node| node.shards.get(ShardId(shard)));
+        let local = nodes.get(&StoreId(record.store)).and_then(|node| node.shards().get(ShardId(shard)));
         let local = local.filter(|local| local.replica.0 == record.replica);
         replicas.push(local.ok_or_else(|| format!("replica {} of shard {shard} to be open", record.replica))?);
     }

@@ -14,8 +14,8 @@ use crate::random::Random;
 use crate::report::Report;
 use crate::stage::{self, Scenario, Stage, Told};
 use crate::watch::{Event, Watch};
+use meta::MetaState;
 use model::StoreId;
-use node::meta::MetaState;
 use raft::GroupStatus;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl Control {
 
     /// What the node knows of the cluster that knows most.
     pub(super) fn newest(&self) -> Option<Arc<MetaState>> {
-        let known = self.stores.values().filter_map(|store| store.node()).map(|node| node.meta.get());
+        let known = self.stores.values().filter_map(|store| store.node()).map(|node| node.meta().get());
         known.max_by_key(|state| state.revision)
     }
 

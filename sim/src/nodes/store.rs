@@ -7,16 +7,16 @@ use crate::network::{HTTP_PORT, RPC_PORT, host_of};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::watch::Watch;
+use api::ApiHandle;
+use base::config::{Config, FileArgs, Flags};
 use clap::{Args as _, FromArgMatches as _};
 use model::{ReplicaId, ShardId, StoreId};
-use node::config::{Config, FileArgs, Flags};
-use node::node::Node;
-use node::shard::keeper;
 use parking_lot::Mutex;
 use raft::GroupStatus;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use storage::shard::keeper;
 use tokio::sync::mpsc;
 
 /// Work that may wait for a node.
@@ -31,7 +31,7 @@ pub(super) enum Inside {
 
 #[derive(Debug)]
 struct Running {
-    node: Arc<Node>,
+    node: Arc<ApiHandle>,
     boot: u64,
     inside: mpsc::Sender<Inside>,
 }
@@ -77,8 +77,8 @@ impl Store {
         let host = SimHost { clock: self.clock.clone(), log: self.log(), fatal: Arc::clone(&self.fatal) };
         let (running, known_as) = (Arc::clone(&self.running), Arc::clone(&self.known_as));
         let log = self.log();
-        let ready = move |node: Arc<Node>| {
-            log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta.clone()));
+        let ready = move |node: Arc<ApiHandle>| {
+            log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta().clone()));
             *known_as.lock() = Some(node.store_id());
             let (inside, mut queue) = mpsc::channel(INSIDE_WAITING_MAX);
             let worker = Arc::clone(&node);
@@ -104,7 +104,7 @@ impl Store {
     }
 
     /// Its node, while it runs and is ready.
-    pub(super) fn node(&self) -> Option<Arc<Node>> {
+    pub(super) fn node(&self) -> Option<Arc<ApiHandle>> {
         self.running.lock().as_ref().map(|running| Arc::clone(&running.node))
     }
 
@@ -139,7 +139,7 @@ impl Store {
     /// Which start of the store that is, and what its groups tell of themselves.
     pub(super) fn statuses(&self) -> Vec<(u64, GroupStatus)> {
         let running = self.running.lock();
-        let of = |running: &Running| running.node.groups.list().iter().map(|group| (running.boot, group.status())).collect();
+        let of = |running: &Running| running.node.groups().list().iter().map(|group| (running.boot, group.status())).collect();
         running.as_ref().map(of).unwrap_or_default()
     }
 
@@ -149,21 +149,21 @@ impl Store {
     }
 }
 
-async fn do_inside(node: &Node, work: Inside) {
+async fn do_inside(node: &ApiHandle, work: Inside) {
     match work {
         Inside::Checkpoint(shard) if shard == ShardId::META => {
-            let machine = node.meta_machine.lock().clone();
+            let machine = node.meta_machine().lock().clone();
             if let Some(machine) = machine {
                 keeper::checkpoint_meta(node, &machine).await;
             }
         }
         Inside::Checkpoint(shard) => {
-            if let Some(local) = node.shards.get(shard) {
+            if let Some(local) = node.shards().get(shard) {
                 keeper::checkpoint(&local).await;
             }
         }
         Inside::Transfer(shard, to) => {
-            if let Some(group) = node.groups.group(shard) {
+            if let Some(group) = node.groups().group(shard) {
                 let _ = group.transfer_leader(to).await;
             }
         }

@@ -4,8 +4,8 @@ use super::control::Control;
 use super::store::Inside;
 use crate::plan::Fault;
 use crate::random::Random;
+use meta::placement::held;
 use model::{ReplicaId, StoreId};
-use node::meta::placement::held;
 use raft::GroupStatus;
 
 /// Does a piece; true if there was something to do.

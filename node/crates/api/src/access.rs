@@ -1,0 +1,29 @@
+//! Who asks, and may they: between the router and what answers.
+//!
+//! | module | does |
+//! |---|---|
+//! | [`gate`] | reads credentials, asks the directory, decides |
+//! | `body` | bodies that are read before the decision |
+//! | [`subject`] | what a request does to what |
+//! | [`refusal`] | how a refusal is answered |
+//! | [`admin`] | users, groups, roles, policies, keys and tokens over HTTP |
+//! | [`trail`], [`recorder`] | what the audit log is told of a request, and how it gets there |
+//! | [`sts`], [`issuers`] | temporary credentials, also for web identities; whose are trusted |
+//!
+//! The rules are in the crate `auth`; the directory is part of the meta group's state.
+
+pub mod admin;
+mod body;
+pub mod gate;
+pub mod issuers;
+pub mod recorder;
+pub mod refusal;
+pub mod sts;
+pub mod subject;
+pub mod trail;
+
+pub use gate::{Gate, Granted};
+pub use issuers::TrustedIssuers;
+pub use recorder::Recorder;
+pub use refusal::Refusal;
+pub use trail::Trail;

@@ -1,0 +1,377 @@
+//! Decides on every request: who sends it, and may they.
+
+use super::subject::{Asked, Subject};
+use super::{Refusal, Trail, TrustedIssuers, body};
+use crate::ApiHandle;
+use crate::http::asker::{OverTls, PeerAddress};
+use crate::http::extract::{ReadLimits, holding};
+use crate::http::routes::{Endpoint, Route};
+use auth::audit::{Judgement, Who};
+use auth::directory::SealedSecret;
+use auth::id::Id;
+use auth::policy::{Environment, PolicyDocument, PolicyKind};
+use auth::session::SessionKeys;
+use auth::sigv4::{PathForm, Service, Settings, Verifier};
+use auth::{AuthError, Credentials, Decision, Home, Payload, Principal, Question, Root, Secret, View, denial_message};
+use axum::body::{Body, HttpBody};
+use axum::http::Request;
+use axum::http::request::Parts;
+use base::config::{AuthConfig, Config};
+use base::scope::Scope;
+use bytes::Bytes;
+use cluster::meta_client::newest;
+use futures::FutureExt;
+use meta::MetaState;
+use model::limits::{CONTROL_BODY_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+use std::sync::Arc;
+use storage::keys::secrets;
+
+/// Bodies from this size on are hashed off the reactor's threads.
+const HASHED_ELSEWHERE_BYTES: usize = 64 << 10;
+/// Resource policies that are kept as they were read.
+const POLICIES_MAX: usize = 1024;
+
+/// What a request may do.
+#[derive(Clone, Debug, Default)]
+pub struct Granted {
+    /// Who sends it; none where access is not controlled.
+    pub principal: Option<Principal>,
+    /// The workspaces that it names, and the series that it may read in each.
+    pub reads: BTreeMap<String, Scope>,
+    /// Series that it may write.
+    pub writes: Scope,
+}
+
+/// The session keys of a directory, sealed and opened.
+#[derive(Debug, Default)]
+struct Sessions {
+    sealed: BTreeMap<u32, SealedSecret>,
+    opened: Arc<SessionKeys>,
+}
+
+/// A resource policy as it was read: its revision, and what it says if it says anything.
+type Read = (String, Option<Arc<PolicyDocument>>);
+
+/// Lets requests in, or refuses them.
+#[derive(Debug)]
+pub struct Gate {
+    is_on: bool,
+    home: Home,
+    root: Option<Root>,
+    issuers: TrustedIssuers,
+    verifier: Verifier,
+    sessions: Mutex<Sessions>,
+    policies: Mutex<HashMap<String, Read>>,
+}
+
+impl Gate {
+    /// Takes the settings of a node.
+    #[must_use]
+    pub fn new(config: &Config) -> Self {
+        let AuthConfig { is_on, root, may_root_write, issuers } = config.auth.clone();
+        let (region, account) = (config.aws.region.clone(), config.aws.account_id.clone());
+        Self {
+            is_on,
+            home: Home { region, account, ..Home::default() },
+            root: root.map(|root| Root {
+                access_key_id: root.access_key,
+                secret: Secret::from(root.secret_key.expose()),
+                may_write: may_root_write,
+            }),
+            issuers: TrustedIssuers::new(&issuers),
+            verifier: Verifier::new(Settings::default()),
+            sessions: Mutex::default(),
+            policies: Mutex::default(),
+        }
+    }
+
+    /// What all names begin with.
+    #[must_use]
+    pub fn home(&self) -> &Home {
+        &self.home
+    }
+
+    /// Whether requests must tell who sends them.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    /// Whose web identities are trusted, as far as roles do.
+    #[must_use]
+    pub fn issuers(&self) -> &TrustedIssuers {
+        &self.issuers
+    }
+
+    /// Decides on a request before it is served. Where a signature covers the body it is read here, within the route's bound, and given
+    /// back whole. What the audit log is to be told is noted in `trail`.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub async fn admit(
+        &self,
+        node: &ApiHandle,
+        route: &Route,
+        path: &HashMap<String, String>,
+        request: Request<Body>,
+        trail: &mut Trail,
+    ) -> Result<(Granted, Request<Body>), Refusal> {
+        let Some(action) = route.action else { return Ok((Granted::default(), request)) };
+        let (head, body) = request.into_parts();
+        let asked = Asked::new(action, route, path, &head)?;
+        let concerned =
+            |trail: &mut Trail| asked.subjects(b"", &self.home).first().into_iter().for_each(|first| trail.concerns(&first.resource));
+        if !self.is_on {
+            if trail.is_kept {
+                concerned(trail);
+            }
+            let reads = asked.workspaces.iter().map(|id| (id.clone(), Scope::default())).collect();
+            return Ok((Granted { reads, ..Granted::default() }, Request::from_parts(head, body)));
+        }
+        match self.judge(node, &asked, body, trail).await {
+            Ok((granted, body)) => Ok((granted, Request::from_parts(head, body))),
+            Err(refusal) => {
+                if trail.resource.is_none() {
+                    concerned(trail);
+                }
+                trail.refused(&refusal);
+                Err(refusal)
+            }
+        }
+    }
+
+    /// Authenticates a request. Returns its body as bytes too if a signature or a policy depends on it. Whatever can be checked
+    /// without the body is checked before a byte of it is kept.
+    async fn authenticate_with_body(
+        &self,
+        node: &ApiHandle,
+        asked: &Asked<'_>,
+        credentials: &Credentials,
+        body: Body,
+    ) -> Result<(Principal, Bytes, Body), Refusal> {
+        let Asked { route, head, .. } = *asked;
+        let headers = headers_of(head);
+        let authenticate =
+            |payload| self.authenticate(node, &node.meta().get(), &signed_request(head, &headers, payload), credentials, Service::Aps);
+        let check_head = |signed| {
+            let checked = self
+                .with_view(node, &node.meta().get(), |view| view.check_head(&self.verifier, signed, Service::Aps, node.clock().now_ms()));
+            checked.map_err(Refusal::Credentials)
+        };
+        let from_head = match credentials {
+            Credentials::Signed(signed) if !body.is_end_stream() => {
+                with_second_look(node, asked, credentials, || check_head(signed)).await.map(|()| None)
+            }
+            _ => with_second_look(node, asked, credentials, || authenticate(Payload::Whole(b""))).await.map(Some),
+        };
+        let principal = match from_head {
+            Ok(Some(principal)) if !matches!(route.endpoint, Endpoint::Control(_)) => return Ok((principal, Bytes::new(), body)),
+            Ok(principal) => principal,
+            Err(refusal) => {
+                body::discard(body.into_data_stream(), limits(route));
+                return Err(refusal);
+            }
+        };
+        let (bytes, mut charged) = body::read(node.ingest().write_room(), &head.headers, body, limits(route)).await?;
+        let principal = match principal {
+            Some(principal) => principal,
+            None => authenticate(Payload::Hashed(payload_hash(node, &bytes).await?))?,
+        };
+        charged.hand_over();
+        Ok((principal, bytes.clone(), holding(Body::from(bytes), charged)))
+    }
+
+    async fn judge(&self, node: &ApiHandle, asked: &Asked<'_>, body: Body, trail: &mut Trail) -> Result<(Granted, Body), Refusal> {
+        let Asked { route, head, .. } = *asked;
+        let credentials =
+            Credentials::parse(&signed_request(head, &headers_of(head), Payload::Whole(b""))).map_err(Refusal::Credentials)?;
+        let authenticated = self.authenticate_with_body(node, asked, &credentials, body).await;
+        let (principal, bytes, body) = authenticated.inspect_err(|_| trail.who = Who::claimed(Some(&credentials)))?;
+        let subjects = asked.subjects(if matches!(route.endpoint, Endpoint::Control(_)) { &bytes } else { b"" }, &self.home);
+        let mut decisions = self.decide(node, &principal, &subjects, head);
+        // Senders drop what is denied, too. Whether the workspace exists makes no difference: neither the answer nor the time until it comes tells.
+        let is_denied = asked.action.writes_samples() && !decisions.iter().all(Decision::is_allowed);
+        if is_denied && is_worth_another_look(node, (principal.arn(&self.home), &asked.workspaces)).await? {
+            decisions = self.decide(node, &principal, &subjects, head);
+        }
+        let (decision, subject) = decisions.iter().zip(&subjects).next_back().expect("a request has a subject");
+        let reads = decisions.iter().zip(&asked.workspaces).map(|(decision, id)| (id.clone(), (&decision.label_matchers).into())).collect();
+        let granted = Granted { reads, writes: (&decision.required_labels).into(), principal: None };
+        // Of what is allowed nothing is told, unless it may yet be refused for what it touches.
+        if trail.is_kept || !decision.is_allowed() || !granted.writes.is_all() || !is_served(route.endpoint, &granted) {
+            trail.who = Who::known(&principal, &self.home);
+            trail.concerns(&subject.resource);
+            trail.decision = Judgement::from(decision);
+        }
+        if !decision.is_allowed() {
+            return Err(Refusal::Denied(denial_message(&principal, &self.home, subject.action, &subject.resource)));
+        }
+        if !is_served(route.endpoint, &granted) {
+            return Err(Refusal::Denied(format!("{} of some series only is not supported here", subject.action.as_str())));
+        }
+        Ok((Granted { principal: Some(principal), ..granted }, body))
+    }
+
+    /// Who sends a request whose head and body are given.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn identify(&self, node: &ApiHandle, meta: &MetaState, head: &Parts, body: &[u8], service: Service) -> Result<Principal, Refusal> {
+        let headers = headers_of(head);
+        let request = signed_request(head, &headers, Payload::Whole(body));
+        let credentials = Credentials::parse(&request).map_err(Refusal::Credentials)?;
+        self.authenticate(node, meta, &request, &credentials, service)
+    }
+
+    fn authenticate(
+        &self,
+        node: &ApiHandle,
+        meta: &MetaState,
+        request: &auth::Request<'_>,
+        credentials: &Credentials,
+        service: Service,
+    ) -> Result<Principal, Refusal> {
+        let now_ms = node.clock().now_ms();
+        let authenticated = self.with_view(node, meta, |view| view.authenticate(&self.verifier, request, credentials, service, now_ms));
+        let authenticated = authenticated.map_err(Refusal::Credentials)?;
+        // The router reads the path as it was sent.
+        if authenticated.path_form != PathForm::Raw {
+            return Err(Refusal::PathForm);
+        }
+        Ok(authenticated.principal)
+    }
+
+    /// Decides by what this node knows now about one subject after the other, up to the first that is denied.
+    fn decide(&self, node: &ApiHandle, principal: &Principal, subjects: &[Subject], head: &Parts) -> Vec<Decision> {
+        let (meta, mut decisions) = (node.meta().get(), Vec::with_capacity(subjects.len()));
+        for subject in subjects {
+            decisions.push(self.decide_one(node, &meta, principal, subject, head));
+            if decisions.last().is_some_and(|decision| !decision.is_allowed()) {
+                break;
+            }
+        }
+        decisions
+    }
+
+    fn decide_one(&self, node: &ApiHandle, meta: &MetaState, principal: &Principal, subject: &Subject, head: &Parts) -> Decision {
+        let resource_tags = subject.resource_tags(meta);
+        let policy = subject.workspace.as_ref().and_then(|id| self.resource_policy(meta, id));
+        let environment = Environment {
+            resource_tags: &resource_tags,
+            request_tags: &subject.request_tags,
+            removed_tags: &subject.removed_tags,
+            ..environment(node, head)
+        };
+        let question =
+            Question { action: subject.action, resource: &subject.resource, resource_policy: policy.as_deref(), environment: &environment };
+        self.with_view(node, meta, |view| view.authorise(principal, &question))
+    }
+
+    /// Asks what is known of principals now.
+    pub(super) fn with_view<T>(&self, node: &ApiHandle, meta: &MetaState, ask: impl FnOnce(&View<'_>) -> T) -> T {
+        let sessions = self.sessions(node, meta);
+        let unseal = |id: &Id, sealed: &SealedSecret| secrets::unseal(node.keys(), id, sealed);
+        ask(&View { home: &self.home, directory: &meta.directory, root: self.root.as_ref(), sessions: &sessions, unseal: &unseal })
+    }
+
+    fn sessions(&self, node: &ApiHandle, meta: &MetaState) -> Arc<SessionKeys> {
+        let mut known = self.sessions.lock();
+        if known.sealed != meta.directory.session_keys {
+            known.sealed = meta.directory.session_keys.clone();
+            known.opened = Arc::new(secrets::sessions(node.keys(), &known.sealed));
+        }
+        Arc::clone(&known.opened)
+    }
+
+    /// The resource policy of a workspace, read once for each of its revisions. One that says nothing that is understood allows nothing.
+    fn resource_policy(&self, meta: &MetaState, id: &str) -> Option<Arc<PolicyDocument>> {
+        let policy = meta.workspaces.get(id)?.service.policy.as_ref()?;
+        let mut known = self.policies.lock();
+        if let Some((revision, read)) = known.get(id)
+            && *revision == policy.revision
+        {
+            return read.clone();
+        }
+        if known.len() >= POLICIES_MAX {
+            known.clear();
+        }
+        let read = PolicyDocument::parse(PolicyKind::Resource, &policy.document).ok().map(Arc::new);
+        known.insert(id.to_owned(), (policy.revision.clone(), read.clone()));
+        read
+    }
+}
+
+/// Runs `check`, and again on refreshed metadata if the key of a write is unknown: senders drop a rejected write, and another node may
+/// have created the key a moment ago.
+async fn with_second_look<T>(
+    node: &ApiHandle,
+    asked: &Asked<'_>,
+    credentials: &Credentials,
+    check: impl Fn() -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let checked = check();
+    let is_unknown = matches!(checked, Err(Refusal::Credentials(AuthError::Unrecognized)));
+    if is_unknown && asked.action.writes_samples() && is_worth_another_look(node, credentials.access_key_id()).await? {
+        return check();
+    }
+    checked
+}
+
+/// Whether it is worth to look again before something is refused that its sender then drops: by now this node knows what all others do.
+async fn is_worth_another_look(node: &ApiHandle, refused: impl Hash) -> Result<bool, Refusal> {
+    node.second_look().is_due(refused, newest(node).boxed()).await.map_err(|error| Refusal::Busy(error.to_string()))
+}
+
+/// What surrounds a request, but for tags.
+pub(super) fn environment(node: &ApiHandle, head: &Parts) -> Environment<'static> {
+    Environment::at(node.clock().now_ms(), head.extensions.get::<PeerAddress>().map(|peer| peer.0.ip()), is_tls(head))
+}
+
+/// Whether what answers a route touches no more than the series that were granted: an endpoint that is not named here serves nobody who
+/// may touch some series only.
+fn is_served(endpoint: Endpoint, granted: &Granted) -> bool {
+    use Endpoint::{LabelValues, Labels, Query, QueryExemplars, QueryRange, RemoteWrite, Series};
+    let cuts_reads = matches!(endpoint, Query | QueryRange | Series | Labels | LabelValues | QueryExemplars);
+    (granted.reads.values().all(Scope::is_all) || cuts_reads) && (granted.writes.is_all() || endpoint == RemoteWrite)
+}
+
+fn limits(route: &Route) -> ReadLimits {
+    match route.endpoint {
+        Endpoint::RemoteWrite => ReadLimits::REMOTE_WRITE,
+        Endpoint::Control(_) => ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT },
+        _ => ReadLimits::FORM,
+    }
+}
+
+/// What of a body its signature covers; a long one is hashed where bodies of writes are decoded.
+async fn payload_hash(node: &ApiHandle, body: &Bytes) -> Result<[u8; 32], Refusal> {
+    if body.len() < HASHED_ELSEWHERE_BYTES {
+        return Ok(Payload::Whole(body).hash());
+    }
+    let bytes = body.clone();
+    let hash = node.ingest().writes().run(move || Payload::Whole(&bytes).hash()).await;
+    hash.map_err(|error| Refusal::Busy(error.to_string()))
+}
+
+fn headers_of(head: &Parts) -> Vec<(&str, &[u8])> {
+    head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect()
+}
+
+fn is_tls(head: &Parts) -> bool {
+    head.extensions.get::<OverTls>().is_some()
+}
+
+fn signed_request<'a>(head: &'a Parts, headers: &'a [(&'a str, &'a [u8])], body: Payload<'a>) -> auth::Request<'a> {
+    auth::Request {
+        method: head.method.as_str(),
+        path: head.uri.path(),
+        query: head.uri.query().unwrap_or(""),
+        authority: head.uri.authority().map(axum::http::uri::Authority::as_str),
+        headers,
+        body,
+        is_tls: is_tls(head),
+    }
+}

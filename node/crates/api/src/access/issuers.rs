@@ -1,0 +1,225 @@
+//! Whose web identities are trusted, and their keys: from files that are read again when they change, or fetched from the issuers.
+//!
+//! Only issuers that are configured are asked, and only where that is configured too; never one that a token names. They are asked when a
+//! token comes that none of the known keys has signed, at most once a minute, and once an hour so that keys that were withdrawn go.
+
+use crate::ApiHandle;
+use auth::sts::{Issuer, Issuers, KeysError, PublicKeys};
+use axum::http::{Method, StatusCode};
+use base::client::{ClientError, Credentials, HttpClient, Trust};
+use base::config::{IssuerConfig, KeySource};
+use base::task;
+use parking_lot::RwLock;
+use serde::Deserialize;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, MissedTickBehavior};
+
+/// From one question to an issuer to the next, at least.
+const PAUSE: Duration = Duration::from_secs(60);
+/// Age at which keys are fetched again although they are of use.
+const AGE_MAX: Duration = Duration::from_secs(3600);
+/// How often files are looked at.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// Why there are no keys.
+#[derive(Debug, thiserror::Error)]
+enum KeysUnavailable {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{url} answers {status}")]
+    Status { url: String, status: StatusCode },
+    #[error("{url} is no description of an issuer: {reason}")]
+    Malformed { url: String, reason: String },
+    #[error("{url} describes another issuer: {issuer}")]
+    OtherIssuer { url: String, issuer: String },
+    #[error("the keys of an issuer that speaks HTTPS are offered in the clear: {0}")]
+    InTheClear(String),
+    #[error(transparent)]
+    Keys(#[from] KeysError),
+    #[error("{path}: {source}")]
+    File { path: PathBuf, source: io::Error },
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+/// How a file looked: when it was changed, and its size.
+type Look = Option<(SystemTime, u64)>;
+
+/// The issuers of a node.
+#[derive(Debug, Default)]
+pub struct TrustedIssuers {
+    sources: Vec<Source>,
+    current: RwLock<Arc<Issuers>>,
+}
+
+#[derive(Debug)]
+struct Source {
+    config: IssuerConfig,
+    state: Mutex<State>,
+}
+
+/// What is known of the keys of one issuer; held while they are renewed, so that many tokens ask once.
+#[derive(Debug, Default)]
+struct State {
+    keys: Option<PublicKeys>,
+    /// How the file looked that they are from.
+    seen: Look,
+    /// When the issuer was asked last.
+    asked: Option<Instant>,
+    renewed: Option<Instant>,
+}
+
+impl TrustedIssuers {
+    /// Takes what is configured; keys in files are read. Blocks.
+    #[must_use]
+    pub fn new(configured: &[IssuerConfig]) -> Self {
+        let source = |config: &IssuerConfig| {
+            let mut state = State::default();
+            if let KeySource::File(path) = &config.keys {
+                // It was read a moment ago, when the settings were judged.
+                state.seen = look(path);
+                state.keys = read(path).inspect_err(|error| tracing::warn!(issuer = config.url, %error, "no keys")).ok();
+            }
+            Source { config: config.clone(), state: Mutex::new(state) }
+        };
+        let mut this = Self { sources: configured.iter().map(source).collect(), current: RwLock::default() };
+        let known = this.sources.iter_mut().map(|source| issuer(&source.config, source.state.get_mut().keys.clone()));
+        this.current = RwLock::new(Arc::new(Issuers::new(known.collect::<Vec<_>>())));
+        this
+    }
+
+    /// The issuers with the keys that are known now.
+    #[must_use]
+    pub fn current(&self) -> Arc<Issuers> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Looks for newer keys of an issuer, after a token came that none of the known ones has signed; whether there are any.
+    pub async fn renew(&self, url: &str) -> bool {
+        let arrived = Instant::now();
+        let Some(source) = self.sources.iter().find(|source| source.config.url == url) else { return false };
+        let mut state = source.state.lock().await;
+        // Another token's question has answered this one's meanwhile.
+        if state.renewed.is_some_and(|renewed| renewed >= arrived) {
+            return true;
+        }
+        self.look(source, &mut state, PAUSE).await
+    }
+
+    /// Takes up keys that have changed: in a file, or at an issuer that was not asked for `age`.
+    async fn look(&self, source: &Source, state: &mut State, age: Duration) -> bool {
+        let url = &source.config.url;
+        let renewed = match &source.config.keys {
+            KeySource::File(path) => {
+                let (path, seen) = (path.clone(), state.seen);
+                let looked = task::blocking(move || {
+                    let now = look(&path);
+                    (now != seen).then(|| (now, read(&path)))
+                });
+                let Ok(Some((now, keys))) = looked.await else { return false };
+                state.seen = now;
+                keys
+            }
+            KeySource::Fetched { ca_file, token_file } => {
+                if state.asked.is_some_and(|asked| asked.elapsed() < age) {
+                    return false;
+                }
+                state.asked = Some(Instant::now());
+                fetch(url, ca_file.clone(), token_file.clone()).await
+            }
+        };
+        match renewed {
+            Ok(keys) => {
+                let is_new = state.keys.as_ref() != Some(&keys);
+                state.renewed = Some(Instant::now());
+                if is_new {
+                    tracing::info!(issuer = url, "keys taken up");
+                    state.keys = Some(keys.clone());
+                    let mut current = self.current.write();
+                    *current = Arc::new(current.with(issuer(&source.config, Some(keys))));
+                }
+                is_new
+            }
+            Err(error) => {
+                tracing::warn!(issuer = url, %error, "keys not renewed, those that are known stay");
+                false
+            }
+        }
+    }
+}
+
+/// Takes up what changes until dropped.
+pub async fn run(node: Arc<ApiHandle>) {
+    let issuers = node.gate().issuers();
+    let mut rounds = tokio::time::interval(LOOK_INTERVAL);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !issuers.sources.is_empty() {
+        rounds.tick().await;
+        for source in &issuers.sources {
+            let mut state = source.state.lock().await;
+            // Who was never needed is not asked.
+            if matches!(source.config.keys, KeySource::File(_)) || state.keys.is_some() {
+                issuers.look(source, &mut state, AGE_MAX).await;
+            }
+        }
+    }
+}
+
+fn issuer(config: &IssuerConfig, keys: Option<PublicKeys>) -> Issuer {
+    Issuer { url: config.url.clone(), audiences: config.audiences.clone(), keys }
+}
+
+fn look(path: &Path) -> Look {
+    std::fs::metadata(path).ok().and_then(|file| Some((file.modified().ok()?, file.len())))
+}
+
+fn read(path: &Path) -> Result<PublicKeys, KeysUnavailable> {
+    Ok(PublicKeys::parse(&text_of(path)?)?)
+}
+
+fn text_of(path: &Path) -> Result<String, KeysUnavailable> {
+    base::config::read_text(path).map_err(|source| KeysUnavailable::File { path: path.to_owned(), source })
+}
+
+/// What OpenID Connect's discovery tells; only what is needed of it.
+#[derive(Deserialize)]
+struct Description {
+    issuer: String,
+    jwks_uri: String,
+}
+
+/// Asks an issuer where its keys are, and for them.
+async fn fetch(issuer: &str, ca_file: Option<PathBuf>, token_file: Option<PathBuf>) -> Result<PublicKeys, KeysUnavailable> {
+    // Both files may be replaced at any time.
+    let prepared = task::blocking(move || {
+        let token = token_file.map(|path| text_of(&path)).transpose()?;
+        let client = HttpClient::new(&Trust { ca_file, certificate: None }, TIMEOUT, ANSWER_BYTES_MAX)?;
+        Ok::<_, KeysUnavailable>((client, token.map_or(Credentials::None, |token| Credentials::Bearer(token.trim().to_owned()))))
+    });
+    let (client, credentials) = prepared.await.map_err(|_| KeysUnavailable::Stopping)??;
+    let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+    let text = get(&client, &url, &credentials).await?;
+    let malformed = |reason: String| KeysUnavailable::Malformed { url: url.clone(), reason };
+    let described: Description = serde_json::from_str(&text).map_err(|error| malformed(error.to_string()))?;
+    if described.issuer != issuer {
+        return Err(KeysUnavailable::OtherIssuer { url, issuer: described.issuer });
+    }
+    if issuer.starts_with("https://") && !described.jwks_uri.starts_with("https://") {
+        return Err(KeysUnavailable::InTheClear(described.jwks_uri));
+    }
+    Ok(PublicKeys::parse(&get(&client, &described.jwks_uri, &credentials).await?)?)
+}
+
+async fn get(client: &HttpClient, url: &str, credentials: &Credentials) -> Result<String, KeysUnavailable> {
+    let answer = client.ask(Method::GET, url, &[], credentials).await?;
+    if answer.status() != StatusCode::OK {
+        return Err(KeysUnavailable::Status { url: url.to_owned(), status: answer.status() });
+    }
+    Ok(String::from_utf8_lossy(answer.body()).into_owned())
+}

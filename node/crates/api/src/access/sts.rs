@@ -1,0 +1,78 @@
+//! STS: temporary credentials and who one is, at the root of the listener, where AWS's clients ask for them.
+
+use super::gate::environment;
+use super::{Refusal, Trail};
+use crate::ApiHandle;
+use crate::http::extract::ReadLimits;
+use crate::http::respond;
+use auth::audit::Who;
+use auth::sigv4::Service;
+use auth::sts::{FORM_BYTES_MAX, GRANT_ENTROPY_BYTES, Reply, StsError, StsRequest, TokenError, error_xml};
+use auth::{Action, Resource};
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, Method, Request, StatusCode};
+use axum::response::Response;
+use model::limits::REQUEST_BODY_TIMEOUT;
+use rand::RngExt;
+
+/// `POST /`, and `GET /` for presigned requests.
+pub async fn answer(node: &ApiHandle, request: Request<Body>, trail: &mut Trail) -> Response {
+    let id = trail.id;
+    let (status, xml) = match serve(node, request, trail).await {
+        Ok(reply) => (StatusCode::OK, reply.to_xml(node.gate().home(), id)),
+        Err(error) => {
+            trail.deny_as(error.code());
+            (StatusCode::from_u16(error.status()).unwrap_or(StatusCode::BAD_REQUEST), error_xml(&error, id))
+        }
+    };
+    let mut response = respond::text(status, xml);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/xml"));
+    response
+}
+
+async fn serve(node: &ApiHandle, request: Request<Body>, trail: &mut Trail) -> Result<Reply, StsError> {
+    let (head, body) = request.into_parts();
+    let limits = ReadLimits { bytes: FORM_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
+    let (bytes, _charged) = super::body::read(node.ingest().write_room(), &head.headers, body, limits).await.map_err(error_of)?;
+    let form = if head.method == Method::GET { head.uri.query().unwrap_or("").as_bytes() } else { &bytes };
+    let parsed = StsRequest::parse(form)?;
+    let (action, role) = match &parsed {
+        StsRequest::AssumeRole(request) => (Action::AssumeRole, Some(&request.role)),
+        StsRequest::AssumeRoleWithWebIdentity(request) => (Action::AssumeRoleWithWebIdentity, Some(&request.session.role)),
+        StsRequest::GetCallerIdentity => (Action::GetCallerIdentity, None),
+    };
+    trail.action = Some(action);
+    trail.concerns(&role.map_or(Resource::Any, |role| role.clone().into()));
+    let meta = node.meta().get();
+    let environment = environment(node, &head);
+    let entropy: [u8; GRANT_ENTROPY_BYTES] = rand::rng().random();
+    let gate = node.gate();
+    if !gate.is_on() && parsed == StsRequest::GetCallerIdentity {
+        let (arn, account) = (gate.home().root(), gate.home().account.clone());
+        return Ok(Reply::GetCallerIdentity { arn, user_id: account.clone(), account });
+    }
+    let principal =
+        if parsed.is_signed() { Some(gate.identify(node, &meta, &head, &bytes, Service::Sts).map_err(error_of)?) } else { None };
+    if let Some(principal) = &principal {
+        trail.who = Who::known(principal, gate.home());
+    }
+    let answer = || {
+        let issuers = gate.issuers().current();
+        gate.with_view(node, &meta, |view| view.answer(&issuers, &parsed, principal.as_ref(), &environment, entropy))
+    };
+    match answer() {
+        Err(StsError::Token(TokenError::UnknownKey { issuer } | TokenError::NoKeys { issuer })) if gate.issuers().renew(&issuer).await => {
+            answer()
+        }
+        answered => answered,
+    }
+}
+
+fn error_of(refusal: Refusal) -> StsError {
+    match refusal {
+        Refusal::Credentials(error) => StsError::Auth(error),
+        Refusal::Busy(_) => StsError::Busy,
+        Refusal::PathForm | Refusal::Denied(_) | Refusal::Body(_) | Refusal::TooManyWorkspaces { .. } => StsError::NotForm,
+    }
+}

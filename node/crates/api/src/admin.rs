@@ -1,0 +1,8 @@
+//! Handlers of Flotilla's own endpoints for operators and owners of workspaces.
+
+pub mod active_api;
+pub mod audit_api;
+pub mod cluster_api;
+pub mod digest_api;
+pub mod ingest_api;
+pub mod limits_api;

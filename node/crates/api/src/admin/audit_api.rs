@@ -1,0 +1,123 @@
+//! `audit`: what was asked of the control plane and what was denied.
+
+use crate::ApiHandle;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::params::Params;
+use crate::http::respond;
+use axum::body::Body;
+use axum::http::HeaderValue;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::Response;
+use cluster::meta_client::propose;
+use futures::stream::try_unfold;
+use meta::audit::{Entry, Filter, PAGE_MAX};
+use meta::command::AuditCommand;
+use meta::{MetaCommand, MetaResponse};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+const LIMIT_DEFAULT: usize = 100;
+
+/// Records by `start`, `end`, `principal`, `action`, `decision` (`allowed`, `denied`): the newest `limit`, or the first ones behind the number
+/// `after`. With `format=jsonl` all of them, one a line.
+///
+/// # Errors
+/// 400 for a parameter that is none; 503 if the meta group cannot be asked.
+pub async fn records(node: &Arc<ApiHandle>, params: &Params) -> Result<Response, ApiError> {
+    let filter = filter(params)?;
+    match params.get("format") {
+        "" | "json" => {
+            let records: Vec<Value> = page(node, filter).await?.iter().map(|entry| shown(node, entry)).collect();
+            Ok(respond::json(json!({"status": "success", "data": records}).to_string().into_bytes()))
+        }
+        "jsonl" => lines(node, filter).await,
+        other => Err(ApiError::invalid_parameter("format", format_args!("{other:?} is neither json nor jsonl"))),
+    }
+}
+
+/// All records that fit, page by page as the client takes them; the first page before the answer begins, so that an error has its status.
+async fn lines(node: &Arc<ApiHandle>, filter: Filter) -> Result<Response, ApiError> {
+    let filter = Filter { limit: PAGE_MAX, after: Some(filter.after.unwrap_or(0)), ..filter };
+    let first = page(node, filter.clone()).await?;
+    let pages = try_unfold((Arc::clone(node), filter, Some(first)), |(node, mut filter, page)| async move {
+        let page = match page {
+            Some(page) => page,
+            None => self::page(&node, filter.clone()).await.map_err(std::io::Error::other)?,
+        };
+        let Some(last) = page.last() else { return Ok::<_, std::io::Error>(None) };
+        filter.after = Some(last.number);
+        let mut text = String::new();
+        for entry in &page {
+            text.push_str(&shown(&node, entry).to_string());
+            text.push('\n');
+        }
+        Ok(Some((text, (node, filter, None))))
+    });
+    let mut response = Response::new(Body::from_stream(pages));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
+    Ok(response)
+}
+
+async fn page(node: &ApiHandle, filter: Filter) -> Result<Vec<Entry>, ApiError> {
+    let command = MetaCommand::Audit { command: AuditCommand::Read { filter } };
+    let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
+    match propose(node, command).await.map_err(|error| unavailable(error.to_string()))? {
+        MetaResponse::AuditRecords { entries } => Ok(entries),
+        other => Err(unavailable(format!("unexpected answer {other:?}"))),
+    }
+}
+
+/// A record with its number and the node that was asked, as far as it is known.
+fn shown(node: &ApiHandle, entry: &Entry) -> Value {
+    let mut record = serde_json::to_value(&entry.record).unwrap_or_default();
+    record["number"] = json!(entry.number);
+    let store = node.meta().get().stores.get(&entry.store).map(|store| store.report.name.clone());
+    record["node"] = json!(store.unwrap_or_else(|| entry.store.to_string()));
+    record
+}
+
+fn filter(params: &Params) -> Result<Filter, ApiError> {
+    let text = |name: &str| Some(params.get(name)).filter(|text| !text.is_empty()).map(str::to_owned);
+    let time = |name: &str| if params.get(name).is_empty() { Ok(None) } else { params.time(name).map(Some) };
+    let is_allowed = match params.get("decision") {
+        "" => None,
+        "allowed" => Some(true),
+        "denied" => Some(false),
+        other => return Err(ApiError::invalid_parameter("decision", format_args!("{other:?} is neither allowed nor denied"))),
+    };
+    let after = match params.get("after") {
+        "" => None,
+        after => Some(after.parse().map_err(|_| ApiError::invalid_parameter("after", "not a record's number"))?),
+    };
+    let limit = params.limit("limit")?.unwrap_or(LIMIT_DEFAULT).min(PAGE_MAX);
+    let (start_ms, end_ms) = (time("start")?, time("end")?);
+    Ok(Filter { start_ms, end_ms, principal: text("principal"), action: text("action"), is_allowed, after, limit })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(query: &str) -> Result<Filter, String> {
+        filter(&Params::new(query, None).unwrap()).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn parameters_are_read_strictly() {
+        assert_eq!(read(""), Ok(Filter { limit: LIMIT_DEFAULT, ..Filter::default() }));
+        let whole = read("start=1&end=2.5&principal=p&action=aps:CreateWorkspace&decision=denied&after=7&limit=5000");
+        let expected = Filter {
+            start_ms: Some(1000),
+            end_ms: Some(2500),
+            principal: Some("p".to_owned()),
+            action: Some("aps:CreateWorkspace".to_owned()),
+            is_allowed: Some(false),
+            after: Some(7),
+            limit: PAGE_MAX,
+        };
+        assert_eq!(whole, Ok(expected));
+        for query in ["start=x", "decision=maybe", "after=-1", "limit=-1", "limit=x"] {
+            assert!(read(query).is_err(), "{query}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! `/cluster`: what the cluster consists of, and what operators ask of it. `flotilla ctl` shows the same.
+
+mod show;
+
+use crate::ApiHandle;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::params::Params;
+use crate::http::respond;
+use crate::http::routes::Endpoint;
+use axum::response::Response;
+use cluster::meta_client::propose;
+use control::keys::change;
+use control::keys::change::KeyChangeError;
+use control::scaler;
+use control::scaler::ScaleError;
+use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason};
+use meta::{LEVEL_ROOM, MetaCommand, MetaResponse};
+use model::ShardId;
+use serde_json::{Value, json};
+use show::Heard;
+use std::collections::HashMap;
+use std::sync::Arc;
+use storage::admin::AdminError;
+
+/// How long a shard whose change was cancelled is left as it is, unless somebody asks for another, in milliseconds.
+const REST_MS: i64 = 15 * 60_000;
+
+/// Answers a request under `/cluster`.
+///
+/// # Errors
+/// 400 for a malformed parameter or what the cluster cannot do; 404 for what it does not have; 503 without a leader of the meta group.
+pub async fn answer(
+    node: &Arc<ApiHandle>,
+    endpoint: Endpoint,
+    path: &HashMap<String, String>,
+    params: &Params,
+) -> Result<Response, ApiError> {
+    let meta = node.meta().get();
+    let data = match endpoint {
+        Endpoint::ClusterStatus => show::status(node, &meta),
+        Endpoint::ClusterNodes => meta.stores.values().map(|store| show::store(node, &meta, store)).collect(),
+        Endpoint::ClusterShards => {
+            let heard = Heard::of(node).await;
+            meta.records().map(|record| show::shard(&heard, &meta, record)).collect()
+        }
+        Endpoint::ClusterOperators => show::operators(&meta),
+        Endpoint::ClusterWorkspaces => meta.workspaces.values().map(show::workspace).collect(),
+        Endpoint::ClusterWorkspace => {
+            let id = path_text(path, "id");
+            let workspace = meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("there is no {id}")))?;
+            show::whole_workspace(&Heard::of(node).await, &meta, workspace)
+        }
+        Endpoint::ScaleWorkspace => {
+            let shards = required(params, "shards")?.parse();
+            let shards = shards.map_err(|_| ApiError::new(ErrorType::BadData, "parameter \"shards\" is not a number of shards"))?;
+            let begun = scaler::begin(node.control(), path_text(path, "id"), shards, ScaleReason::Asked).await;
+            told(begun.map_err(scale_error)?)?
+        }
+        Endpoint::CancelScale => {
+            let id = path_text(path, "id").to_owned();
+            let workspace = meta.workspaces.get(&id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("there is no {id}")))?;
+            let rev = workspace.pending.as_ref().map(|pending| pending.generation.rev);
+            let rev = rev.ok_or_else(|| ApiError::new(ErrorType::BadData, "no change of its shards is pending"))?;
+            ask(node, MetaCommand::AbortScale { id, rev }).await?
+        }
+        Endpoint::RotateKey => show::workspace(&change::rotate(node.control(), path_text(path, "id")).await.map_err(key_error)?),
+        Endpoint::RewrapKey => {
+            let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
+            show::workspace(&change::rewrap(node.control(), path_text(path, "id"), arn).await.map_err(key_error)?)
+        }
+        Endpoint::DrainNode => {
+            let is_draining = params.get("cancel") != "true";
+            ask(node, MetaCommand::SetDraining { store_id: store_of(&meta, path_text(path, "node"))?, is_draining }).await?
+        }
+        Endpoint::RemoveNode => ask(node, MetaCommand::RemoveStore { store_id: store_of(&meta, path_text(path, "node"))? }).await?,
+        Endpoint::MoveShard => ask(node, moved(node, &meta, path, params)?).await?,
+        Endpoint::LeadShard => {
+            let store = store_of(&meta, required(params, "to")?)?;
+            ask(node, MetaCommand::PreferLeader { shard: number(path_text(path, "shard"))?, store }).await?
+        }
+        _ => {
+            let rest_until_ms = node.time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);
+            ask(node, MetaCommand::CancelChange { shard: number(path_text(path, "shard"))?, rest_until_ms }).await?
+        }
+    };
+    Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
+}
+
+fn path_text<'p>(path: &'p HashMap<String, String>, name: &str) -> &'p str {
+    path.get(name).map_or("", String::as_str)
+}
+
+fn required<'p>(params: &'p Params, name: &str) -> Result<&'p str, ApiError> {
+    match params.get(name) {
+        "" => Err(ApiError::new(ErrorType::BadData, format!("parameter {name:?} is missing"))),
+        text => Ok(text),
+    }
+}
+
+fn number(text: &str) -> Result<u64, ApiError> {
+    text.parse().map_err(|_| ApiError::new(ErrorType::BadData, format!("{text:?} is not a number")))
+}
+
+/// A store by its id or by the name of its node.
+fn store_of(meta: &MetaState, text: &str) -> Result<u64, ApiError> {
+    let by_id = text.parse().ok().filter(|id| meta.stores.contains_key(id));
+    let mut named = meta.stores.values().filter(|store| store.report.name == text);
+    let by_name = named.next().filter(|_| named.next().is_none()).map(|store| store.store_id);
+    by_id.or(by_name).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("no one node is {text:?}")))
+}
+
+fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, params: &Params) -> Result<MetaCommand, ApiError> {
+    let shard = number(path_text(path, "shard"))?;
+    let record = meta.record(ShardId(shard)).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("no shard {shard}")))?;
+    let (from, to) = (store_of(meta, required(params, "from")?)?, store_of(meta, required(params, "to")?)?);
+    let replica = record.replicas.iter().find(|r| r.store == from && r.role == ReplicaRole::Voter);
+    let replica = replica.ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("node {from} holds no voting replica of {shard}")))?;
+    Ok(MetaCommand::BeginChange {
+        shard,
+        conf_ver: record.conf_ver,
+        add: vec![to],
+        remove: vec![replica.replica],
+        reason: ChangeReason::Asked,
+        now_ms: node.time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?,
+    })
+}
+
+async fn ask(node: &ApiHandle, command: MetaCommand) -> Result<Value, ApiError> {
+    told(propose(node, command).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
+}
+
+fn scale_error(error: ScaleError) -> ApiError {
+    match error {
+        ScaleError::Shard(AdminError::NoWorkspace) => ApiError::new(ErrorType::NotFound, "there is no such workspace"),
+        error => ApiError::new(ErrorType::Unavailable, error),
+    }
+}
+
+fn key_error(error: KeyChangeError) -> ApiError {
+    let kind = match &error {
+        KeyChangeError::NoWorkspace(_) => ErrorType::NotFound,
+        KeyChangeError::Refused(_) => ErrorType::BadData,
+        KeyChangeError::Provider(error) if error.is_askers() => ErrorType::BadData,
+        _ => ErrorType::Unavailable,
+    };
+    ApiError::new(kind, error)
+}
+
+/// What the meta group's answer comes to.
+fn told(response: MetaResponse) -> Result<Value, ApiError> {
+    match response {
+        MetaResponse::NotFound { id } => Err(ApiError::new(ErrorType::NotFound, format!("there is no {id}"))),
+        MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(ApiError::new(ErrorType::BadData, reason)),
+        MetaResponse::Change { change } => Ok(json!(change)),
+        MetaResponse::Store { store } => Ok(json!(store)),
+        MetaResponse::Workspace { workspace } => Ok(show::workspace(&workspace)),
+        _ => Ok(Value::Null),
+    }
+}

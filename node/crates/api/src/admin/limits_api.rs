@@ -1,0 +1,97 @@
+//! What a workspace may take: shown, and replaced as a whole; and what it took.
+
+use crate::ApiHandle;
+use crate::amp::ControlError;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::extract::{ReadLimits, read_body};
+use crate::http::respond;
+use axum::body::Body;
+use axum::http::Request;
+use axum::response::{IntoResponse, Response};
+use cluster::meta_client::{newest, propose};
+use limits::usage;
+use limits::usage::{Usage, UsageError};
+use meta::quotas::Quotas;
+use meta::service::LabelSetLimit;
+use meta::state::WorkspaceRecord;
+use meta::{LEVEL_USAGE, MetaCommand, MetaResponse};
+use model::limits::{CONTROL_BODY_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use serde_json::{Map, Value, json};
+use std::fmt::Display;
+use std::sync::Arc;
+
+/// All limits of a workspace by name, `null` where there is none. Includes what any node changed before.
+///
+/// # Errors
+/// 503 without a leader of the meta group.
+pub async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
+    let meta = newest(node).await.map_err(unavailable)?;
+    Ok(meta.workspaces.get(id).map_or_else(|| ControlError::no_workspace(id).into_response(), shown))
+}
+
+/// Replaces all limits of a workspace by the JSON object in the body: one that it does not name is none from then on.
+///
+/// # Errors
+/// 400 with everything that is wrong with the body; 503 without a leader of the meta group, or while some nodes have an older binary.
+pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
+    let (head, body) = request.into_parts();
+    let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
+    let body = match read_body(&head.headers, body, limits).await {
+        Ok(body) => body,
+        Err(error) => return Ok(error.into_response()),
+    };
+    let given: Map<String, Value> = crate::http::user_json::parse(&body).map_err(ApiError::bad_data)?;
+    let quotas = Quotas::read(&given).map_err(|problems| ApiError::bad_data(problems.join("; ")))?;
+    ensure_level(node, quotas.level())?;
+    match propose(node, MetaCommand::SetQuotas { id: id.to_owned(), quotas }).await.map_err(unavailable)? {
+        MetaResponse::Workspace { workspace } => Ok(shown(&workspace)),
+        MetaResponse::NotFound { id } => Ok(ControlError::no_workspace(&id).into_response()),
+        other => Err(ApiError::new(ErrorType::Internal, format_args!("unexpected answer {other:?}"))),
+    }
+}
+
+/// What a workspace took since it was created, and holds now, with everything that was acknowledged before.
+///
+/// # Errors
+/// 503 if a shard or the meta group does not answer, or while some nodes have an older binary.
+pub async fn usage(node: &Arc<ApiHandle>, id: &str) -> Result<Response, ApiError> {
+    ensure_level(node, LEVEL_USAGE)?;
+    let usage = match usage::of(node.limits(), id).await {
+        Ok(usage) => usage,
+        Err(UsageError::NoWorkspace(id)) => return Ok(ControlError::no_workspace(&id).into_response()),
+        Err(error) => return Err(unavailable(error)),
+    };
+    let record = node.meta().workspace(id).map(|workspace| workspace.record.clone());
+    let sets = record.map(|record| record.service.label_set_limits).unwrap_or_default();
+    let Usage { taken, stored, active, label_sets } = usage;
+    let of_set =
+        |(set, series): (&LabelSetLimit, &u64)| json!({"label_set": set.label_set, "active_series": series, "max_series": set.enforced()});
+    let data = json!({
+        "ingested_samples": taken.ingested,
+        "stored_samples": stored,
+        "queried_samples": taken.queried,
+        "discarded_samples": taken.discarded,
+        "active_series": active,
+        "label_sets": sets.iter().zip(&label_sets).map(of_set).collect::<Vec<_>>(),
+    });
+    Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
+}
+
+/// Refuses what some nodes of the cluster cannot do yet.
+///
+/// # Errors
+/// 503 while the cluster's level is lower than `level`.
+pub(crate) fn ensure_level(node: &ApiHandle, level: u32) -> Result<(), ApiError> {
+    if node.meta().get().level < level {
+        return Err(unavailable("some nodes of the cluster have a binary that cannot do this yet"));
+    }
+    Ok(())
+}
+
+fn shown(workspace: &WorkspaceRecord) -> Response {
+    respond::json(json!({"status": "success", "data": workspace.quotas.shown()}).to_string().into_bytes())
+}
+
+fn unavailable(reason: impl Display) -> ApiError {
+    ApiError::new(ErrorType::Unavailable, reason)
+}

@@ -1,0 +1,93 @@
+//! How many rule groups and rules a workspace may have in all of its definitions together.
+
+use super::ControlError;
+use super::shapes::ResourceType;
+use crate::ApiHandle;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use meta::quotas::Quotas;
+use meta::service::Definition;
+use std::collections::BTreeMap;
+
+/// Rule groups and rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Count {
+    groups: u64,
+    rules: u64,
+}
+
+/// Refuses a definition that would bring the workspace beyond its limits; one that brings it nearer to them again passes.
+///
+/// # Errors
+/// 402 beyond a limit.
+pub(super) async fn check(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<(), ControlError> {
+    let Some(workspace) = node.meta().workspace(id) else { return Ok(()) };
+    let quotas = workspace.record.quotas.clone();
+    if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() {
+        return Ok(());
+    }
+    let of_request = (name.to_owned(), data.to_owned());
+    let counted = node.compute(move || before_and_after(&workspace.record.service.rules, (&of_request.0, &of_request.1)));
+    let (before, after) = counted.await.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    match exceeded(&quotas, before, after) {
+        Some(message) => Err(ControlError::Quota { id: name.to_owned(), kind: ResourceType::RuleGroupsNamespace, message }),
+        None => Ok(()),
+    }
+}
+
+/// What all definitions hold without and with a new one of this name.
+fn before_and_after(known: &BTreeMap<String, Definition>, (name, data): (&str, &str)) -> (Count, Count) {
+    let (mut before, mut after) = (Count::default(), count(data));
+    for (other, definition) in known {
+        let of = count(&definition.data);
+        for sum in [Some(&mut before), (other != name).then_some(&mut after)].into_iter().flatten() {
+            sum.groups += of.groups;
+            sum.rules += of.rules;
+        }
+    }
+    (before, after)
+}
+
+/// What a definition holds, in base64: it was YAML when it was taken.
+fn count(data: &str) -> Count {
+    let bytes = STANDARD.decode(data).unwrap_or_default();
+    let Ok(document) = yaml::parse(&bytes, yaml::Dialect::Standard) else { return Count::default() };
+    let groups = document.root.get("groups").and_then(yaml::Node::as_list).unwrap_or_default();
+    let rules = groups.iter().filter_map(|group| group.get("rules")?.as_list()).map(<[_]>::len).sum::<usize>();
+    Count { groups: groups.len() as u64, rules: rules as u64 }
+}
+
+/// The limit that is exceeded, in the words of Cortex.
+fn exceeded(quotas: &Quotas, before: Count, after: Count) -> Option<String> {
+    let limits =
+        [("rule groups", quotas.max_rule_groups, before.groups, after.groups), ("rules", quotas.max_rules, before.rules, after.rules)];
+    limits.into_iter().find_map(|(what, limit, before, after)| {
+        let limit = limit.filter(|limit| after > *limit && after > before)?;
+        Some(format!("per-user {what} limit (limit: {limit} actual: {after}) exceeded"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn definition(groups: &[usize]) -> String {
+        let group = |rules: &usize| format!("- name: g\n  rules: [{}]\n", vec!["{record: a, expr: b}"; *rules].join(", "));
+        STANDARD.encode(format!("groups:\n{}", groups.iter().map(group).collect::<String>()))
+    }
+
+    #[test]
+    fn rules_of_all_definitions_count_together_and_one_that_shrinks_them_passes() {
+        let stored = |data| Definition { data, version: 1, created_ms: 0, modified_ms: 0, tags: BTreeMap::new() };
+        let known = BTreeMap::from([("a".to_owned(), stored(definition(&[3, 2]))), ("b".to_owned(), stored(definition(&[1])))]);
+        let (before, after) = before_and_after(&known, ("b", &definition(&[1, 1])));
+        assert_eq!((before, after), (Count { groups: 3, rules: 6 }, Count { groups: 4, rules: 7 }));
+        let limits = |max_rule_groups, max_rules| Quotas { max_rule_groups, max_rules, ..Quotas::default() };
+        assert_eq!(exceeded(&limits(Some(4), Some(7)), before, after), None);
+        let text = exceeded(&limits(Some(4), Some(6)), before, after);
+        assert_eq!(text.as_deref(), Some("per-user rules limit (limit: 6 actual: 7) exceeded"));
+        assert!(exceeded(&limits(Some(3), None), before, after).unwrap().contains("rule groups limit (limit: 3 actual: 4)"));
+        assert_eq!(exceeded(&limits(Some(1), Some(1)), after, before), None, "fewer than before");
+        assert_eq!(count(&STANDARD.encode("a: 1")), Count::default());
+    }
+}

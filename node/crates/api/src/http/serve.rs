@@ -1,0 +1,214 @@
+//! The accept loop: HTTP/1.1 and HTTP/2 without negotiation, bounded heads, bounded connections, graceful drain.
+
+use super::asker::{OverTls, PeerAddress};
+use super::extract::holding;
+use super::request_target::EscapedQueries;
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, Response};
+use base::connections;
+use base::connections::{Activity, Bounded};
+use base::host::Listen;
+use base::tls::{Acceptor, MaybeTls};
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use hyper_util::service::TowerToHyperService;
+use model::limits::HTTP_HEAD_BYTES_MAX;
+use std::future::Future;
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tower::Service;
+
+/// Pause after an accept that failed because the process has no file descriptor left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// What connections may cost.
+#[derive(Clone, Copy, Debug)]
+pub struct ServeLimits {
+    /// Connections open at once; a further one replaces an idle one, or waits in the listener's backlog.
+    pub connections: usize,
+    /// Bytes of a request's head; more is 431.
+    pub head_bytes: usize,
+    /// Time from the first byte of a head to its last, and for an idle HTTP/1 connection to send one.
+    pub head_time: Duration,
+    /// Streams of one HTTP/2 connection at once.
+    pub streams: u32,
+    /// Time that open requests get after the shutdown began.
+    pub drain: Duration,
+}
+
+impl Default for ServeLimits {
+    fn default() -> Self {
+        Self {
+            connections: connections::budget().http_connections.into(),
+            head_bytes: HTTP_HEAD_BYTES_MAX,
+            head_time: Duration::from_secs(75),
+            streams: 250,
+            drain: Duration::from_secs(30),
+        }
+    }
+}
+
+/// How a server ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Drained {
+    /// Connections cut because they outlived the drain.
+    pub cut: usize,
+}
+
+/// Serves `router` on a listener until `shutdown` completes, encrypted if it comes with an acceptor; then takes no connection, lets open requests end, and cuts what is
+/// left after [`ServeLimits::drain`]. Dropping the future cuts all connections.
+pub async fn serve<L: Listen>(
+    (listener, tls): (L, Option<Arc<Acceptor>>),
+    router: Router,
+    limits: ServeLimits,
+    shutdown: impl Future<Output = ()>,
+) -> Drained {
+    let listener = Bounded::web(listener, limits.connections);
+    let draining = CancellationToken::new();
+    let builder = connection_builder(&limits);
+    let mut connections = JoinSet::new();
+    tokio::pin!(shutdown);
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut shutdown => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = accept(&listener) => accepted,
+        };
+        match accepted {
+            Ok((stream, peer)) => {
+                let activity = Some(stream.activity());
+                let (builder, router, draining, tls) = (builder.clone(), router.clone(), draining.clone(), tls.clone());
+                connections.spawn(async move {
+                    if let Some(stream) = secured(stream, tls, &draining).await {
+                        let is_tls = stream.is_tls();
+                        serve_connection(&builder, stream, (peer, is_tls), activity, router, &draining).await;
+                    }
+                });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "accept");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+    drop(listener);
+    draining.cancel();
+    let all_done = async { while connections.join_next().await.is_some() {} };
+    let _ = tokio::time::timeout(limits.drain, all_done).await;
+    let cut = connections.len();
+    connections.shutdown().await;
+    Drained { cut }
+}
+
+/// A connection after its handshake; none if it was refused or the server ends.
+async fn secured<S>(stream: S, tls: Option<Arc<Acceptor>>, draining: &CancellationToken) -> Option<MaybeTls<S>>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let Some(tls) = tls else { return Some(MaybeTls::Bare(stream)) };
+    tokio::select! {
+        secured = tls.secure(stream) => secured.ok(),
+        () = draining.cancelled() => None,
+    }
+}
+
+async fn accept<L: Listen>(listener: &L) -> io::Result<(L::Stream, PeerAddress)> {
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => return Ok((stream, PeerAddress(peer))),
+            Err(error) if is_of_one_connection(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn is_of_one_connection(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)
+}
+
+/// Builds what speaks HTTP on one connection within `limits`.
+#[must_use]
+pub fn connection_builder(limits: &ServeLimits) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).max_buf_size(limits.head_bytes).header_read_timeout(limits.head_time);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX))
+        .max_concurrent_streams(limits.streams)
+        .max_pending_accept_reset_streams(20)
+        .keep_alive_interval(Duration::from_secs(30))
+        .keep_alive_timeout(Duration::from_secs(20));
+    builder
+}
+
+/// Serves one connection of any kind (plain or TLS) to its end; when `draining` is cancelled it ends after its open requests.
+pub async fn serve_connection<I>(
+    builder: &Builder<TokioExecutor>,
+    stream: I,
+    (peer, is_tls): (PeerAddress, bool),
+    activity: Option<Arc<Activity>>,
+    router: Router,
+    draining: &CancellationToken,
+) where
+    I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let service = TowerToHyperService::new(WithPeer { router, peer, is_tls, activity });
+    let connection = builder.serve_connection(TokioIo::new(EscapedQueries::new(stream)), service);
+    tokio::pin!(connection);
+    let ended = tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = draining.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "connection");
+    }
+}
+
+/// The router of one connection: tells every request who sent it.
+#[derive(Clone)]
+struct WithPeer {
+    router: Router,
+    peer: PeerAddress,
+    is_tls: bool,
+    activity: Option<Arc<Activity>>,
+}
+
+impl<B> Service<Request<B>> for WithPeer
+where
+    Router: Service<Request<B>, Response = Response<Body>, Future: Send + 'static>,
+{
+    type Response = Response<Body>;
+    type Error = <Router as Service<Request<B>>>::Error;
+    type Future = BoxFuture<'static, Result<Response<Body>, Self::Error>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        <Router as Service<Request<B>>>::poll_ready(&mut self.router, cx)
+    }
+
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        request.extensions_mut().insert(self.peer);
+        if self.is_tls {
+            request.extensions_mut().insert(OverTls);
+        }
+        // A request is in progress until its response body has been sent.
+        let in_progress = self.activity.as_ref().map(Activity::begin_request);
+        self.router.call(request).map_ok(move |response| response.map(|body| holding(body, in_progress))).boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests;

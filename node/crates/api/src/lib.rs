@@ -1,0 +1,17 @@
+//! The HTTP API: the server and its routes, access control, and the handlers, which parse a request, call a lower layer and render the result.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`http`] | the server, the table of routes, and what all handlers share |
+//! | [`access`] | authentication, authorization and the audit log |
+//! | [`prometheus`], [`amp`], [`admin`] | the handlers |
+
+pub mod access;
+pub mod admin;
+pub mod amp;
+mod handle;
+pub mod http;
+pub mod metrics;
+pub mod prometheus;
+
+pub use handle::ApiHandle;

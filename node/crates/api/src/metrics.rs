@@ -1,0 +1,33 @@
+//! This crate's metrics: their names, their help texts, and typed functions that update them.
+
+use metrics::{counter, describe_counter, describe_histogram, histogram};
+use std::time::Duration;
+
+const FOLDED_AUDIT_RECORDS: &str = "flotilla_audit_folded_requests_total";
+const REFUSED_WRITES: &str = "flotilla_refused_writes_total";
+const HTTP_REQUESTS: &str = "prometheus_http_requests_total";
+const HTTP_SECONDS: &str = "prometheus_http_request_duration_seconds";
+
+/// Registers the help texts with the recorder.
+pub fn describe() {
+    describe_counter!(FOLDED_AUDIT_RECORDS, "Reads and denials that were aggregated instead of getting their own audit record.");
+    describe_counter!(REFUSED_WRITES, "Write requests that were not stored completely, by reason.");
+    describe_counter!(HTTP_REQUESTS, "HTTP requests, by handler and status code.");
+    describe_histogram!(HTTP_SECONDS, "HTTP request duration, by handler.");
+}
+
+/// Counts requests that the audit log tells of together with others.
+pub fn count_folded_audit_records(count: u64) {
+    counter!(FOLDED_AUDIT_RECORDS).increment(count);
+}
+
+/// Counts a write request that was refused, or stored in part.
+pub fn count_refused_write(reason: &'static str) {
+    counter!(REFUSED_WRITES, "reason" => reason).increment(1);
+}
+
+/// Counts an answered HTTP request.
+pub fn observe_http(handler: &'static str, code: u16, took: Duration) {
+    counter!(HTTP_REQUESTS, "handler" => handler, "code" => code.to_string()).increment(1);
+    histogram!(HTTP_SECONDS, "handler" => handler).record(took.as_secs_f64());
+}

@@ -1,0 +1,53 @@
+//! Prometheus's `admin/tsdb`: deletes, and rewriting what they touch. Off unless `web.enable_admin_api` is set.
+
+use crate::ApiHandle;
+use crate::admin::limits_api::ensure_level;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::params::Params;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use meta::LEVEL_LONG_PATTERNS;
+use meta::state::WorkspaceRecord;
+use model::limits::SHORT_REGEX_BYTES_MAX;
+use std::sync::Arc;
+use storage::admin;
+use storage::admin::AdminError;
+
+/// Deletes what the series that match any of `match[]` hold between `start` and `end`, both included; by default all of time.
+///
+/// # Errors
+/// 503 unless enabled, or if a shard is unavailable; 400 without `match[]` or with a malformed parameter.
+pub async fn delete_series(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord, params: &Params) -> Result<Response, ApiError> {
+    ensure_enabled(node)?;
+    let selectors = params.required_matches()?;
+    let (start_ms, end_ms) = params.interval()?;
+    let matcher_sets = super::query_api::matcher_sets(node, &selectors).await?;
+    if matcher_sets.iter().flatten().any(|matcher| matcher.regex().is_some() && matcher.value.len() > SHORT_REGEX_BYTES_MAX) {
+        ensure_level(node, LEVEL_LONG_PATTERNS)?;
+    }
+    admin::delete_series(node.storage(), &workspace.id, start_ms, end_ms, &matcher_sets).await.map_err(api_error)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Rewrites what deletes touch, on every replica; answers when all have done it.
+///
+/// # Errors
+/// 503 unless enabled, or if a replica cannot do it now.
+pub async fn clean_tombstones(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord) -> Result<Response, ApiError> {
+    ensure_enabled(node)?;
+    admin::clean_tombstones(node.storage(), &workspace.id).await.map_err(api_error)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn ensure_enabled(node: &ApiHandle) -> Result<(), ApiError> {
+    if node.config().web.enable_admin_api { Ok(()) } else { Err(ApiError::new(ErrorType::Unavailable, "admin APIs disabled")) }
+}
+
+fn api_error(error: AdminError) -> ApiError {
+    let error_type = match error {
+        AdminError::Delete(_) => return ApiError::invalid_parameter("match[]", error),
+        AdminError::NoWorkspace => ErrorType::NotFound,
+        AdminError::Unavailable { .. } => ErrorType::Unavailable,
+    };
+    ApiError::new(error_type, error)
+}

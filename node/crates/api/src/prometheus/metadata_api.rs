@@ -1,0 +1,164 @@
+//! `series`, `labels`, `label/{name}/values` and `status/buildinfo`.
+
+use super::query_api::read_error;
+use crate::ApiHandle;
+use crate::http::error::ApiError;
+use crate::http::json::{Annotations, Success, TRUNCATED, series_body, strings_body, write_string};
+use crate::http::params::Params;
+use crate::http::respond;
+use axum::response::Response;
+use model::Labels;
+use query::CancelOnDrop;
+use query::federation::{Federation, Member, WORKSPACE_LABEL};
+use std::collections::BTreeSet;
+use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
+use tokio::time::Instant;
+
+/// Label sets that match any of `match[]`.
+///
+/// # Errors
+/// 400 without `match[]` or with a malformed one; 503 if a shard is unavailable.
+pub async fn series(node: &ApiHandle, workspaces: &Federation, params: &Params) -> Result<Response, ApiError> {
+    params.required_matches()?;
+    let limit = params.limit("limit")?;
+    let mut found: BTreeSet<Labels> = BTreeSet::new();
+    for (member, parts) in read(node, workspaces, params, ReadKind::Series, limit).await? {
+        for part in parts {
+            if let Found::Series(series) = part {
+                found.extend(series.into_iter().map(|labels| member.labels(labels)));
+            }
+        }
+    }
+    let (shown, warnings) = cut(found.iter().collect(), limit);
+    Ok(respond::json(series_body(shown, Annotations { warnings: &warnings, infos: &[] })))
+}
+
+/// Label names.
+///
+/// # Errors
+/// As [`series`].
+pub async fn labels(node: &ApiHandle, workspaces: &Federation, params: &Params) -> Result<Response, ApiError> {
+    let limit = params.limit("limit")?;
+    let found = read(node, workspaces, params, ReadKind::LabelNames, limit).await?;
+    let mut names = texts_of(found);
+    if workspaces.only().is_none() && !names.is_empty() {
+        names.insert(WORKSPACE_LABEL.to_owned());
+    }
+    Ok(texts(&names, limit))
+}
+
+/// Values of one label; `U__` names are unescaped.
+///
+/// # Errors
+/// As [`series`]; also 400 for a name that cannot be one.
+pub async fn label_values(node: &ApiHandle, workspaces: &Federation, name: &str, params: &Params) -> Result<Response, ApiError> {
+    let label = unescape(name);
+    if label.is_empty() {
+        return Err(ApiError::bad_data(format!("invalid label name: {}", model::labels::quote(name))));
+    }
+    let limit = params.limit("limit")?;
+    if label == WORKSPACE_LABEL && workspaces.only().is_none() {
+        // Those that have any such series.
+        let found = read(node, workspaces, params, ReadKind::Series, Some(1)).await?;
+        let has_any = |parts: &[Found]| parts.iter().any(|part| matches!(part, Found::Series(series) if !series.is_empty()));
+        let ids = found.iter().filter(|(_, parts)| has_any(parts)).map(|(member, _)| member.id().to_owned()).collect();
+        return Ok(texts(&ids, limit));
+    }
+    Ok(texts(&texts_of(read(node, workspaces, params, ReadKind::LabelValues { label }, limit).await?), limit))
+}
+
+/// What was found in each workspace.
+type Parts<'a> = Vec<(&'a Member, Vec<Found>)>;
+
+fn texts_of(found: Parts<'_>) -> BTreeSet<String> {
+    let texts = |part| if let Found::Texts(texts) = part { texts } else { BTreeSet::new() };
+    found.into_iter().flat_map(|(_, parts)| parts).flat_map(texts).collect()
+}
+
+fn texts(found: &BTreeSet<String>, limit: Option<usize>) -> Response {
+    let (shown, warnings) = cut(found.iter().map(String::as_str).collect(), limit);
+    respond::json(strings_body(shown, Annotations { warnings: &warnings, infos: &[] }))
+}
+
+async fn read<'w>(
+    node: &ApiHandle,
+    workspaces: &'w Federation,
+    params: &Params,
+    kind: ReadKind,
+    limit: Option<usize>,
+) -> Result<Parts<'w>, ApiError> {
+    let (start_ms, end_ms) = params.interval()?;
+    let matcher_sets = super::query_api::matcher_sets(node, &params.all("match[]").collect::<Vec<_>>()).await?;
+    // One more than asked for tells that there is more.
+    let limit = limit.map(|l| l.saturating_add(1));
+    let spec = ReadSpec { matcher_sets, limit, ..ReadSpec::new(kind, start_ms, end_ms) };
+    let cancel = CancelOnDrop::default();
+    workspaces.read(node.query(), &spec, Instant::now() + node.config().query.timeout, &cancel.cancelled).await.map_err(read_error)
+}
+
+fn cut<T>(mut all: Vec<T>, limit: Option<usize>) -> (Vec<T>, Vec<String>) {
+    let limit = limit.unwrap_or(usize::MAX);
+    if all.len() <= limit {
+        return (all, Vec::new());
+    }
+    all.truncate(limit);
+    (all, vec![TRUNCATED.to_owned()])
+}
+
+/// Undoes the `U__` escaping of names that are not plain identifiers; any other name stays as it is.
+fn unescape(name: &str) -> String {
+    let Some(escaped) = name.strip_prefix("U__") else { return name.to_owned() };
+    let mut out = String::new();
+    let mut rest = escaped;
+    while let Some(at) = rest.find('_') {
+        out.push_str(&rest[..at]);
+        rest = &rest[at + 1..];
+        if let Some(after) = rest.strip_prefix('_') {
+            out.push('_');
+            rest = after;
+            continue;
+        }
+        let code = rest.split_once('_').and_then(|(hex, after)| Some((char::from_u32(u32::from_str_radix(hex, 16).ok()?)?, after)));
+        let Some((c, after)) = code else { return name.to_owned() };
+        out.push(c);
+        rest = after;
+    }
+    out.push_str(rest);
+    out
+}
+
+/// The version of this binary.
+#[must_use]
+pub fn build_info() -> Response {
+    let mut success = Success::begin();
+    let fields = [
+        ("version", env!("CARGO_PKG_VERSION")),
+        ("revision", option_env!("FLOTILLA_REVISION").unwrap_or("")),
+        ("branch", ""),
+        ("buildUser", ""),
+        ("buildDate", ""),
+        ("goVersion", ""),
+        ("application", "Flotilla"),
+    ];
+    for (i, (name, value)) in fields.iter().enumerate() {
+        success.out.push(if i == 0 { b'{' } else { b',' });
+        write_string(&mut success.out, name);
+        success.out.push(b':');
+        write_string(&mut success.out, value);
+    }
+    success.out.push(b'}');
+    respond::json(success.finish(Annotations { warnings: &[], infos: &[] }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escaped_label_names_are_read_as_prometheus_reads_them() {
+        assert_eq!(unescape("job"), "job");
+        assert_eq!(unescape("U__http_2e_status"), "http.status");
+        assert_eq!(unescape("U__a__b_3a_c"), "a_b:c");
+        assert_eq!(unescape("U__bad_zz_"), "U__bad_zz_");
+    }
+}

@@ -1,0 +1,75 @@
+//! Remote write over HTTP: checks the headers, reads the body, and turns the result of the write into a response (`invariants.md` C7).
+
+pub mod headers;
+
+use crate::ApiHandle;
+use crate::http::error::RemoteWriteError;
+use crate::http::extract::{ReadLimits, read_body};
+use crate::metrics;
+use axum::body::Body;
+use axum::http::header::CONTENT_LENGTH;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use base::scope::Scope;
+use cluster::view::Workspace;
+use headers::check_headers;
+use ingest::decode::Version;
+use ingest::write::{Accepted, Source, Written, reserve, write};
+use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use std::sync::Arc;
+
+/// Stores what one request holds, if all its series are in `writes`. Requests of version 2 are told how much of it is stored, whatever
+/// the status.
+pub async fn handle(node: &ApiHandle, workspace: &Arc<Workspace>, writes: &Scope, request: Request<Body>) -> Response {
+    let version = match check_headers(request.headers()) {
+        Ok(version) => version,
+        Err(error) => return refused(error.into()),
+    };
+    let (written, result) = match read(node, workspace, version, request).await {
+        Ok(source) => {
+            let (written, result) = write(node.ingest(), workspace, writes, source).await;
+            (written, result.map_err(RemoteWriteError::from))
+        }
+        Err(error) => (Written::default(), Err(error)),
+    };
+    let mut response = match result {
+        Ok(Accepted::Stored) => StatusCode::NO_CONTENT.into_response(),
+        Ok(Accepted::Deduplicated) => StatusCode::ACCEPTED.into_response(),
+        Err(error) => refused(error),
+    };
+    if version == Version::V2 {
+        insert_written(response.headers_mut(), written);
+    }
+    response
+}
+
+async fn read(node: &ApiHandle, workspace: &Workspace, version: Version, request: Request<Body>) -> Result<Source, RemoteWriteError> {
+    let (head, body) = request.into_parts();
+    let reservation = reserve(node.ingest(), workspace, announced_bytes(&head.headers)).await?;
+    let limits = ReadLimits { bytes: REMOTE_WRITE_COMPRESSED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
+    Ok(Source::RemoteWrite { version, body: read_body(&head.headers, body, limits).await?, reservation })
+}
+
+fn refused(error: RemoteWriteError) -> Response {
+    metrics::count_refused_write(error.reason());
+    error.into_response()
+}
+
+/// Bytes that the body will have, as far as its head tells.
+fn announced_bytes(headers: &HeaderMap) -> usize {
+    let announced = headers.get(CONTENT_LENGTH).and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok());
+    announced.unwrap_or(REMOTE_WRITE_COMPRESSED_BYTES_MAX).min(REMOTE_WRITE_COMPRESSED_BYTES_MAX)
+}
+
+fn insert_written(headers: &mut HeaderMap, written: Written) {
+    for (name, count) in [
+        ("x-prometheus-remote-write-samples-written", written.samples),
+        ("x-prometheus-remote-write-histograms-written", written.histograms),
+        ("x-prometheus-remote-write-exemplars-written", written.exemplars),
+    ] {
+        headers.insert(HeaderName::from_static(name), HeaderValue::from(count));
+    }
+}
+
+#[cfg(test)]
+mod tests;

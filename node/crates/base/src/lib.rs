@@ -1,0 +1,14 @@
+//! What every layer of a node needs: configuration, tasks and worker pools, memory budgets, logging, sockets and TLS.
+
+pub mod client;
+pub mod compute;
+pub mod config;
+pub mod connections;
+pub mod host;
+pub mod memory;
+pub mod metrics;
+pub mod scope;
+pub mod signals;
+pub mod task;
+pub mod telemetry;
+pub mod tls;

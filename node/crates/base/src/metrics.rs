@@ -1,0 +1,71 @@
+//! This crate's metrics: their names, their help texts, and typed functions that update them.
+
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+
+const MEMORY_SHARE: &str = "flotilla_storage_memory_share_bytes";
+const MEMORY_USED: &str = "flotilla_storage_memory_used_bytes";
+const OPEN_CONNECTIONS: &str = "flotilla_open_connections";
+const CONNECTIONS_LIMIT: &str = "flotilla_connections_limit";
+const EVICTED_CONNECTIONS: &str = "flotilla_evicted_connections_total";
+const TLS_HANDSHAKES: &str = "flotilla_tls_handshakes_total";
+const TLS_REFUSALS: &str = "flotilla_tls_refused_total";
+const TLS_RELOADS: &str = "flotilla_tls_reloads_total";
+const TLS_EXPIRY: &str = "flotilla_tls_certificate_expiry_timestamp_seconds";
+
+/// Registers the help texts with the recorder.
+pub fn describe() {
+    describe_gauge!(MEMORY_SHARE, "Size of each memory pool of storage.memory in bytes.");
+    describe_gauge!(MEMORY_USED, "Bytes in use in each memory pool of storage.memory.");
+    describe_gauge!(OPEN_CONNECTIONS, "Open incoming connections, by listener (`web` or `rpc`).");
+    describe_gauge!(CONNECTIONS_LIMIT, "Maximum number of incoming connections, by listener. Derived from the limit of open files.");
+    describe_counter!(EVICTED_CONNECTIONS, "Idle connections closed to admit new ones, by listener.");
+    describe_counter!(TLS_HANDSHAKES, "Accepted connections, by listener (label `door`) and whether they are encrypted.");
+    describe_counter!(TLS_REFUSALS, "Rejected connections, by listener (label `door`), side (`accept` or `connect`) and reason.");
+    describe_counter!(TLS_RELOADS, "Reloads of changed certificate files, by listener (label `door`) and outcome.");
+    describe_gauge!(TLS_EXPIRY, "Expiry of this node's certificate as a Unix timestamp, by listener (label `door`).");
+}
+
+/// Sets the number of open connections of a listener.
+pub fn set_open_connections(listener: &'static str, connections: usize) {
+    gauge!(OPEN_CONNECTIONS, "listener" => listener).set(connections as f64);
+}
+
+/// Sets the most connections that a listener keeps open.
+pub fn set_connections_limit(listener: &'static str, connections: usize) {
+    gauge!(CONNECTIONS_LIMIT, "listener" => listener).set(connections as f64);
+}
+
+/// Counts an idle connection that was closed to admit a new one.
+pub fn count_evicted_connection(listener: &'static str) {
+    counter!(EVICTED_CONNECTIONS, "listener" => listener).increment(1);
+}
+
+/// Counts a connection that was let in.
+pub fn count_handshake(door: &'static str, is_tls: bool) {
+    counter!(TLS_HANDSHAKES, "door" => door, "encrypted" => if is_tls { "true" } else { "false" }).increment(1);
+}
+
+/// Counts a connection that was refused.
+pub fn count_tls_refusal(door: &'static str, side: &'static str, reason: &'static str) {
+    counter!(TLS_REFUSALS, "door" => door, "side" => side, "reason" => reason).increment(1);
+}
+
+/// Counts a change of certificates.
+pub fn count_certificate_reload(door: &'static str, is_taken: bool) {
+    counter!(TLS_RELOADS, "door" => door, "outcome" => if is_taken { "taken" } else { "refused" }).increment(1);
+}
+
+/// Sets when this node's certificate ends.
+pub fn set_certificate_expiry(door: &'static str, at_s: i64) {
+    gauge!(TLS_EXPIRY, "door" => door).set(at_s as f64);
+}
+
+/// Sets a share of the storage budget.
+pub fn set_memory_share(share: &'static str, bytes: u64) {
+    gauge!(MEMORY_SHARE, "share" => share).set(bytes as f64);
+}
+
+/// Sets what a share of the storage budget has in use.
+pub fn set_memory_used(share: &'static str, bytes: u64) {
+    gauge!(MEMORY_USED, "share" => share).set(bytes as f64);
+}

@@ -1,0 +1,114 @@
+//! Encrypted connections: HTTPS for clients, mutual TLS between nodes.
+//!
+//! | module | does |
+//! |---|---|
+//! | [`identity`] | what a certificate says of its holder |
+//! | [`material`] | certificates, keys and authorities, from files to what rustls takes |
+//! | [`watched`] | the same files again when they change |
+//! | [`accept`] | the server's side of a handshake, bounded in time and number |
+//! | [`connect`] | the client's side between nodes |
+//! | [`stream`] | a connection that may be encrypted |
+//! | [`refusal`] | why there is no connection, as it is counted |
+//! | [`authority`] | a cluster's own certificate authority |
+//!
+//! A change of files holds for connections that come after it; those that are open go on. See `docs/internals/security.md`.
+
+pub mod accept;
+pub mod authority;
+pub mod connect;
+pub mod identity;
+pub mod material;
+pub mod refusal;
+pub mod stream;
+pub mod watched;
+
+pub use accept::Acceptor;
+pub use connect::NodeConnector;
+pub use material::TlsError;
+pub use stream::MaybeTls;
+
+use crate::config::{Config, TlsMode};
+use model::StoreId;
+use rustls::crypto::CryptoProvider;
+use std::sync::Arc;
+use std::time::Duration;
+use watched::Watched;
+
+/// How often files are looked at.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The one implementation of the primitives.
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// TLS between nodes.
+#[derive(Clone, Debug)]
+pub struct NodeTls {
+    files: Arc<Watched>,
+    /// Takes other nodes' connections.
+    pub acceptor: Arc<Acceptor>,
+    /// Dials other nodes.
+    pub connector: NodeConnector,
+}
+
+impl NodeTls {
+    /// Tells which store this node is, once it is known: from now on only certificates are taken up that can be its.
+    ///
+    /// # Errors
+    /// The certificate in use is another store's.
+    pub fn set_store(&self, store: StoreId) -> Result<(), TlsError> {
+        self.files.set_store(store)
+    }
+}
+
+/// What a node's settings ask for.
+#[derive(Clone, Debug, Default)]
+pub struct Tls {
+    /// For clients; none where HTTP is not encrypted.
+    pub web: Option<Arc<Acceptor>>,
+    /// For nodes; none where nothing between them is encrypted.
+    pub rpc: Option<NodeTls>,
+    watched: Vec<Arc<Watched>>,
+}
+
+impl Tls {
+    /// Reads all files that the settings name.
+    ///
+    /// # Errors
+    /// A file cannot be used.
+    pub fn open(config: &Config) -> Result<Self, TlsError> {
+        let mut tls = Self::default();
+        let web = &config.web.tls;
+        if web.mode != TlsMode::Off {
+            let files = Arc::new(Watched::open("web", material::Source::Web(web.clone()))?);
+            tls.web = Some(Arc::new(Acceptor::for_web(Arc::clone(&files), web.mode)));
+            tls.watched.push(files);
+        }
+        let rpc = &config.rpc.tls;
+        if rpc.mode != TlsMode::Off {
+            let source = material::Source::Rpc { files: rpc.clone(), cluster: config.cluster.name.clone() };
+            let files = Arc::new(Watched::open("rpc", source)?);
+            let acceptor = Arc::new(Acceptor::for_rpc(Arc::clone(&files), rpc.mode));
+            let connector = NodeConnector::new(Arc::clone(&files), rpc.mode);
+            tls.rpc = Some(NodeTls { files: Arc::clone(&files), acceptor, connector });
+            tls.watched.push(files);
+        }
+        Ok(tls)
+    }
+
+    /// Looks at the files until dropped and takes up what has changed.
+    pub async fn watch(self) {
+        let mut rounds = tokio::time::interval(LOOK_INTERVAL);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !self.watched.is_empty() {
+            rounds.tick().await;
+            for files in &self.watched {
+                let files = Arc::clone(files);
+                if crate::task::blocking(move || files.look()).await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Whether this node and the replicas of a shard have disk space.
+
+use crate::ClusterHandle;
+use meta::disk::DiskReport;
+use model::{ShardId, StoreId};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The free space of the data disk.
+#[derive(Debug)]
+pub struct DiskState {
+    /// Set while the disk has less room than its reserve: what clients write is refused, leadership given away.
+    pub disk_full: Arc<AtomicBool>,
+    /// Free bytes of the disk, as measured last; none yet if [`u64::MAX`].
+    pub free_bytes: AtomicU64,
+    /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
+    /// full is taken until then, so that it commits and nobody has to wait for it to read.
+    pub reserve_spent: Arc<AtomicBool>,
+}
+
+impl ClusterHandle {
+    /// Whether nobody can take what clients write into a shard, because the disks of all its replicas are full: who waits for a leader that can
+    /// would wait until there is room.
+    #[must_use]
+    pub fn is_out_of_room(&self, shard: ShardId) -> bool {
+        let (meta, is_fit) = (self.meta().get(), self.is_fit());
+        let unfit = self.liveness().unfit.read();
+        let cannot_lead = |store: StoreId| if store == self.store_id() { !is_fit } else { unfit.contains(&store) };
+        let is_short = |store: StoreId| meta.stores.get(&store.0).and_then(|record| record.disk).is_some_and(|disk| disk.is_short());
+        meta.shards.get(&shard.0).is_some_and(|record| record.voting_stores().all(|store| cannot_lead(store) && is_short(store)))
+    }
+
+    /// What was measured of the disk last; none where nothing is kept free, so that no store is ever short of room.
+    #[must_use]
+    pub fn disk(&self) -> Option<DiskReport> {
+        let disk = DiskReport {
+            free_bytes: self.disk_state().free_bytes.load(Ordering::Relaxed),
+            reserve_bytes: self.config().storage.min_free_bytes,
+        };
+        Some(disk).filter(|disk| disk.reserve_bytes > 0 && disk.free_bytes != u64::MAX)
+    }
+}

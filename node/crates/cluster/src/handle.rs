@@ -1,0 +1,268 @@
+//! The handle that the functions of this crate take.
+
+use crate::availability;
+use crate::availability::Availability;
+use crate::disk::DiskState;
+use crate::identity::Identity;
+use crate::liveness::Liveness;
+use crate::peer_conditions::PeerConditions;
+use crate::peers::Peers;
+use crate::second_look::SecondLook;
+use crate::time::ClusterTime;
+use crate::view::MetaView;
+use base::compute::{ComputeError, Lane};
+use base::config::Config;
+use base::memory::Shares;
+use base::task::Tasks;
+use metrics_exporter_prometheus::PrometheusHandle;
+use model::{Clock, StoreId};
+use parking_lot::RwLock;
+use rand::RngExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// What a [`ClusterHandle`] is made from.
+#[derive(Debug)]
+pub struct ClusterParts {
+    /// Its settings.
+    pub config: Config,
+    /// The machine's clocks.
+    pub clock: Arc<dyn Clock>,
+    /// Who this data directory is.
+    pub identity: RwLock<Identity>,
+    /// The same, as Raft's connections show it.
+    pub raft_identity: raft::Identity,
+    /// All Raft groups of this process.
+    pub groups: Arc<raft::Groups>,
+    /// What happens when it is no longer known what is durable.
+    pub fatal: raft::FatalHandler,
+    /// Connections to other nodes.
+    pub peers: Peers,
+    /// Shares of the storage budget.
+    pub shares: Shares,
+    /// Renders this process's metrics; none where another recorder is installed.
+    pub exposition: Option<PrometheusHandle>,
+    /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
+    /// full is taken until then, so that it commits and nobody has to wait for it to read.
+    pub reserve_spent: Arc<AtomicBool>,
+}
+
+/// The state of this layer, which all higher layers share.
+#[derive(Debug)]
+pub struct ClusterHandle {
+    config: Config,
+    tasks: Tasks,
+    clock: Arc<dyn Clock>,
+    time: Arc<ClusterTime>,
+    identity: RwLock<Identity>,
+    raft_identity: raft::Identity,
+    meta: MetaView,
+    second_look: SecondLook,
+    groups: Arc<raft::Groups>,
+    fatal: raft::FatalHandler,
+    barrier: raft::Barrier,
+    peers: Peers,
+    started: u64,
+    shares: Shares,
+    queries: Lane,
+    exposition: Option<PrometheusHandle>,
+    draining: AtomicBool,
+    conditions: PeerConditions,
+    availability: Availability,
+    liveness: Liveness,
+    disk_state: DiskState,
+}
+
+impl ClusterHandle {
+    /// Creates the layer. Starts no task.
+    #[must_use]
+    pub fn new(parts: ClusterParts) -> Self {
+        let ClusterParts { config, clock, identity, raft_identity, groups, fatal, peers, shares, exposition, reserve_spent } = parts;
+        Self {
+            tasks: Tasks::default(),
+            time: Arc::new(ClusterTime::new(Arc::clone(&clock))),
+            meta: MetaView::default(),
+            second_look: SecondLook::default(),
+            barrier: groups.barrier(),
+            started: rand::rng().random(),
+            queries: Lane::for_queries(),
+            draining: AtomicBool::new(false),
+            conditions: PeerConditions::default(),
+            availability: Availability::default(),
+            liveness: Liveness::default(),
+            disk_state: DiskState { disk_full: Arc::default(), free_bytes: AtomicU64::new(u64::MAX), reserve_spent },
+            config,
+            clock,
+            identity,
+            raft_identity,
+            groups,
+            fatal,
+            peers,
+            shares,
+            exposition,
+        }
+    }
+
+    /// Its settings.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Background work.
+    #[must_use]
+    pub fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
+    /// The machine's clocks.
+    #[must_use]
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
+    }
+
+    /// Cluster time.
+    #[must_use]
+    pub fn time(&self) -> &Arc<ClusterTime> {
+        &self.time
+    }
+
+    /// Who this data directory is.
+    #[must_use]
+    pub fn identity(&self) -> &RwLock<Identity> {
+        &self.identity
+    }
+
+    /// The same, as Raft's connections show it.
+    #[must_use]
+    pub fn raft_identity(&self) -> &raft::Identity {
+        &self.raft_identity
+    }
+
+    /// The meta group's state.
+    #[must_use]
+    pub fn meta(&self) -> &MetaView {
+        &self.meta
+    }
+
+    /// What it is asked before requests are refused.
+    #[must_use]
+    pub fn second_look(&self) -> &SecondLook {
+        &self.second_look
+    }
+
+    /// All Raft groups of this process.
+    #[must_use]
+    pub fn groups(&self) -> &Arc<raft::Groups> {
+        &self.groups
+    }
+
+    /// What happens when it is no longer known what is durable.
+    #[must_use]
+    pub fn fatal(&self) -> &raft::FatalHandler {
+        &self.fatal
+    }
+
+    /// Read barriers, coalesced per leader's node.
+    #[must_use]
+    pub fn barrier(&self) -> &raft::Barrier {
+        &self.barrier
+    }
+
+    /// Connections to other nodes.
+    #[must_use]
+    pub fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// Names this start of the process.
+    #[must_use]
+    pub fn started(&self) -> u64 {
+        self.started
+    }
+
+    /// Shares of the storage budget.
+    #[must_use]
+    pub fn shares(&self) -> &Shares {
+        &self.shares
+    }
+
+    /// Threads for their reads and evaluations.
+    #[must_use]
+    pub fn queries(&self) -> &Lane {
+        &self.queries
+    }
+
+    /// Renders this process's metrics; none where another recorder is installed.
+    #[must_use]
+    pub fn exposition(&self) -> Option<&PrometheusHandle> {
+        self.exposition.as_ref()
+    }
+
+    /// Set when the node has been told to stop.
+    #[must_use]
+    pub fn draining(&self) -> &AtomicBool {
+        &self.draining
+    }
+
+    /// Problems that other nodes reported.
+    #[must_use]
+    pub fn conditions(&self) -> &PeerConditions {
+        &self.conditions
+    }
+
+    /// Which replicas do not run, here and on other nodes.
+    #[must_use]
+    pub fn availability(&self) -> &Availability {
+        &self.availability
+    }
+
+    /// What other nodes have reported in their ping replies.
+    #[must_use]
+    pub fn liveness(&self) -> &Liveness {
+        &self.liveness
+    }
+
+    /// The free space of the data disk.
+    #[must_use]
+    pub fn disk_state(&self) -> &DiskState {
+        &self.disk_state
+    }
+
+    /// The process's metrics in the text format; none if another recorder takes them.
+    #[must_use]
+    pub fn metrics_text(&self) -> Option<String> {
+        metrics_process::Collector::default().collect();
+        crate::metrics::set_halted_replicas(self.groups.halted().len());
+        availability::publish_metrics(self);
+        let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
+        self.exposition.as_ref().map(|of_process| of_process.render() + &raft::metrics::exposition(&groups))
+    }
+
+    /// This store's id.
+    #[must_use]
+    pub fn store_id(&self) -> StoreId {
+        self.raft_identity.store()
+    }
+
+    /// Whether this node may lead: it has room for what is written, knows the time and is not being drained.
+    #[must_use]
+    pub fn is_fit(&self) -> bool {
+        let is_staying = !self.draining.load(Ordering::Relaxed) && !self.disk_state.disk_full.load(Ordering::Relaxed);
+        is_staying && self.time.now().is_ok() && !self.meta.get().is_draining(self.store_id())
+    }
+
+    /// The cluster's id, empty before it is known.
+    #[must_use]
+    pub fn cluster_id(&self) -> String {
+        self.identity.read().membership.as_ref().and_then(|m| m.cluster_id.clone()).unwrap_or_default()
+    }
+
+    /// Runs a read of the database or an evaluation of a query, off the reactor's threads.
+    ///
+    /// # Errors
+    /// See [`ComputeError`].
+    pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ComputeError> {
+        self.queries.run(work).await
+    }
+}

@@ -1,0 +1,19 @@
+//! A node's view of its cluster: its identity, bootstrap, cluster time, the liveness of other nodes, and the client of the meta group.
+
+pub mod availability;
+pub mod bootstrap;
+pub mod disk;
+mod handle;
+pub mod identity;
+pub mod liveness;
+pub mod meta_client;
+pub mod metrics;
+pub mod peer_conditions;
+pub mod peers;
+pub mod propagation;
+pub mod second_look;
+pub mod time;
+pub mod view;
+pub mod watch;
+
+pub use handle::{ClusterHandle, ClusterParts};

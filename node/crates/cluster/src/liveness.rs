@@ -1,0 +1,97 @@
+//! Where the other nodes are, and whether they answer.
+
+use crate::ClusterHandle;
+use crate::bootstrap;
+use model::StoreId;
+use parking_lot::RwLock;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A store that has not answered for so long counts as silent.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
+/// A store that has left three pings unanswered hangs.
+const HUNG_AFTER: Duration = Duration::from_millis(1500);
+/// How often one that is waited for is looked after.
+const HUNG_CHECK: Duration = Duration::from_millis(200);
+
+/// What other nodes have reported in their ping replies.
+#[derive(Debug, Default)]
+pub struct Liveness {
+    /// Where stores answered last, if that is not where the meta group last knew them.
+    pub heard: RwLock<BTreeMap<StoreId, String>>,
+    /// When stores answered last, by the monotonic clock.
+    pub heard_at: RwLock<BTreeMap<StoreId, Duration>>,
+    /// The starts of other stores' processes, as they told last.
+    pub heard_starts: RwLock<BTreeMap<StoreId, u64>>,
+    /// How far the logs of stores were synced, as they told; never goes back.
+    pub heard_synced: RwLock<BTreeMap<StoreId, u64>>,
+    /// Other stores that cannot lead now, as they told last.
+    pub unfit: RwLock<BTreeSet<StoreId>>,
+}
+
+impl ClusterHandle {
+    /// RPC addresses of the other stores that were not removed: where they answered last, else as the meta group knows them, else as they were
+    /// founded.
+    #[must_use]
+    pub fn others(&self) -> BTreeMap<StoreId, String> {
+        let mut known: BTreeMap<StoreId, String> = BTreeMap::new();
+        if let Some(membership) = &self.identity().read().membership {
+            known.extend(membership.founders.keys().enumerate().map(|(i, address)| (StoreId(i as u64 + 1), address.clone())));
+        }
+        let meta = self.meta().get();
+        known.extend(meta.stores.values().map(|s| (StoreId(s.store_id), s.report.rpc_address.clone())));
+        known.extend(self.liveness().heard.read().iter().map(|(store, address)| (*store, address.clone())));
+        known.retain(|store, _| *store != self.store_id() && !meta.removed_stores.contains_key(&store.0));
+        known
+    }
+
+    /// Every RPC address at which another node may be, those first that answer: of the [other stores](Self::others), and
+    /// [`bootstrap::known_nodes`].
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let others = self.others();
+        let mut all = bootstrap::known_nodes(&self.config(), &self.identity().read());
+        // A store whose disk was lost had this node's address.
+        let own = self.config().rpc.advertise_address.to_string();
+        all.extend(others.values().filter(|address| **address != own).cloned());
+        let answers = |address: &String| others.iter().any(|(store, known)| known == address && !self.is_silent(store.0));
+        let (answering, rest): (Vec<String>, Vec<String>) = all.into_iter().partition(answers);
+        [answering, rest].concat()
+    }
+
+    /// How far the log of another store was synced at least: what this node heard itself, or what the meta group was told, whichever is more.
+    #[must_use]
+    pub fn remembered_synced(&self, store: StoreId) -> u64 {
+        let heard = self.liveness().heard_synced.read().get(&store).copied();
+        let told = self.meta().get().stores.get(&store.0).map(|record| record.synced);
+        heard.max(told).unwrap_or(0)
+    }
+
+    /// Whether a store has not answered this node for a while.
+    #[must_use]
+    pub fn is_silent(&self, store: u64) -> bool {
+        self.is_silent_for(StoreId(store), SILENT_AFTER)
+    }
+
+    /// Waits for another store's answer for as long as that store answers pings: none if it stopped to. A machine that hangs, or is cut off,
+    /// keeps connections open and would be waited for in vain.
+    pub async fn while_heard<T>(&self, store: StoreId, answer: impl Future<Output = T>) -> Option<T> {
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            if let Ok(answer) = tokio::time::timeout(HUNG_CHECK, &mut answer).await {
+                return Some(answer);
+            }
+            let heard = self.liveness().heard_at.read().get(&store).copied();
+            if heard.is_some_and(|at| self.clock().monotonic().saturating_sub(at) > HUNG_AFTER) {
+                return None;
+            }
+        }
+    }
+
+    /// Whether a store has not answered this node for so long, or never.
+    #[must_use]
+    pub fn is_silent_for(&self, store: StoreId, time: Duration) -> bool {
+        let heard = self.liveness().heard_at.read().get(&store).copied();
+        store != self.store_id() && heard.is_none_or(|at| self.clock().monotonic().saturating_sub(at) > time)
+    }
+}

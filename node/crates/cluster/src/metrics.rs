@@ -1,0 +1,29 @@
+//! This crate's metrics: their names, their help texts, and typed functions that update them.
+
+use metrics::{describe_gauge, gauge};
+
+const HALTED_REPLICAS: &str = "flotilla_halted_replicas";
+const STAMPING: &str = "flotilla_clock_stamping";
+const UNAVAILABLE_REPLICAS: &str = "flotilla_cluster_unavailable_replicas";
+
+/// Registers the help texts with the recorder.
+pub fn describe() {
+    describe_gauge!(HALTED_REPLICAS, "Replicas on this node that halted because this binary cannot read their format. Should be 0.");
+    describe_gauge!(STAMPING, "1 if this node's clock agrees with a majority, so that it may timestamp log entries.");
+    describe_gauge!(UNAVAILABLE_REPLICAS, "Unavailable replicas in the whole cluster as seen by this node, by cause.");
+}
+
+/// Sets the number of replicas that have stopped alone.
+pub fn set_halted_replicas(replicas: usize) {
+    gauge!(HALTED_REPLICAS).set(replicas as f64);
+}
+
+/// Shows whether this node may stamp entries.
+pub fn set_stamping(may: bool) {
+    gauge!(STAMPING).set(f64::from(u8::from(may)));
+}
+
+/// Sets the number of replicas in the cluster that are unavailable for `cause`.
+pub fn set_unavailable_replicas(cause: &'static str, replicas: usize) {
+    gauge!(UNAVAILABLE_REPLICAS, "cause" => cause).set(replicas as f64);
+}

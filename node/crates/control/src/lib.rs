@@ -1,0 +1,14 @@
+//! The control loops: replica placement, resharding, leadership and key rotation. Most of them run on the leader of the meta group.
+
+mod handle;
+pub mod keys;
+pub mod loads;
+pub mod metrics;
+pub mod mover;
+pub mod operator;
+pub mod planner;
+pub mod scaler;
+pub mod silence;
+pub mod upkeep;
+
+pub use handle::ControlHandle;

@@ -1,0 +1,167 @@
+//! What a node watches about itself: free disk space, its clock, and whether leadership is where the meta group prefers it.
+
+use crate::ControlHandle;
+use crate::metrics;
+use base::task;
+use futures::future::join_all;
+use model::{ReplicaId, ShardId, StoreId};
+use raft::GroupStatus;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, MissedTickBehavior};
+
+const ROUND: Duration = Duration::from_secs(1);
+/// Time between two transfers of one shard's leadership.
+const COOL_DOWN: Duration = Duration::from_secs(10);
+/// A store that has not answered for this long may be gone with the leaders that sleep on it.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// Time in which a voter takes a leadership over that it was handed.
+const TAKE_OVER_MAX: Duration = Duration::from_millis(500);
+/// How long a node that stops tries to give its leaderships away.
+const GIVE_AWAY_MAX: Duration = Duration::from_secs(2);
+/// A target may lag so many entries.
+const LAG_MAX: u64 = 128;
+
+/// Brings leadership to where the meta group prefers it, and away from here while this node is not fit to lead. Runs until dropped.
+pub async fn leadership(node: Arc<ControlHandle>) {
+    let mut rounds = tokio::time::interval(ROUND);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut transferred: HashMap<ShardId, Instant> = HashMap::new();
+    let mut leads_since: HashMap<ShardId, Instant> = HashMap::new();
+    loop {
+        rounds.tick().await;
+        if !node.is_fit() {
+            hand_over_all(&node).await;
+            continue;
+        }
+        for group in node.groups().list() {
+            let status = group.status();
+            if !status.is_leader {
+                leads_since.remove(&status.shard);
+                continue;
+            }
+            // Whoever handed it over just now may be the one that should lead, and be stopping.
+            let since = *leads_since.entry(status.shard).or_insert_with(Instant::now);
+            let is_cooling = transferred.get(&status.shard).is_some_and(|at| at.elapsed() < COOL_DOWN);
+            let Some(preferred) = preferred_leader(&node, status.shard).filter(|_| since.elapsed() >= COOL_DOWN && !is_cooling) else {
+                continue;
+            };
+            if let Some(heir) = heirs(&node, &status).find(|heir| heir.store == preferred) {
+                transferred.insert(status.shard, Instant::now());
+                hand_over(&group, heir).await;
+            }
+        }
+    }
+}
+
+/// A voter that could lead in this replica's place.
+struct Heir {
+    replica: ReplicaId,
+    store: StoreId,
+    /// Entries that it lacks, as far as is known.
+    lag: u64,
+}
+
+/// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
+fn heirs<'a>(node: &'a ControlHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
+    let unfit = node.liveness().unfit.read().clone();
+    let last = status.last_log_index.unwrap_or(0);
+    let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
+    let answering = others.filter(move |(_, store)| !unfit.contains(store) && !node.is_silent_for(**store, SILENT_AFTER));
+    let all = answering.map(move |(replica, store)| {
+        let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
+        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched) }
+    });
+    all.filter(|heir| heir.lag <= LAG_MAX)
+}
+
+/// Hands over every leadership that somebody else can take, all at once, each to the voter that lacks least; tells whether there was any.
+async fn hand_over_all(node: &ControlHandle) -> bool {
+    let groups = node.groups().list();
+    let closest = |group: &raft::Group| heirs(node, &group.status()).min_by_key(|heir| heir.lag);
+    let transfers: Vec<_> = groups.iter().filter_map(|group| Some(hand_over(group, closest(group)?))).collect();
+    let is_any = !transfers.is_empty();
+    join_all(transfers).await;
+    is_any
+}
+
+/// Asks a voter to lead in this replica's place. Until it does, nobody takes writes; if it does not, this replica stands for election again.
+async fn hand_over(group: &raft::Group, Heir { replica, store, .. }: Heir) {
+    let term = group.status().term;
+    match group.transfer_leader(replica).await {
+        Ok(()) => tracing::info!(shard = %group.shard(), %store, "leadership handed over"),
+        Err(e) => {
+            tracing::debug!(shard = %group.shard(), %store, error = %e, "leadership not handed over");
+            metrics::count_leader_transfer("refused");
+            return;
+        }
+    }
+    let mut status = group.watch();
+    // What is watched may lag behind, and tell of a time before this replica led.
+    let taken = status.wait_for(|status| status.term > term);
+    let is_taken = tokio::time::timeout(TAKE_OVER_MAX, taken).await.is_ok();
+    metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
+    if !is_taken && group.status().is_leader {
+        tracing::warn!(shard = %group.shard(), %store, "leadership was not taken over in time");
+        let _closed = group.take_back(replica).await;
+    }
+}
+
+/// The store that should lead, unless it is this one.
+fn preferred_leader(node: &ControlHandle, shard: ShardId) -> Option<StoreId> {
+    let meta = node.meta().get();
+    let goes = |replica: u64| meta.changes.get(&shard.0).is_some_and(|change| change.remove.contains(&replica));
+    meta.shards.get(&shard.0)?.replicas.first().filter(|r| !goes(r.replica)).map(|r| StoreId(r.store)).filter(|s| *s != node.store_id())
+}
+
+/// Gives away every leadership that another replica can take, before this node stops: each to the voter that has most of the log, which
+/// openraft waits for. Returns when nothing is led here that others could lead, or after two seconds.
+pub async fn give_away(node: &ControlHandle) {
+    let all = async { while hand_over_all(node).await {} };
+    let _ = tokio::time::timeout(GIVE_AWAY_MAX, all).await;
+}
+
+/// Lets groups that nobody uses stop their timers, and wakes those whose leader's node is silent or was started anew. Runs until dropped.
+pub async fn hibernation(node: Arc<ControlHandle>) {
+    let mut rounds = tokio::time::interval(ROUND);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
+    loop {
+        rounds.tick().await;
+        let starts = node.liveness().heard_starts.read().clone();
+        let is_new = |store: &StoreId| starts.get(store) != known.get(store);
+        let stores = node.others().into_keys();
+        let silent = stores.filter(|store| is_new(store) || node.is_silent_for(*store, SILENT_AFTER)).collect();
+        node.groups().hibernate(silent).await;
+        known = starts;
+    }
+}
+
+/// Watches the free disk space until dropped.
+pub async fn disk(node: Arc<ControlHandle>) {
+    let mut rounds = tokio::time::interval(ROUND);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        rounds.tick().await;
+        let data = node.config().node.data.clone();
+        // A file system may take its time to answer, a slow or remote one most of all.
+        let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
+        let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
+        node.disk_state().free_bytes.store(free, Ordering::Relaxed);
+        let reserve = node.config().storage.min_free_bytes;
+        if free != u64::MAX {
+            metrics::set_disk(free, free < reserve);
+        }
+        node.disk_state().reserve_spent.store(free < reserve / 2, Ordering::Relaxed);
+        let is_full = free < reserve;
+        if is_full != node.disk_state().disk_full.swap(is_full, Ordering::Relaxed) {
+            if is_full {
+                tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
+            } else {
+                tracing::info!(free_bytes = free, "disk space is free again: writes are taken");
+            }
+        }
+    }
+}

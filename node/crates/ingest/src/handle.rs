@@ -1,0 +1,72 @@
+//! The handle that the functions of this crate take.
+
+use crate::known::KnownSeries;
+use crate::split::Splitters;
+use base::compute::Lane;
+use base::memory::WriteRoom;
+use limits::LimitsHandle;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+#[derive(Debug)]
+pub struct IngestHandle {
+    limits: Arc<LimitsHandle>,
+    write_room: WriteRoom,
+    writes: Lane,
+    known: Arc<KnownSeries>,
+    splitters: Arc<Splitters>,
+}
+
+impl IngestHandle {
+    /// Creates the layer. Starts no task.
+    #[must_use]
+    pub fn new(limits: Arc<LimitsHandle>) -> Self {
+        let shares = limits.shares();
+        Self {
+            write_room: WriteRoom::new(shares.write_room),
+            writes: Lane::for_writes(),
+            known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
+            splitters: Arc::default(),
+            limits,
+        }
+    }
+
+    /// The limits layer.
+    #[must_use]
+    pub fn limits(&self) -> &Arc<LimitsHandle> {
+        &self.limits
+    }
+
+    /// Room for write requests that are being read, split or routed.
+    #[must_use]
+    pub fn write_room(&self) -> &WriteRoom {
+        &self.write_room
+    }
+
+    /// Threads for large bodies of write requests.
+    #[must_use]
+    pub fn writes(&self) -> &Lane {
+        &self.writes
+    }
+
+    /// Series routed before.
+    #[must_use]
+    pub fn known(&self) -> &Arc<KnownSeries> {
+        &self.known
+    }
+
+    /// Buffers of write requests.
+    #[must_use]
+    pub fn splitters(&self) -> &Arc<Splitters> {
+        &self.splitters
+    }
+}
+
+impl Deref for IngestHandle {
+    type Target = LimitsHandle;
+
+    fn deref(&self) -> &LimitsHandle {
+        &self.limits
+    }
+}

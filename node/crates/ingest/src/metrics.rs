@@ -1,0 +1,62 @@
+//! This crate's metrics: their names, their help texts, and typed functions that update them.
+
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+
+const INGEST_SAMPLES: &str = "flotilla_ingest_samples_total";
+const DROPPED_EXEMPLARS: &str = "flotilla_dropped_exemplars_total";
+const DEDUPLICATED_SAMPLES: &str = "flotilla_ha_deduplicated_samples_total";
+const DISCARDED_SAMPLES: &str = "flotilla_discarded_samples_total";
+const KNOWN_LOOKUPS: &str = "flotilla_ingest_series_lookup_total";
+const KNOWN_SERIES: &str = "flotilla_ingest_known_series";
+const UNFINISHED_PARTS: &str = "flotilla_unfinished_write_parts_total";
+
+/// Registers the help texts with the recorder.
+pub fn describe() {
+    describe_counter!(INGEST_SAMPLES, "Samples accepted, by workspace.");
+    describe_counter!(DROPPED_EXEMPLARS, "Exemplars that could not be stored, by workspace.");
+    describe_counter!(DEDUPLICATED_SAMPLES, "Samples discarded because another HA replica is elected, by workspace.");
+    describe_counter!(DISCARDED_SAMPLES, "Samples rejected or dropped by ingest rules, by workspace and reason.");
+    describe_counter!(KNOWN_LOOKUPS, "Lookups in the node's series cache, by result: predicted, table or new.");
+    describe_gauge!(KNOWN_SERIES, "Series in the node's series cache.");
+    describe_counter!(UNFINISHED_PARTS, "Parts of write requests without a result from their shard, by the last failure.");
+}
+
+/// Counts samples that a shard accepted.
+pub fn count_ingested(workspace: &str, samples: u64) {
+    counter!(INGEST_SAMPLES, "workspace" => workspace.to_owned()).increment(samples);
+}
+
+/// Counts samples that were refused.
+pub fn count_discarded(workspace: &str, reason: &'static str, samples: u64) {
+    counter!(DISCARDED_SAMPLES, "workspace" => workspace.to_owned(), "reason" => reason).increment(samples);
+}
+
+/// Counts samples of senders that are not followed.
+pub fn count_deduplicated(workspace: &str, samples: u64) {
+    counter!(DEDUPLICATED_SAMPLES, "workspace" => workspace.to_owned()).increment(samples);
+}
+
+/// Counts exemplars that were passed over.
+pub fn count_exemplars_dropped(workspace: &str, exemplars: u64) {
+    counter!(DROPPED_EXEMPLARS, "workspace" => workspace.to_owned()).increment(exemplars);
+}
+
+/// Counts the series of a write request by how the node knew them.
+pub fn count_known_series_lookups(predicted: u64, table: u64, new: u64) {
+    for (way, count) in [("predicted", predicted), ("table", table), ("new", new)] {
+        if count > 0 {
+            counter!(KNOWN_LOOKUPS, "way" => way).increment(count);
+        }
+    }
+}
+
+/// Sets the number of series that the node knows by their labels, and what they take.
+pub fn set_known_series(series: u64, bytes: u64) {
+    gauge!(KNOWN_SERIES).set(series as f64);
+    base::metrics::set_memory_used("known_series", bytes);
+}
+
+/// Counts a part of a write request that ended without a verdict.
+pub fn count_unfinished_part(reason: &'static str) {
+    counter!(UNFINISHED_PARTS, "reason" => reason).increment(1);
+}

@@ -1,0 +1,278 @@
+//! The one way in for samples: memory admission, splitting, the ingestion rate, routing, retries on a stale shard map, and metering.
+
+mod error;
+mod internal;
+mod result;
+#[cfg(test)]
+mod tests;
+
+pub use error::WriteError;
+pub use internal::OwnSample;
+pub use result::{Accepted, Written};
+
+use crate::IngestHandle;
+use crate::admit::AdmitLimits;
+use crate::decode::{BodyLimits, Version, claimed_bytes};
+use crate::known::KnownSeries;
+use crate::metrics;
+use crate::route;
+use crate::route::PartOutcome;
+use crate::split::{Part, SplitRequest, SplitRules};
+use base::scope::Scope;
+use bytes::Bytes;
+use cluster::view::Workspace;
+use limits::leases;
+use limits::leases::Metered;
+use meta::LEVEL_QUOTAS;
+use model::ShardId;
+use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
+use result::conclude;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How long a newer shard map is waited for before the shards are asked again, at first.
+const MAP_PATIENCE: Duration = Duration::from_millis(100);
+const MAP_PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// Bodies that decode to at most this are split on the reactor's thread: it takes about a millisecond, two if all series are new.
+const INLINE_BYTES: usize = 1 << 20;
+
+/// Memory that is reserved for the body of a write, until this is dropped.
+#[derive(Debug)]
+pub struct Reservation(OwnedSemaphorePermit);
+
+/// Where the samples of a write come from.
+#[derive(Debug)]
+pub enum Source {
+    /// A remote write request.
+    RemoteWrite {
+        /// The protocol version.
+        version: Version,
+        /// The body, still compressed.
+        body: Bytes,
+        /// The memory for the body, from [`reserve`].
+        reservation: Reservation,
+    },
+    /// Samples that the cluster produces itself. The scope, relabel rules and the ingestion rate do not apply to them.
+    Internal(Vec<OwnSample>),
+}
+
+impl Source {
+    fn is_metered(&self) -> bool {
+        matches!(self, Self::RemoteWrite { .. })
+    }
+}
+
+/// Reserves memory for a body of `bytes` before it is read. A workspace over its ingestion rate waits for the others first.
+///
+/// # Errors
+/// [`WriteError::NoRoom`] if other writes hold the memory.
+pub async fn reserve(node: &IngestHandle, workspace: &Workspace, bytes: usize) -> Result<Reservation, WriteError> {
+    node.precedence().give_way(&workspace.record.id).await;
+    node.write_room().take(bytes).map(Reservation).ok_or(WriteError::NoRoom { retry_after: RETRY_AFTER })
+}
+
+/// Writes the samples of `source` to a workspace, if all its series are in `scope`.
+///
+/// Returns what is stored together with the result, because the valid samples of a rejected write stay. Dropping the future leaves
+/// parts that may or may not be applied; repeating the write is safe.
+pub async fn write(
+    node: &IngestHandle,
+    workspace: &Arc<Workspace>,
+    scope: &Scope,
+    source: Source,
+) -> (Written, Result<Accepted, WriteError>) {
+    store(node, workspace, scope, source).await.unwrap_or_else(|error| (Written::default(), Err(error)))
+}
+
+/// The outer error means that no shard has reported a result.
+async fn store(
+    node: &IngestHandle,
+    workspace: &Arc<Workspace>,
+    scope: &Scope,
+    source: Source,
+) -> Result<(Written, Result<Accepted, WriteError>), WriteError> {
+    let source = &match source {
+        Source::RemoteWrite { version, body, reservation: Reservation(room) } => {
+            // Decoded, and once more as rows on their way to the shards.
+            let decoded = claimed_bytes(&body).min(REMOTE_WRITE_DECODED_BYTES_MAX);
+            let room = node.write_room().grow(room, 2 * decoded).await.ok_or(WriteError::NoRoom { retry_after: RETRY_AFTER })?;
+            Source::RemoteWrite { version, body, reservation: Reservation(room) }
+        }
+        internal @ Source::Internal(_) => internal,
+    };
+    // A sender drops what is refused, so only a time that a majority has reached expires anything (`invariants.md` C5); the shard judges the rest.
+    let retention_ms = workspace.record.limits.retention_ms;
+    let oldest_ms = node.meta().confirmed_ms().map_or(i64::MIN, |now_ms| now_ms.saturating_sub(retention_ms));
+    let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
+    let id = &workspace.record.id;
+    let deadline = Instant::now() + route::BUDGET;
+    let (mut split, outcomes) = write_by_newest_map(node, workspace, (source, scope), admit, deadline).await?;
+    split.unlearn(&not_begun(&outcomes));
+    node.known().learn(&split.learned, &split.twins);
+    let (mut written, told) = conclude(id, split.rejected, &outcomes);
+    if !source.is_metered() {
+        return Ok((written, told));
+    }
+    if matches!(told, Err(WriteError::Unavailable { .. })) {
+        // All of it comes again.
+        node.leases().put_back(Metered::Samples, id, u64::from(split.samples));
+    } else {
+        node.leases().put_back(Metered::Samples, id, outcomes.iter().map(PartOutcome::deduplicated).sum());
+        split.discarded.iter().for_each(|(reason, samples)| discard(node, id, reason, *samples));
+        written.add_dropped(split.dropped);
+        if split.exemplars_dropped > 0 {
+            metrics::count_exemplars_dropped(id, u64::from(split.exemplars_dropped));
+        }
+    }
+    Ok((written, told))
+}
+
+/// Splits the request by the newest shard map and writes its parts; again as long as a shard has a newer map. What was stored already is
+/// met again unchanged, so that the last round's verdicts tell of the whole request, and of each sample once (`invariants.md` C8).
+async fn write_by_newest_map(
+    node: &IngestHandle,
+    workspace: &Arc<Workspace>,
+    (source, scope): (&Source, &Scope),
+    admit: AdmitLimits,
+    deadline: Instant,
+) -> Result<(SplitRequest, Vec<PartOutcome>), WriteError> {
+    let mut workspace = Arc::clone(workspace);
+    let mut patience = MAP_PATIENCE;
+    let mut is_charged = !source.is_metered();
+    loop {
+        let split = split(node, &workspace, (source, scope), admit, Some(node.known())).await?;
+        if !std::mem::replace(&mut is_charged, true) {
+            charge(node, &workspace, &split).await?;
+            // The leader of the meta group may have been asked since the last lull.
+            node.precedence().give_way(&workspace.record.id).await;
+        }
+        let outcomes = write_parts(node, &workspace, (source, scope), admit, &split, deadline).await?;
+        if !outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::StaleMap(_))) || Instant::now() + patience >= deadline {
+            return Ok((split, outcomes));
+        }
+        metrics::count_ingested(&workspace.record.id, outcomes.iter().map(PartOutcome::accepted).sum());
+        // While a generation is pending there is none to be had: then the shards are asked again.
+        workspace = node.meta().newer_map(&workspace.record, Instant::now() + patience).await.unwrap_or(workspace);
+        patience = (patience * 2).min(MAP_PATIENCE_MAX);
+    }
+}
+
+/// Takes what a request brings from the workspace's ingestion rate.
+async fn charge(node: &IngestHandle, workspace: &Workspace, split: &SplitRequest) -> Result<(), WriteError> {
+    let SplitRequest { samples, metadata, .. } = *split;
+    let Err(retry_after) = leases::take(node, &workspace.record, Metered::Samples, samples).await else { return Ok(()) };
+    node.precedence().refused(&workspace.record.id);
+    discard(node, &workspace.record.id, "rate_limited", samples);
+    let limit = workspace.record.quotas.ingestion_rate.unwrap_or(0.0);
+    Err(WriteError::RateLimited { limit, samples, metadata, retry_after })
+}
+
+/// Places in the request of series that shards did not begin because of a limit.
+fn not_begun(outcomes: &[PartOutcome]) -> BTreeSet<u32> {
+    let excess = |outcome: &PartOutcome| match outcome {
+        PartOutcome::Final(verdict) | PartOutcome::StaleMap(verdict) => verdict.excess.as_ref().map(|excess| excess.ordinals.clone()),
+        PartOutcome::NeedsLabels | PartOutcome::Unfinished { .. } => None,
+    };
+    outcomes.iter().filter_map(excess).flatten().collect()
+}
+
+/// Counts samples that reach no shard.
+fn discard(node: &IngestHandle, workspace: &str, reason: &'static str, samples: u32) {
+    metrics::count_discarded(workspace, reason, u64::from(samples));
+    node.ledger().discard(workspace, reason, u64::from(samples));
+}
+
+/// Writes the parts of one split, those with unknown series once more with their labels.
+async fn write_parts(
+    node: &IngestHandle,
+    workspace: &Arc<Workspace>,
+    (source, scope): (&Source, &Scope),
+    admit: AdmitLimits,
+    split: &SplitRequest,
+    deadline: Instant,
+) -> Result<Vec<PartOutcome>, WriteError> {
+    let id = &workspace.record.id;
+    let outcomes = route::write(node, id, &split.parts, deadline).await;
+    if !outcomes.contains(&PartOutcome::NeedsLabels) {
+        return Ok(outcomes);
+    }
+    let whole = self::split(node, workspace, (source, scope), admit, None).await?;
+    let Again { parts, mut outcomes, accepted } = Again::of(&split.parts, whole.parts, outcomes);
+    metrics::count_ingested(id, accepted);
+    outcomes.extend(route::write(node, id, &parts, deadline).await);
+    Ok(outcomes)
+}
+
+/// All parts of the shards that did not know a series go once more, with labels; what was stored already is met again unchanged.
+///
+/// What goes out a second time, and what stands of the first.
+#[derive(Debug)]
+struct Again {
+    /// With labels.
+    parts: Vec<Part>,
+    /// Of the shards that nothing goes to again.
+    outcomes: Vec<PartOutcome>,
+    /// Samples that were accepted where parts go again: there they will be unchanged.
+    accepted: u64,
+}
+
+impl Again {
+    /// Parts are told by their shard and generation and not by their place: rows with labels are longer, so more parts may be needed.
+    fn of(sent: &[Part], mut whole: Vec<Part>, outcomes: Vec<PartOutcome>) -> Self {
+        let home = |part: &Part| (part.shard, part.generation);
+        let lacking = sent.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == PartOutcome::NeedsLabels);
+        let lacking: BTreeSet<(ShardId, u64)> = lacking.map(|(part, _)| home(part)).collect();
+        whole.retain(|part| lacking.contains(&home(part)));
+        let mut again = Self { parts: whole, outcomes: Vec::new(), accepted: 0 };
+        for (part, outcome) in sent.iter().zip(outcomes) {
+            match outcome {
+                _ if !lacking.contains(&home(part)) => again.outcomes.push(outcome),
+                outcome => again.accepted += outcome.accepted(),
+            }
+        }
+        again
+    }
+}
+
+async fn split(
+    node: &IngestHandle,
+    workspace: &Arc<Workspace>,
+    (source, scope): (&Source, &Scope),
+    admit: AdmitLimits,
+    known: Option<&Arc<KnownSeries>>,
+) -> Result<SplitRequest, WriteError> {
+    let unavailable = |text: String| WriteError::Unavailable { text, retry_after: RETRY_AFTER };
+    let (version, body) = match source {
+        Source::RemoteWrite { version, body, .. } => (*version, body.clone()),
+        Source::Internal(samples) => return Ok(internal::split(workspace, samples)),
+    };
+    let scope = scope.clone();
+    let inline = claimed_bytes(&body) <= INLINE_BYTES && workspace.relabel.is_ready();
+    let (workspace, splitters, known) = (Arc::clone(workspace), Arc::clone(node.splitters()), known.cloned());
+    // Older binaries would write what twins send twice.
+    let is_understood = node.meta().get().level >= LEVEL_QUOTAS;
+    let work = move || {
+        let generations = workspace.generations.as_ref().map_err(|e| unavailable(e.to_string()))?;
+        let rules = SplitRules {
+            known: known.as_deref(),
+            required: scope.sets(),
+            relabel: workspace.relabel.get().map_err(|e| unavailable(e.to_string()))?,
+            follows_twins: is_understood && workspace.record.service.ingest.ha_deduplication,
+            ..SplitRules::new(&admit, generations, workspace.record.placement_key)
+        };
+        let split = splitters.with(|splitter| splitter.split(version, &body, &BodyLimits::default(), &rules))?;
+        match &split.forbidden {
+            Some(series) => Err(WriteError::Forbidden { text: forbidden(series, &scope) }),
+            None => Ok(split),
+        }
+    };
+    if inline { work() } else { node.writes().run(work).await.map_err(|e| unavailable(e.to_string()))? }
+}
+
+fn forbidden(series: &str, writes: &Scope) -> String {
+    format!("not authorized to perform: aps:RemoteWrite for series {series}: only series within {writes} may be written")
+}

@@ -1,0 +1,51 @@
+//! Splits samples that the cluster produces itself, which need no decoding and no validation.
+
+use crate::split::{Part, SplitRequest};
+use cluster::view::Workspace;
+use model::hash::{fp128, placement_hash};
+use model::{Labels, Sample};
+use std::collections::BTreeMap;
+use tsdb::rows::{RowsBuilder, push_label};
+
+/// A series of the node's own with its sample.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OwnSample {
+    /// Sorted labels, `__name__` included.
+    pub labels: Labels,
+    /// Value at the time of the rendering.
+    pub sample: Sample,
+}
+
+/// Splits samples by the workspace's shard map.
+pub(super) fn split(workspace: &Workspace, own: &[OwnSample]) -> SplitRequest {
+    SplitRequest { parts: parts(workspace, own), ..SplitRequest::default() }
+}
+
+/// One part per shard, as a write request of the same series would give.
+fn parts(workspace: &Workspace, own: &[OwnSample]) -> Vec<Part> {
+    let Ok(generations) = &workspace.generations else { return Vec::new() };
+    let key = workspace.record.placement_key;
+    let mut open: BTreeMap<(u64, u64), RowsBuilder> = BTreeMap::new();
+    let mut region = Vec::new();
+    for (ordinal, one) in own.iter().enumerate() {
+        let placement = placement_hash(&one.labels, key);
+        let Some(place) = generations.shard_of(one.sample.timestamp_ms, placement) else { continue };
+        region.clear();
+        for (name, value) in &one.labels {
+            push_label(&mut region, name.as_bytes(), value.as_bytes());
+        }
+        let rows = open.entry((place.generation, place.shard.0)).or_default();
+        rows.series(u32::try_from(ordinal).unwrap_or(u32::MAX), fp128(&one.labels, key), placement, &region);
+        rows.sample(one.sample);
+    }
+    open.into_iter()
+        .map(|((generation, shard), rows)| Part {
+            shard: model::ShardId(shard),
+            generation,
+            row_count: rows.rows(),
+            sample_count: rows.samples(),
+            rows: rows.finish(),
+            twin: None,
+        })
+        .collect()
+}

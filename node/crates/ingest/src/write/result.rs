@@ -1,0 +1,94 @@
+//! The result of a write, from the outcomes of its parts (`invariants.md` C7).
+
+use super::{RETRY_AFTER, WriteError};
+use crate::metrics;
+use crate::route::PartOutcome;
+use crate::split::Contents;
+use crate::verdict::Rejections;
+use tsdb::verdict::PartVerdict;
+
+/// How a write succeeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Accepted {
+    /// Its samples are on the disks of a majority of their replicas.
+    Stored,
+    /// Nothing was stored, because all its samples came from an HA replica that is not elected.
+    Deduplicated,
+}
+
+/// Floats, histograms and exemplars that version 2 tells its sender are stored. Those that rules drop and those of a sender that is not
+/// followed count as well: Prometheus takes a success without them for a failure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Written {
+    /// Float samples.
+    pub samples: u64,
+    /// Native histograms.
+    pub histograms: u64,
+    /// Exemplars.
+    pub exemplars: u64,
+}
+
+impl Written {
+    fn add(&mut self, verdict: &PartVerdict) {
+        let stored = u64::from(verdict.accepted) + u64::from(verdict.unchanged) + u64::from(verdict.deduplicated);
+        self.samples += stored.saturating_sub(u64::from(verdict.histograms));
+        self.histograms += u64::from(verdict.histograms);
+        self.exemplars += u64::from(verdict.exemplars);
+    }
+
+    pub(super) fn add_dropped(&mut self, Contents { samples, histograms, exemplars }: Contents) {
+        self.samples += u64::from(samples);
+        self.histograms += u64::from(histograms);
+        self.exemplars += u64::from(exemplars);
+    }
+}
+
+/// Combines the outcomes of all parts.
+///
+/// With a part whose outcome is not known nothing is counted: the sender repeats all of it.
+pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[PartOutcome]) -> (Written, Result<Accepted, WriteError>) {
+    let mut unfinished = None;
+    let mut written = Written::default();
+    let (mut stored, mut deduplicated) = (0, 0);
+    for outcome in outcomes {
+        match outcome {
+            PartOutcome::Final(verdict) => {
+                written.add(verdict);
+                stored += u64::from(verdict.accepted) + u64::from(verdict.unchanged);
+                deduplicated += u64::from(verdict.deduplicated);
+                metrics::count_ingested(workspace, u64::from(verdict.accepted));
+                if let Some(excess) = &verdict.excess {
+                    rejected.push(excess.first_ordinal(), excess.total(), || excess.message());
+                }
+                if let Some(error) = &verdict.first_error {
+                    rejected.push(error.ordinal, verdict.rejected_total(), || error.message());
+                }
+            }
+            PartOutcome::Unfinished { reason } => unfinished = Some(reason.as_str()),
+            PartOutcome::NeedsLabels => unfinished = Some("a shard did not take the labels of a series"),
+            PartOutcome::StaleMap(_) => unfinished = Some("the shard map is being updated"),
+        }
+    }
+    if let Some(reason) = unfinished {
+        return (Written::default(), Err(WriteError::Unavailable { text: reason.to_owned(), retry_after: RETRY_AFTER }));
+    }
+    if deduplicated > 0 {
+        metrics::count_deduplicated(workspace, deduplicated);
+    }
+    outcomes.iter().for_each(|outcome| count_refused(workspace, outcome));
+    if !rejected.is_empty() {
+        return (written, Err(WriteError::Rejected { text: rejected.body() }));
+    }
+    (written, Ok(if stored == 0 && deduplicated > 0 { Accepted::Deduplicated } else { Accepted::Stored }))
+}
+
+/// Counts what a shard refused for good, of a request that does not come again.
+fn count_refused(workspace: &str, outcome: &PartOutcome) {
+    let PartOutcome::Final(verdict) = outcome else { return };
+    if verdict.exemplars_dropped > 0 {
+        metrics::count_exemplars_dropped(workspace, u64::from(verdict.exemplars_dropped));
+    }
+    for (reason, samples) in tsdb::verdict::reasons().zip(verdict.refused()).filter(|(_, samples)| *samples > 0) {
+        metrics::count_discarded(workspace, reason, u64::from(samples));
+    }
+}

@@ -1,0 +1,20 @@
+//! What workspaces may take, and what they took (`invariants.md` C9).
+//!
+//! | module | does |
+//! |---|---|
+//! | [`bucket`], [`leases`] | the ingestion rate over all nodes: nodes lease it from the leader of the meta group |
+//! | [`precedence`] | a workspace beyond that rate gives way to the others |
+//! | [`shares`], [`series`] | limits of active series: split over the shards, which enforce them in apply |
+//! | [`ledger`] | what only nodes see, told to the meta group |
+//! | [`usage`] | the exact usage of a workspace |
+
+pub mod bucket;
+mod handle;
+pub mod leases;
+pub mod ledger;
+pub mod precedence;
+pub mod series;
+pub mod shares;
+pub mod usage;
+
+pub use handle::LimitsHandle;

@@ -1,0 +1,295 @@
+//! Brings the limits of active series to the shards (`invariants.md` C9): the leader of the meta group asks the shards' leaders what they use, splits
+//! each limit by it, and they propose their shares as entries of the shards' own logs.
+//!
+//! Everything follows from the limits and from what the shards hold, so that whoever leads next goes on from there.
+
+use super::shares::{Use, next};
+use crate::LimitsHandle;
+use cluster::peers::{header, request};
+use futures::future::join_all;
+use meta::LEVEL_USAGE;
+use meta::service::LabelSetLimit;
+use meta::state::{MetaState, WorkspaceRecord};
+use model::{Matcher, ShardId, Timestamp};
+use proto::node::{BudgetsReply, BudgetsRequest, ShardBudgets, ShardUse};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::shard::desk::{ACTIVE_MS, MOVING_MS, unlimited};
+use tokio::time::MissedTickBehavior;
+use tsdb::entry::{Budget, Budgets, LabelSetBudget};
+use tsdb::shard::{BudgetUse, HOT_METRICS_MAX};
+
+const ROUND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Workspaces of which shards are asked in one message: it has a bound, and label sets and metrics take room.
+const ASKED_TOGETHER: usize = 16;
+/// How long before that they may have room there: budgets take a moment to arrive.
+const AHEAD_MS: i64 = 60_000;
+
+/// What a shard told of itself.
+#[derive(Clone, Debug, Default)]
+pub struct Told {
+    /// What it uses, and the budgets in force.
+    pub used: BudgetUse,
+    /// Active series that will go to other shards.
+    pub leaving: BTreeMap<u64, u64>,
+    /// Budgets that it was given since: by now it has them, or still those before.
+    pub given: Option<Budgets>,
+}
+
+/// The budgets that the shards of a workspace should have next; none where they are in force. Those under way stay as they were given: what a
+/// shard may have taken over is not given to another one.
+#[must_use]
+pub fn plan(workspace: &WorkspaceRecord, told: &BTreeMap<u64, Told>, now_ms: Timestamp) -> BTreeMap<u64, Budgets> {
+    let generations = workspace.generations.iter().chain(workspace.pending.as_ref().map(|pending| &pending.generation));
+    let ended = workspace.generations.iter().skip(1).take_while(|next| next.from_ms <= now_ms).count();
+    let taking: Vec<_> = generations.skip(ended).collect();
+    let ids: BTreeSet<u64> = taking.iter().flat_map(|generation| generation.shards.iter().copied()).collect();
+    // What a shard uses that never told is not known: until it does, none gets more.
+    if ids.is_empty() || !ids.iter().all(|shard| told.contains_key(shard)) {
+        return BTreeMap::new();
+    }
+    let from_ms = taking.last().map_or(i64::MIN, |newest| newest.from_ms);
+    let coming = |shard: &u64| ids.iter().filter_map(|from| told[from].leaving.get(shard)).sum::<u64>();
+    let member = |id: &u64| Member { id: *id, used: &told[id].used, given: told[id].given.as_ref(), coming: coming(id) };
+    let is_moving = (from_ms.saturating_sub(AHEAD_MS)..from_ms.saturating_add(MOVING_MS)).contains(&now_ms);
+    Planner { has_begun: now_ms >= from_ms, is_moving, shards: ids.iter().map(member).collect() }.budgets(workspace)
+}
+
+/// A shard that takes samples, or soon will.
+struct Member<'t> {
+    id: u64,
+    used: &'t BudgetUse,
+    /// Budgets under way.
+    given: Option<&'t Budgets>,
+    coming: u64,
+}
+
+impl Member<'_> {
+    /// The most that `of` its budgets, in force or under way, lets it have; none if it may have all it wants.
+    fn share(&self, of: impl Fn(&Budgets) -> Option<u64>) -> Option<u64> {
+        let in_force = of(&self.used.budgets)?;
+        self.given.map_or(Some(in_force), |given| of(given).map(|share| share.max(in_force)))
+    }
+}
+
+struct Planner<'t> {
+    shards: Vec<Member<'t>>,
+    has_begun: bool,
+    is_moving: bool,
+}
+
+impl Planner<'_> {
+    fn budgets(&self, workspace: &WorkspaceRecord) -> BTreeMap<u64, Budgets> {
+        let quotas = &workspace.quotas;
+        let count = self.shards.len();
+        let series = quotas.max_series.map(|limit| {
+            let uses = self.shards.iter().map(|shard| {
+                let share = shard.share(|budgets| budgets.series.map(|budget| budget.share));
+                Use { active: shard.used.series, share, coming: shard.coming }
+            });
+            let shares = self.shares(limit, &uses.collect::<Vec<_>>(), self.has_begun);
+            shares.into_iter().map(|share| Budget { limit, share }).collect::<Vec<_>>()
+        });
+        let metric = quotas.max_series_per_metric.map(|limit| Budget { limit, share: (limit / count as u64).max(1) });
+        let metrics = metric.map_or_else(|| vec![BTreeMap::new(); count], |all| self.hot_metrics(all));
+        let sets = self.label_sets(&workspace.service.label_set_limits);
+        let mut changed = BTreeMap::new();
+        for (at, ((shard, metrics), label_sets)) in self.shards.iter().zip(metrics).zip(sets).enumerate() {
+            if let Some(given) = shard.given {
+                changed.insert(shard.id, given.clone());
+                continue;
+            }
+            let known = &shard.used.budgets;
+            let series = series.as_ref().map(|shares| shares[at]);
+            let metric = metric.map(|all| if self.receives(at) { Budget { share: all.limit, ..all } } else { all });
+            let budgets = Budgets { version: known.version, active_ms: ACTIVE_MS, series, metric, metrics, label_sets };
+            if budgets != *known {
+                changed.insert(shard.id, Budgets { version: known.version + 1, ..budgets });
+            }
+        }
+        changed
+    }
+
+    /// Shares of the metrics that need another one than `all` have. At first they get just that, so that every shard tells how much it has.
+    fn hot_metrics(&self, all: Budget) -> Vec<BTreeMap<u32, u64>> {
+        let hot: BTreeSet<u32> = self.shards.iter().flat_map(|shard| shard.used.metrics.keys().copied()).collect();
+        let mut shares = vec![BTreeMap::new(); self.shards.len()];
+        for metric in hot {
+            let of = |budgets: &Budgets| budgets.metrics.get(&metric).copied().or(budgets.metric.map(|all| all.share));
+            let active = |shard: &Member<'_>| shard.used.metrics.get(&metric).copied().unwrap_or(0);
+            let is_known = self.shards.iter().all(|shard| shard.used.budgets.metrics.contains_key(&metric));
+            // Half of what all have is enough everywhere.
+            let is_cold = is_known && self.shards.iter().all(|shard| active(shard).saturating_mul(2) < all.share);
+            if is_cold || shares[0].len() >= HOT_METRICS_MAX {
+                continue;
+            }
+            let uses = self.shards.iter().map(|shard| Use { active: active(shard), share: shard.share(of).or(Some(all.share)), coming: 0 });
+            let uses: Vec<Use> = uses.collect();
+            let follow = match is_known {
+                true => self.split(all.limit, &uses),
+                false => uses.iter().map(|of| of.share.unwrap_or(all.share)).collect(),
+            };
+            for (shares, share) in shares.iter_mut().zip(follow) {
+                shares.insert(metric, share);
+            }
+        }
+        shares
+    }
+
+    fn label_sets(&self, limits: &[LabelSetLimit]) -> Vec<Vec<LabelSetBudget>> {
+        let mut budgets = vec![Vec::with_capacity(limits.len()); self.shards.len()];
+        for (at, limit) in limits.iter().enumerate() {
+            let matchers: Vec<Matcher> = limit.label_set.iter().map(|(name, value)| Matcher::equal(name, value)).collect();
+            let shares = limit.enforced().map(|limit| {
+                let uses = self.shards.iter().map(|shard| {
+                    let of = |budgets: &Budgets| budgets.label_sets.get(at).filter(|set| set.matchers == matchers).map(|set| set.budget);
+                    let active = of(&shard.used.budgets).and(shard.used.label_sets.get(at)).copied().unwrap_or(0);
+                    Use { active, share: shard.share(|budgets| of(budgets).flatten().map(|budget| budget.share)), coming: 0 }
+                });
+                self.split(limit, &uses.collect::<Vec<_>>())
+            });
+            for (shard, budgets) in budgets.iter_mut().enumerate() {
+                let budget = limit.max_series.zip(shares.as_ref()).map(|(limit, shares)| Budget { limit, share: shares[shard] });
+                budgets.push(LabelSetBudget { matchers: matchers.clone(), budget });
+            }
+        }
+        budgets
+    }
+
+    /// The shares that should follow. One series each, even where the limit is less than the number of shards: a share of none would never be
+    /// asked for more.
+    fn shares(&self, limit: u64, uses: &[Use], has_begun: bool) -> Vec<u64> {
+        let least = u64::from(limit < self.shards.len() as u64);
+        next(limit, uses, has_begun).into_iter().map(|share| share.max(least)).collect()
+    }
+
+    /// Shares of a limit of which it is not known how much of it moves: while series do, the shards that they come to may have all of it.
+    fn split(&self, limit: u64, uses: &[Use]) -> Vec<u64> {
+        let shares = self.shares(limit, uses, true);
+        shares.into_iter().enumerate().map(|(at, share)| if self.receives(at) { limit } else { share }).collect()
+    }
+
+    fn receives(&self, at: usize) -> bool {
+        self.is_moving && self.shards[at].coming > 0
+    }
+}
+
+/// Watches over the limits of series while this node leads the meta group, until dropped.
+pub async fn run(node: Arc<LimitsHandle>) {
+    let mut rounds = tokio::time::interval(ROUND);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut watch = Watch::default();
+    loop {
+        rounds.tick().await;
+        let meta = node.meta().get();
+        let leads = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
+        match node.time().now() {
+            Ok(now_ms) if leads && meta.level >= LEVEL_USAGE => watch.round(&node, &meta, now_ms).await,
+            _ => watch = Watch::default(),
+        }
+    }
+}
+
+/// What the leader of the meta group knows of the limits of series.
+#[derive(Default)]
+struct Watch {
+    /// Workspaces without limits are asked once by each leader, and then as long as their shards have any.
+    settled: BTreeSet<String>,
+    /// Budgets that are to be brought to shards, by workspace and shard.
+    wanted: BTreeMap<String, BTreeMap<u64, Budgets>>,
+    told: BTreeMap<u64, Told>,
+}
+
+impl Watch {
+    async fn round(&mut self, node: &Arc<LimitsHandle>, meta: &MetaState, now_ms: Timestamp) {
+        let is_watched = |workspace: &&WorkspaceRecord| is_limited(workspace) || !self.settled.contains(&workspace.id);
+        let watched: Vec<&WorkspaceRecord> = meta.workspaces.values().filter(is_watched).collect();
+        self.told.retain(|shard, _| meta.shards.contains_key(shard));
+        self.settled.retain(|id| meta.workspaces.contains_key(id));
+        self.wanted.retain(|id, _| meta.workspaces.contains_key(id));
+        for together in watched.chunks(ASKED_TOGETHER) {
+            let ids: Vec<String> = together.iter().map(|workspace| workspace.id.clone()).collect();
+            let wanted = ids.iter().filter_map(|id| self.wanted.remove(id)).flatten().collect();
+            for (shard, told) in gather(node, ids, wanted).await {
+                note(&mut self.told, shard, told);
+            }
+            together.iter().for_each(|workspace| self.plan(workspace, now_ms));
+        }
+    }
+
+    fn plan(&mut self, workspace: &WorkspaceRecord, now_ms: Timestamp) {
+        let planned = plan(workspace, &self.told, now_ms);
+        let have_told = workspace.current_shards().iter().all(|shard| self.told.contains_key(shard));
+        if planned.is_empty() && have_told && !is_limited(workspace) {
+            self.settled.insert(workspace.id.clone());
+        } else {
+            self.settled.remove(&workspace.id);
+            for (shard, budgets) in &planned {
+                if let Some(told) = self.told.get_mut(shard) {
+                    told.given = Some(budgets.clone());
+                }
+            }
+            self.wanted.insert(workspace.id.clone(), planned);
+        }
+    }
+}
+
+fn is_limited(workspace: &WorkspaceRecord) -> bool {
+    let WorkspaceRecord { quotas, service, .. } = workspace;
+    quotas.max_series.is_some() || quotas.max_series_per_metric.is_some() || !service.label_set_limits.is_empty()
+}
+
+/// Keeps what a shard told, unless it is from before what is known: a replica that led may not know yet that another one does.
+fn note(known: &mut BTreeMap<u64, Told>, shard: u64, told: Told) {
+    let known = known.entry(shard).or_default();
+    if told.used.budgets.version >= known.used.budgets.version {
+        let given = known.given.take().filter(|given| given.version > told.used.budgets.version);
+        *known = Told { given, ..told };
+    }
+}
+
+/// Hands budgets to the leaders of shards and hears what those of some workspaces use.
+async fn gather(node: &Arc<LimitsHandle>, workspaces: Vec<String>, wanted: BTreeMap<u64, Budgets>) -> Vec<(u64, Told)> {
+    let wanted = wanted.iter().map(|(shard, budgets)| {
+        let entry = tsdb::entry::set_budgets(budgets);
+        ShardBudgets { shard: *shard, version: budgets.version, entry }
+    });
+    let header = header(&node.cluster_id(), node.store_id().0, TIMEOUT);
+    let asked = BudgetsRequest { header: Some(header), workspaces, wanted: wanted.collect() };
+    let others = node.others().into_iter().filter(|(store, _)| !node.is_silent(store.0)).map(|(_, address)| {
+        let asked = asked.clone();
+        async move { node.peers().client(&address).ok()?.budgets(request(asked, TIMEOUT)).await.ok().map(tonic::Response::into_inner) }
+    });
+    let replies = join_all(others).await.into_iter().flatten().chain([serve(node, &asked).await]);
+    let told = replies.flat_map(|reply| reply.shards).filter_map(|of| {
+        let used = BudgetUse::decode(&of.used).inspect_err(|error| tracing::error!(shard = of.shard, %error, "use of budgets")).ok()?;
+        let leaving = of.leaving.into_iter().map(|leaving| (leaving.to_shard, leaving.series)).collect();
+        Some((of.shard, Told { used, leaving, given: None }))
+    });
+    told.collect()
+}
+
+/// Takes over what the shards led here should have, and tells what they use.
+pub async fn serve(node: &Arc<LimitsHandle>, request: &BudgetsRequest) -> BudgetsReply {
+    for ShardBudgets { shard, version, entry } in &request.wanted {
+        if let Some(local) = node.shards().get(ShardId(*shard)) {
+            local.desk.want(*version, entry.clone());
+        }
+    }
+    let mut shards = Vec::new();
+    for local in node.shards().all() {
+        let is_asked = request.workspaces.iter().any(|workspace| workspace == local.workspace.as_str());
+        if !is_asked || !local.group.status().is_leader {
+            continue;
+        }
+        let Some(used) = local.shard.budget_use() else { continue };
+        let leaving = local.desk.leaving(&local.shard, node.clock().monotonic()).await;
+        shards.push(ShardUse { shard: local.id.0, used: used.encode().into(), leaving });
+    }
+    BudgetsReply { shards }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,324 @@
+//! How a command changes the state: a pure function of both.
+
+mod change;
+mod keys;
+mod loss;
+mod scale;
+mod service;
+mod stores;
+mod tokens;
+
+use super::command::{MetaCommand, MetaResponse};
+use super::keys::KeyHistory;
+use super::placement;
+use super::quotas::Quotas;
+use super::service::ServiceRecord;
+use super::state::{
+    FIRST_ALLOCATED_REPLICA, GenerationRecord, Limits, MetaState, ReplicaRecord, ReplicaRole, ShardRecord, TokenRecord, WorkspaceRecord,
+};
+use super::usage::Taken;
+use auth::directory::Outcome;
+use change::Begin;
+use model::ShardId;
+use scale::BeginScale;
+
+impl MetaState {
+    /// Applies one command. `revision` grows if, and only if, anything changed.
+    pub fn apply(&mut self, command: MetaCommand) -> MetaResponse {
+        match command {
+            MetaCommand::FoundCluster { cluster_id, members } => self.found_cluster(cluster_id, &members),
+            MetaCommand::Confirm => MetaResponse::Revision { revision: self.revision },
+            MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms } => {
+                self.begin_change(Begin { shard, conf_ver, add, remove, reason, now_ms })
+            }
+            MetaCommand::CancelChange { shard, rest_until_ms } => self.cancel_change(shard, rest_until_ms),
+            MetaCommand::FinishChange { shard, voters } => self.finish_change(shard, &voters),
+            MetaCommand::MarkLost { shard, replica } => self.mark_lost(shard, replica),
+            MetaCommand::PreferLeader { shard, store } => self.prefer_leader(shard, store),
+            MetaCommand::SetDraining { store_id, is_draining } => self.set_draining(store_id, is_draining),
+            MetaCommand::RemoveStore { store_id } => self.remove_store(store_id),
+            MetaCommand::RegisterStore { store_id, report } => self.register_store(report.record(store_id.unwrap_or(0))),
+            MetaCommand::AcceptLoss { survivor, cluster_id, now_ms } => self.accept_loss(survivor, cluster_id, now_ms),
+            MetaCommand::RaiseLevel { level } => self.raise_level(level),
+            MetaCommand::ReportTime { store_id, now_ms, synced } => self.report_time(store_id, now_ms, synced),
+            MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),
+            MetaCommand::ReportSilent { stores, now_ms } => self.report_silent(stores, now_ms),
+            MetaCommand::CreateWorkspace {
+                id,
+                alias,
+                placement_key,
+                wrapped_key,
+                kms_key_arn,
+                shards,
+                limits,
+                tags,
+                client_token,
+                now_ms,
+            } => {
+                let (generations, pending, decided_rev) = (Vec::new(), None, 1);
+                let (created_ms, service) = (now_ms, ServiceRecord { kms_key_arn, ..ServiceRecord::default() });
+                let workspace = WorkspaceRecord {
+                    id,
+                    alias,
+                    created_ms,
+                    placement_key,
+                    wrapped_key,
+                    generations,
+                    pending,
+                    decided_rev,
+                    limits,
+                    tags,
+                    service,
+                    quotas: Quotas::default(),
+                    keys: KeyHistory::default(),
+                    retired: Taken::default(),
+                };
+                self.create_workspace(workspace, shards, client_token)
+            }
+            MetaCommand::Access { command } => self.change_access(command),
+            // The machine keeps these beside the state, which every node holds.
+            MetaCommand::Audit { .. } | MetaCommand::Usage { .. } => MetaResponse::None,
+            MetaCommand::Serve { id, command, token, now_ms } => self.serve(id, command, token, now_ms),
+            MetaCommand::Keys { command } => self.change_keys(command),
+            MetaCommand::DeleteWorkspace { id, token } => self.delete_workspace(id, token),
+            MetaCommand::SetLimits { id, limits } => self.set_limits(id, limits),
+            MetaCommand::SetQuotas { id, quotas } => self.set_quotas(id, quotas),
+            MetaCommand::BeginScale { id, shards, from_ms, decide_by_ms, interval_ms, reason, now_ms } => {
+                self.begin_scale(BeginScale { id, shards, from_ms, decide_by_ms, interval_ms, reason, now_ms })
+            }
+            MetaCommand::AcceptFence { id, rev, shard } => self.accept_fence(id, rev, shard),
+            MetaCommand::AbortScale { id, rev } => self.abort_scale(id, rev),
+            MetaCommand::RetireGenerations { id, before_ms, taken } => self.retire_generations(id, before_ms, &taken),
+        }
+    }
+
+    fn change_access(&mut self, command: auth::directory::Command) -> MetaResponse {
+        match self.directory.apply(command) {
+            Ok(outcome) => {
+                self.revision += u64::from(outcome == Outcome::Changed);
+                MetaResponse::Access { outcome }
+            }
+            Err(fact) => MetaResponse::AccessRefused { fact },
+        }
+    }
+
+    fn found_cluster(&mut self, cluster_id: String, members: &[(u64, u64)]) -> MetaResponse {
+        if self.cluster_id.is_none() {
+            self.cluster_id = Some(cluster_id);
+            let voter = |(replica, store): &(u64, u64)| ReplicaRecord {
+                replica: *replica,
+                store: *store,
+                role: ReplicaRole::Voter,
+                is_lost: false,
+            };
+            let replicas = members.iter().map(voter).collect();
+            self.group = Some(ShardRecord { shard: ShardId::META.0, workspace: String::new(), replicas, conf_ver: 1 });
+            self.next_shard = 1;
+            self.next_replica = FIRST_ALLOCATED_REPLICA;
+            self.revision += 1;
+        }
+        MetaResponse::Done
+    }
+
+    fn create_workspace(&mut self, mut workspace: WorkspaceRecord, shards: u32, client_token: Option<String>) -> MetaResponse {
+        let now_ms = workspace.created_ms;
+        let digest = match &workspace.service.kms_key_arn {
+            None => tokens::digest(&("create", &workspace.alias, &workspace.tags)),
+            arn => tokens::digest(&("create", &workspace.alias, &workspace.tags, arn)),
+        };
+        if let Some(answer) = self.answered(client_token.as_deref(), digest, now_ms) {
+            return answer;
+        }
+        if self.workspaces.contains_key(&workspace.id) {
+            return MetaResponse::Conflict { id: workspace.id, reason: "it exists".to_owned() };
+        }
+        if self.stores.is_empty() {
+            return MetaResponse::Conflict { id: workspace.id, reason: "no store is known".to_owned() };
+        }
+        let ids = match self.new_shards(&workspace.id, shards.max(1)) {
+            Ok(ids) => ids,
+            Err(full) => return *full,
+        };
+        workspace.generations = vec![GenerationRecord { generation: 1, rev: 1, from_ms: i64::MIN, shards: ids }];
+        workspace.limits.version = 1;
+        if let Some(token) = client_token {
+            self.remember(token, TokenRecord { workspace: workspace.id.clone(), digest, created_ms: now_ms });
+        }
+        self.workspaces.insert(workspace.id.clone(), workspace.clone());
+        self.revision += 1;
+        MetaResponse::Workspace { workspace: Box::new(workspace) }
+    }
+
+    /// Places so many new shards of a workspace, or none if there is no room for all.
+    fn new_shards(&mut self, workspace: &str, count: u32) -> Result<Vec<u64>, Box<MetaResponse>> {
+        let replication = placement::replication_target(placement::kept_stores(self));
+        if placement::room(self) < count as usize * replication {
+            let reason = "the stores take part in as many groups as they are set up for".to_owned();
+            return Err(Box::new(MetaResponse::Full { id: workspace.to_owned(), reason }));
+        }
+        let mut ids = Vec::new();
+        for _ in 0..count {
+            let stores = placement::choose_stores(self, replication);
+            let replicas = placement::allocate_replicas(self, &stores);
+            let shard = self.next_shard;
+            self.next_shard += 1;
+            self.shards.insert(shard, ShardRecord { shard, workspace: workspace.to_owned(), replicas, conf_ver: 1 });
+            ids.push(shard);
+        }
+        Ok(ids)
+    }
+
+    fn delete_workspace(&mut self, id: String, token: Option<(String, i64)>) -> MetaResponse {
+        let digest = tokens::digest(&("delete", &id));
+        if let Some(answer) = token.as_ref().and_then(|(token, now_ms)| self.deleted_by(token, digest, *now_ms)) {
+            return answer;
+        }
+        let Some(deleted) = self.workspaces.remove(&id) else { return MetaResponse::NotFound { id } };
+        if let Some((token, now_ms)) = token {
+            self.remember(token, TokenRecord { workspace: id.clone(), digest, created_ms: now_ms });
+        }
+        self.shards.retain(|_, s| s.workspace != id);
+        self.changes.retain(|shard, _| *shard == ShardId::META.0 || self.shards.contains_key(shard));
+        self.revision += 1;
+        if deleted.wrapped_key.is_some() {
+            self.drop_wrapped_key();
+        }
+        MetaResponse::Done
+    }
+
+    fn set_limits(&mut self, id: String, mut limits: Limits) -> MetaResponse {
+        let Some(workspace) = self.workspaces.get_mut(&id) else { return MetaResponse::NotFound { id } };
+        limits.version = workspace.limits.version;
+        if limits != workspace.limits {
+            limits.version += 1;
+            workspace.limits = limits;
+            self.revision += 1;
+        }
+        MetaResponse::Workspace { workspace: Box::new(workspace.clone()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use crate::testing::{GROUPS_MAX, created, make_known};
+
+    fn create(state: &mut MetaState, id: &str, token: Option<&str>) -> MetaResponse {
+        state.apply(created(id, 3, token))
+    }
+
+    fn founded(stores: usize) -> MetaState {
+        testing::founded(&vec![""; stores])
+    }
+
+    #[test]
+    fn c12_after_an_accepted_loss_the_survivor_holds_everything_and_the_others_stay_away() {
+        let mut state = testing::founded(&["", "", "", "", ""]);
+        for n in 0..4 {
+            testing::workspace(&mut state, &format!("w{n}"), 3);
+        }
+        state.apply(MetaCommand::SetDraining { store_id: 2, is_draining: true });
+        let had: Vec<u64> = state.shards.values().filter(|s| s.replicas.iter().any(|r| r.store == 2)).map(|s| s.shard).collect();
+        let before = state.shards.len();
+        let accept = |state: &mut MetaState| state.apply(MetaCommand::AcceptLoss { survivor: 2, cluster_id: "d".into(), now_ms: 9 });
+        assert_eq!(accept(&mut state), MetaResponse::Done);
+        assert_eq!((state.stores.len(), state.shards.len(), state.cluster_id.as_deref()), (1, before, Some("d")));
+        assert!(state.records().all(|r| r.replicas.len() == 1 && r.replicas[0].store == 2 && r.replicas[0].role == ReplicaRole::Voter));
+        let anew: Vec<u64> = state.shards.values().filter(|s| s.conf_ver == 1).map(|s| s.shard).collect();
+        assert!(state.shards.keys().all(|shard| had.contains(shard) != anew.contains(shard)), "what it had not begins empty");
+        assert_eq!(state.recoveries[0].empty_shards, anew);
+        assert!(!state.stores[&2].is_draining && state.confirmed_ms() == Some(9));
+        let revision = state.revision;
+        accept(&mut state);
+        assert_eq!(state.revision, revision, "once");
+        assert!(matches!(make_known(&mut state, "disk-1", None), MetaResponse::Conflict { .. }), "a lost disk does not come back");
+        assert!(matches!(make_known(&mut state, "new-disk", None), MetaResponse::Store { .. }));
+    }
+
+    #[test]
+    fn the_first_cluster_id_stays() {
+        let mut state = founded(1);
+        state.apply(MetaCommand::FoundCluster { cluster_id: "other".into(), members: vec![] });
+        assert_eq!(state.cluster_id.as_deref(), Some("c"));
+    }
+
+    #[test]
+    fn replicas_spread_over_stores_and_leaders_rotate() {
+        let mut state = founded(3);
+        create(&mut state, "default", None);
+        create(&mut state, "system", None);
+        let leaders: Vec<u64> = state.shards.values().map(|s| s.replicas[0].store).collect();
+        for store in 1..=3 {
+            assert_eq!(leaders.iter().filter(|l| **l == store).count(), 2, "{leaders:?}");
+        }
+        for shard in state.shards.values() {
+            let mut stores: Vec<u64> = shard.replicas.iter().map(|r| r.store).collect();
+            stores.sort_unstable();
+            assert_eq!(stores, [1, 2, 3]);
+            assert!(shard.replicas.iter().all(|r| r.replica >= FIRST_ALLOCATED_REPLICA));
+        }
+    }
+
+    #[test]
+    fn c12_replication_is_one_or_three_never_two() {
+        assert_eq!([1, 2, 3, 4].map(placement::replication_target), [1, 1, 3, 3]);
+    }
+
+    #[test]
+    fn a_repeated_client_token_creates_one_workspace() {
+        let mut state = founded(1);
+        let first = create(&mut state, "ws-1", Some("token"));
+        assert!(matches!(first, MetaResponse::Workspace { .. }));
+        assert_eq!(create(&mut state, "ws-2", Some("token")), first);
+        assert_eq!(state.workspaces.len(), 1);
+        assert!(matches!(create(&mut state, "ws-1", None), MetaResponse::Conflict { .. }));
+        let under = |arn: &str| {
+            let mut command = created("ws-3", 3, Some("token"));
+            if let MetaCommand::CreateWorkspace { kms_key_arn, .. } = &mut command {
+                *kms_key_arn = Some(arn.to_owned());
+            }
+            command
+        };
+        assert!(matches!(state.apply(under("arn")), MetaResponse::Conflict { .. }), "under another key it is another request");
+    }
+
+    #[test]
+    fn a_deletion_that_is_repeated_by_its_token_has_succeeded() {
+        let mut state = founded(1);
+        create(&mut state, "ws-1", None);
+        create(&mut state, "ws-2", None);
+        let delete = |id: &str, token: &str| MetaCommand::DeleteWorkspace { id: id.into(), token: Some((token.into(), 5)) };
+        assert_eq!(state.apply(delete("ws-1", "t")), MetaResponse::Done);
+        let once = state.clone();
+        assert_eq!(state.apply(delete("ws-1", "t")), MetaResponse::Done, "its first answer was lost");
+        assert!(matches!(state.apply(delete("ws-2", "t")), MetaResponse::Conflict { .. }), "the token was for another one");
+        assert!(matches!(state.apply(delete("ws-1", "u")), MetaResponse::NotFound { .. }));
+        assert_eq!(state, once);
+    }
+
+    #[test]
+    fn c12_a_store_takes_part_in_a_bounded_number_of_groups() {
+        let mut state = founded(3);
+        let made = (0..100).take_while(|i| matches!(create(&mut state, &format!("ws-{i}"), None), MetaResponse::Workspace { .. })).count();
+        assert_eq!(made, (GROUPS_MAX as usize - 1) / 3);
+        let before = state.clone();
+        assert!(matches!(create(&mut state, "ws-more", None), MetaResponse::Full { .. }));
+        assert_eq!(state, before);
+        state.apply(MetaCommand::DeleteWorkspace { id: "ws-0".into(), token: None });
+        assert!(matches!(create(&mut state, "ws-more", None), MetaResponse::Workspace { .. }));
+    }
+
+    #[test]
+    fn deleting_a_workspace_frees_its_shards_and_no_id_is_used_twice() {
+        let mut state = founded(3);
+        create(&mut state, "ws-1", None);
+        let before = state.next_shard;
+        let delete = || MetaCommand::DeleteWorkspace { id: "ws-1".into(), token: None };
+        assert_eq!(state.apply(delete()), MetaResponse::Done);
+        assert!(state.shards.is_empty());
+        assert!(matches!(state.apply(delete()), MetaResponse::NotFound { .. }));
+        create(&mut state, "ws-1", None);
+        assert!(state.shards.keys().all(|s| *s >= before));
+    }
+}

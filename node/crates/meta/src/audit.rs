@@ -1,0 +1,218 @@
+//! The audit log: what was asked of the control plane and what was denied, kept by the meta group beside its state.
+//!
+//! Changes, reads and denials are kept apart, each up to its own number, so that a flood of one kind pushes out none of another. Records come in
+//! batches; each node numbers its own, and a batch that comes twice counts once. The log is read by a command too: its answer
+//! includes everything that was appended before, whichever node is asked.
+
+use auth::audit::Record;
+use model::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Records of each kind that are kept.
+pub const RECORDS_MAX: usize = 10_000;
+/// How long a record is kept, in milliseconds.
+pub const AGE_MAX_MS: i64 = 90 * 86_400_000;
+/// Records that one read gives at most.
+pub const PAGE_MAX: usize = 1000;
+
+/// A record in the log.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Entry {
+    /// Its number: each is higher than those before it, none is used twice.
+    pub number: u64,
+    /// The store whose node was asked.
+    pub store: u64,
+    /// What it tells.
+    pub record: Record,
+}
+
+/// Records of one node, in the order in which it made them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Batch {
+    /// The node's store.
+    pub store: u64,
+    /// Names the start of its process.
+    pub start: u64,
+    /// Counts the batches of that start, from 1.
+    pub number: u64,
+    /// Cluster time of the proposer.
+    pub now_ms: Timestamp,
+    /// What it tells.
+    pub records: Vec<Record>,
+}
+
+/// Which records are wanted: those that fit all that is given.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Filter {
+    /// Not older than this.
+    pub start_ms: Option<Timestamp>,
+    /// Not younger than this.
+    pub end_ms: Option<Timestamp>,
+    /// Of this principal, by its whole ARN.
+    pub principal: Option<String>,
+    /// Of this action.
+    pub action: Option<String>,
+    /// Allowed, or denied.
+    pub is_allowed: Option<bool>,
+    /// Behind this number, the first ones; without it the newest ones.
+    pub after: Option<u64>,
+    /// How many, at most [`PAGE_MAX`].
+    pub limit: usize,
+}
+
+impl Filter {
+    fn takes(&self, entry: &Entry) -> bool {
+        let Record { time, who, action, decision, .. } = &entry.record;
+        self.after.is_none_or(|after| entry.number > after)
+            && self.start_ms.is_none_or(|start_ms| *time >= start_ms)
+            && self.end_ms.is_none_or(|end_ms| *time <= end_ms)
+            && self.is_allowed.is_none_or(|is_allowed| decision.is_allowed == is_allowed)
+            && self.action.as_deref().is_none_or(|wanted| action.as_str().eq_ignore_ascii_case(wanted))
+            && self.principal.as_deref().is_none_or(|wanted| who.principal.as_ref().is_some_and(|arn| arn.to_string() == wanted))
+    }
+}
+
+/// The newest start of each store's process and the last batch that came from it: each counts once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Heard(BTreeMap<u64, (u64, u64)>);
+
+impl Heard {
+    /// Takes note of a batch; tells whether it has not come before.
+    pub fn is_new(&mut self, store: u64, start: u64, number: u64) -> bool {
+        let is_new = !self.0.get(&store).is_some_and(|known| known.0 == start && known.1 >= number);
+        if is_new {
+            self.0.insert(store, (start, number));
+        }
+        is_new
+    }
+}
+
+/// The log. Its order is that of the meta group's log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AuditLog {
+    /// Records that were ever appended.
+    appended: u64,
+    batches: Heard,
+    changes: VecDeque<Entry>,
+    reads: VecDeque<Entry>,
+    denials: VecDeque<Entry>,
+}
+
+impl AuditLog {
+    /// Appends a batch unless it is there already; forgets what is too old or too much.
+    pub fn append(&mut self, batch: Batch) {
+        let Batch { store, start, number, now_ms, records } = batch;
+        if !self.batches.is_new(store, start, number) {
+            return;
+        }
+        for record in records {
+            self.appended += 1;
+            let entry = Entry { number: self.appended, store, record };
+            match (entry.record.decision.is_allowed, entry.record.action.is_read()) {
+                (false, _) => self.denials.push_back(entry),
+                (true, true) => self.reads.push_back(entry),
+                (true, false) => self.changes.push_back(entry),
+            }
+        }
+        let oldest_ms = now_ms.saturating_sub(AGE_MAX_MS);
+        for kind in [&mut self.changes, &mut self.reads, &mut self.denials] {
+            while kind.len() > RECORDS_MAX || kind.front().is_some_and(|entry| entry.record.time < oldest_ms) {
+                kind.pop_front();
+            }
+        }
+    }
+
+    /// The records that `filter` takes, in their order. Costs one look at every record that is kept.
+    #[must_use]
+    pub fn read(&self, filter: &Filter) -> Vec<Entry> {
+        let kinds = [&self.changes, &self.reads, &self.denials];
+        let mut found: Vec<&Entry> = kinds.into_iter().flatten().filter(|entry| filter.takes(entry)).collect();
+        found.sort_unstable_by_key(|entry| entry.number);
+        let limit = filter.limit.min(PAGE_MAX);
+        let from = if filter.after.is_some() { 0 } else { found.len().saturating_sub(limit) };
+        found.into_iter().skip(from).take(limit).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{decode, encode};
+    use auth::audit::{Judgement, RequestId, Usage, Who};
+    use auth::{Action, Home};
+
+    fn record(time: Timestamp, action: Action, is_allowed: bool) -> Record {
+        Record {
+            time,
+            request_id: RequestId([7; 16]),
+            who: Who { principal: is_allowed.then(|| Home::default().root()), access_key_id: None },
+            source_ip: None,
+            action,
+            resource: None,
+            decision: Judgement { is_allowed, error: None, policy: None, sid: None },
+            status: 200,
+            usage: Usage::default(),
+            folded: 0,
+        }
+    }
+
+    fn batch(start: u64, number: u64, records: Vec<Record>) -> Batch {
+        Batch { store: 1, start, number, now_ms: records.last().map_or(0, |record| record.time), records }
+    }
+
+    fn numbers(log: &AuditLog, filter: &Filter) -> Vec<u64> {
+        log.read(&Filter { limit: filter.limit.max(1), ..filter.clone() }).iter().map(|entry| entry.number).collect()
+    }
+
+    #[test]
+    fn a_batch_that_comes_twice_counts_once() {
+        let mut log = AuditLog::default();
+        let one = |start, number| batch(start, number, vec![record(1, Action::CreateWorkspace, true)]);
+        for (start, number, appended) in [(9, 1, 1), (9, 1, 1), (9, 2, 2), (9, 1, 2), (4, 1, 3), (4, 1, 3), (4, 2, 4)] {
+            log.append(one(start, number));
+            assert_eq!(log.appended, appended, "start {start}, batch {number}");
+        }
+        log.append(Batch { store: 2, ..one(4, 1) });
+        assert_eq!(log.appended, 5);
+        let bytes = encode(&log);
+        assert_eq!(decode::<AuditLog>(&bytes).unwrap(), log);
+    }
+
+    #[test]
+    fn a_flood_of_one_kind_pushes_out_none_of_another_and_old_records_go() {
+        let mut log = AuditLog::default();
+        log.append(batch(1, 1, vec![record(1, Action::CreateWorkspace, true), record(1, Action::ListWorkspaces, true)]));
+        for number in 0..12 {
+            log.append(batch(1, 2 + number, vec![record(2, Action::QueryMetrics, false); 1000]));
+        }
+        assert_eq!((log.changes.len(), log.reads.len(), log.denials.len()), (1, 1, RECORDS_MAX));
+        assert_eq!(log.denials.front().map(|entry| entry.number), Some(2003), "the oldest go first");
+        log.append(batch(1, 20, vec![record(2 + AGE_MAX_MS, Action::DeleteWorkspace, true)]));
+        assert_eq!((log.changes.len(), log.reads.len(), log.denials.len()), (1, 0, RECORDS_MAX));
+        log.append(batch(1, 21, vec![record(3 + AGE_MAX_MS, Action::DeleteWorkspace, true)]));
+        assert_eq!((log.changes.len(), log.denials.len()), (2, 0));
+    }
+
+    #[test]
+    fn what_is_asked_for_is_found_in_order() {
+        let mut log = AuditLog::default();
+        let records = (0..10).map(|n| record(n, if n % 2 == 0 { Action::CreateWorkspace } else { Action::ListWorkspaces }, n < 8));
+        log.append(batch(1, 1, records.collect()));
+        let any = Filter { limit: 100, ..Filter::default() };
+        assert_eq!(numbers(&log, &any), (1..=10).collect::<Vec<_>>());
+        assert_eq!(numbers(&log, &Filter { limit: 3, ..any.clone() }), [8, 9, 10], "the newest");
+        assert_eq!(numbers(&log, &Filter { limit: 3, after: Some(2), ..any.clone() }), [3, 4, 5], "page by page");
+        assert_eq!(numbers(&log, &Filter { start_ms: Some(3), end_ms: Some(5), ..any.clone() }), [4, 5, 6]);
+        assert_eq!(numbers(&log, &Filter { is_allowed: Some(false), ..any.clone() }), [9, 10]);
+        assert_eq!(numbers(&log, &Filter { action: Some("APS:listworkspaces".into()), ..any.clone() }), [2, 4, 6, 8, 10]);
+        let root = Home::default().root().to_string();
+        assert_eq!(numbers(&log, &Filter { principal: Some(root), ..any.clone() }), (1..=8).collect::<Vec<_>>());
+        assert_eq!(numbers(&log, &Filter { principal: Some("arn:aws:iam::000000000000:user/x".into()), ..any }), Vec::<u64>::new());
+    }
+}

@@ -1,0 +1,392 @@
+//! Commands and responses of the meta group, as they stand in its log: JSON behind a version byte.
+
+mod response;
+
+pub use response::MetaResponse;
+
+use super::audit::{Batch, Filter};
+use super::disk::DiskReport;
+use super::keys::KeyCommand;
+use super::quotas::Quotas;
+use super::service::ServiceCommand;
+use super::state::{ChangeReason, Limits, ScaleReason, StoreReport};
+use super::usage::{Taken, UsageCommand};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+const VERSION: u8 = 2;
+
+/// What can be asked of the audit log.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum AuditCommand {
+    /// Appends records, once.
+    Append {
+        /// Which.
+        batch: Batch,
+    },
+    /// Reads records.
+    Read {
+        /// Which.
+        filter: Filter,
+    },
+}
+
+/// What can be asked of the meta group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum MetaCommand {
+    /// Gives the cluster its identity; the first one wins.
+    FoundCluster {
+        /// Random, minted by the proposer.
+        cluster_id: String,
+        /// The meta group's voters: replica and store ids.
+        members: Vec<(u64, u64)>,
+    },
+    /// Changes nothing; its answer tells the revision that everything before it has led to.
+    Confirm,
+    /// Begins a change of a shard's replicas; 0 is the meta group.
+    BeginChange {
+        /// Which shard.
+        shard: u64,
+        /// The record's `conf_ver` on which this was decided.
+        conf_ver: u64,
+        /// Stores that get a replica.
+        add: Vec<u64>,
+        /// Replicas that go.
+        remove: Vec<u64>,
+        /// Why.
+        reason: ChangeReason,
+        /// Cluster time of the proposer.
+        now_ms: i64,
+    },
+    /// Has a change undone.
+    CancelChange {
+        /// Of which shard.
+        shard: u64,
+        /// Until when no other begins unless it is asked for; from the level [`LEVEL_ROOM`](super::LEVEL_ROOM) on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rest_until_ms: Option<i64>,
+    },
+    /// Ends a change: the group's membership is settled and committed.
+    FinishChange {
+        /// Which shard.
+        shard: u64,
+        /// Its voters now.
+        voters: BTreeSet<u64>,
+    },
+    /// Notes that a replica's store has lost what it had stored.
+    MarkLost {
+        /// Which shard.
+        shard: u64,
+        /// Which replica.
+        replica: u64,
+    },
+    /// Makes a replica the preferred leader of its shard.
+    PreferLeader {
+        /// Which shard; not the meta group.
+        shard: u64,
+        /// Where the replica is.
+        store: u64,
+    },
+    /// Has a store emptied, or takes that back.
+    SetDraining {
+        /// Which store.
+        store_id: u64,
+        /// Whether it is to be emptied.
+        is_draining: bool,
+    },
+    /// Forgets a store that holds no replica any more.
+    RemoveStore {
+        /// Which.
+        store_id: u64,
+    },
+    /// Makes a store known, or refreshes what is known of it.
+    RegisterStore {
+        /// The id of a founder; none asks for a new one.
+        store_id: Option<u64>,
+        /// What its node tells of it.
+        report: StoreReport,
+    },
+    /// Goes on with one store after all others were lost for good, as a cluster of another id.
+    AcceptLoss {
+        /// Which store is left.
+        survivor: u64,
+        /// The new id.
+        cluster_id: String,
+        /// The survivor's time.
+        now_ms: i64,
+    },
+    /// Lets the cluster do what all of its binaries can; none that cannot is taken back from then on.
+    RaiseLevel {
+        /// The feature level.
+        level: u32,
+    },
+    /// One node's reading of its clock; what a majority has reached may be stamped into entries.
+    ReportTime {
+        /// Who reports.
+        store_id: u64,
+        /// Its estimate of cluster time.
+        now_ms: i64,
+        /// Batches of its log that were synced, from the level [`LEVEL_SYNCED`](super::LEVEL_SYNCED) on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        synced: Option<u64>,
+    },
+    /// One node's reading of its disk; from the level [`LEVEL_ROOM`](super::LEVEL_ROOM) on.
+    ReportDisk {
+        /// Who reports.
+        store_id: u64,
+        /// What it measured.
+        disk: DiskReport,
+        /// Its estimate of cluster time.
+        now_ms: i64,
+    },
+    /// Who does not answer the group's leader; from the level [`LEVEL_SILENT`](super::LEVEL_SILENT) on.
+    ReportSilent {
+        /// All of these stores.
+        stores: BTreeSet<u64>,
+        /// Cluster time of the proposer, from the level [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE) on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        now_ms: Option<i64>,
+    },
+    /// Creates a workspace with its first generation.
+    CreateWorkspace {
+        /// `default`, `system` or `ws-<uuid>`.
+        id: String,
+        /// Free text, for people.
+        alias: Option<String>,
+        /// Key of the placement hash; random, minted by the proposer.
+        placement_key: u64,
+        /// Data key of the workspace, wrapped by the proposer; none if the cluster does not encrypt.
+        wrapped_key: Option<String>,
+        /// By which key it is wrapped, from the level [`LEVEL_KEYS`](super::LEVEL_KEYS) on; none for that of the key file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kms_key_arn: Option<String>,
+        /// Shards of the first generation.
+        shards: u32,
+        /// Limits to begin with.
+        limits: Limits,
+        /// Names and values given by the user.
+        tags: BTreeMap<String, String>,
+        /// A repeated token returns the first answer.
+        client_token: Option<String>,
+        /// Cluster time of the proposer.
+        now_ms: i64,
+    },
+    /// Changes what the users of a workspace set beside its data.
+    Serve {
+        /// Which workspace.
+        id: String,
+        /// What to change.
+        command: ServiceCommand,
+        /// A repeated token changes nothing more.
+        token: Option<String>,
+        /// Cluster time of the proposer.
+        now_ms: i64,
+    },
+    /// Changes who may do what.
+    Access {
+        /// How.
+        command: auth::directory::Command,
+    },
+    /// Asks the audit log, which is no part of the state.
+    Audit {
+        /// What.
+        command: AuditCommand,
+    },
+    /// Changes wrapped data keys.
+    Keys {
+        /// How.
+        command: KeyCommand,
+    },
+    /// Deletes a workspace and its data.
+    DeleteWorkspace {
+        /// Which.
+        id: String,
+        /// The client's token and cluster time of the proposer, from the level [`LEVEL_KEYS`](super::LEVEL_KEYS) on: a repeated one is answered as
+        /// the first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<(String, i64)>,
+    },
+    /// Begins a generation with another number of shards; it is pending until all current shards have stopped taking what it moves.
+    BeginScale {
+        /// Which workspace.
+        id: String,
+        /// Shards of the new generation.
+        shards: u32,
+        /// Its first millisecond.
+        from_ms: i64,
+        /// When it is given up.
+        decide_by_ms: i64,
+        /// Least time from the newest generation to the new one, in milliseconds.
+        interval_ms: i64,
+        /// Why.
+        reason: ScaleReason,
+        /// Cluster time of the proposer.
+        now_ms: i64,
+    },
+    /// Notes that a shard has taken the fence of a pending generation; the last one makes it hold.
+    AcceptFence {
+        /// Which workspace.
+        id: String,
+        /// The pending generation's revision.
+        rev: u64,
+        /// Which shard.
+        shard: u64,
+    },
+    /// Gives a pending generation up.
+    AbortScale {
+        /// Which workspace.
+        id: String,
+        /// The pending generation's revision.
+        rev: u64,
+    },
+    /// Forgets the generations that end at or before a time of which no sample is kept, and the shards that no other lists.
+    RetireGenerations {
+        /// Which workspace.
+        id: String,
+        /// The time.
+        before_ms: i64,
+        /// What shards that go took in all their life, by shard; from the level [`LEVEL_USAGE`](super::LEVEL_USAGE) on.
+        /// A list, for a map by number does not read back from a command.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        taken: Vec<(u64, Taken)>,
+    },
+    /// Replaces a workspace's limits; `limits.version` is counted up by apply.
+    SetLimits {
+        /// Which.
+        id: String,
+        /// The new limits.
+        limits: Limits,
+    },
+    /// Replaces what a workspace may take, from the level on that [`Quotas::level`] tells.
+    SetQuotas {
+        /// Which.
+        id: String,
+        /// All of its limits.
+        quotas: Quotas,
+    },
+    /// Asks for what workspaces took, which is no part of the state; from the level [`LEVEL_USAGE`](super::LEVEL_USAGE) on.
+    Usage {
+        /// What.
+        command: UsageCommand,
+    },
+}
+
+/// Why bytes are not a command, a response or a state.
+#[derive(Debug, thiserror::Error)]
+pub enum DecodeError {
+    /// Written by a binary that knows another form.
+    #[error(
+        "the format of a record of the meta group is {}, this binary knows {known}: another flotilla reads it",
+        .0.map_or_else(|| "missing".to_owned(), |found| found.to_string()),
+        known = VERSION
+    )]
+    Version(Option<u8>),
+    /// Not the JSON it should be, or with something that only a newer binary knows.
+    #[error("a record of the meta group is not known to this binary, whose feature level is {level}: {0}", level = super::LEVEL)]
+    Json(#[from] serde_json::Error),
+    /// The cluster is past what this binary can.
+    #[error("the cluster's feature level is {cluster}, this binary's is {level}: a newer flotilla reads it", level = super::LEVEL)]
+    Level {
+        /// The cluster's.
+        cluster: u32,
+    },
+}
+
+/// Encodes a command, a response or the state.
+///
+/// # Panics
+/// Never: the types hold nothing that JSON cannot.
+#[must_use]
+pub fn encode<T: Serialize>(value: &T) -> Bytes {
+    let mut out = vec![VERSION];
+    serde_json::to_writer(&mut out, value).expect("meta records have only text keys");
+    Bytes::from(out)
+}
+
+/// Decodes what [`encode`] wrote.
+///
+/// # Errors
+/// See [`DecodeError`].
+pub fn decode<T: for<'d> Deserialize<'d>>(bytes: &[u8]) -> Result<T, DecodeError> {
+    match bytes.split_first() {
+        Some((&VERSION, json)) => Ok(serde_json::from_slice(json)?),
+        other => Err(DecodeError::Version(other.map(|(v, _)| *v))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::usage;
+
+    #[test]
+    fn commands_round_trip_and_unknown_kinds_are_refused() {
+        let limits = Limits { version: 1, out_of_order_window_ms: 2, late_window_ms: 3, retention_ms: 4, exemplars_max: 5 };
+        let taken = Taken { ingested: 5, discarded: BTreeMap::from([("sample-too-old".into(), 6)]), ..Taken::default() };
+        let batch = usage::Batch { store: 1, start: u64::MAX, number: 2, taken: BTreeMap::from([("w".into(), taken.clone())]) };
+        for command in [
+            MetaCommand::FoundCluster { cluster_id: "c".into(), members: vec![(1, 1), (2, 2)] },
+            MetaCommand::CreateWorkspace {
+                id: "w".into(),
+                alias: None,
+                placement_key: u64::MAX,
+                wrapped_key: Some("k".into()),
+                kms_key_arn: None,
+                shards: 3,
+                limits,
+                tags: BTreeMap::from([("a".into(), "b".into())]),
+                client_token: None,
+                now_ms: -1,
+            },
+            MetaCommand::BeginChange { shard: 0, conf_ver: 1, add: vec![2], remove: vec![1], reason: ChangeReason::Dead, now_ms: 5 },
+            MetaCommand::FinishChange { shard: 7, voters: BTreeSet::from([1024, 1025]) },
+            MetaCommand::BeginScale {
+                id: "w".into(),
+                shards: 6,
+                from_ms: 9,
+                decide_by_ms: 8,
+                interval_ms: 7,
+                reason: ScaleReason::Load,
+                now_ms: 6,
+            },
+            MetaCommand::AcceptFence { id: "w".into(), rev: 2, shard: 3 },
+            MetaCommand::RetireGenerations { id: "w".into(), before_ms: 4, taken: vec![(3, taken.clone())] },
+            MetaCommand::Usage { command: UsageCommand::Add { batch } },
+            MetaCommand::SetQuotas { id: "w".into(), quotas: Quotas { ingestion_rate: Some(0.5), ..Quotas::default() } },
+            MetaCommand::Confirm,
+            MetaCommand::Keys { command: KeyCommand::Shredded { store_id: 1, revision: 2 } },
+            MetaCommand::Audit { command: AuditCommand::Read { filter: Filter { limit: 3, after: Some(2), ..Filter::default() } } },
+        ] {
+            assert_eq!(decode::<MetaCommand>(&encode(&command)).unwrap(), command);
+        }
+        let command = MetaCommand::ReportTime { store_id: 2, now_ms: 5, synced: None };
+        let bytes = encode(&command);
+        assert_eq!(bytes.as_ref(), b"\x02{\"kind\":\"report_time\",\"store_id\":2,\"now_ms\":5}");
+        assert_eq!(decode::<MetaCommand>(&bytes).unwrap(), command);
+        let command = MetaCommand::ReportTime { store_id: 2, now_ms: 5, synced: Some(7) };
+        let bytes = encode(&command);
+        assert_eq!(bytes.as_ref(), b"\x02{\"kind\":\"report_time\",\"store_id\":2,\"now_ms\":5,\"synced\":7}");
+        assert_eq!(decode::<MetaCommand>(&bytes).unwrap(), command);
+        for (command, json) in [
+            (MetaCommand::CancelChange { shard: 7, rest_until_ms: None }, r#"{"kind":"cancel_change","shard":7}"#),
+            (MetaCommand::DeleteWorkspace { id: "w".into(), token: None }, r#"{"kind":"delete_workspace","id":"w"}"#),
+            (
+                MetaCommand::DeleteWorkspace { id: "w".into(), token: Some(("t".into(), 9)) },
+                r#"{"kind":"delete_workspace","id":"w","token":["t",9]}"#,
+            ),
+            (MetaCommand::CancelChange { shard: 7, rest_until_ms: Some(9) }, r#"{"kind":"cancel_change","shard":7,"rest_until_ms":9}"#),
+            (
+                MetaCommand::ReportDisk { store_id: 2, disk: DiskReport { free_bytes: 3, reserve_bytes: 4 }, now_ms: 5 },
+                r#"{"kind":"report_disk","store_id":2,"disk":{"free_bytes":3,"reserve_bytes":4},"now_ms":5}"#,
+            ),
+        ] {
+            assert_eq!(encode(&command)[1..], *json.as_bytes());
+            assert_eq!(decode::<MetaCommand>(&encode(&command)).unwrap(), command);
+        }
+        assert!(matches!(decode::<MetaCommand>(b"\x02{\"kind\":\"from_the_future\"}"), Err(DecodeError::Json(_))));
+        assert!(matches!(decode::<MetaCommand>(b"\x01{}"), Err(DecodeError::Version(Some(1)))));
+    }
+}

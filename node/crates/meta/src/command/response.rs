@@ -1,0 +1,83 @@
+//! What the meta group answers to a command.
+
+use crate::audit::Entry;
+use crate::state::{ReplicaChange, StoreRecord, WorkspaceRecord};
+use crate::usage::Taken;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What the meta group answers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum MetaResponse {
+    /// Done, nothing more to say.
+    Done,
+    /// A blank or membership entry.
+    None,
+    /// What everything so far has led to.
+    Revision {
+        /// The state's revision.
+        revision: u64,
+    },
+    /// The change as it now is.
+    Change {
+        /// What was begun or cancelled.
+        change: ReplicaChange,
+    },
+    /// The store as it is now known.
+    Store {
+        /// The record.
+        store: StoreRecord,
+    },
+    /// The workspace as it now is.
+    Workspace {
+        /// The record.
+        workspace: Box<WorkspaceRecord>,
+    },
+    /// Nothing changed: the named thing does not exist.
+    NotFound {
+        /// What was named.
+        id: String,
+    },
+    /// Who may do what is as asked for.
+    Access {
+        /// Whether it was not before.
+        outcome: auth::directory::Outcome,
+    },
+    /// Nothing changed of who may do what.
+    AccessRefused {
+        /// Why.
+        fact: auth::directory::Fact,
+    },
+    /// Records of the audit log.
+    AuditRecords {
+        /// Those that were asked for, in their order.
+        entries: Vec<Entry>,
+    },
+    /// What the meta group knows of samples that no shard knows of, by workspace.
+    Usage {
+        /// The sums.
+        taken: BTreeMap<String, Taken>,
+    },
+    /// Nothing changed: the workspace has no such thing.
+    Missing {
+        /// Which workspace.
+        id: String,
+        /// What it has not.
+        what: String,
+    },
+    /// Nothing changed: there is no room.
+    Full {
+        /// What was named.
+        id: String,
+        /// What is full.
+        reason: String,
+    },
+    /// Nothing changed: the command does not fit the state.
+    Conflict {
+        /// What was named.
+        id: String,
+        /// Why.
+        reason: String,
+    },
+}

@@ -1,0 +1,71 @@
+//! The meta group: the one replicated record of stores, workspaces, generations and placement.
+//!
+//! This crate does no I/O. `storage::meta_machine` binds it to the group's log and checkpoints, and `cluster::view` publishes its state.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`command`], [`state`], [`apply`] | the commands, the state, and the pure function from one state to the next |
+//! | [`placement`], [`disk`] | where replicas are, and the free space of stores |
+//! | [`service`], [`quotas`], [`keys`] | the settings, limits and data keys of workspaces |
+//! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
+//! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
+
+pub mod apply;
+pub mod audit;
+pub mod command;
+pub mod disk;
+pub mod ingest;
+pub mod keys;
+pub mod placement;
+pub mod quotas;
+pub mod relabel;
+pub mod service;
+pub mod state;
+#[cfg(any(test, feature = "test-util"))]
+pub mod testing;
+pub mod usage;
+
+pub use command::{MetaCommand, MetaResponse};
+pub use state::MetaState;
+
+/// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
+/// written only once the cluster's own level, that of its oldest binary, has reached it.
+pub const LEVEL: u32 = LEVEL_WRITE_RULES_V2;
+
+/// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
+pub const LEVEL_SYNCED: u32 = 2;
+
+/// From this level on, deletes and relabel rules may hold regular expressions of more than 4 KiB, and relabel rules may exceed 64 KiB.
+pub const LEVEL_LONG_PATTERNS: u32 = 8;
+
+/// The level from which on workspaces have what [`service`] describes.
+pub const LEVEL_SERVICE: u32 = 2;
+
+/// The level from which on the meta group knows how much room the disks of stores have, bounds the changes of replicas that anybody asks for, and
+/// lets shards rest after one was cancelled.
+pub const LEVEL_ROOM: u32 = 3;
+
+/// The level from which on shards know pairs of senders, and workspaces quotas and rules of ingestion.
+pub const LEVEL_QUOTAS: u32 = 3;
+
+/// The level from which on a workspace has several data keys, wrapped by a provider of its own.
+pub const LEVEL_KEYS: u32 = 4;
+
+/// The level from which on shards count active series and refuse those beyond a limit, workspaces have an ingestion rate, and the meta group
+/// keeps what they took.
+pub const LEVEL_USAGE: u32 = 4;
+
+/// The level from which on workspaces have a rate of queries.
+pub const LEVEL_QUERY_RATE: u32 = 5;
+
+/// The level from which on the meta group knows which stores are silent, and places new shards elsewhere.
+pub const LEVEL_SILENT: u32 = 6;
+
+/// The level from which on time is confirmed by the stores that vote in a group, and no longer by all that are listed.
+pub const LEVEL_VOTERS: u32 = 7;
+
+/// The level from which on shards switch to `tsdb::entry::RulesVersion::V2`, and a workspace's late window and HA failover timeout can be set.
+pub const LEVEL_WRITE_RULES_V2: u32 = 8;
+
+/// The level from which the meta group records since when each store has been unreachable.
+pub const LEVEL_SILENT_SINCE: u32 = 8;

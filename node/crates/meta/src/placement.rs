@@ -1,0 +1,143 @@
+//! Where replicas go: pure functions of the state.
+
+use super::state::{ShardRecord, MetaState, ReplicaRecord, ReplicaRole, StoreRecord};
+use model::ShardId;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Changes of replicas under way in the whole cluster at most, whoever asked for them: each copies a shard.
+pub const CHANGES_MAX: usize = 4;
+/// Replicas under way to one store at most.
+pub const ARRIVALS_MAX: usize = 2;
+
+/// Replicas per shard for a cluster of so many stores: never 2, because two replicas survive nothing that one does not.
+#[must_use]
+pub fn replication_target(stores: usize) -> usize {
+    if stores >= 3 { 3 } else { 1 }
+}
+
+/// Replicas of the meta group: a large cluster keeps its record through two failures.
+#[must_use]
+pub fn meta_replication_target(stores: usize) -> usize {
+    if stores >= 5 { 5 } else { replication_target(stores) }
+}
+
+/// Stores that are not being drained, whether they answer or not: a silent store is replaced, not done without.
+#[must_use]
+pub fn kept_stores(state: &MetaState) -> usize {
+    state.stores.values().filter(|s| !s.is_draining).count()
+}
+
+/// Whether another store has come to where this one was: its disk was lost, and it never answers again.
+#[must_use]
+pub fn is_replaced(state: &MetaState, store: &StoreRecord) -> bool {
+    let has_its_place = |new: &StoreRecord| new.store_id > store.store_id && new.report.rpc_address == store.report.rpc_address;
+    state.stores.values().any(has_its_place)
+}
+
+/// Replicas on `store`, of the meta group too.
+#[must_use]
+pub fn held(state: &MetaState, store: u64) -> usize {
+    state.records().flat_map(|s| &s.replicas).filter(|r| r.store == store).count()
+}
+
+/// Replicas under way to each store.
+#[must_use]
+pub fn arriving(state: &MetaState) -> BTreeMap<u64, usize> {
+    let mut arriving = BTreeMap::new();
+    for change in state.changes.values() {
+        let replicas = state.record(ShardId(change.shard)).map_or(&[][..], |record| &record.replicas);
+        for replica in replicas.iter().filter(|r| change.add.contains(&r.replica)) {
+            *arriving.entry(replica.store).or_default() += 1;
+        }
+    }
+    arriving
+}
+
+/// Shards that each store is the preferred leader of.
+#[must_use]
+pub fn led(state: &MetaState) -> BTreeMap<u64, usize> {
+    let mut led = BTreeMap::new();
+    for leader in state.shards.values().filter_map(|s| s.replicas.first()) {
+        *led.entry(leader.store).or_default() += 1;
+    }
+    led
+}
+
+/// Stores that take replicas of new shards: those that are kept and answer. Where these are too few for one shard, silent ones fill up, the
+/// fullest first: an empty one has been replaced.
+fn takers(state: &MetaState) -> Vec<&StoreRecord> {
+    let kept = state.stores.values().filter(|store| !store.is_draining);
+    let (mut silent, mut takers): (Vec<_>, Vec<_>) = kept.partition(|store| state.silent.contains(&store.store_id));
+    silent.sort_by_key(|store| Reverse(held(state, store.store_id)));
+    silent.truncate(replication_target(kept_stores(state)).saturating_sub(takers.len()));
+    takers.extend(silent);
+    takers
+}
+
+/// Replicas that the stores can still take, the meta group's own replica on each set aside.
+#[must_use]
+pub fn room(state: &MetaState) -> usize {
+    let held = state.shards.values().map(|s| s.replicas.len()).sum::<usize>();
+    takers(state).iter().map(|store| (store.report.groups_max as usize).saturating_sub(1)).sum::<usize>().saturating_sub(held)
+}
+
+/// Chooses stores for one new shard: those with room on their disks first, then zones not yet used, then the least loaded store, then the lowest id.
+/// The first store chosen is the preferred leader and is the one that answers and leads least. O(stores log stores).
+#[must_use]
+pub fn choose_stores(state: &MetaState, replicas: usize) -> Vec<u64> {
+    let candidates: BTreeSet<u64> = takers(state).iter().map(|s| s.store_id).collect();
+    let mut chosen = choose_more(state, &candidates, &[], replicas);
+    let led = led(state);
+    let count = |store: u64| led.get(&store).copied().unwrap_or(0);
+    if let Some(leader) = (0..chosen.len()).min_by_key(|i| (state.silent.contains(&chosen[*i]), count(chosen[*i]), chosen[*i])) {
+        chosen.swap(0, leader);
+    }
+    chosen
+}
+
+/// Chooses up to `count` of `candidates` to hold replicas beside those of `beside`, by the same rules; fewer if there are no more.
+#[must_use]
+pub fn choose_more(state: &MetaState, candidates: &BTreeSet<u64>, beside: &[u64], count: usize) -> Vec<u64> {
+    let mut held: BTreeMap<u64, usize> = BTreeMap::new();
+    for replica in state.shards.values().flat_map(|s| &s.replicas) {
+        *held.entry(replica.store).or_default() += 1;
+    }
+    let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
+    for store in beside.iter().filter_map(|id| state.stores.get(id)) {
+        *zones.entry(&store.report.zone).or_default() += 1;
+    }
+    let mut left: Vec<&StoreRecord> = candidates.iter().filter(|id| !beside.contains(id)).filter_map(|id| state.stores.get(id)).collect();
+    let mut chosen: Vec<u64> = Vec::new();
+    while chosen.len() < count {
+        let load = |s: &StoreRecord| held.get(&s.store_id).copied().unwrap_or(0);
+        let shares = |s: &StoreRecord| zones.get(s.report.zone.as_str()).copied().unwrap_or(0);
+        let is_short = |s: &StoreRecord| s.disk.is_some_and(|disk| disk.is_short());
+        let best = left.iter().enumerate().min_by_key(|(_, s)| (is_short(s), shares(s), load(s), s.store_id));
+        let Some((i, _)) = best else { break };
+        let store = left.remove(i);
+        *zones.entry(&store.report.zone).or_default() += 1;
+        chosen.push(store.store_id);
+    }
+    chosen
+}
+
+/// Gives ids to new replicas.
+pub fn allocate_replicas(state: &mut MetaState, stores: &[u64]) -> Vec<ReplicaRecord> {
+    stores
+        .iter()
+        .map(|store| {
+            let replica = state.next_replica;
+            state.next_replica += 1;
+            ReplicaRecord { replica, store: *store, role: ReplicaRole::Voter, is_lost: false }
+        })
+        .collect()
+}
+
+/// Replicas that a shard should have. A lost disk counts only until its node has another, or the meta group could want more replicas than there
+/// can be.
+#[must_use]
+pub fn target_of(state: &MetaState, record: &ShardRecord) -> usize {
+    let stores = state.stores.values().filter(|store| !store.is_draining && !is_replaced(state, store)).count();
+    if record.shard == ShardId::META.0 { meta_replication_target(stores) } else { replication_target(stores) }
+}

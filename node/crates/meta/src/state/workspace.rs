@@ -1,0 +1,151 @@
+//! What the meta group knows of a workspace: its shard map, its limits, and what its users set.
+
+use crate::keys::KeyHistory;
+use crate::quotas::Quotas;
+use crate::service::ServiceRecord;
+use crate::usage::Taken;
+use model::ShardId;
+use model::generation::{Generation, GenerationError, GenerationList};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A workspace.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WorkspaceRecord {
+    /// `default`, `system` or `ws-<uuid>`.
+    pub id: String,
+    /// Free text, for people.
+    pub alias: Option<String>,
+    /// When it was created.
+    pub created_ms: i64,
+    /// Key of the placement hash and of series identities.
+    pub placement_key: u64,
+    /// Newest data key under which all replicas seal its values, wrapped by the key that `service.kms_key_arn` names or by that of the key file;
+    /// none if the cluster does not encrypt.
+    pub wrapped_key: Option<String>,
+    /// The shard map, ordered by `from_ms`: what is decided of it.
+    pub generations: Vec<GenerationRecord>,
+    /// The generation that is to come, until it is decided.
+    pub pending: Option<PendingGeneration>,
+    /// All revisions of the map up to this one are decided: what stands in `generations` holds, everything else was aborted.
+    pub decided_rev: u64,
+    /// Limits in force.
+    pub limits: Limits,
+    /// Names and values given by the user.
+    pub tags: BTreeMap<String, String>,
+    /// What else its users set.
+    #[serde(default, skip_serializing_if = "ServiceRecord::is_empty")]
+    pub service: ServiceRecord,
+    /// What it may take.
+    #[serde(default, skip_serializing_if = "Quotas::is_empty")]
+    pub quotas: Quotas,
+    /// Its data keys before the newest.
+    #[serde(default, skip_serializing_if = "KeyHistory::is_empty")]
+    pub keys: KeyHistory,
+    /// What shards took that were given up with their generations.
+    #[serde(default, skip_serializing_if = "Taken::is_empty")]
+    pub retired: Taken,
+}
+
+/// One generation of a shard map.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GenerationRecord {
+    /// Its number, from 1.
+    pub generation: u64,
+    /// Revision of the map in which it came.
+    pub rev: u64,
+    /// First millisecond it covers.
+    pub from_ms: i64,
+    /// Its shards, in jump-hash order.
+    pub shards: Vec<u64>,
+}
+
+/// A generation that waits until every shard has stopped taking what it puts elsewhere (`invariants.md` C8).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PendingGeneration {
+    /// What holds once it is decided.
+    pub generation: GenerationRecord,
+    /// Cluster time at which it is given up.
+    pub decide_by_ms: i64,
+    /// The shards that have stopped, of those in the newest generation.
+    pub accepted: BTreeSet<u64>,
+    /// Why.
+    pub reason: ScaleReason,
+    /// Cluster time of its beginning.
+    pub began_ms: i64,
+}
+
+/// Why a workspace gets more or fewer shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ScaleReason {
+    /// An operator asked for it.
+    Asked,
+    /// Its shards take more, or much less, than they are for.
+    Load,
+}
+
+/// A workspace's limits, enforced by its shards.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Limits {
+    /// Grows with each change.
+    pub version: u64,
+    /// How far behind a series' newest sample a write may be.
+    pub out_of_order_window_ms: i64,
+    /// How far behind cluster time a series' newest sample may be.
+    pub late_window_ms: i64,
+    /// Age after which samples are deleted.
+    pub retention_ms: i64,
+    /// Exemplars that each shard keeps.
+    pub exemplars_max: u32,
+}
+
+impl WorkspaceRecord {
+    /// The shard map in the form that routing uses.
+    ///
+    /// # Errors
+    /// The record is no shard map: a broken invariant of the meta group.
+    pub fn generation_list(&self) -> Result<GenerationList, GenerationError> {
+        GenerationList::new(self.generations.iter().map(Generation::from).collect())
+    }
+
+    /// What `shard` is told first: the decided map, and the generation that it is opened for.
+    #[must_use]
+    pub fn first_map(&self, shard: u64) -> Vec<Generation> {
+        let pending = self.pending.iter().map(|pending| &pending.generation).filter(|pending| pending.shards.contains(&shard));
+        self.generations.iter().chain(pending).map(Generation::from).collect()
+    }
+
+    /// The shards of all decided generations.
+    #[must_use]
+    pub fn all_shards(&self) -> BTreeSet<u64> {
+        self.generations.iter().flat_map(|generation| generation.shards.iter().copied()).collect()
+    }
+
+    /// How many generations end at or before a time, and the shards that no other lists.
+    #[must_use]
+    pub fn retiring(&self, before_ms: i64) -> (usize, BTreeSet<u64>) {
+        let over = self.generations.iter().skip(1).take_while(|next| next.from_ms <= before_ms).count();
+        let pending = self.pending.iter().map(|pending| &pending.generation);
+        let kept: BTreeSet<u64> = self.generations.iter().skip(over).chain(pending).flat_map(|g| g.shards.iter().copied()).collect();
+        let retired = self.generations.iter().take(over).flat_map(|g| g.shards.iter().copied());
+        (over, retired.filter(|shard| !kept.contains(shard)).collect())
+    }
+
+    /// The shards of the newest decided generation: those that take samples now.
+    #[must_use]
+    pub fn current_shards(&self) -> &[u64] {
+        self.generations.last().map_or(&[], |newest| &newest.shards)
+    }
+}
+
+impl From<&GenerationRecord> for Generation {
+    fn from(record: &GenerationRecord) -> Self {
+        let GenerationRecord { generation, rev, from_ms, shards } = record;
+        Self { generation: *generation, rev: *rev, from_ms: *from_ms, shards: shards.iter().copied().map(ShardId).collect() }
+    }
+}

@@ -1,0 +1,186 @@
+//! What a request reads: one workspace, or several together.
+//!
+//! Of several every series has the label `__workspace__`, as if it were stored. Conditions on it choose workspaces and reach no shard; the
+//! label is set where the series are read, so that shards compute their shares of such a query as of any other.
+
+use crate::QueryHandle;
+use base::scope::Scope;
+use cluster::view::Workspace;
+use futures::future::try_join_all;
+use meta::quotas::Quotas;
+use model::labels::LabelsBuilder;
+use model::{Labels, Matcher};
+use promql::Fragment;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use storage::read::fragment_service::{Found, ReadError, ReadSpec};
+use storage::read::scatter::scatter;
+use tokio::time::Instant;
+
+/// The label that tells the workspaces of a request apart. No sample is taken that has it.
+pub const WORKSPACE_LABEL: &str = "__workspace__";
+
+/// One workspace of a request.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// The workspace.
+    pub workspace: Arc<Workspace>,
+    /// Its series that may be read.
+    reads: Scope,
+    /// Whether its series carry its id.
+    is_labelled: bool,
+}
+
+/// The workspaces of a request, in the order of their ids.
+#[derive(Clone, Debug)]
+pub struct Federation(Vec<Member>);
+
+impl Federation {
+    /// Takes workspaces with what may be read of them.
+    #[must_use]
+    pub fn new(workspaces: Vec<(Arc<Workspace>, Scope)>) -> Self {
+        let is_labelled = workspaces.len() > 1;
+        Self(workspaces.into_iter().map(|(workspace, reads)| Member { workspace, reads, is_labelled }).collect())
+    }
+
+    /// All of them.
+    #[must_use]
+    pub fn members(&self) -> &[Member] {
+        &self.0
+    }
+
+    /// The only one; none if there are several.
+    #[must_use]
+    pub fn only(&self) -> Option<&Member> {
+        if let [only] = &*self.0 { Some(only) } else { None }
+    }
+
+    /// The ids, as a request names them: `a|b`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.0.iter().map(Member::id).collect::<Vec<_>>().join("|")
+    }
+
+    /// A limit that the workspaces have; of several the least.
+    #[must_use]
+    pub fn least(&self, limit: impl Fn(&Quotas) -> Option<u64>) -> Option<u64> {
+        self.0.iter().filter_map(|member| limit(&member.workspace.record.quotas)).min()
+    }
+
+    /// Reads `spec`, whose matchers are as they were asked for, from every workspace in which they can find something. Tells what each
+    /// found, without the label of several.
+    ///
+    /// # Errors
+    /// As [`scatter`]; the first error of any workspace.
+    pub async fn read(
+        &self,
+        node: &QueryHandle,
+        spec: &ReadSpec,
+        deadline: Instant,
+        cancelled: &Arc<AtomicBool>,
+    ) -> Result<Vec<(&Member, Vec<Found>)>, ReadError> {
+        let mut reads = Vec::with_capacity(self.0.len());
+        for member in &self.0 {
+            let Some(matcher_sets) = member.selectors(&spec.matcher_sets) else { continue };
+            let spec = ReadSpec { matcher_sets, ..spec.clone() };
+            reads.push(async move { Ok((member, scatter(node, &member.workspace.record, spec, deadline, cancelled).await?)) });
+        }
+        try_join_all(reads).await
+    }
+}
+
+impl Member {
+    /// Its id.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.workspace.record.id
+    }
+
+    /// The same with a newer record.
+    #[must_use]
+    pub fn renewed(&self, workspace: Arc<Workspace>) -> Self {
+        Self { workspace, ..self.clone() }
+    }
+
+    /// What is asked of its shards for series that any of `selectors` selects, no selector selecting all; none if there can be no such series.
+    #[must_use]
+    pub fn selectors(&self, selectors: &[Vec<Matcher>]) -> Option<Vec<Vec<Matcher>>> {
+        if !self.is_labelled {
+            return Some(self.reads.cut(selectors.to_vec()));
+        }
+        let left: Vec<_> = selectors.iter().filter_map(|selector| Matcher::given(selector, WORKSPACE_LABEL, self.id())).collect();
+        (selectors.is_empty() || !left.is_empty()).then(|| self.reads.cut(left))
+    }
+
+    /// What its shards compute for a query; none if they have nothing that it selects.
+    #[must_use]
+    pub fn fragment(&self, fragment: &Fragment) -> Option<Fragment> {
+        let within = fragment.within(self.reads.sets());
+        if self.is_labelled { within.labelled(WORKSPACE_LABEL, self.id()) } else { Some(within) }
+    }
+
+    /// The labels of one of its series as they are shown.
+    #[must_use]
+    pub fn labels(&self, stored: Labels) -> Labels {
+        if !self.is_labelled {
+            return stored;
+        }
+        let mut labels = LabelsBuilder::from_labels(&stored);
+        labels.set(WORKSPACE_LABEL, self.id());
+        labels.build()
+    }
+
+    /// Series that may be read.
+    #[must_use]
+    pub fn reads(&self) -> &Scope {
+        &self.reads
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use auth::policy::{LabelScope, MatcherSet};
+    use meta::MetaState;
+    use meta::testing::{register, workspace};
+    use model::MatchOp;
+
+    fn federation(scopes: &[(&str, Scope)]) -> Federation {
+        let mut state = MetaState::default();
+        register(&mut state, 1, "");
+        let of = |(id, reads): &(&str, Scope)| {
+            workspace(&mut state, id, 1);
+            let record = state.workspaces[*id].clone();
+            (Arc::new(Workspace { generations: record.generation_list(), record, relabel: Arc::default() }), reads.clone())
+        };
+        Federation::new(scopes.iter().map(of).collect())
+    }
+
+    fn shown(sets: Option<Vec<Vec<Matcher>>>) -> Option<Vec<String>> {
+        sets.map(|sets| sets.iter().map(|set| set.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")).collect())
+    }
+
+    #[test]
+    fn conditions_on_the_workspace_choose_workspaces_and_each_keeps_its_own_scope() {
+        let part = Scope::from(&LabelScope::AnyOf(vec![MatcherSet::parse("{team=\"x\"}").unwrap()]));
+        let both = federation(&[("a", Scope::default()), ("b", part.clone())]);
+        assert_eq!((both.name().as_str(), both.only().is_none()), ("a|b", true));
+        let asked = |selectors: &[Vec<Matcher>]| both.members().iter().map(|member| shown(member.selectors(selectors))).collect::<Vec<_>>();
+        let some = |sets: &[&str]| Some(sets.iter().map(|set| (*set).to_owned()).collect::<Vec<_>>());
+        let job = Matcher::equal("job", "j");
+        assert_eq!(asked(&[]), [some(&[]), some(&["team=\"x\""])]);
+        assert_eq!(asked(&[vec![job.clone()]]), [some(&["job=\"j\""]), some(&["job=\"j\",team=\"x\""])]);
+        let of_b = Matcher::equal(WORKSPACE_LABEL, "b");
+        assert_eq!(asked(&[vec![of_b.clone(), job.clone()]]), [None, some(&["job=\"j\",team=\"x\""])]);
+        assert_eq!(asked(&[vec![of_b.clone()]]), [None, some(&["team=\"x\""])]);
+        let not_b = Matcher::new(WORKSPACE_LABEL, MatchOp::NotEqual, "b").unwrap();
+        assert_eq!(asked(&[vec![not_b], vec![of_b.clone(), job]]), [some(&[""]), some(&["job=\"j\",team=\"x\""])]);
+
+        let stored = Labels::from_pairs([("job", "j")]);
+        assert_eq!(both.members()[1].labels(stored.clone()).get(WORKSPACE_LABEL), Some("b"));
+        let alone = federation(&[("b", part)]);
+        let only = alone.only().unwrap();
+        assert_eq!(only.labels(stored.clone()), stored);
+        assert_eq!(shown(only.selectors(&[vec![of_b]])), some(&["__workspace__=\"b\",team=\"x\""]), "one workspace has no such label");
+    }
+}

@@ -1,0 +1,90 @@
+//! The handle that the functions of this crate take.
+
+use crate::active::ActiveQueries;
+use crate::admit::QuerySlots;
+use crate::cache::ResultCache;
+use crate::log::QueryLog;
+use crate::pace::Pace;
+use limits::LimitsHandle;
+use model::regex::RegexCache;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+#[derive(Debug)]
+pub struct QueryHandle {
+    limits: Arc<LimitsHandle>,
+    slots: QuerySlots,
+    pace: Pace,
+    active: ActiveQueries,
+    query_log: QueryLog,
+    results: ResultCache,
+    patterns: RegexCache,
+}
+
+impl QueryHandle {
+    /// Creates the layer. Starts no task.
+    #[must_use]
+    pub fn new(limits: Arc<LimitsHandle>) -> Self {
+        let config = &limits.config().query;
+        Self {
+            slots: QuerySlots::new(config.max_concurrency),
+            pace: Pace::default(),
+            active: ActiveQueries::default(),
+            query_log: QueryLog::default(),
+            results: ResultCache::new(limits.shares().results, config.cache_min_time),
+            patterns: RegexCache::default(),
+            limits,
+        }
+    }
+
+    /// The limits layer.
+    #[must_use]
+    pub fn limits(&self) -> &Arc<LimitsHandle> {
+        &self.limits
+    }
+
+    /// Places for queries.
+    #[must_use]
+    pub fn slots(&self) -> &QuerySlots {
+        &self.slots
+    }
+
+    /// How long places of workspaces rest that ask for more than they may.
+    #[must_use]
+    pub fn pace(&self) -> &Pace {
+        &self.pace
+    }
+
+    /// Queries that wait or run.
+    #[must_use]
+    pub fn active(&self) -> &ActiveQueries {
+        &self.active
+    }
+
+    /// Expensive queries that are yet to be logged.
+    #[must_use]
+    pub fn query_log(&self) -> &QueryLog {
+        &self.query_log
+    }
+
+    /// Results of range queries.
+    #[must_use]
+    pub fn results(&self) -> &ResultCache {
+        &self.results
+    }
+
+    /// Compiled patterns of queries.
+    #[must_use]
+    pub fn patterns(&self) -> &RegexCache {
+        &self.patterns
+    }
+}
+
+impl Deref for QueryHandle {
+    type Target = LimitsHandle;
+
+    fn deref(&self) -> &LimitsHandle {
+        &self.limits
+    }
+}

@@ -1,0 +1,53 @@
+//! Problems that nodes report to each other in ping replies, and the warnings that the cluster status shows for them.
+
+use crate::StorageHandle;
+use base::config::{Config, TlsMode};
+use meta::MetaState;
+use proto::node::Conditions;
+
+const UNPROTECTED_RPC: &str =
+    "the RPC port accepts connections without TLS on a non-loopback address, which bypasses access control; set --rpc.tls=required";
+
+/// Returns this node's conditions; `None` if it has nothing to report.
+#[must_use]
+pub fn own(node: &StorageHandle) -> Option<Conditions> {
+    let conditions = Conditions {
+        is_rpc_unprotected: is_rpc_unprotected(node.config()),
+        missing_keys: node.keys().missing(),
+        failed_key_probes: u32::try_from(node.keys().failed_probes()).unwrap_or(u32::MAX),
+    };
+    Some(conditions).filter(|conditions| *conditions != Conditions::default())
+}
+
+/// Logs the warnings that follow from the configuration alone.
+pub fn log_at_start(config: &Config) {
+    if is_rpc_unprotected(config) {
+        tracing::warn!(address = %config.rpc.listen_address, "{UNPROTECTED_RPC}");
+    }
+}
+
+/// Returns one line for each condition of each node of the cluster.
+#[must_use]
+pub fn warnings(node: &StorageHandle, meta: &MetaState) -> Vec<String> {
+    let mut all = node.conditions().all();
+    all.extend(own(node).map(|conditions| (node.store_id(), conditions)));
+    let mut lines = Vec::new();
+    for (store, conditions) in all {
+        let Some(record) = meta.stores.get(&store.0) else { continue };
+        let mut warn = |text: &str| lines.push(format!("node {}: {text}", record.report.name));
+        if conditions.is_rpc_unprotected {
+            warn(UNPROTECTED_RPC);
+        }
+        if !conditions.missing_keys.is_empty() {
+            warn(&format!("cannot get the keys of these workspaces: {}", conditions.missing_keys.join(", ")));
+        }
+        if conditions.failed_key_probes > 0 {
+            warn(&format!("the key probe fails for {} workspace(s); do not restart the node, see its log", conditions.failed_key_probes));
+        }
+    }
+    lines
+}
+
+fn is_rpc_unprotected(config: &Config) -> bool {
+    config.auth.is_on && config.rpc.tls.mode != TlsMode::Required && !config.rpc.listen_address.is_loopback()
+}

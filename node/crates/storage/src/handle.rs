@@ -1,0 +1,140 @@
+//! The handle that the functions of this crate take.
+
+use crate::horizon::Horizon;
+use crate::keys::NodeKeys;
+use crate::leaders::LeaderHints;
+use crate::meta_machine::MetaMachine;
+use crate::shard::{LocalShard, ShardRegistry};
+use base::memory::HeadRoom;
+use cluster::ClusterHandle;
+use model::ShardId;
+use parking_lot::Mutex;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// What a [`StorageHandle`] is made from.
+#[derive(Debug)]
+pub struct StorageParts {
+    /// Keys of what it stores.
+    pub keys: NodeKeys,
+    /// The database of all shards.
+    pub db: tsdb::db::Db,
+    /// Which replicas this store may have held and forgotten.
+    pub horizon: Horizon,
+}
+
+/// The state of this layer, and the layers below it. Dereferences to [`ClusterHandle`].
+#[derive(Debug)]
+pub struct StorageHandle {
+    cluster: Arc<ClusterHandle>,
+    keys: NodeKeys,
+    db: tsdb::db::Db,
+    shards: ShardRegistry,
+    leaders: LeaderHints,
+    horizon: Horizon,
+    meta_machine: Mutex<Option<Arc<MetaMachine>>>,
+    head_room: Arc<HeadRoom>,
+    rewriting: tokio::sync::Mutex<()>,
+    idle: AtomicBool,
+}
+
+impl StorageHandle {
+    /// Creates the layer. Starts no task.
+    #[must_use]
+    pub fn new(cluster: Arc<ClusterHandle>, StorageParts { keys, db, horizon }: StorageParts) -> Self {
+        Self {
+            cluster,
+            keys,
+            db,
+            horizon,
+            shards: ShardRegistry::default(),
+            leaders: LeaderHints::default(),
+            meta_machine: Mutex::default(),
+            head_room: Arc::default(),
+            rewriting: tokio::sync::Mutex::default(),
+            idle: AtomicBool::new(false),
+        }
+    }
+
+    /// The cluster layer.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<ClusterHandle> {
+        &self.cluster
+    }
+
+    /// Keys of what it stores.
+    #[must_use]
+    pub fn keys(&self) -> &NodeKeys {
+        &self.keys
+    }
+
+    /// The database of all shards.
+    #[must_use]
+    pub fn db(&self) -> &tsdb::db::Db {
+        &self.db
+    }
+
+    /// Open replicas.
+    #[must_use]
+    pub fn shards(&self) -> &ShardRegistry {
+        &self.shards
+    }
+
+    /// Who led which shard.
+    #[must_use]
+    pub fn leaders(&self) -> &LeaderHints {
+        &self.leaders
+    }
+
+    /// Which replicas this store may have held and forgotten.
+    #[must_use]
+    pub fn horizon(&self) -> &Horizon {
+        &self.horizon
+    }
+
+    /// This node's replica of the meta group, if it has one.
+    #[must_use]
+    pub fn meta_machine(&self) -> &Mutex<Option<Arc<MetaMachine>>> {
+        &self.meta_machine
+    }
+
+    /// What new series may take; nothing while the heads fill their share although a checkpoint has freed what it could.
+    #[must_use]
+    pub fn head_room(&self) -> &Arc<HeadRoom> {
+        &self.head_room
+    }
+
+    /// Held by what rewrites parts: one at a time on a node.
+    #[must_use]
+    pub fn rewriting(&self) -> &tokio::sync::Mutex<()> {
+        &self.rewriting
+    }
+
+    /// Set while the process takes a small share of a core: the time to do what can wait.
+    #[must_use]
+    pub fn idle(&self) -> &AtomicBool {
+        &self.idle
+    }
+
+    /// The own replica of a shard that answers reads in time: on a full disk one that does not lead takes nothing in any more.
+    #[must_use]
+    pub fn answering(&self, shard: ShardId) -> Option<Arc<LocalShard>> {
+        let is_behind = |local: &LocalShard| self.disk_state().reserve_spent.load(Ordering::Relaxed) && !local.group.status().is_leader;
+        self.shards.serving(shard).filter(|local| !is_behind(local))
+    }
+
+    /// Whether the process has time for what can wait.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.idle.load(Ordering::Relaxed)
+    }
+}
+
+impl Deref for StorageHandle {
+    type Target = ClusterHandle;
+
+    fn deref(&self) -> &ClusterHandle {
+        &self.cluster
+    }
+}

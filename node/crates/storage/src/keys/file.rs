@@ -1,0 +1,90 @@
+//! `keys.json`: the wrapped keys of boots.
+
+use super::KeysError;
+use model::StoreId;
+use model::seal::KeyProvider;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+pub(super) const FILE: &str = "keys.json";
+const VERSION: u32 = 1;
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Stored {
+    version: u32,
+    key_id: String,
+    pub(super) boots: Vec<Boot>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Boot {
+    /// Random number of 64 bits, hexadecimal.
+    pub(super) boot: String,
+    pub(super) wrapped: String,
+}
+
+impl Boot {
+    pub(super) fn number(&self) -> Option<u64> {
+        u64::from_str_radix(&self.boot, 16).ok()
+    }
+}
+
+/// The provider and what the directory has; nothing for a directory without encryption.
+pub(super) fn open_provider(data: &Path, key_file: Option<&Path>) -> Result<Option<(KeyProvider, Stored)>, KeysError> {
+    let stored = read(data)?;
+    let Some(path) = key_file else {
+        return if stored.is_some() { Err(KeysError::KeyFileMissing) } else { Ok(None) };
+    };
+    let text = base::config::read_text(path).map_err(|source| KeysError::Io { path: path.to_owned(), source })?;
+    let provider = KeyProvider::from_text(&text).map_err(|source| KeysError::KeyFile { path: path.to_owned(), source })?;
+    let stored = match stored {
+        Some(stored) => stored,
+        None if data.join("raftdb").exists() || data.join("chunkdb").exists() => return Err(KeysError::NotEncrypted),
+        None => Stored { version: VERSION, key_id: provider.id(), boots: Vec::new() },
+    };
+    if stored.key_id != provider.id() {
+        return Err(KeysError::WrongKey { expected: stored.key_id, found: provider.id() });
+    }
+    Ok(Some((provider, stored)))
+}
+
+pub(super) fn boot_purpose(store: StoreId, boot: u64) -> String {
+    format!("log of store {} boot {boot:016x}", store.0)
+}
+
+pub(super) fn malformed(path: &Path, detail: &str) -> KeysError {
+    KeysError::Malformed { path: path.to_owned(), detail: detail.to_owned() }
+}
+
+pub(super) fn read(data: &Path) -> Result<Option<Stored>, KeysError> {
+    let path = data.join(FILE);
+    let bytes = match fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(source) => return Err(KeysError::Io { path, source }),
+    };
+    let stored: Stored = serde_json::from_slice(&bytes).map_err(|error| malformed(&path, &error.to_string()))?;
+    if stored.version != VERSION {
+        return Err(malformed(&path, &format!("unknown version {}", stored.version)));
+    }
+    Ok(Some(stored))
+}
+
+/// Replaces the file; durable when this returns.
+pub(super) fn write(data: &Path, stored: &Stored) -> Result<(), KeysError> {
+    let path = data.join(FILE);
+    let replace = || -> io::Result<()> {
+        let temporary = data.join(format!("{FILE}.new"));
+        let mut file = File::create(&temporary)?;
+        serde_json::to_writer_pretty(&mut file, stored)?;
+        file.write_all(b"\n")?;
+        file.sync_all()?;
+        fs::rename(&temporary, &path)?;
+        File::open(data)?.sync_all()
+    };
+    replace().map_err(|source| KeysError::Io { path: path.clone(), source })
+}

@@ -1,0 +1,174 @@
+//! AWS KMS: `Encrypt` and `Decrypt`, signed by SigV4. The encryption context names the workspace, so that no wrapped key opens for another.
+
+use super::external::{Asker, KeyArn, ProviderError, read_credentials};
+use auth::sigv4::{Service, Signer, amz_date};
+use auth::{Payload, Secret};
+use axum::http::{Request, Uri};
+use base::client::{ClientError, Trust};
+use base::config::{KmsConfig, KmsCredentials};
+use bytes::Bytes;
+use model::Clock;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub(super) const NAME: &str = "AWS KMS";
+/// Errors about the named key. All others, such as an expired token or a wrong signature, are problems of this node or of KMS.
+pub(super) const KEY_ERRORS: [&str; 9] = [
+    "AccessDeniedException",
+    "DisabledException",
+    "IncorrectKeyException",
+    "InvalidArnException",
+    "InvalidCiphertextException",
+    "InvalidKeyUsageException",
+    "KMSInvalidStateException",
+    "NotFoundException",
+    "ValidationException",
+];
+const PROFILE: &str = "[default]";
+
+#[derive(Debug)]
+pub(super) struct Kms {
+    config: KmsConfig,
+    asker: Asker,
+    clock: Arc<dyn Clock>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Encrypted {
+    ciphertext_blob: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Decrypted {
+    plaintext: String,
+}
+
+/// An access key, its secret, and the token of a temporary one.
+#[derive(Debug, PartialEq, Eq)]
+struct Credentials {
+    access_key_id: String,
+    secret: Secret,
+    token: Option<String>,
+}
+
+impl Kms {
+    pub(super) fn new(config: KmsConfig, clock: Arc<dyn Clock>) -> Result<Self, ClientError> {
+        Ok(Self { config, asker: Asker::new(NAME, &Trust::default())?, clock })
+    }
+
+    /// Takes and gives base64.
+    pub(super) async fn wrap(&self, arn: &KeyArn, workspace: &str, plain: &str) -> Result<String, ProviderError> {
+        let body = json!({"KeyId": arn.text, "Plaintext": plain, "EncryptionContext": {"workspace": workspace}});
+        Ok(self.ask::<Encrypted>(arn, "Encrypt", &body).await?.ciphertext_blob)
+    }
+
+    /// Takes and gives base64.
+    pub(super) async fn unwrap(&self, arn: &KeyArn, workspace: &str, wrapped: &str) -> Result<String, ProviderError> {
+        let body = json!({"KeyId": arn.text, "CiphertextBlob": wrapped, "EncryptionContext": {"workspace": workspace}});
+        Ok(self.ask::<Decrypted>(arn, "Decrypt", &body).await?.plaintext)
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, arn: &KeyArn, action: &str, body: &Value) -> Result<T, ProviderError> {
+        let credentials = self.credentials().await?;
+        let endpoint = self.config.endpoint.clone().unwrap_or_else(|| endpoint_of(arn));
+        self.asker.ask(request(&endpoint, action, body, &arn.region, &credentials, &amz_date(self.clock.now_ms()))?).await
+    }
+
+    async fn credentials(&self) -> Result<Credentials, ProviderError> {
+        match &self.config.credentials {
+            KmsCredentials::Key(access_key, secret_key) => {
+                Ok(Credentials { access_key_id: access_key.clone(), secret: Secret::from(secret_key.expose()), token: None })
+            }
+            KmsCredentials::File(path) => {
+                let missing =
+                    || ProviderError::Credentials { path: path.clone(), reason: format!("no access key in the profile {PROFILE}") };
+                profile(&read_credentials(path).await?).ok_or_else(missing)
+            }
+        }
+    }
+}
+
+/// The endpoint of a key's region.
+fn endpoint_of(arn: &KeyArn) -> String {
+    let country = if arn.partition == "aws-cn" { ".cn" } else { "" };
+    format!("https://kms.{}.amazonaws.com{country}", arn.region)
+}
+
+/// The access key of a credentials file.
+fn profile(text: &str) -> Option<Credentials> {
+    let lines = text.lines().map(str::trim).skip_while(|line| *line != PROFILE).skip(1).take_while(|line| !line.starts_with('['));
+    let settings: Vec<(&str, &str)> =
+        lines.filter_map(|line| line.split_once('=')).map(|(name, value)| (name.trim(), value.trim())).collect();
+    let find = |wanted| settings.iter().find(|(name, value)| *name == wanted && !value.is_empty()).map(|(_, value)| *value);
+    Some(Credentials {
+        access_key_id: find("aws_access_key_id")?.to_owned(),
+        secret: Secret::from(find("aws_secret_access_key")?),
+        token: find("aws_session_token").map(str::to_owned),
+    })
+}
+
+fn request(
+    endpoint: &str,
+    action: &str,
+    body: &Value,
+    region: &str,
+    credentials: &Credentials,
+    date: &str,
+) -> Result<Request<Bytes>, ProviderError> {
+    let failed = |reason: String| ProviderError::Request { provider: NAME, reason };
+    let uri: Uri = format!("{endpoint}/").parse().map_err(|e: axum::http::uri::InvalidUri| failed(e.to_string()))?;
+    let host = uri.authority().map(ToString::to_string).unwrap_or_default();
+    let target = format!("TrentService.{action}");
+    let mut headers = vec![
+        ("content-type", "application/x-amz-json-1.1"),
+        ("host", host.as_str()),
+        ("x-amz-date", date),
+        ("x-amz-target", target.as_str()),
+    ];
+    headers.extend(credentials.token.as_deref().map(|token| ("x-amz-security-token", token)));
+    let body = body.to_string();
+    let signed: Vec<(&str, &[u8])> = headers.iter().map(|(name, value)| (*name, value.as_bytes())).collect();
+    let signer = Signer { access_key_id: &credentials.access_key_id, secret: &credentials.secret, region, service: Service::Kms };
+    let authorization = signer
+        .authorize(&auth::Request {
+            method: "POST",
+            path: uri.path(),
+            query: "",
+            authority: None,
+            headers: &signed,
+            body: Payload::Whole(body.as_bytes()),
+            is_tls: false,
+        })
+        .map_err(|e| failed(e.to_string()))?;
+    let mut request = Request::post(uri.clone()).header("authorization", authorization);
+    for (name, value) in &headers {
+        request = request.header(*name, *value);
+    }
+    request.body(Bytes::from(body)).map_err(|e| failed(e.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_region_has_its_endpoint() {
+        let endpoint = |arn| endpoint_of(&KeyArn::parse(arn).unwrap());
+        assert_eq!(endpoint("arn:aws:kms:eu-west-1:123456789012:key/a"), "https://kms.eu-west-1.amazonaws.com");
+        assert_eq!(endpoint("arn:aws-cn:kms:cn-north-1:123456789012:key/a"), "https://kms.cn-north-1.amazonaws.com.cn");
+    }
+
+    #[test]
+    fn the_default_profile_of_a_credentials_file_counts() {
+        let text = "[other]\naws_access_key_id = X\n\n[default]\naws_access_key_id=AKIA\naws_secret_access_key = a=b/c+d \n# no token\n[last]\naws_session_token = t\n";
+        let found = Credentials { access_key_id: "AKIA".to_owned(), secret: Secret::from("a=b/c+d"), token: None };
+        assert_eq!(profile(text), Some(found));
+        assert_eq!(profile(&text.replace("# no token", "aws_session_token=t")).unwrap().token.as_deref(), Some("t"));
+        assert_eq!(profile("aws_access_key_id=AKIA\naws_secret_access_key=s"), None);
+        assert_eq!(profile("[default]\naws_access_key_id=AKIA\naws_secret_access_key="), None);
+    }
+}

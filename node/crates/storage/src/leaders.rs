@@ -1,0 +1,38 @@
+//! Which node to ask first for a shard.
+
+use crate::StorageHandle;
+use meta::MetaState;
+use model::{ShardId, StoreId};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+
+/// Remembers which store led each shard when last asked.
+#[derive(Debug, Default)]
+pub struct LeaderHints(Mutex<HashMap<ShardId, StoreId>>);
+
+impl LeaderHints {
+    /// The store to ask first: the local replica's knowledge, the last answer, the preferred replica.
+    pub fn leader(&self, node: &StorageHandle, meta: &MetaState, shard: ShardId, attempt: usize) -> Option<StoreId> {
+        if let Some(local) = node.shards().get(shard)
+            && let Some((_, store)) = local.group.status().leader
+        {
+            return Some(store);
+        }
+        if attempt == 0
+            && let Some(store) = self.0.lock().get(&shard)
+        {
+            return Some(*store);
+        }
+        let record = meta.shards.get(&shard.0)?;
+        record.voting_stores().nth(attempt % record.voting_stores().count().max(1))
+    }
+
+    /// Notes an answer.
+    pub fn note(&self, shard: ShardId, leader: Option<StoreId>) {
+        let mut hints = self.0.lock();
+        match leader {
+            Some(store) => hints.insert(shard, store),
+            None => hints.remove(&shard),
+        };
+    }
+}

@@ -1,0 +1,16 @@
+//! The replicas on a node: their state machines, checkpoints, compaction and repair, encryption keys, and reads from shards.
+
+pub mod admin;
+pub mod conditions;
+pub mod databases;
+mod handle;
+pub mod horizon;
+pub mod keys;
+pub mod leaders;
+pub mod meta_machine;
+pub mod metrics;
+pub mod read;
+pub mod reconcile;
+pub mod shard;
+
+pub use handle::{StorageHandle, StorageParts};

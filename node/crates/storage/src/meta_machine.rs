@@ -1,0 +1,292 @@
+//! The meta group's state machine: commands in, state out, checkpoints into the same store that shards use.
+
+use crate::shard::machine::{export, stage, unreadable};
+use bytes::Bytes;
+use cluster::view::MetaView;
+use meta::LEVEL;
+use meta::audit::AuditLog;
+use meta::command::{AuditCommand, DecodeError, MetaCommand, MetaResponse, decode, encode};
+use meta::state::MetaState;
+use meta::usage::{UsageCommand, UsageLog};
+use model::LogPoint;
+use parking_lot::Mutex;
+use raft::{AppliedEntry, Durable, Halt, SnapshotSink, SnapshotSource, StateMachine, StateMachineError};
+use serde::Deserialize;
+use std::sync::Arc;
+use tsdb::error::StoreError;
+use tsdb::store::ShardStore;
+
+const PAGE_BYTES: usize = 256 << 10;
+
+/// The meta group's replica on this node.
+#[derive(Debug)]
+pub struct MetaMachine(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    /// Held while a checkpoint is written: one at a time, in the order of what they hold.
+    writing: Mutex<()>,
+    store: Mutex<ShardStore>,
+    applied: Mutex<Applied>,
+    view: MetaView,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Applied {
+    state: MetaState,
+    audit: AuditLog,
+    usage: UsageLog,
+    point: Option<LogPoint>,
+    membership: Bytes,
+    /// Entries since the checkpoint.
+    pending: u64,
+}
+
+impl Applied {
+    fn apply(&mut self, command: MetaCommand) -> MetaResponse {
+        match command {
+            MetaCommand::Audit { command: AuditCommand::Append { batch } } => {
+                self.audit.append(batch);
+                MetaResponse::Done
+            }
+            MetaCommand::Audit { command: AuditCommand::Read { filter } } => {
+                MetaResponse::AuditRecords { entries: self.audit.read(&filter) }
+            }
+            MetaCommand::Usage { command: UsageCommand::Add { batch } } => {
+                self.usage.add(batch, |workspace| self.state.workspaces.contains_key(workspace));
+                MetaResponse::Done
+            }
+            MetaCommand::Usage { command: UsageCommand::Read } => MetaResponse::Usage { taken: self.usage.taken().clone() },
+            command => {
+                if let MetaCommand::DeleteWorkspace { id, .. } = &command {
+                    self.usage.forget(id);
+                }
+                self.state.apply(command)
+            }
+        }
+    }
+
+    /// What a checkpoint holds. Without the last part, which is there once the cluster's level allows it, older binaries read it too.
+    fn encode(&self) -> Bytes {
+        let Self { state, audit, usage, point: _, membership: _, pending: _ } = self;
+        if usage.is_empty() { encode(&(state, audit)) } else { encode(&(state, audit, usage)) }
+    }
+}
+
+/// What the group is told of a record that was read whole but is not known: another version of this program wrote it.
+fn unknown(error: DecodeError) -> StateMachineError {
+    StateMachineError::new(error).halting(Some(Halt::UnknownFormat))
+}
+
+/// What a checkpoint of the meta group holds.
+#[derive(Deserialize)]
+struct Kept(MetaState, AuditLog, #[serde(default)] UsageLog);
+
+impl MetaMachine {
+    /// Opens the replica on what its last checkpoint holds and shows that state.
+    ///
+    /// # Errors
+    /// The checkpoint cannot be read.
+    pub fn open(store: ShardStore, view: MetaView) -> Result<Arc<Self>, StateMachineError> {
+        let inner = Inner { writing: Mutex::default(), store: Mutex::new(store.clone()), applied: Mutex::default(), view };
+        inner.take_over(store)?;
+        Ok(Arc::new(Self(Arc::new(inner))))
+    }
+
+    /// The revision of the applied state.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.0.applied.lock().state.revision
+    }
+
+    /// Whether a checkpoint is worth its sync.
+    #[must_use]
+    pub fn wants_checkpoint(&self, entries: u64) -> bool {
+        self.0.applied.lock().pending >= entries
+    }
+
+    /// Writes the applied state; durable when this returns. Blocks.
+    ///
+    /// # Errors
+    /// The store refused.
+    pub fn checkpoint(&self) -> Result<Option<LogPoint>, StateMachineError> {
+        let _writing = self.0.writing.lock();
+        let store = self.0.store.lock().clone();
+        // The state is read last. What was read before another checkpoint was written, or a snapshot took the store's place, would bring back an
+        // older state, and the log behind the newer one may be purged.
+        let mut writer = store.begin_checkpoint().map_err(StateMachineError::new)?;
+        let (bytes, point, membership) = {
+            let mut applied = self.0.applied.lock();
+            let Some(point) = applied.point else { return Ok(None) };
+            applied.pending = 0;
+            (applied.encode(), point, applied.membership.clone())
+        };
+        for page in bytes.chunks(PAGE_BYTES) {
+            writer.page(page).map_err(StateMachineError::new)?;
+        }
+        writer.commit(point, &membership).map_err(StateMachineError::new)?;
+        Ok(Some(point))
+    }
+}
+
+impl Inner {
+    /// Reads what `store` holds and shows it.
+    fn take_over(&self, store: ShardStore) -> Result<(), StateMachineError> {
+        let mut applied = Applied::default();
+        let stored = store.view();
+        if let Some(point) = stored.point() {
+            let mut bytes = Vec::new();
+            stored
+                .pages(|page| {
+                    bytes.extend_from_slice(page);
+                    Ok::<(), StoreError>(())
+                })
+                .map_err(unreadable)?;
+            let Kept(state, audit, usage) = decode(&bytes).map_err(unknown)?;
+            if state.level > LEVEL {
+                return Err(unknown(DecodeError::Level { cluster: state.level }));
+            }
+            (applied.state, applied.audit, applied.usage) = (state, audit, usage);
+            applied.point = Some(point);
+            applied.membership = Bytes::copy_from_slice(stored.extra());
+        }
+        self.view.publish(Arc::new(applied.state.clone()));
+        *self.applied.lock() = applied;
+        *self.store.lock() = store;
+        Ok(())
+    }
+}
+
+impl StateMachine for MetaMachine {
+    fn durable(&self) -> Option<Durable> {
+        let stored = self.0.store.lock().view();
+        stored.point().map(|point| Durable { point, membership: Bytes::copy_from_slice(stored.extra()) })
+    }
+
+    fn apply(&self, batch: Vec<AppliedEntry>) -> Result<Vec<Bytes>, StateMachineError> {
+        let mut applied = self.0.applied.lock();
+        let before = applied.state.revision;
+        let mut responses = Vec::with_capacity(batch.len());
+        for entry in batch {
+            let response = if let Some(membership) = entry.membership {
+                applied.membership = membership;
+                MetaResponse::None
+            } else if entry.payload.is_empty() {
+                MetaResponse::None
+            } else {
+                let command: MetaCommand = decode(&entry.payload).map_err(unknown)?;
+                applied.apply(command)
+            };
+            applied.point = Some(entry.point);
+            applied.pending += 1;
+            responses.push(encode(&response));
+        }
+        if applied.state.revision != before {
+            self.0.view.publish(Arc::new(applied.state.clone()));
+        }
+        Ok(responses)
+    }
+
+    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, StateMachineError> {
+        Ok(export(&self.0.store.lock()))
+    }
+
+    fn stage(&self, meta: Durable) -> Result<Box<dyn SnapshotSink>, StateMachineError> {
+        let inner = Arc::clone(&self.0);
+        let store = inner.store.lock().clone();
+        Ok(stage(store, meta, move |store| inner.take_over(store)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use meta::testing;
+    use meta::usage::{Batch, Taken};
+    use model::seal::Seal;
+    use model::{ReplicaId, ShardId, WorkspaceId};
+    use std::collections::BTreeMap;
+    use tsdb::db::{Db, DbOptions, ShardIdentity};
+    use tsdb::store::faults::FaultPlan;
+
+    const POINT: LogPoint = LogPoint { term: 1, leader: ReplicaId(1), index: 7 };
+
+    fn store(dir: &std::path::Path) -> ShardStore {
+        let options = DbOptions { path: dir.to_path_buf(), memory_bytes: 8 << 20, seal: Seal::identity(), faults: FaultPlan::default() };
+        let identity = ShardIdentity { shard: ShardId::META, replica: ReplicaId(1), workspace: WorkspaceId::new("") };
+        Db::open(options).unwrap().create_shard(identity).unwrap()
+    }
+
+    fn open_on(store: &ShardStore, checkpoint: &[u8]) -> Result<Arc<MetaMachine>, StateMachineError> {
+        let mut writer = store.begin_checkpoint().unwrap();
+        writer.page(checkpoint).unwrap();
+        writer.commit(POINT, b"").unwrap();
+        MetaMachine::open(store.clone(), MetaView::default())
+    }
+
+    #[test]
+    fn a_state_of_another_version_is_no_damage_and_names_both() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = store(dir.path());
+        let mut state = MetaState { level: LEVEL, ..MetaState::default() };
+        let bytes = |state: &MetaState| encode(&(state, &AuditLog::default())).to_vec();
+        let mut of_version_9 = bytes(&state);
+        of_version_9[0] = 9;
+        assert!(open_on(&store, &bytes(&state)).is_ok());
+        state.level = LEVEL + 1;
+        let with_more = b"\x02[{\"revision\":1,\"from_the_future\":1},{}]";
+        for (checkpoint, told) in [
+            (bytes(&state), format!("the cluster's feature level is {}, this binary's is {LEVEL}", LEVEL + 1)),
+            (of_version_9, "the format of a record of the meta group is 9, this binary knows 2".to_owned()),
+            (with_more.to_vec(), format!("feature level is {LEVEL}: unknown field `from_the_future`")),
+        ] {
+            let error = open_on(&store, &checkpoint).unwrap_err();
+            assert_eq!(error.halt(), Some(Halt::UnknownFormat), "{error}");
+            assert!(error.to_string().contains(&told), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_command_of_another_version_stops_only_the_replica() {
+        let dir = tempfile::tempdir().unwrap();
+        let machine = MetaMachine::open(store(dir.path()), MetaView::default()).unwrap();
+        for payload in [&b"\x02{\"kind\":\"from_the_future\"}"[..], b"\x03{}"] {
+            let entry = AppliedEntry { point: POINT, membership: None, payload: Bytes::from_static(payload) };
+            assert_eq!(machine.apply(vec![entry]).unwrap_err().halt(), Some(Halt::UnknownFormat));
+        }
+        assert_eq!(machine.checkpoint().unwrap(), None, "nothing of it is kept");
+    }
+
+    #[test]
+    fn c2_what_a_checkpoint_holds_is_read_once_no_other_is_being_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = store(dir.path());
+        let machine = MetaMachine::open(store.clone(), MetaView::default()).unwrap();
+        let entry = |index| AppliedEntry { point: LogPoint { index, ..POINT }, membership: None, payload: Bytes::new() };
+        machine.apply(vec![entry(7)]).unwrap();
+        let other = store.begin_checkpoint().unwrap();
+        assert!(machine.checkpoint().is_err());
+        assert!(machine.wants_checkpoint(1), "nothing was taken of the state");
+        machine.apply(vec![entry(8)]).unwrap();
+        drop(other);
+        assert_eq!(machine.checkpoint().unwrap().map(|point| point.index), Some(8));
+        assert_eq!((store.point().map(|point| point.index), machine.wants_checkpoint(1)), (Some(8), false));
+    }
+
+    #[test]
+    fn older_binaries_read_a_checkpoint_until_there_is_usage_to_keep() {
+        let mut applied = Applied { state: testing::founded(&[""]), ..Applied::default() };
+        testing::workspace(&mut applied.state, "w", 1);
+        let (state, _): (MetaState, AuditLog) = decode(&applied.encode()).unwrap();
+        assert_eq!(state, applied.state);
+        let Kept(state, _, usage) = decode(&applied.encode()).unwrap();
+        assert_eq!((&state, usage), (&applied.state, UsageLog::default()));
+        let taken = BTreeMap::from([("w".to_owned(), Taken { queried: 5, ..Taken::default() })]);
+        let batch = Batch { store: 1, start: 1, number: 1, taken: taken.clone() };
+        applied.apply(MetaCommand::Usage { command: UsageCommand::Add { batch } });
+        let Kept(_, _, usage) = decode(&applied.encode()).unwrap();
+        assert_eq!(usage.taken(), &taken);
+        applied.apply(MetaCommand::DeleteWorkspace { id: "w".into(), token: None });
+        assert_eq!(applied.apply(MetaCommand::Usage { command: UsageCommand::Read }), MetaResponse::Usage { taken: BTreeMap::new() });
+    }
+}

@@ -1,0 +1,96 @@
+//! This crate's metrics: their names, their help texts, and typed functions that update them.
+
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use std::time::Duration;
+
+const ACTIVE_SERIES: &str = "flotilla_active_series";
+const WORKSPACES_WITHOUT_KEY: &str = "flotilla_workspaces_without_key";
+const KEY_REQUESTS: &str = "flotilla_key_requests_total";
+const FAILED_KEY_PROBES: &str = "flotilla_failed_key_probes";
+const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
+const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
+const DAMAGED_READS: &str = "flotilla_damaged_reads_total";
+const SCRUBBED_BYTES: &str = "flotilla_scrubbed_bytes_total";
+const SCRUBBED_DAMAGED: &str = "flotilla_scrubbed_damaged_parts_total";
+const REPAIRS: &str = "flotilla_day_repairs_total";
+const QUARANTINED: &str = "flotilla_quarantined_days";
+const AWAITS_RESTART: &str = "flotilla_chunkdb_awaits_restart";
+const BACKGROUND_ERRORS: &str = "flotilla_chunkdb_background_errors";
+
+/// Registers the help texts with the recorder.
+pub fn describe() {
+    describe_gauge!(ACTIVE_SERIES, "Active series in the shards that this node leads, by workspace.");
+    describe_gauge!(WORKSPACES_WITHOUT_KEY, "Workspaces with replicas on this node whose data key the node cannot unwrap.");
+    describe_counter!(KEY_REQUESTS, "Requests to wrap or unwrap data keys, by provider and outcome.");
+    describe_gauge!(FAILED_KEY_PROBES, "Workspaces whose data key is in memory but could not be unwrapped by the last probe. Should be 0.");
+    describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
+    describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
+    describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
+    describe_counter!(SCRUBBED_BYTES, "Bytes read by the scrubber.");
+    describe_counter!(SCRUBBED_DAMAGED, "Damaged parts found by the scrubber.");
+    describe_counter!(REPAIRS, "Attempts to fetch a damaged day from another replica, by outcome.");
+    describe_gauge!(QUARANTINED, "Days of this node's replicas that contain a damaged part. Should be 0.");
+    describe_gauge!(AWAITS_RESTART, "1 if the chunk database has a damaged file that only a restart can remove.");
+    describe_gauge!(BACKGROUND_ERRORS, "Failed flushes and compactions of the chunk database since the node started. Should be 0.");
+}
+
+/// Sets the number of workspaces whose last key probe failed.
+pub fn set_failed_key_probes(workspaces: usize) {
+    gauge!(FAILED_KEY_PROBES).set(workspaces as f64);
+}
+
+/// Sets the active series of a workspace in the shards this node leads.
+pub fn set_active_series(workspace: &str, series: u64) {
+    gauge!(ACTIVE_SERIES, "workspace" => workspace.to_owned()).set(series as f64);
+}
+
+/// Sets how many workspaces' keys are missing.
+pub fn set_workspaces_without_key(workspaces: usize) {
+    gauge!(WORKSPACES_WITHOUT_KEY).set(workspaces as f64);
+}
+
+/// Counts a request to whoever keeps keys.
+pub fn count_key_request(provider: &'static str, is_done: bool) {
+    counter!(KEY_REQUESTS, "provider" => provider, "outcome" => if is_done { "done" } else { "failed" }).increment(1);
+}
+
+/// Counts a read that met damaged data.
+pub fn count_damaged_read() {
+    counter!(DAMAGED_READS).increment(1);
+}
+
+/// Counts a stored part that was read to find damage.
+pub fn count_scrubbed(bytes: u64, is_damaged: bool) {
+    counter!(SCRUBBED_BYTES).increment(bytes);
+    counter!(SCRUBBED_DAMAGED).increment(u64::from(is_damaged));
+}
+
+/// Counts an attempt to fetch a damaged day from another replica.
+pub fn count_repair(is_done: bool) {
+    counter!(REPAIRS, "outcome" => if is_done { "repaired" } else { "failed" }).increment(1);
+}
+
+/// Sets the number of days with a damaged part.
+pub fn set_quarantined_days(days: usize) {
+    gauge!(QUARANTINED).set(days as f64);
+}
+
+/// Shows whether the chunk database is to be set aside at the next start.
+pub fn set_chunkdb_awaits_restart(awaits: bool) {
+    gauge!(AWAITS_RESTART).set(f64::from(u8::from(awaits)));
+}
+
+/// Sets how often flushes and compactions of the chunk database have failed since the start.
+pub fn set_background_errors(errors: u64) {
+    gauge!(BACKGROUND_ERRORS).set(errors as f64);
+}
+
+/// Notes how long a rewrite of parts took.
+pub fn observe_rewrite(took: Duration) {
+    histogram!(REWRITE_SECONDS).record(took.as_secs_f64());
+}
+
+/// Notes how long a checkpoint took.
+pub fn observe_checkpoint(took: Duration) {
+    histogram!(CHECKPOINT_SECONDS).record(took.as_secs_f64());
+}

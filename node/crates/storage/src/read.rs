@@ -1,0 +1,8 @@
+//! Reads from shards: at the local replica, and by RPC at the replicas on other nodes.
+
+pub mod changes;
+pub mod execute;
+pub mod fragment_service;
+pub mod frames;
+pub mod scatter;
+pub mod storage;

@@ -1,0 +1,175 @@
+//! What is read of a shard, what is found, and why nothing is.
+
+use crate::read::changes::ShardChanges;
+use model::{Labels, Matcher, ShardId};
+use promql::source::RawSeries;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tsdb::metadata::Known;
+
+/// What to read.
+#[derive(Clone, Debug)]
+pub enum ReadKind {
+    /// Series with samples in `(start_ms, end_ms]`.
+    Samples {
+        /// Samples the answer may hold at most.
+        samples_max: u64,
+    },
+    /// Label sets of series with samples in `[start_ms, end_ms]`.
+    Series,
+    /// Label sets of such series that have not ended: at most `limit`, spread evenly over all.
+    SeriesSample,
+    /// Label names of such series.
+    LabelNames,
+    /// Values of one label of such series.
+    LabelValues {
+        /// Which label.
+        label: String,
+    },
+    /// What was written into `(start_ms, end_ms]`, and by which entries.
+    Changes,
+    /// Exemplars in `[start_ms, end_ms]` of series that match.
+    Exemplars,
+    /// What is known about metric families.
+    Metadata {
+        /// About this one only.
+        family: Option<String>,
+    },
+    /// What the labels of the series in the head make that match and have a sample at `start_ms` or later, for the largest `limit` of each kind.
+    Cardinality {
+        /// How many shards are asked together.
+        shards: usize,
+        /// Of this label only.
+        label: Option<String>,
+    },
+}
+
+/// An exemplar as stored.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FoundExemplar {
+    /// Milliseconds.
+    pub timestamp_ms: i64,
+    /// The observed value.
+    pub value: f64,
+    /// Its own labels.
+    pub labels: Labels,
+}
+
+/// The exemplars of one series, in the order written.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SeriesExemplars {
+    /// Labels of the series.
+    pub labels: Labels,
+    /// Its exemplars.
+    pub exemplars: Vec<FoundExemplar>,
+}
+
+/// One read of one shard.
+#[derive(Clone, Debug)]
+pub struct ReadSpec {
+    /// What.
+    pub kind: ReadKind,
+    /// Any of these sets; none means all series.
+    pub matcher_sets: Vec<Vec<Matcher>>,
+    /// See [`ReadKind`].
+    pub start_ms: i64,
+    /// Inclusive.
+    pub end_ms: i64,
+    /// Newest decided revision of the shard map that the asker knows.
+    pub known_revision: u64,
+    /// Most texts or label sets, if limited.
+    pub limit: Option<usize>,
+    /// Samples gathered so far by all reads of the query on this node.
+    pub gathered: Arc<AtomicU64>,
+}
+
+impl ReadSpec {
+    /// First and last millisecond that it reads.
+    pub(super) fn meets(&self) -> (i64, i64) {
+        let is_open = matches!(self.kind, ReadKind::Samples { .. } | ReadKind::Changes);
+        (if is_open { self.start_ms.saturating_add(1) } else { self.start_ms }, self.end_ms)
+    }
+
+    /// A read of all series from `start_ms` to `end_ms`, whatever the shard map, without a limit.
+    #[must_use]
+    pub fn new(kind: ReadKind, start_ms: i64, end_ms: i64) -> Self {
+        Self { kind, matcher_sets: Vec::new(), start_ms, end_ms, known_revision: 0, limit: None, gathered: Arc::default() }
+    }
+}
+
+/// What a read found.
+#[derive(Clone, Debug)]
+pub enum Found {
+    /// Of [`ReadKind::Samples`].
+    Samples(Vec<RawSeries>),
+    /// Of [`ReadKind::Series`].
+    Series(Vec<Labels>),
+    /// Of [`ReadKind::SeriesSample`].
+    SeriesSample {
+        /// Some.
+        series: Vec<Labels>,
+        /// How many there are.
+        of: u64,
+    },
+    /// Of [`ReadKind::LabelNames`] and [`ReadKind::LabelValues`].
+    Texts(BTreeSet<String>),
+    /// Of [`ReadKind::Changes`].
+    Changes(ShardChanges),
+    /// Of [`ReadKind::Exemplars`].
+    Exemplars(Vec<SeriesExemplars>),
+    /// Of [`ReadKind::Metadata`].
+    Metadata(Vec<(String, Known)>),
+    /// Of [`ReadKind::Cardinality`]: something for [`tsdb::cardinality::Cardinality::merge`].
+    Cardinality(Vec<u8>),
+}
+
+/// Why a replica did not answer.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum ReadError {
+    /// The replica is not here, lags, or its leader is not known: another attempt may succeed.
+    #[error("shard {shard} is unavailable: {reason}")]
+    Unavailable {
+        /// Which shard.
+        shard: ShardId,
+        /// Why.
+        reason: String,
+    },
+    /// The shard has a newer map than the asker.
+    #[error("shard {shard} has a newer shard map")]
+    StaleMap {
+        /// Which shard.
+        shard: ShardId,
+    },
+    /// The answer would hold more samples than it may.
+    #[error("query processing would load too many samples into memory in query execution")]
+    TooManySamples,
+    /// The asker went away or its deadline passed.
+    #[error("query timed out in expression evaluation")]
+    Cancelled,
+    /// The node that was asked does not know the operators of the fragment: the samples must be read instead.
+    #[error("shard {shard} does not know the operators of the query")]
+    Unsupported {
+        /// Which shard.
+        shard: ShardId,
+    },
+    /// The answer takes more than the query may hold.
+    #[error(transparent)]
+    OverBudget(promql::EvalError),
+    /// The answer cannot be read.
+    #[error("shard {shard}: {reason}")]
+    BadAnswer {
+        /// Which shard.
+        shard: ShardId,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// Stored data could not be read.
+    #[error("shard {shard}: {reason}")]
+    Storage {
+        /// Which shard.
+        shard: ShardId,
+        /// What storage said.
+        reason: String,
+    },
+}

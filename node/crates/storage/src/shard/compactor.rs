@@ -1,0 +1,155 @@
+//! Rewrites parts when that is due, one replica at a time on a node: days that are over, many flushes, what deletes left.
+
+use super::damage::Damage;
+use super::{LocalShard, repair};
+use crate::StorageHandle;
+use crate::metrics;
+use base::task;
+use model::ShardId;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+use tsdb::db::DamagedFile;
+use tsdb::error::StoreError;
+
+const ROUND: Duration = Duration::from_secs(5);
+/// The same while there is more to do: long enough that a node that did some of it may count as idle again.
+const ROUND_WITH_MORE: Duration = Duration::from_secs(1);
+/// Time for which a replica is left alone after a rewrite of it failed: its disk fails, and each attempt reads a day.
+const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(600);
+/// The same after a repair failed, which waits for others: a leader that is being elected, a node that starts.
+const PAUSE_AFTER_REPAIR: Duration = Duration::from_secs(15);
+
+/// Watches all replicas until dropped.
+pub async fn run(node: Arc<StorageHandle>) {
+    let mut paused: HashMap<ShardId, Instant> = HashMap::new();
+    let mut damage = Damage::default();
+    // Shards of which is known what their deleted parts take.
+    let mut counted: HashSet<ShardId> = HashSet::new();
+    loop {
+        paused.retain(|_, until| *until > Instant::now());
+        for local in node.shards().all() {
+            // A full disk has no room for a second copy of a day.
+            let may_rewrite = !paused.contains_key(&local.id) && !node.disk_state().disk_full.load(Ordering::Relaxed);
+            if may_rewrite
+                && local.is_recovered()
+                && let Err(Pause(pause)) = tend(&node, &local).await
+            {
+                paused.insert(local.id, Instant::now() + pause);
+            }
+        }
+        damage.tend(&node).await;
+        free_space(&node, &mut counted).await;
+        let wants_more = |local: &Arc<LocalShard>| !paused.contains_key(&local.id) && local.shard.wants_rewrite(true);
+        let has_more = node.db().has_dead_space() || node.shards().all().iter().any(wants_more);
+        tokio::time::sleep(if has_more { ROUND_WITH_MORE } else { ROUND }).await;
+    }
+}
+
+/// Gives the disk back what rewritten parts took, if there is time and room for it.
+async fn free_space(node: &Arc<StorageHandle>, counted: &mut HashSet<ShardId>) {
+    if !node.is_idle() || node.disk_state().disk_full.load(Ordering::Relaxed) {
+        return;
+    }
+    counted.retain(|shard| node.shards().get(*shard).is_some());
+    for local in node.shards().all().into_iter().filter(|local| counted.insert(local.id)) {
+        if let Err(error) = task::blocking(move || local.shard.store().look_for_dead_space()).await {
+            tracing::warn!(%error, "space of deleted parts not counted");
+        }
+    }
+    if !node.db().has_dead_space() {
+        return;
+    }
+    let _alone = node.rewriting().lock().await;
+    let of = Arc::clone(node);
+    match task::blocking(move || of.db().free_space()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "space of deleted parts not given back"),
+        Err(error) => tracing::warn!(%error, "space of deleted parts not given back"),
+    }
+}
+
+/// Something failed, and the replica is to be left alone for so long.
+struct Pause(Duration);
+
+/// Does what is due for one replica.
+async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), Pause> {
+    if let Some((day, _)) = local.shard.damaged_days().into_iter().max_by_key(|(_, has_samples)| *has_samples) {
+        let is_stuck = |file: &DamagedFile| file.first_day().is_some() && !file.can_be_dropped() && local.shard.has_parts_in(file);
+        if node.db().damaged_files().is_ok_and(|files| files.iter().any(is_stuck)) {
+            // New parts would lie among what cannot be read: the next start clears the way.
+            return Ok(());
+        }
+        let _alone = node.rewriting().lock().await;
+        match repair::drop_damaged_files(node, local, day).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
+            Err(error) => tracing::error!(shard = %local.id, day = day.0, %error, "damaged files not dropped"),
+        }
+    }
+    if let Some((day, _)) = local.shard.damaged_days().into_iter().find(|(_, has_samples)| *has_samples) {
+        let _alone = node.rewriting().lock().await;
+        let repaired = repair::day(node, local, day).await;
+        metrics::count_repair(repaired.is_ok());
+        return repaired.map_err(|error| {
+            tracing::error!(shard = %local.id, day = day.0, %error, "damaged day not repaired");
+            Pause(PAUSE_AFTER_REPAIR)
+        });
+    }
+    let went_well = if local.shard.wants_rewrite(node.is_idle()) { rewrite(node, local).await } else { compare(node, local).await };
+    if went_well { Ok(()) } else { Err(Pause(PAUSE_AFTER_ERROR)) }
+}
+
+/// Compares a day that is over with what other replicas hold, if that is due; tells whether it went well.
+async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
+    let status = local.group.status();
+    let shard = Arc::clone(&local.shard);
+    if status.is_leader
+        && let Some(day) = local.shard.wants_day_digest()
+    {
+        let _alone = node.rewriting().lock().await;
+        return match task::blocking(move || shard.day_digest(day)).await {
+            // Not proposed, or changed meanwhile: later.
+            Ok(Ok(Some(digest))) => local.group.propose(tsdb::entry::day_digest(digest), Some(status.term)).await.is_ok(),
+            Ok(Ok(None)) => false,
+            Ok(Err(error)) => unchecked(local, &error),
+            Err(error) => unchecked(local, &error),
+        };
+    }
+    if local.shard.wants_digest_check() {
+        let _alone = node.rewriting().lock().await;
+        return match task::blocking(move || shard.check_digest()).await {
+            Ok(Ok(_)) => true,
+            Ok(Err(error)) => unchecked(local, &error),
+            Err(error) => unchecked(local, &error),
+        };
+    }
+    true
+}
+
+fn unchecked(local: &LocalShard, error: &dyn std::fmt::Display) -> bool {
+    tracing::warn!(shard = %local.id, %error, "a day was not compared with other replicas");
+    false
+}
+
+/// Rewrites what is due first; tells whether it went well.
+async fn rewrite(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
+    let _alone = node.rewriting().lock().await;
+    let began = Instant::now();
+    let (shard, stop) = (Arc::clone(&local.shard), Arc::clone(node));
+    match task::blocking(move || shard.rewrite_due(stop.is_idle(), stop.draining())).await {
+        Ok(Ok(Some(_))) => metrics::observe_rewrite(began.elapsed()),
+        Ok(Ok(None) | Err(StoreError::Cancelled)) => {}
+        Ok(Err(error)) => {
+            tracing::error!(shard = %local.id, %error, "parts not rewritten");
+            return false;
+        }
+        Err(error) => {
+            tracing::error!(shard = %local.id, %error, "rewrite aborted");
+            return false;
+        }
+    }
+    true
+}

@@ -1,0 +1,66 @@
+//! The series budgets that the leader of a shard has been asked to propose (`invariants.md` C9).
+
+use base::task;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use proto::node::LeavingSeries;
+use std::sync::Arc;
+use std::time::Duration;
+use tsdb::entry::Budgets;
+use tsdb::shard::Shard;
+
+/// How long a series is active after its newest sample, as AMP has it.
+pub const ACTIVE_MS: i64 = 2 * 3_600_000;
+
+/// How long after the beginning of a generation series that it moves are expected where it puts them: senders come once a minute or more often.
+pub const MOVING_MS: i64 = 5 * 60_000;
+
+/// How long a count of series that will move is good enough.
+const LEAVING_FOR: Duration = Duration::from_secs(60);
+
+/// The first budgets of a shard, which limit nothing: it counts its active series from then on.
+#[must_use]
+pub fn unlimited() -> Budgets {
+    Budgets { version: 1, active_ms: ACTIVE_MS, ..Budgets::default() }
+}
+
+/// What is wanted of a shard whose replica here leads.
+#[derive(Debug, Default)]
+pub struct Desk {
+    /// Version and entry.
+    wanted: Mutex<Option<(u64, Bytes)>>,
+    /// When it was counted what leaves the shard, and what that was.
+    leaving: Mutex<Option<(Duration, Vec<LeavingSeries>)>>,
+}
+
+impl Desk {
+    /// Asks the shard to propose `entry`, which sets the budgets of `version`.
+    pub fn want(&self, version: u64, entry: Bytes) {
+        *self.wanted.lock() = Some((version, entry));
+    }
+
+    /// The entry by which the shard takes over the budgets that it should have, if it has others. The first ones limit nothing.
+    #[must_use]
+    pub fn due(&self, shard: &Shard) -> Option<Bytes> {
+        let in_force = shard.budgets_version();
+        let wanted = self.wanted.lock().clone().filter(|(version, _)| *version > in_force);
+        wanted.map(|(_, entry)| entry).or_else(|| (in_force == 0).then(|| tsdb::entry::set_budgets(&unlimited())))
+    }
+
+    /// Active series that will go to other shards; counted anew once a minute, since every series is looked at.
+    pub async fn leaving(&self, shard: &Arc<Shard>, now: Duration) -> Vec<LeavingSeries> {
+        let is_moving = shard.generations().last().is_some_and(|newest| shard.time_ms() <= newest.from_ms.saturating_add(MOVING_MS));
+        if !is_moving {
+            return Vec::new();
+        }
+        let known = self.leaving.lock().clone().filter(|(at, _)| now.saturating_sub(*at) < LEAVING_FOR);
+        if let Some((_, leaving)) = known {
+            return leaving;
+        }
+        let shard = Arc::clone(shard);
+        let counted = task::blocking(move || shard.leaving(MOVING_MS)).await.unwrap_or_default();
+        let leaving: Vec<LeavingSeries> = counted.into_iter().map(|(shard, series)| LeavingSeries { to_shard: shard.0, series }).collect();
+        *self.leaving.lock() = Some((now, leaving.clone()));
+        leaving
+    }
+}

@@ -1,0 +1,312 @@
+//! Writes checkpoints when they are due, one at a time on a node, and lets the log go behind them.
+
+use super::{LocalShard, damage};
+use crate::StorageHandle;
+use crate::meta_machine::MetaMachine;
+use crate::metrics;
+use base::compute;
+use base::task;
+use model::seal::Seal;
+use model::{ShardId, WorkspaceId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+use tsdb::shard::Shard;
+
+const ROUND: Duration = Duration::from_millis(500);
+/// CPU share below which the node counts as idle.
+const IDLE_SHARE: f64 = 0.2;
+/// Meta entries after which its state is written.
+const META_ENTRIES: u64 = 64;
+/// Log that all groups of a node keep together at most.
+pub const LOG_BYTES_MAX: u64 = 8 << 30;
+/// Time that each core may have to apply logs again at a start.
+const REPLAY_MAX: Duration = Duration::from_secs(5);
+/// Time without a write after which a shard on an idle node counts as left alone.
+const QUIET_AFTER: Duration = Duration::from_secs(8);
+/// Log that is then worth a checkpoint.
+const QUIET_LOG_BYTES: u64 = 256 << 10;
+/// Time between two checkpoints of a shard for that reason. Between scrapes of every 15 or 60 s a shard seems left alone each time, and a checkpoint
+/// writes all of its series anew, up to 80 bytes each, where a scrape brings some 10 bytes of log. So such a shard has at most one more in an hour,
+/// beside the two that its age brings. One that is really left alone has no more than otherwise: that of its age comes sooner.
+const QUIET_PAUSE: Duration = Duration::from_secs(3600);
+
+/// Watches all replicas until dropped.
+pub async fn run(node: Arc<StorageHandle>) {
+    let mut rounds = tokio::time::interval(ROUND);
+    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut cpu, mut background_errors, mut shown) = (CpuShare::default(), 0, BTreeMap::new());
+    let mut silences = BTreeMap::<ShardId, Silence>::new();
+    loop {
+        rounds.tick().await;
+        let idle = cpu.sample(&node) < IDLE_SHARE;
+        node.idle().store(idle, Ordering::Relaxed);
+        for local in node.shards().all() {
+            let shard = &local.shard;
+            let mut is_left_alone = || {
+                let silence = silences.entry(local.id).or_default();
+                silence.is_due(shard.changes_since_checkpoint(), shard.log_bytes_since_checkpoint(), Instant::now())
+            };
+            if is_free(shard, &local.workspace, &node.keys().seal) && (shard.wants_checkpoint(idle).is_some() || (idle && is_left_alone()))
+            {
+                checkpoint(&local).await;
+            }
+        }
+        silences.retain(|shard, _| node.shards().get(*shard).is_some());
+        keep_heads_within(&node).await;
+        keep_log_short(&node).await;
+        keep_start_short(&node).await;
+        node.groups().give_up_interrupted().await;
+        base::metrics::set_memory_used("chunk_db", node.db().memory_used());
+        let failed_before = std::mem::replace(&mut background_errors, node.db().background_errors());
+        metrics::set_background_errors(background_errors);
+        if background_errors > failed_before {
+            tracing::error!(
+                errors = background_errors,
+                "flushes or compactions of the chunk database fail: it may take no writes until the node is started again"
+            );
+            node.tasks().spawn("search for damage", damage::search(Arc::clone(&node)));
+        }
+        let meta = node.meta_machine().lock().clone();
+        if let Some(machine) = meta.filter(|m| m.wants_checkpoint(META_ENTRIES)) {
+            checkpoint_meta(&node, &machine).await;
+        }
+        if idle && let Err(e) = node.groups().reclaim_log().await {
+            tracing::error!(error = %e, "space of purged log entries not given back");
+        }
+        show_active_series(&node, &mut shown);
+    }
+}
+
+/// Whether a checkpoint of a shard can be written now. One that is being rewritten has its turn afterwards, and one whose workspace's key is
+/// missing when that is here: the others do not wait for them.
+fn is_free(shard: &Shard, workspace: &WorkspaceId, seal: &Seal) -> bool {
+    !shard.is_writing_parts() && seal.serves_workspace(workspace)
+}
+
+/// When all heads together fill their share, checkpoints the replica that frees most; if no checkpoint can free anything, no new series
+/// are taken until the heads shrink.
+async fn keep_heads_within(node: &StorageHandle) {
+    let heads = || node.shards().all().iter().map(|local| local.shard.head_bytes()).sum::<u64>();
+    let mut bytes = heads();
+    if bytes >= node.shares().heads {
+        let shards = node.shards().all();
+        // Not only what is free: rewrites of a shard may follow one another for long, and its head would grow all the while.
+        let can_flush = |l: &&Arc<LocalShard>| l.shard.is_worth_flushing() && node.keys().seal.serves_workspace(&l.workspace);
+        let fullest = shards.iter().filter(can_flush).max_by_key(|l| l.shard.head_bytes());
+        if let Some(fullest) = fullest {
+            checkpoint(fullest).await;
+            bytes = heads();
+        }
+    }
+    base::metrics::set_memory_used("heads", bytes);
+    if node.head_room().look(bytes, node.shares().heads) {
+        tracing::warn!(is_full = !node.head_room().is_left(), bytes, share = node.shares().heads, "memory for new series");
+    }
+}
+
+/// When all logs together are too long, checkpoints the replica with most log since its last one, and keeps no more for replicas elsewhere that
+/// lag furthest: they take a copy of the shard instead. On a full disk nobody is waited for.
+async fn keep_log_short(node: &StorageHandle) {
+    if node.groups().log_bytes() > LOG_BYTES_MAX {
+        let shards = node.shards().all();
+        let ready = shards.iter().filter(|local| is_free(&local.shard, &local.workspace, &node.keys().seal));
+        if let Some(longest) = ready.max_by_key(|local| local.shard.log_bytes_since_checkpoint()) {
+            checkpoint(longest).await;
+        }
+    }
+    let bytes_max = if node.disk_state().disk_full.load(Ordering::Relaxed) { 0 } else { LOG_BYTES_MAX };
+    match node.groups().keep_log_within(bytes_max).await {
+        Ok(0) => {}
+        Ok(replicas) => {
+            tracing::warn!(replicas, bytes_max, "the log is too long: replicas elsewhere that lag must take a copy of their shard")
+        }
+        Err(e) => tracing::warn!(error = %e, "log not purged"),
+    }
+}
+
+/// Checkpoints the replica whose log a start would take longest to apply again, when it would take too long for all of them.
+async fn keep_start_short(node: &StorageHandle) {
+    let shards = node.shards().all();
+    let replay = |local: &Arc<LocalShard>| (local.shard.replay_time(), is_free(&local.shard, &local.workspace, &node.keys().seal));
+    let replays: Vec<(Duration, bool)> = shards.iter().map(replay).collect();
+    if let Some(longest) = overlong(&replays, compute::cores()).and_then(|at| shards.get(at)) {
+        checkpoint(longest).await;
+    }
+}
+
+/// The longest replay that a checkpoint can shorten now, if all together take longer than a start may (`invariants.md` C2).
+fn overlong(replays: &[(Duration, bool)], cores: usize) -> Option<usize> {
+    let max = REPLAY_MAX * u32::try_from(cores).unwrap_or(u32::MAX);
+    let all: Duration = replays.iter().map(|(time, _)| *time).sum();
+    let free = replays.iter().enumerate().filter(|(_, (_, is_free))| *is_free && all > max);
+    free.max_by_key(|(_, (time, _))| *time).map(|(at, _)| at)
+}
+
+/// Checkpoints one replica and purges its log behind that; errors are logged, the log then stays.
+pub async fn checkpoint(local: &Arc<LocalShard>) {
+    let began = Instant::now();
+    let shard = Arc::clone(&local.shard);
+    match task::blocking(move || shard.checkpoint()).await {
+        Ok(Ok(Some(point))) => {
+            metrics::observe_checkpoint(began.elapsed());
+            tracing::debug!(shard = %local.id, %point, took = ?began.elapsed(), "checkpoint written");
+            if let Err(e) = local.group.checkpointed(point).await {
+                tracing::warn!(shard = %local.id, error = %e, "log not purged");
+            }
+        }
+        Ok(Ok(None)) => {}
+        Ok(Err(e)) => tracing::error!(shard = %local.id, error = %e, "checkpoint not written"),
+        Err(e) => tracing::error!(shard = %local.id, error = %e, "checkpoint aborted"),
+    }
+}
+
+/// Checkpoints the meta group's replica and purges its log behind that.
+pub async fn checkpoint_meta(node: &StorageHandle, machine: &Arc<MetaMachine>) {
+    let writer = Arc::clone(machine);
+    match task::blocking(move || writer.checkpoint()).await {
+        Ok(Ok(Some(point))) => {
+            if let Some(group) = node.groups().group(ShardId::META)
+                && let Err(e) = group.checkpointed(point).await
+            {
+                tracing::warn!(error = %e, "meta log not purged");
+            }
+        }
+        Ok(Ok(None)) => {}
+        Ok(Err(e)) => tracing::error!(error = %e, "meta checkpoint not written"),
+        Err(e) => tracing::error!(error = %e, "meta checkpoint aborted"),
+    }
+}
+
+/// Shows the active series that this node answers for; `shown` are the workspaces of the last time, which it may do no more.
+fn show_active_series(node: &StorageHandle, shown: &mut BTreeMap<String, u64>) {
+    let mut by_workspace = BTreeMap::<String, u64>::new();
+    for local in node.shards().all().iter().filter(|l| l.group.status().is_leader) {
+        *by_workspace.entry(local.workspace.as_str().to_owned()).or_default() += local.shard.active_series();
+    }
+    for (workspace, series) in &by_workspace {
+        metrics::set_active_series(workspace, *series);
+    }
+    shown.keys().filter(|workspace| !by_workspace.contains_key(*workspace)).for_each(|workspace| metrics::set_active_series(workspace, 0));
+    *shown = by_workspace;
+}
+
+/// Since when nobody writes to a shard.
+#[derive(Debug, Default)]
+struct Silence {
+    /// Changes since the shard's last checkpoint, and since when there are so many.
+    seen: Option<(u64, Instant)>,
+    /// When it was due last.
+    due: Option<Instant>,
+}
+
+impl Silence {
+    /// Takes a look; tells whether the shard is to have a checkpoint so that its log can go. The next one is due a long time later.
+    fn is_due(&mut self, changes: u64, log_bytes: u64, now: Instant) -> bool {
+        let since = self.seen.filter(|(seen, _)| *seen == changes).map_or(now, |(_, since)| since);
+        self.seen = Some((changes, since));
+        let is_due = changes > 0
+            && log_bytes >= QUIET_LOG_BYTES
+            && now.duration_since(since) >= QUIET_AFTER
+            && self.due.is_none_or(|due| now.duration_since(due) >= QUIET_PAUSE);
+        if is_due {
+            self.due = Some(now);
+        }
+        is_due
+    }
+}
+
+/// This process's share of one core since the last look.
+#[derive(Debug, Default)]
+struct CpuShare {
+    /// CPU time used and the monotonic clock, both at the last look.
+    last: Option<(Duration, Duration)>,
+}
+
+impl CpuShare {
+    fn sample(&mut self, node: &StorageHandle) -> f64 {
+        let (used, now) = (cpu_time(), node.clock().monotonic());
+        let share = self.last.map_or(1.0, |(used_before, at)| {
+            used.saturating_sub(used_before).as_secs_f64() / now.saturating_sub(at).as_secs_f64().max(0.001)
+        });
+        self.last = Some((used, now));
+        share
+    }
+}
+
+/// User and system time of this process so far; a system call, no file.
+fn cpu_time() -> Duration {
+    if model::threads::are_inline() {
+        // A simulated node is idle: what this machine's processor does is not its own.
+        return Duration::ZERO;
+    }
+    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::ReplicaId;
+    use tsdb::config::ShardConfig;
+    use tsdb::db::{Db, DbOptions, ShardIdentity};
+    use tsdb::store::faults::FaultPlan;
+
+    #[test]
+    fn c11_a_workspace_without_its_key_has_no_turn_that_others_need() {
+        let dir = tempfile::tempdir().unwrap();
+        let (seal, workspace) = (Seal::identity(), WorkspaceId::new("w"));
+        let options = DbOptions { path: dir.path().to_path_buf(), memory_bytes: 8 << 20, seal: seal.clone(), faults: FaultPlan::default() };
+        let identity = ShardIdentity { shard: ShardId(1), replica: ReplicaId(1), workspace: workspace.clone() };
+        let shard = Shard::open(Db::open(options).unwrap().create_shard(identity).unwrap(), ShardConfig::default()).unwrap();
+        assert!(is_free(&shard, &workspace, &seal));
+        seal.lock_workspace(workspace.clone());
+        assert!(!is_free(&shard, &workspace, &seal));
+    }
+
+    #[test]
+    fn c2_replica_with_the_longest_replay_is_next_when_all_together_take_too_long() {
+        let replays = [(4, false), (3, true), (4, true)].map(|(seconds, is_free)| (Duration::from_secs(seconds), is_free));
+        assert_eq!((overlong(&replays, 3), overlong(&replays, 2)), (None, Some(2)));
+        assert_eq!(overlong(&replays[..1], 0), None, "its turn comes when it is free");
+    }
+
+    #[test]
+    fn c2_shard_that_is_written_every_minute_has_one_checkpoint_more_in_an_hour() {
+        let (began, mut silence, mut due) = (Instant::now(), Silence::default(), Vec::new());
+        let (mut changes, mut log_bytes) = (0, 0);
+        for second in 0..2 * 3600 {
+            if second % 60 == 0 {
+                (changes, log_bytes) = (changes + 50_000, log_bytes + QUIET_LOG_BYTES);
+            }
+            if silence.is_due(changes, log_bytes, began + Duration::from_secs(second)) {
+                due.push(second);
+                (changes, log_bytes) = (0, 0);
+            }
+        }
+        assert_eq!(due, [8, 3608]);
+    }
+
+    #[test]
+    fn c2_log_goes_only_where_there_is_some_of_changes_and_nobody_writes() {
+        let began = Instant::now();
+        let is_due = |step: u64, log_bytes: u64| {
+            let mut silence = Silence::default();
+            (0..60).any(|second| silence.is_due(1 + second * step, log_bytes, began + Duration::from_secs(second)))
+        };
+        assert_eq!([is_due(0, QUIET_LOG_BYTES), is_due(0, QUIET_LOG_BYTES - 1), is_due(1, QUIET_LOG_BYTES)], [true, false, false]);
+        let mut silence = Silence::default();
+        assert!((0..60).all(|second| !silence.is_due(0, QUIET_LOG_BYTES, began + Duration::from_secs(second))), "only time passed");
+    }
+
+    #[test]
+    fn time_of_this_process_grows_with_its_work() {
+        let before = cpu_time();
+        let mut word = 1u64;
+        while cpu_time() < before + Duration::from_millis(5) {
+            word = std::hint::black_box(word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+        }
+        assert!(cpu_time() > before);
+    }
+}

@@ -1,0 +1,364 @@
+//! What a replica does while it leads: gathers parts of many requests into entries, stamps and proposes them, and keeps the shard's
+//! log supplied with its map, its limits and the time.
+//!
+//! No timer delays a proposal (`invariants.md` C16): with fewer than two own entries in flight the queue goes out at once, otherwise it
+//! gathers until one commits or a full entry is there.
+
+mod queue;
+mod settings;
+
+pub use queue::WriteQueue;
+
+use super::registry::LocalShard;
+use crate::shard::twin::Twin;
+use base::memory::HeadRoom;
+use bytes::Bytes;
+use cluster::time::{ClusterTime, NoTime, Stamp};
+use cluster::view::MetaView;
+use cluster::view::Workspace;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use meta::LEVEL_USAGE;
+use model::StoreId;
+use model::limits::ENTRY_BYTES_TARGET;
+use model::seal::Seal;
+use queue::Waiting;
+use raft::ProposeError;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tsdb::entry::Origin;
+use tsdb::resolve::{EntryBuilder, PartError, PartInput};
+use tsdb::verdict::{ApplyResponse, PartVerdict};
+
+/// Own entries in flight beyond which parts are gathered.
+const IN_FLIGHT_EAGER: usize = 2;
+/// Own entries in flight at most.
+const IN_FLIGHT_MAX: usize = 8;
+/// How long an entry may take while the disk is full until its senders are told that its outcome is not known: it may commit only when there is
+/// room again.
+const HELD_UP_MAX: Duration = Duration::from_secs(1);
+/// How often a leader looks whether its shard needs an entry of its own: map, limits, time, eviction.
+const UPKEEP: Duration = Duration::from_millis(500);
+
+/// One part of one request.
+#[derive(Clone, Debug)]
+pub struct Part {
+    /// Names the part across retries.
+    pub batch_id: u128,
+    /// Generation by which the router chose this shard.
+    pub generation: u64,
+    /// Rows as `tsdb::rows` lays them out.
+    pub rows: Bytes,
+    /// The sender, if it has twins.
+    pub twin: Option<Arc<Twin>>,
+}
+
+/// What became of a part.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The shard judged it.
+    Applied(PartVerdict),
+    /// Nothing was appended; the leader is elsewhere, if known.
+    NotLeader(Option<StoreId>),
+    /// Nothing was appended: the node cannot take it now.
+    Unavailable(String),
+    /// Nothing was appended: too much is waiting.
+    Overloaded,
+    /// Nothing was appended: the rows lack the labels of a series that the shard does not know.
+    NeedsLabels,
+    /// It may or may not have been appended.
+    Unknown,
+}
+
+/// An entry on its way.
+struct Proposed {
+    replies: Vec<oneshot::Sender<Outcome>>,
+    /// For which room was taken.
+    new_series: u64,
+}
+
+type Completion = (Proposed, Result<Bytes, ProposeError>);
+
+/// The task that feeds one replica's log while it leads.
+pub struct Runner {
+    local: Arc<LocalShard>,
+    time: Arc<ClusterTime>,
+    meta: MetaView,
+    /// Set while the disk has too little room: proposals are refused before anything is written.
+    disk_full: Arc<AtomicBool>,
+    /// Memory for more series.
+    head_room: Arc<HeadRoom>,
+    /// Knows whether the workspace's key is here, and how large the head may get without.
+    keyless: (Seal, u64),
+    stamp: Option<(u64, Stamp)>,
+}
+
+impl std::fmt::Debug for Runner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Runner").field("shard", &self.local.id).finish_non_exhaustive()
+    }
+}
+
+impl Runner {
+    /// Prepares the task of `local`.
+    #[must_use]
+    pub fn new(local: Arc<LocalShard>, time: Arc<ClusterTime>, meta: MetaView, disk_full: Arc<AtomicBool>) -> Self {
+        Self { local, time, meta, disk_full, head_room: Arc::default(), keyless: (Seal::identity(), u64::MAX), stamp: None }
+    }
+
+    /// Refuses parts with series that the head does not hold, as overload, while nothing of `head_room` is left.
+    #[must_use]
+    pub fn with_new_series_in(self, head_room: Arc<HeadRoom>) -> Self {
+        Self { head_room, ..self }
+    }
+
+    /// Refuses all parts while the workspace's key is missing here and the head takes `bytes_max`: nothing of it can go to disk, and other
+    /// workspaces need the memory.
+    #[must_use]
+    pub fn without_key_up_to(self, seal: Seal, bytes_max: u64) -> Self {
+        Self { keyless: (seal, bytes_max), ..self }
+    }
+
+    /// Runs until dropped; then parts still waiting are refused, those in flight stay unknown.
+    pub async fn run(mut self) {
+        let _close = CloseOnDrop(self.local.queue.clone());
+        let mut in_flight: FuturesUnordered<BoxFuture<'static, Completion>> = FuturesUnordered::new();
+        // At most one entry of the shard's own. Meanwhile no parts are resolved: it may end series that they would name.
+        let mut own: FuturesUnordered<BoxFuture<'static, bool>> = FuturesUnordered::new();
+        let mut upkeep = tokio::time::interval(UPKEEP);
+        upkeep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let full = self.local.queue.waiting_bytes() >= ENTRY_BYTES_TARGET;
+            let has_place = in_flight.len() < IN_FLIGHT_EAGER || (full && in_flight.len() < IN_FLIGHT_MAX);
+            if own.is_empty() && has_place && !self.local.queue.is_empty() {
+                // A sender never retries a refused sample, so none is validated by settings that this node knows to be outdated.
+                if self.due_settings().is_none() {
+                    in_flight.extend(self.propose_waiting());
+                } else if let Some(entry) = self.propose_due() {
+                    own.push(entry);
+                } else {
+                    self.refuse_for_settings();
+                }
+                continue;
+            }
+            self.refuse_if_full();
+            tokio::select! {
+                () = self.local.queue.arrived() => {}
+                Some((entry, result)) = in_flight.next(), if !in_flight.is_empty() => answer(entry, result, &self.head_room),
+                // A new shard takes no samples until it has its map, so that does not wait for another round.
+                Some(is_applied) = own.next(), if !own.is_empty() => {
+                    if is_applied && !self.local.shard.has_map() {
+                        own.extend(self.propose_due());
+                    } else if !is_applied && self.due_settings().is_some() {
+                        self.refuse_for_settings();
+                    }
+                }
+                _ = upkeep.tick() => {
+                    if own.is_empty() {
+                        own.extend(self.propose_due());
+                    }
+                }
+            }
+        }
+    }
+
+    /// The time for the next entry, or why there is none.
+    fn stamp(&mut self, term: u64) -> Result<i64, NoTime> {
+        let estimate = self.time.now()?;
+        let at = self.time.clock().monotonic();
+        if self.stamp.as_ref().is_none_or(|(t, _)| *t != term) {
+            self.stamp = Some((term, Stamp::elected(self.local.shard.time_ms(), at)));
+        }
+        let confirmed = self.meta.confirmed_ms();
+        self.stamp.as_mut().map_or(Ok(estimate), |(_, stamp)| stamp.next(estimate, at, confirmed))
+    }
+
+    fn may_lead(&self) -> Result<u64, Outcome> {
+        let status = self.local.group.status();
+        if !status.is_leader {
+            return Err(Outcome::NotLeader(status.leader.map(|(_, store)| store)));
+        }
+        if self.disk_full.load(Ordering::Relaxed) {
+            return Err(Outcome::Unavailable("too little free disk space".to_owned()));
+        }
+        if !self.local.shard.has_map() {
+            return Err(Outcome::Unavailable("the shard has no map yet".to_owned()));
+        }
+        let (seal, bytes_max) = &self.keyless;
+        if !seal.serves_workspace(&self.local.workspace) && self.local.shard.head_bytes() >= *bytes_max {
+            return Err(Outcome::Unavailable(
+                "the workspace's key is missing, and there is no more room for what cannot be stored".to_owned(),
+            ));
+        }
+        Ok(status.term)
+    }
+
+    /// On a full disk nothing waits behind entries that may not commit before there is room again.
+    fn refuse_if_full(&self) {
+        if self.disk_full.load(Ordering::Relaxed)
+            && !self.local.queue.is_empty()
+            && let Err(outcome) = self.may_lead()
+        {
+            self.local.queue.refuse_all(&outcome);
+        }
+    }
+
+    fn propose_waiting(&mut self) -> Option<BoxFuture<'static, Completion>> {
+        let ready = self.may_lead().and_then(|term| Ok((term, self.stamp(term).map_err(|e| Outcome::Unavailable(e.to_string()))?)));
+        let (term, time_ms) = match ready {
+            Ok(ready) => ready,
+            Err(outcome) => {
+                self.local.queue.refuse_all(&outcome);
+                return None;
+            }
+        };
+        let mut builder = EntryBuilder::new(time_ms, term);
+        if !self.head_room.is_left() {
+            builder = builder.without_new_series();
+        }
+        let mut replies = Vec::new();
+        for Waiting { part, reply, .. } in self.local.queue.take() {
+            let origin = part.twin.as_deref().map_or(Origin::RemoteWrite, Twin::origin);
+            let input = PartInput { batch_id: part.batch_id, generation: part.generation, origin, rows: &part.rows };
+            match builder.add_part(&self.local.shard, input) {
+                Ok(()) => replies.push(reply),
+                Err(PartError::NeedsLabels) => {
+                    let _ = reply.send(Outcome::NeedsLabels);
+                }
+                Err(PartError::NewSeries) => {
+                    let _ = reply.send(Outcome::Overloaded);
+                }
+                Err(e @ PartError::Malformed(_)) => {
+                    let _ = reply.send(Outcome::Unavailable(e.to_string()));
+                }
+            }
+        }
+        if replies.is_empty() {
+            return None;
+        }
+        let mut entry = Proposed { replies, new_series: builder.new_series() };
+        self.head_room.take(entry.new_series);
+        let (group, disk_full) = (self.local.group.clone(), Arc::clone(&self.disk_full));
+        let payload = builder.finish();
+        Some(Box::pin(async move {
+            let mut proposed = std::pin::pin!(group.propose(payload, Some(term)));
+            let result = tokio::select! {
+                result = &mut proposed => result,
+                () = held_up(&disk_full) => {
+                    for reply in entry.replies.drain(..) {
+                        let _ = reply.send(Outcome::Unknown);
+                    }
+                    proposed.await
+                }
+            };
+            (entry, result)
+        }))
+    }
+
+    /// Tells the waiting parts to come again, because the settings that they must be validated by could not be applied.
+    fn refuse_for_settings(&self) {
+        let outdated = || Outcome::Unavailable("the shard has not applied the workspace's settings yet".to_owned());
+        self.local.queue.refuse_all(&self.may_lead().err().unwrap_or_else(outdated));
+    }
+
+    /// The next entry that brings the shard's settings up to date with the workspace's.
+    fn due_settings(&self) -> Option<Bytes> {
+        let workspace = self.meta.workspace(self.local.workspace.as_str())?;
+        settings::due(&self.local.shard, &workspace.record, self.meta.get().level)
+    }
+
+    /// Proposes what is due next: settings, first budgets, then map, other budgets, and the time. The future tells whether that was applied.
+    fn propose_due(&mut self) -> Option<BoxFuture<'static, bool>> {
+        let status = self.local.group.status();
+        if !status.is_leader || self.disk_full.load(Ordering::Relaxed) {
+            return None;
+        }
+        let workspace = self.meta.workspace(self.local.workspace.as_str())?;
+        let payload = self.due(&workspace, status.term)?;
+        let group = self.local.group.clone();
+        Some(Box::pin(async move {
+            let proposed = group.propose(payload, Some(status.term)).await;
+            if let Err(e) = &proposed {
+                tracing::debug!(shard = %group.shard(), error = %e, "upkeep entry not proposed");
+            }
+            proposed.is_ok()
+        }))
+    }
+
+    fn due(&mut self, workspace: &Workspace, term: u64) -> Option<Bytes> {
+        if let Some(entry) = self.due_settings() {
+            return Some(entry);
+        }
+        let shard = Arc::clone(&self.local.shard);
+        let takes_budgets = self.meta.get().level >= LEVEL_USAGE;
+        // With them the count of active series begins: before the map, and so before any sample, it misses none.
+        if takes_budgets && shard.budgets_version() == 0 {
+            return self.local.desk.due(&shard);
+        }
+        if !shard.has_map() {
+            let first = workspace.record.first_map(self.local.id.0);
+            return (!first.is_empty()).then(|| tsdb::entry::open(workspace.record.placement_key, &first));
+        }
+        if takes_budgets && let Some(entry) = self.local.desk.due(&shard) {
+            return Some(entry);
+        }
+        let now = self.stamp(term).ok()?;
+        if let Some(before_ms) = shard.wants_drop_day(now) {
+            return Some(tsdb::entry::drop_day(now, before_ms));
+        }
+        shard.wants_evict_idle(now).then(|| tsdb::entry::evict_idle(now))
+    }
+}
+
+/// Returns once an entry has been under way for long and the disk is full.
+async fn held_up(disk_full: &AtomicBool) {
+    loop {
+        tokio::time::sleep(HELD_UP_MAX).await;
+        if disk_full.load(Ordering::Relaxed) {
+            return;
+        }
+    }
+}
+
+struct CloseOnDrop(WriteQueue);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
+        self.0.refuse_all(&Outcome::Unavailable("the replica is closing".to_owned()));
+    }
+}
+
+fn answer(Proposed { replies, new_series }: Proposed, result: Result<Bytes, ProposeError>, head_room: &HeadRoom) {
+    let response = match result {
+        Ok(bytes) => ApplyResponse::decode(&bytes).map_err(|e| {
+            tracing::error!(error = %e, "a shard answered what this binary cannot read");
+            Outcome::Unknown
+        }),
+        Err(ProposeError::NotLeader { leader }) => Err(Outcome::NotLeader(leader.map(|(_, store)| store))),
+        Err(ProposeError::Overloaded) => Err(Outcome::Overloaded),
+        Err(e @ (ProposeError::TooLarge { .. } | ProposeError::Stopped)) => Err(Outcome::Unavailable(e.to_string())),
+        Err(ProposeError::Unknown) => Err(Outcome::Unknown),
+    };
+    match response {
+        Ok(response) => {
+            let excess = response.parts.iter().filter_map(|verdict| verdict.excess.as_ref());
+            head_room.put_back(new_series.min(excess.map(|excess| excess.ordinals.len() as u64).sum()));
+            let mut verdicts = response.parts.into_iter();
+            for reply in replies {
+                let _ = reply.send(verdicts.next().map_or(Outcome::Unknown, Outcome::Applied));
+            }
+        }
+        Err(outcome) => {
+            for reply in replies {
+                let _ = reply.send(outcome.clone());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

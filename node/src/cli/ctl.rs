@@ -1,0 +1,228 @@
+//! `flotilla ctl`: the routes under `/cluster`, and rules of workspaces, for people, as tables or as JSON.
+
+mod certs;
+mod health;
+mod ingest_rules;
+mod limits;
+mod show;
+mod windows;
+
+pub use certs::CertsError;
+pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
+
+use crate::cli::args::{CtlArgs, CtlCommand, OperatorCommand};
+use crate::recover::{self, RecoverError};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{Method, Request, Response};
+use base::client::{ClientError, Credentials, HttpClient, escape};
+use bytes::Bytes;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::fmt::Display;
+use std::io::Write;
+use std::time::Duration;
+
+/// Time for one whole answer: a change waits for the meta group.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bytes of an answer that are read: a cluster of thousands of shards.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// Why there is nothing to show.
+#[derive(Debug, thiserror::Error)]
+pub enum CtlError {
+    /// The connection.
+    #[error(transparent)]
+    Http(#[from] ClientError),
+    /// Certificates on this machine.
+    #[error(transparent)]
+    Certs(#[from] CertsError),
+    /// The runtime.
+    #[error("cannot run the command: {0}")]
+    Io(#[from] std::io::Error),
+    /// The recovery.
+    #[error(transparent)]
+    Recover(#[from] RecoverError),
+    /// The cluster refuses.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Asks what `args` say and gives the text to print. Blocks.
+///
+/// # Errors
+/// See [`CtlError`].
+pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
+    if let CtlCommand::Recover { data, key_file, accept_loss } = &args.command {
+        return Ok(text(args, &recover::run(data, key_file.as_deref(), *accept_loss)?));
+    }
+    if let CtlCommand::Certs { command } = &args.command {
+        return Ok(text(args, &certs::run(command)?));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let data = runtime.block_on(ask(args))?;
+    Ok(if args.json { data.to_string() } else { show::show(&args.command, &data) })
+}
+
+/// What was done on this machine, as JSON or for people.
+fn text(args: &CtlArgs, told: &(impl Serialize + Display)) -> String {
+    if args.json { json!(told).to_string() } else { told.to_string() }
+}
+
+async fn ask(args: &CtlArgs) -> Result<Value, CtlError> {
+    let caller = Caller::new(args)?;
+    if let CtlCommand::Limits { workspace, set } = &args.command {
+        return limits::ask(&caller, workspace, set).await;
+    }
+    if let CtlCommand::Windows { workspace, late, out_of_order } = &args.command {
+        return windows::ask(&caller, workspace, *late, *out_of_order).await;
+    }
+    if let CtlCommand::IngestRules(rules) = &args.command {
+        return read(&caller.client.send(ingest_rules::request(&caller.url, rules, &caller.credentials)?).await?);
+    }
+    if let CtlCommand::Usage { workspace } = &args.command {
+        return caller.ask(Method::GET, &format!("workspaces/{}/usage", escape(workspace)), &[]).await;
+    }
+    let (method, path, query) = request(&args.command);
+    caller.ask(method, &format!("cluster/{path}"), &query).await
+}
+
+/// Whom to ask, and as whom.
+struct Caller {
+    client: HttpClient,
+    url: String,
+    credentials: Credentials,
+}
+
+impl Caller {
+    fn new(args: &CtlArgs) -> Result<Self, CtlError> {
+        let credentials = args.credentials();
+        let client = HttpClient::new(&args.trust.trust(), TIMEOUT, ANSWER_BYTES_MAX)?;
+        Ok(Self { client, url: args.url.trim_end_matches('/').to_owned(), credentials })
+    }
+
+    async fn ask(&self, method: Method, path: &str, query: &[(&str, String)]) -> Result<Value, CtlError> {
+        read(&self.client.ask(method, &format!("{}/{path}", self.url), query, &self.credentials).await?)
+    }
+
+    /// Replaces what is at `path`.
+    async fn put(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
+        read(&self.send_json(Method::PUT, path, body).await?)
+    }
+
+    async fn send_json(&self, method: Method, path: &str, body: &Value) -> Result<Response<Bytes>, CtlError> {
+        let mut request = Request::builder().method(method).uri(format!("{}/{path}", self.url)).header(CONTENT_TYPE, "application/json");
+        if let Some(value) = self.credentials.header() {
+            request = request.header(AUTHORIZATION, value);
+        }
+        let request = request.body(Bytes::from(body.to_string())).map_err(ClientError::from)?;
+        Ok(self.client.send(request).await?)
+    }
+}
+
+/// Returns the data of a response, or its error. Prints its warnings to standard error.
+fn read(answer: &Response<Bytes>) -> Result<Value, CtlError> {
+    let status = answer.status();
+    let text = String::from_utf8_lossy(answer.body());
+    let mut body: Value = serde_json::from_str(&text).unwrap_or(Value::Null);
+    if status.is_success() {
+        for warning in body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            writeln!(std::io::stderr().lock(), "warning: {warning}")?;
+        }
+        return Ok(body["data"].take());
+    }
+    let error = body["error"].as_str().or(body["message"].as_str()).unwrap_or(text.trim());
+    Err(CtlError::Refused(if error.is_empty() { status.to_string() } else { error.to_owned() }))
+}
+
+/// Method, path below `/cluster` and parameters.
+fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>) {
+    let get = |path: &str| (Method::GET, path.to_owned(), Vec::new());
+    match command {
+        CtlCommand::Status
+        | CtlCommand::Recover { .. }
+        | CtlCommand::Certs { .. }
+        | CtlCommand::Limits { .. }
+        | CtlCommand::Windows { .. }
+        | CtlCommand::IngestRules(_)
+        | CtlCommand::Usage { .. } => get("status"),
+        CtlCommand::Nodes => get("nodes"),
+        CtlCommand::Shards => get("shards"),
+        CtlCommand::Operator { command: None } => get("operators"),
+        CtlCommand::Drain { node, cancel } => (Method::POST, format!("nodes/{node}/drain"), vec![("cancel", cancel.to_string())]),
+        CtlCommand::Remove { node } => (Method::DELETE, format!("nodes/{node}"), Vec::new()),
+        CtlCommand::Move { shard, from, to } => {
+            (Method::POST, format!("shards/{shard}/move"), vec![("from", from.clone()), ("to", to.clone())])
+        }
+        CtlCommand::Leader { shard, to } => (Method::POST, format!("shards/{shard}/leader"), vec![("to", to.clone())]),
+        CtlCommand::Workspace { id: None } => get("workspaces"),
+        CtlCommand::Workspace { id: Some(id) } => get(&format!("workspaces/{id}")),
+        CtlCommand::Scale { workspace, cancel: true, .. } => (Method::POST, format!("workspaces/{workspace}/scale/cancel"), Vec::new()),
+        CtlCommand::Scale { workspace, shards, .. } => {
+            let shards = shards.unwrap_or_default().to_string();
+            (Method::POST, format!("workspaces/{workspace}/scale"), vec![("shards", shards)])
+        }
+        CtlCommand::RotateKey { workspace } => (Method::POST, format!("workspaces/{workspace}/key/rotate"), Vec::new()),
+        CtlCommand::RewrapKey { workspace, kms_key_arn } => {
+            let arn = kms_key_arn.iter().map(|arn| ("kmsKeyArn", arn.clone())).collect();
+            (Method::POST, format!("workspaces/{workspace}/key/rewrap"), arn)
+        }
+        CtlCommand::Cancel { shard } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { shard }) } => {
+            (Method::POST, format!("operators/{shard}/cancel"), Vec::new())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::args::{Cli, Command};
+    use clap::Parser;
+    use std::ffi::OsString;
+
+    #[test]
+    fn requests_go_to_their_routes() {
+        let moved = CtlCommand::Move { shard: 3, from: "a".into(), to: "b".into() };
+        let (method, path, query) = request(&moved);
+        assert_eq!((method, path.as_str()), (Method::POST, "shards/3/move"));
+        assert_eq!(query, [("from", "a".to_owned()), ("to", "b".to_owned())]);
+        assert_eq!(request(&CtlCommand::Remove { node: "4".into() }).0, Method::DELETE);
+    }
+
+    #[test]
+    fn flags_tell_who_asks_before_the_environment_does() {
+        let header = |typed: &[&str], variables: &[(&str, &str)]| {
+            let typed = ["flotilla", "ctl", "nodes"].iter().chain(typed);
+            let Command::Ctl(args) = Cli::try_parse_from(typed).unwrap().command else { panic!("not ctl") };
+            let variable = |name: &str| variables.iter().find(|(of, _)| *of == name).map(|(_, value)| OsString::from(value));
+            args.credentials_by(variable).header().map(|value| value.to_str().unwrap().to_owned())
+        };
+        let (user, token) = (("FLOTILLA_USER", "a:b"), ("FLOTILLA_TOKEN", "t"));
+        assert_eq!(header(&["--token", "flag"], &[user]).as_deref(), Some("Bearer flag"));
+        assert_eq!(header(&["--user", "a:b"], &[token]).as_deref(), Some("Basic YTpi"));
+        assert_eq!(header(&[], &[token]).as_deref(), Some("Bearer t"));
+        assert_eq!(header(&[], &[user]).as_deref(), Some("Basic YTpi"));
+        assert_eq!(header(&[], &[]), None);
+    }
+
+    #[test]
+    fn lists_go_by_one_name_and_by_several() {
+        let path = |typed: &str| {
+            let typed = ["flotilla", "ctl"].into_iter().chain(typed.split_whitespace());
+            let Command::Ctl(args) = Cli::try_parse_from(typed).unwrap().command else { panic!("not ctl") };
+            let (method, path, _) = request(&args.command);
+            format!("{method} {path}")
+        };
+        for (typed, expected) in [
+            ("operator", "GET operators"),
+            ("operators", "GET operators"),
+            ("operator cancel 7", "POST operators/7/cancel"),
+            ("cancel 7", "POST operators/7/cancel"),
+            ("workspaces", "GET workspaces"),
+            ("workspace", "GET workspaces"),
+            ("workspace ws-1 --json", "GET workspaces/ws-1"),
+        ] {
+            assert_eq!(path(typed), expected);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! `flotilla ctl ingest-rules`: shows, sets and tries the relabel and drop rules of a workspace.
+
+use super::CtlError;
+use super::show::lines;
+use crate::cli::args::IngestRulesArgs;
+use axum::http::{Method, Request, header};
+use base::client::Credentials;
+use bytes::Bytes;
+use serde_json::Value;
+use std::fmt::Write;
+use std::path::Path;
+
+/// The request for the server at `root`; reads the file that is named.
+pub(super) fn request(root: &str, args: &IngestRulesArgs, credentials: &Credentials) -> Result<Request<Bytes>, CtlError> {
+    let read = |path: &Path| std::fs::read(path).map_err(|e| CtlError::Refused(format!("{}: {e}", path.display())));
+    let url = format!("{root}/workspaces/{}/ingest-rules", args.workspace);
+    let (method, url, body) = match (&args.set, &args.dry_run) {
+        (Some(path), _) => (Method::PUT, url, read(path)?),
+        (None, Some(path)) => (Method::POST, format!("{url}/dry-run"), read(path)?),
+        (None, None) => (Method::GET, url, Vec::new()),
+    };
+    let mut request = Request::builder().method(method).uri(url).header(header::CONTENT_TYPE, "application/yaml");
+    if let Some(value) = credentials.header() {
+        request = request.header(header::AUTHORIZATION, value);
+    }
+    Ok(request.body(Bytes::from(body)).map_err(base::client::ClientError::from)?)
+}
+
+/// Rules as a file that can be set again, or what a dry run found.
+pub(super) fn show(args: &IngestRulesArgs, data: &Value) -> String {
+    if args.set.is_some() || args.dry_run.is_none() {
+        return serde_json::to_string_pretty(data).unwrap_or_default();
+    }
+    let mut counts = data.clone();
+    let examples = counts.as_object_mut().and_then(|counts| counts.remove("examples")).unwrap_or_default();
+    let mut out = lines(&counts);
+    let shown = |examples: &Value| examples.as_array().is_some_and(|examples| !examples.is_empty());
+    for (kind, examples) in examples.as_object().into_iter().flatten().filter(|(_, examples)| shown(examples)) {
+        let _ = write!(out, "\n\n{kind}, for example");
+        for example in examples.as_array().into_iter().flatten() {
+            let text = |name: &str| example[name].as_str().unwrap_or_default();
+            let _ = match (example, &example["from"]) {
+                (Value::String(series), _) => write!(out, "\n  {series}"),
+                (_, Value::String(from)) => write!(out, "\n  {from}\n    -> {}", text("to")),
+                (_, Value::Array(from)) => {
+                    let from: Vec<&str> = from.iter().filter_map(Value::as_str).collect();
+                    write!(out, "\n  {}\n    -> {}", from.join("\n  "), text("into"))
+                }
+                _ => write!(out, "\n  {}\n    {}", text("series"), text("error")),
+            };
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_dry_run_is_shown_with_its_examples_and_rules_as_they_can_be_set() {
+        let args = |dry_run: Option<&str>| IngestRulesArgs { workspace: "w".into(), set: None, dry_run: dry_run.map(Into::into) };
+        let data = json!({
+            "examined": 3, "merged": 2,
+            "examples": {
+                "dropped": ["{a=\"1\"}"], "changed": [], "refused": [{"series": "{b=\"1\"}", "error": "no name"}],
+                "merged": [{"from": ["{c=\"1\"}", "{c=\"2\"}"], "into": "{}"}],
+            },
+        });
+        let shown = show(&args(Some("file")), &data);
+        let expected = [
+            "examined  3",
+            "merged    2",
+            "",
+            "dropped, for example",
+            "  {a=\"1\"}",
+            "",
+            "merged, for example",
+            "  {c=\"1\"}",
+            "  {c=\"2\"}",
+            "    -> {}",
+            "",
+            "refused, for example",
+            "  {b=\"1\"}",
+            "    no name",
+        ];
+        assert_eq!(shown.lines().collect::<Vec<_>>(), expected);
+        let rules = json!({"ha_deduplication": true, "write_relabel_configs": [{"regex": "a", "action": "labeldrop"}]});
+        let shown = show(&args(None), &rules);
+        assert_eq!(yaml::from_slice::<Value>(shown.as_bytes()).unwrap(), rules);
+    }
+}

@@ -1,0 +1,24 @@
+//! `flotilla ctl limits`: the limits of a workspace, which are replaced as a whole: what is not changed is read before.
+
+use super::{Caller, CtlError};
+use axum::http::Method;
+use base::client::escape;
+use serde_json::{Value, json};
+
+/// Sets what `set` says and gives all limits as they are then.
+pub(super) async fn ask(caller: &Caller, workspace: &str, set: &[String]) -> Result<Value, CtlError> {
+    let path = format!("workspaces/{}/limits", escape(workspace));
+    let mut limits = caller.ask(Method::GET, &path, &[]).await?;
+    if set.is_empty() {
+        return Ok(limits);
+    }
+    for change in set {
+        let (name, number) = change.split_once('=').unwrap_or((change, ""));
+        // What is no number is refused by the node, with all else that is wrong.
+        limits[name.trim()] = match number.trim() {
+            "" => Value::Null,
+            text => serde_json::from_str(text).unwrap_or_else(|_| json!(text)),
+        };
+    }
+    caller.put(&path, &limits).await
+}

@@ -1,0 +1,333 @@
+//! Answers of the cluster for people: tables and lines.
+
+use super::{health, ingest_rules};
+use crate::cli::args::{CtlCommand, OperatorCommand};
+use model::time::{DisplayDuration, format_time};
+use serde_json::Value;
+use std::fmt::Write;
+
+/// What a column shows: a field of the row under its own name, or something made of the row.
+enum Column {
+    Field(&'static str),
+    Made(&'static str, fn(&Value) -> String),
+}
+
+use Column::{Field, Made};
+
+const NODES: &[Column] = &[
+    Field("id"),
+    Field("name"),
+    Field("zone"),
+    Field("state"),
+    Field("level"),
+    Field("replicas"),
+    Field("groupsMax"),
+    Field("preferredLeader"),
+    Made("diskFree", disk),
+    Field("httpAddress"),
+    Field("rpcAddress"),
+];
+
+const SHARDS: &[Column] = &[
+    Field("id"),
+    Field("workspace"),
+    Field("leader"),
+    Field("preferredLeader"),
+    Field("replicas"),
+    Field("version"),
+    Made("samples/s", |row| cell(&row["samplesPerSecond"])),
+    Field("series"),
+    Field("change"),
+];
+
+const OPERATORS: &[Column] =
+    &[Field("kind"), Made("of", subject), Field("reason"), Made("progress", progress), Made("since", |row| time(&row["began_ms"]))];
+
+const WORKSPACES: &[Column] = &[
+    Field("id"),
+    Field("alias"),
+    Field("shards"),
+    Made("since", |row| row["generations"].as_array().and_then(|all| all.last()).map_or_else(dash, |newest| time(&newest["from_ms"]))),
+    Made("generations", |row| row["generations"].as_array().map_or(0, Vec::len).to_string()),
+    Made("pending", pending),
+];
+
+const GENERATIONS: &[Column] = &[Field("generation"), Made("from", |row| time(&row["from_ms"])), Field("shards")];
+
+/// The answer to `command` as text.
+pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
+    match command {
+        CtlCommand::Status => status(data),
+        CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } | CtlCommand::Windows { .. } => lines(data),
+        CtlCommand::Usage { .. } => usage(data),
+        CtlCommand::IngestRules(rules) => ingest_rules::show(rules, data),
+        CtlCommand::Nodes => table(NODES, data),
+        CtlCommand::Shards => table(SHARDS, data),
+        CtlCommand::Workspace { id: None } => table(WORKSPACES, data),
+        CtlCommand::Workspace { id: Some(_) } => workspace(data),
+        CtlCommand::Operator { command: None } => table(OPERATORS, data),
+        CtlCommand::Scale { cancel: true, .. } => "cancelled, unless the change was already committed".to_owned(),
+        CtlCommand::Scale { .. } => {
+            "started: `flotilla ctl workspaces` shows when the change is committed and when it takes effect".to_owned()
+        }
+        CtlCommand::Drain { cancel: false, .. } => "draining: `flotilla ctl nodes` shows when it is drained".to_owned(),
+        CtlCommand::Move { .. } => "started: `flotilla ctl operators` shows its progress".to_owned(),
+        CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
+            "cancelling, unless the change has already completed".to_owned()
+        }
+        CtlCommand::RotateKey { .. } => {
+            format!("done: the workspace has {} data keys, and new data is encrypted with the newest", cell(&data["keys"]))
+        }
+        CtlCommand::RewrapKey { .. } => "done: `flotilla ctl status` shows which nodes may still store the old wrapping".to_owned(),
+        CtlCommand::Drain { .. } | CtlCommand::Remove { .. } | CtlCommand::Leader { .. } => "done".to_owned(),
+    }
+}
+
+/// The summary, the fields of the status, then each warning on a line of its own.
+fn status(data: &Value) -> String {
+    let mut fields = data.clone();
+    let warnings = fields.as_object_mut().and_then(|fields| fields.remove("warnings")).unwrap_or_default();
+    let warnings = warnings.as_array().into_iter().flatten().map(|warning| format!("WARNING: {}", cell(warning)));
+    [health::summary(data), String::new(), lines(&fields)].into_iter().chain(warnings).collect::<Vec<_>>().join("\n")
+}
+
+/// One workspace: what is set, its generations, its shards.
+fn workspace(data: &Value) -> String {
+    let limits = &data["limits"];
+    let duration = |name: &str| limits[name].as_i64().map_or_else(dash, |ms| DisplayDuration(ms).to_string());
+    let head = [
+        ["id".to_owned(), cell(&data["id"])],
+        ["alias".to_owned(), cell(&data["alias"])],
+        ["created".to_owned(), time(&data["createdMs"])],
+        ["retention".to_owned(), duration("retention_ms")],
+        ["late window".to_owned(), duration("late_window_ms")],
+        ["out-of-order window".to_owned(), duration("out_of_order_window_ms")],
+        ["pending".to_owned(), pending(data)],
+        ["data keys".to_owned(), cell(&data["keys"])],
+        ["newest key created".to_owned(), time(&data["keyMadeMs"])],
+        ["wrapped by".to_owned(), cell(&data["kmsKeyArn"])],
+    ];
+    let head = aligned(&head.map(Vec::from));
+    format!("{head}\n\n{}\n\n{}", table(GENERATIONS, &data["generations"]), table(SHARDS, &data["allShards"]))
+}
+
+/// What a workspace took and holds: a line for each number.
+fn usage(data: &Value) -> String {
+    let mut rows = Vec::new();
+    for (name, value) in data.as_object().into_iter().flatten() {
+        match value {
+            Value::Object(reasons) => rows.extend(reasons.iter().map(|(reason, samples)| vec![format!("{name}, {reason}"), cell(samples)])),
+            Value::Array(sets) => rows.extend(sets.iter().map(label_set)),
+            number => rows.push(vec![name.clone(), cell(number)]),
+        }
+    }
+    aligned(&rows)
+}
+
+fn label_set(of: &Value) -> Vec<String> {
+    let labels = of["label_set"].as_object().into_iter().flatten().map(|(name, value)| format!("{name}={}", cell(value)));
+    let most = of["max_series"].as_u64().map_or_else(String::new, |most| format!(" of {most}"));
+    vec![format!("active_series, {{{}}}", labels.collect::<Vec<_>>().join(",")), format!("{}{most}", cell(&of["active_series"]))]
+}
+
+fn dash() -> String {
+    "-".to_owned()
+}
+
+fn time(ms: &Value) -> String {
+    match ms.as_i64() {
+        None => dash(),
+        Some(i64::MIN) => "the beginning".to_owned(),
+        Some(ms) => format_time(ms),
+    }
+}
+
+fn disk(row: &Value) -> String {
+    let Some(bytes) = row["freeBytes"].as_u64() else { return dash() };
+    let mark = if row["isShortOfRoom"] == true { " (short)" } else { "" };
+    format!("{:.1}GiB{mark}", bytes as f64 / f64::from(1 << 30))
+}
+
+fn subject(row: &Value) -> String {
+    match row["kind"].as_str() {
+        Some("drain") => format!("node {}", cell(&row["name"])),
+        Some("scale") => format!("workspace {}", cell(&row["workspace"])),
+        _ => format!("shard {}", cell(&row["shard"])),
+    }
+}
+
+fn progress(row: &Value) -> String {
+    match row["kind"].as_str() {
+        Some("drain") => match row["replicas"].as_u64() {
+            Some(0) => "drained".to_owned(),
+            _ => format!("{} replicas left", cell(&row["replicas"])),
+        },
+        Some("scale") => {
+            let (shards, from) = (cell(&row["shards"]), time(&row["from_ms"]));
+            format!("{shards} shards from {from}, {} of {} agree", cell(&row["accepted"]), cell(&row["needed"]))
+        }
+        _ => {
+            let mark = if row["is_cancelled"] == true { ", cancelling" } else { "" };
+            format!("store {} to {}{mark}", cell(&row["from"]), cell(&row["to"]))
+        }
+    }
+}
+
+fn pending(row: &Value) -> String {
+    let generation = &row["pending"];
+    let Some(shards) = generation["shards"].as_array() else { return dash() };
+    let accepted = row["acceptedBy"].as_array().map_or(0, Vec::len);
+    format!("{} shards from {}, {accepted} of {} agree", shards.len(), time(&generation["from_ms"]), cell(&row["shards"]))
+}
+
+pub(super) fn lines(data: &Value) -> String {
+    let rows = data.as_object().into_iter().flatten().map(|(name, value)| [name.clone(), cell(value)]);
+    aligned(&rows.map(Vec::from).collect::<Vec<_>>())
+}
+
+fn table(columns: &[Column], data: &Value) -> String {
+    let title = |column: &Column| match column {
+        Field(name) | Made(name, _) => header(name),
+    };
+    let shown = |row: &Value, column: &Column| match column {
+        Field(name) => cell(&row[*name]),
+        Made(_, make) => make(row),
+    };
+    let mut rows = vec![columns.iter().map(title).collect()];
+    rows.extend(data.as_array().into_iter().flatten().map(|row| columns.iter().map(|column| shown(row, column)).collect()));
+    aligned(&rows)
+}
+
+/// Turns a field's name into upper-case words: `httpAddress` becomes `HTTP ADDRESS`.
+fn header(name: &str) -> String {
+    name.chars().flat_map(|c| c.is_ascii_uppercase().then_some(' ').into_iter().chain([c.to_ascii_uppercase()])).collect()
+}
+
+/// One value in a table; of replicas and changes what tells them apart.
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => dash(),
+        Value::String(text) if text.is_empty() => dash(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) if items.is_empty() => dash(),
+        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
+        Value::Object(fields) => match (fields.get("replica"), fields.get("store"), fields.get("reason")) {
+            (Some(_), Some(store), _) => {
+                let mark = if fields.get("is_lost") == Some(&Value::Bool(true)) {
+                    "(lost)"
+                } else if fields.get("role").and_then(Value::as_str) == Some("learner") {
+                    "(joining)"
+                } else {
+                    ""
+                };
+                format!("{store}{mark}")
+            }
+            (_, _, Some(reason)) => cell(reason),
+            _ if fields.contains_key("cause") => format!("shard {} on node {} ({})", value["shard"], value["node"], cell(&value["cause"])),
+            _ => value.to_string(),
+        },
+        other => other.to_string(),
+    }
+}
+
+fn aligned(rows: &[Vec<String>]) -> String {
+    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..columns).map(width).collect();
+    let mut out = String::new();
+    for row in rows {
+        let mut line = String::new();
+        for (cell, width) in row.iter().zip(&widths) {
+            let _ = write!(line, "{cell:width$}  ");
+        }
+        out.push_str(line.trim_end());
+        out.push('\n');
+    }
+    out.truncate(out.trim_end().len());
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn rows(shown: &str) -> Vec<Vec<String>> {
+        shown.lines().map(|line| line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).map(str::to_owned).collect()).collect()
+    }
+
+    #[test]
+    fn tables_show_what_tells_rows_apart() {
+        let replicas = json!([
+            {"replica": 1024, "store": 1, "role": "voter", "is_lost": false},
+            {"replica": 1030, "store": 4, "role": "learner", "is_lost": false},
+            {"replica": 1026, "store": 3, "role": "voter", "is_lost": true},
+        ]);
+        let change = json!({"shard": 7, "add": [1030], "remove": [1026], "reason": "lost", "began_ms": 5, "is_cancelled": false});
+        let shards = json!([
+            {"id": 7, "workspace": "default", "leader": 1, "preferredLeader": 1, "replicas": replicas, "version": 2, "change": change},
+            {"id": 12, "workspace": "w", "leader": null, "preferredLeader": 2, "replicas": [], "version": 1, "change": null},
+        ]);
+        let shown = show(&CtlCommand::Shards, &shards);
+        let rows = rows(&shown);
+        assert_eq!(rows[0], ["ID", "WORKSPACE", "LEADER", "PREFERRED LEADER", "REPLICAS", "VERSION", "SAMPLES/S", "SERIES", "CHANGE"]);
+        assert_eq!(rows[1], ["7", "default", "1", "1", "1,4(joining),3(lost)", "2", "-", "-", "lost"]);
+        assert_eq!(rows[2], ["12", "w", "-", "2", "-", "1", "-", "-", "-"]);
+        let places: Vec<usize> = shown.lines().map(|line| line.find(['W', 'd', 'w']).unwrap()).collect();
+        assert_eq!(places, [4, 4, 4], "columns stand under one another");
+    }
+
+    #[test]
+    fn workspaces_are_told_in_words_and_not_in_json() {
+        let pending = json!({"generation": 2, "rev": 2, "from_ms": 1_000, "shards": [1, 2, 3, 8, 9, 10]});
+        let generations = json!([{"generation": 1, "rev": 1, "from_ms": i64::MIN, "shards": [1, 2, 3]}]);
+        let default = json!({"id": "default", "shards": 3, "generations": generations, "pending": pending, "acceptedBy": [2]});
+        let shown = show(&CtlCommand::Workspace { id: None }, &json!([default]));
+        assert_eq!(
+            rows(&shown),
+            [
+                ["ID", "ALIAS", "SHARDS", "SINCE", "GENERATIONS", "PENDING"],
+                ["default", "-", "3", "the beginning", "1", "6 shards from 1970-01-01T00:00:01.000Z, 1 of 3 agree"]
+            ]
+        );
+        let mut whole = default;
+        whole["limits"] = json!({"retention_ms": 86_400_000, "late_window_ms": 3_600_000, "out_of_order_window_ms": 0});
+        whole["allShards"] = json!([{"id": 1, "workspace": "default", "leader": 2}]);
+        let shown = show(&CtlCommand::Workspace { id: Some("default".to_owned()) }, &whole);
+        assert!(!shown.contains(['{', '"']), "{shown}");
+        assert!(rows(&shown).contains(&vec!["retention".to_owned(), "1d".to_owned()]), "{shown}");
+        assert!(rows(&shown).contains(&vec!["1".to_owned(), "the beginning".to_owned(), "1,2,3".to_owned()]), "{shown}");
+    }
+
+    #[test]
+    fn usage_is_a_number_a_line() {
+        let sets = json!([{"label_set": {"team": "a"}, "active_series": 2, "max_series": 9}, {"label_set": {}, "active_series": 1, "max_series": null}]);
+        let took =
+            json!({"ingested_samples": 7, "discarded_samples": {"new-value-for-timestamp": 3, "sample-too-old": 4}, "label_sets": sets});
+        let mut shown = rows(&show(&CtlCommand::Usage { workspace: "w".to_owned() }, &took));
+        shown.sort();
+        assert_eq!(
+            shown,
+            [
+                ["active_series, {team=a}", "2 of 9"],
+                ["active_series, {}", "1"],
+                ["discarded_samples, new-value-for-timestamp", "3"],
+                ["discarded_samples, sample-too-old", "4"],
+                ["ingested_samples", "7"],
+            ]
+        );
+    }
+
+    #[test]
+    fn operators_are_moves_drains_and_changes_of_shards() {
+        let under_way = json!([
+            {"kind": "replicas", "shard": 7, "reason": "asked", "from": [2], "to": [4], "began_ms": 1_000, "is_cancelled": true},
+            {"kind": "drain", "node": 3, "name": "n3", "replicas": 5},
+            {"kind": "scale", "workspace": "w", "shards": 6, "from_ms": 2_000, "accepted": 1, "needed": 3, "reason": "load", "began_ms": 1_000},
+        ]);
+        let shown = rows(&show(&CtlCommand::Operator { command: None }, &under_way));
+        assert_eq!(shown[1], ["replicas", "shard 7", "asked", "store 2 to 4, cancelling", "1970-01-01T00:00:01.000Z"]);
+        assert_eq!(shown[2], ["drain", "node n3", "-", "5 replicas left", "-"]);
+        assert_eq!(shown[3][3], "6 shards from 1970-01-01T00:00:02.000Z, 1 of 3 agree");
+    }
+}

@@ -1,0 +1,37 @@
+//! `flotilla ctl windows`: shows and sets the late window and the out-of-order window of a workspace.
+
+use super::{Caller, CtlError, read};
+use axum::http::Method;
+use base::client::escape;
+use model::time::format_duration;
+use serde_json::{Map, Value, json};
+
+const LATE: &str = "lateWindowInSeconds";
+const OUT_OF_ORDER: &str = "outOfOrderTimeWindowInSeconds";
+
+/// Sets the windows that are given, and returns both as Prometheus durations.
+pub(super) async fn ask(caller: &Caller, workspace: &str, late_ms: Option<i64>, out_of_order_ms: Option<i64>) -> Result<Value, CtlError> {
+    let path = format!("workspaces/{}/configuration", escape(workspace));
+    let mut changes = Map::new();
+    for (field, ms) in [(LATE, late_ms), (OUT_OF_ORDER, out_of_order_ms)] {
+        let Some(ms) = ms else { continue };
+        if ms % 1000 != 0 {
+            return Err(CtlError::Refused(format!("a window is a whole number of seconds, got {}", format_duration(ms))));
+        }
+        changes.insert(field.to_owned(), json!(ms / 1000));
+    }
+    if !changes.is_empty() {
+        read(&caller.send_json(Method::PATCH, &path, &Value::Object(changes)).await?)?;
+    }
+    let answer = caller.client.ask(Method::GET, &format!("{}/{path}", caller.url), &[], &caller.credentials).await?;
+    // AMP's operations answer without the `data` envelope, so `read` only reports their errors.
+    read(&answer)?;
+    let body: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+    let window = |field: &str| body["workspaceConfiguration"][field].as_i64().map(|seconds| format_duration(seconds.saturating_mul(1000)));
+    let windows = json!({"late_window": window(LATE), "out_of_order_window": window(OUT_OF_ORDER)});
+    // A node of an older version ignores the field that it does not know.
+    if late_ms.is_some() && windows["late_window"].is_null() {
+        return Err(CtlError::Refused("the late window was not changed: this node runs a version that cannot set it".to_owned()));
+    }
+    Ok(windows)
+}
