@@ -27,6 +27,7 @@ const TABLE: &[Row] = &[
     Row { name: "node", may_import: &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml"], never: &[] },
     Row { name: "sim", may_import: &["model", "node", "raft", "tsdb"], never: &[] },
     Row { name: "jepsen", may_import: &["model", "proto"], never: &["rocksdb", "openraft", "axum"] },
+    Row { name: "tsload", may_import: &["proto"], never: &["rocksdb", "openraft", "axum"] },
 ];
 
 /// Crates that decide and store, and move nothing.
@@ -167,6 +168,7 @@ fn one_rustls_provider_is_in_the_tree() {
 fn docker_is_given_every_crate() {
     let given = include_str!("../../../.dockerignore");
     for row in TABLE {
-        assert!(given.lines().any(|line| line.strip_prefix('!') == Some(row.name)), "cargo cannot read the workspace without {}", row.name);
+        let mut folders = given.lines().filter_map(|line| line.strip_prefix('!')?.rsplit('/').next());
+        assert!(folders.any(|folder| folder == row.name), "cargo cannot read the workspace without {}", row.name);
     }
 }
