@@ -21,11 +21,11 @@ HTTP_PORT ?= 9480
 DATA ?= data
 UP_FLAGS ?= --log.level=warn
 IMAGE ?= flotilla:0.1.0
-TOOLS ?= ../shared/bench
-BENCH_FLAGS ?=
+PEERS := $(abspath $(CARGO_TARGET_DIR))/peers
+BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 
-.PHONY: help run test test-conformance check build tools install lint fmt dist image bench compare
+.PHONY: help run test test-conformance check build tools install lint fmt dist image tsload bench compare
 
 help: ## Show what can be made
 	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -45,7 +45,7 @@ check: lint ## Lint, and run the tests that start no cluster
 build: install ## Build the flotilla binary
 	$(WITH_ROCKSDB) cargo build --release --locked --package node --bin flotilla
 
-tools: install ## Build flotilla with the test harnesses jepsen and sim
+tools: install ## Build flotilla with the test harnesses jepsen and sim and the load generator tsload
 	$(WITH_ROCKSDB) cargo build --release --locked --workspace --bins
 
 install:
@@ -70,10 +70,13 @@ image: build ## Build the container image from the built binary; IMAGE= names it
 	cp "$(RELEASE)/flotilla" "$(RELEASE)/image/flotilla"
 	docker build --file Dockerfile --build-arg BUILD_IMAGE=$$(sed -n 's/^ARG BASE_IMAGE=//p' Dockerfile) --tag $(IMAGE) "$(RELEASE)/image"
 
-bench: tools ## Measure writes and queries of a local cluster; BENCH_FLAGS="--url NAME=http://HOST:PORT ..." of the servers named
-	"$(RELEASE)/jepsen" bench --binary "$(RELEASE)/flotilla" $(BENCH_FLAGS)
+tsload: ## Build the load generator
+	cargo build --release --locked --package tsload
 
-compare: build ## Compare with Prometheus and VictoriaMetrics; TOOLS= is the folder of sidebyside.py
-	cargo build --release --locked --manifest-path "$(TOOLS)/tsload/Cargo.toml" --target-dir "$(abspath $(CARGO_TARGET_DIR))/tsload"
-	PATH="$(RELEASE):$$PATH" python3 "$(TOOLS)/sidebyside.py" --servers bench/servers.json \
-		--tsload "$(abspath $(CARGO_TARGET_DIR))/tsload/release/tsload" $(COMPARE_FLAGS)
+# Benchmarks do not use `tools`, which builds flotilla with features that only the test harnesses need.
+bench: build tsload ## Measure writes and queries of a local three-node cluster; BENCH_FLAGS= changes the workload
+	PATH="$(RELEASE):$$PATH" bench/sidebyside.py --only flotilla-3 $(BENCH_FLAGS)
+
+compare: build tsload ## Compare with Prometheus and VictoriaMetrics; COMPARE_FLAGS= changes the workload
+	scripts/unpack-debian "$(PEERS)" prometheus:prometheus victoria-metrics:victoria-metrics
+	PATH="$(RELEASE):$(PEERS):$$PATH" bench/sidebyside.py $(COMPARE_FLAGS)
