@@ -2,18 +2,14 @@
 
 mod operate;
 
-use crate::bench::{self, Load, Target};
-use crate::cluster::Setup;
 use crate::cluster::machine::Machine;
 use crate::cluster::sandbox;
 use crate::nemesis::Asked;
 use crate::report::coverage;
-use crate::run::roll::scratch;
 use crate::run::soak::{self, Soak};
 use crate::run::{self, Options, RunError};
 use crate::workloads::load::Beside;
 use clap::{Args, Parser, Subcommand};
-use model::clock::{Clock, SystemClock};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -44,8 +40,6 @@ pub enum Command {
         /// The directory of the run.
         directory: PathBuf,
     },
-    /// Writes to and queries servers one after another and prints what both took; a local cluster where no server is named.
-    Bench(BenchArgs),
     /// Restarts every node in turn under load, with another version if there is one, and checks that nothing fails or is lost.
     Rolling(operate::RollingArgs),
     /// Measures capacity, offers three times that, and checks that the cluster goes on taking what it can.
@@ -127,38 +121,6 @@ pub struct SoakArgs {
     pub out: PathBuf,
 }
 
-/// Flags of `jepsen bench`.
-#[derive(Debug, Args)]
-pub struct BenchArgs {
-    /// A server, `[NAME=]http://HOST:PORT[,HOST:PORT...]`, with a remote write receiver; may be given several times.
-    #[arg(long)]
-    pub url: Vec<Target>,
-    /// Nodes of the local cluster that is started where no server is named.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
-    pub nodes: u8,
-    /// The binary of the local cluster's nodes; built from this workspace when not given.
-    #[arg(long)]
-    pub binary: Option<PathBuf>,
-    /// Series written.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
-    pub series: u32,
-    /// Writers, each with one request under way.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub writers: u32,
-    /// Readers, each with one query under way.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=1000))]
-    pub readers: u32,
-    /// Samples written a second; 0 for as many as go.
-    #[arg(long, default_value_t = 0)]
-    pub rate: u64,
-    /// How long each server is measured, as 20s.
-    #[arg(long, default_value = "20s", value_parser = parse_time)]
-    pub time: Duration,
-    /// Fixes data and queries.
-    #[arg(long, default_value_t = 1)]
-    pub seed: u64,
-}
-
 /// Does what the command line asks; the last line printed is the verdict.
 pub async fn main(cli: Cli) -> ExitCode {
     let done = async {
@@ -166,7 +128,6 @@ pub async fn main(cli: Cli) -> ExitCode {
             Command::Run(args) => try_run(args, cli.inside_sandbox).await,
             Command::Soak(args) => soak_all(args).await,
             Command::Replay { directory } => soak::replay(&directory, say).await,
-            Command::Bench(args) => bench_all(args).await,
             Command::Rolling(args) => operate::rolling(args, cli.inside_sandbox).await,
             Command::Overload(args) => operate::overloaded(args, cli.inside_sandbox).await,
             Command::Idle(args) => operate::idle(args, cli.inside_sandbox).await,
@@ -223,33 +184,6 @@ async fn binary_inside(given: Option<PathBuf>, is_inside: bool) -> Result<(PathB
 
 fn doctor(is_inside: bool) -> Result<u8, RunError> {
     say(machine(is_inside, &[])?.text().trim_end());
-    Ok(0)
-}
-
-async fn bench_all(args: BenchArgs) -> Result<u8, RunError> {
-    let directory = scratch("bench");
-    let (mut targets, mut local) = (args.url, None);
-    if targets.is_empty() {
-        let binary = match args.binary {
-            Some(binary) => binary,
-            None => build().await?,
-        };
-        let cluster = run::local(Setup { nodes: usize::from(args.nodes), binary, out: directory.clone(), ..Setup::default() }).await?;
-        targets.push(Target { name: format!("flotilla x{}", args.nodes), addresses: cluster.addresses() });
-        local = Some(cluster);
-    }
-    let mut all = Vec::new();
-    for target in &targets {
-        let now_ms = SystemClock::default().now_ms();
-        let (series, writers, readers) = (args.series, args.writers, args.readers);
-        let load = Load { series, writers, readers, rate: args.rate, time: args.time, seed: args.seed, now_ms };
-        all.push(bench::measure(target, &load).await?);
-    }
-    if let Some(cluster) = local {
-        cluster.stop_all().await;
-        let _left = std::fs::remove_dir_all(&directory);
-    }
-    say(bench::table(&all).trim_end());
     Ok(0)
 }
 

@@ -10,7 +10,7 @@
 //!     ledger  check -> findings       cluster  <- nemesis -> links
 //! ```
 //!
-//! - [`cli`]: command line and exit codes; [`run`]: one run from start to verdict; [`run::soak`]: many; [`mod@bench`]: load and latency.
+//! - [`cli`]: command line and exit codes; [`run`]: one run from start to verdict; [`run::soak`]: many.
 //! - [`check::workload`], [`util::dice`]: what is written, as a function of the seed; [`check::ledger`], [`util::ranges`]: what was acknowledged.
 //! - [`client`], [`workloads::load`], [`check`], [`workloads::audit`]: writers, readers, the checks during the run and at its end.
 //! - [`workloads::erase`], [`workloads::histograms`], [`workloads::rivals`]: workloads of deletes,
