@@ -1,8 +1,8 @@
 //! Answers requests of other nodes.
 
-use cluster::meta_client;
 use api::ApiHandle;
 use bytes::Bytes;
+use cluster::meta_client;
 use control::{loads, operator};
 use futures::StreamExt;
 use futures::future::join_all;

@@ -40,6 +40,7 @@ const TABLE: &[Row] = &[
     Row { name: "node", may_import: LAYERS, never: &[] },
     Row { name: "sim", may_import: &["model", "raft", "base", "meta", "cluster", "storage", "api", "node"], never: &[] },
     Row { name: "jepsen", may_import: &["model", "proto"], never: &["rocksdb", "openraft", "axum"] },
+    Row { name: "tsload", may_import: &["proto"], never: &["rocksdb", "openraft", "axum"] },
 ];
 
 /// Crates that decide and store, and move nothing.
@@ -189,6 +190,7 @@ fn docker_is_given_every_crate() {
     let given = include_str!("../../../.dockerignore");
     // The layers are inside the directory of `node`.
     for row in TABLE.iter().filter(|row| row.name == "node" || !LAYERS.contains(&row.name)) {
-        assert!(given.lines().any(|line| line.strip_prefix('!') == Some(row.name)), "cargo cannot read the workspace without {}", row.name);
+        let mut folders = given.lines().filter_map(|line| line.strip_prefix('!')?.rsplit('/').next());
+        assert!(folders.any(|folder| folder == row.name), "cargo cannot read the workspace without {}", row.name);
     }
 }

@@ -1,10 +1,10 @@
 //! The handle that the functions of this crate take.
 
 use crate::loads::Loads;
+use limits::LimitsHandle;
 use parking_lot::Mutex;
 use std::ops::Deref;
 use std::sync::Arc;
-use limits::LimitsHandle;
 
 /// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
 #[derive(Debug)]

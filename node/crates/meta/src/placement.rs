@@ -1,6 +1,6 @@
 //! Where replicas go: pure functions of the state.
 
-use super::state::{ShardRecord, MetaState, ReplicaRecord, ReplicaRole, StoreRecord};
+use super::state::{MetaState, ReplicaRecord, ReplicaRole, ShardRecord, StoreRecord};
 use model::ShardId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -59,12 +59,7 @@ fn start(node: &Node, program: &Path) -> std::io::Result<Child> {
 }
 
 /// Waits for the death of a node (`None`), or stops it when told to.
-async fn attend(
-    node: &Node,
-    mut child: Child,
-    stop: &mut watch::Receiver<bool>,
-    ready_nodes: &watch::Sender<usize>,
-) -> Option<Stopped> {
+async fn attend(node: &Node, mut child: Child, stop: &mut watch::Receiver<bool>, ready_nodes: &watch::Sender<usize>) -> Option<Stopped> {
     let target = ready_target(node);
     let mut ready = pin!(target.until_ok(PROBE_INTERVAL));
     let mut is_ready = false;
