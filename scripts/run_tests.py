@@ -128,7 +128,10 @@ def run_program(program: Program, selection: str, results: Results) -> None:
         else:
             results.skipped.append(f"{program}: {name} ({reason})")
     if runnable:
-        results.run(str(program), [program.path, "--include-ignored", "--exact", *runnable], program.package)
+        # The tests of `node` mostly wait for clusters. Those of `jepsen` measure recovery times, so they keep one core each.
+        is_waiting = program.is_integration and program.package.name == "node"
+        threads = [f"--test-threads={2 * len(os.sched_getaffinity(0))}"] if is_waiting else []
+        results.run(str(program), [program.path, *threads, "--include-ignored", "--exact", *runnable], program.package)
 
 
 def main() -> None:

@@ -3,7 +3,7 @@
 use api::ApiHandle;
 use bytes::Bytes;
 use cluster::meta_client;
-use control::{loads, operator};
+use control::loads;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::BoxStream;

@@ -2,8 +2,7 @@
 
 use crate::rpc::{NodeService, ProbeOnly};
 use axum::http::{Request, Response};
-use base::connections;
-use base::connections::Bounded;
+use base::connections::{self, Bounded};
 use base::host::Listen;
 use base::tls::accept::{Acceptor, incoming};
 use cluster::peers::message_bytes_max;

@@ -3,8 +3,7 @@
 use crate::access::{ROOT, Who, World, methods, path_of, start};
 use crate::cluster::{Caller, now_ms, series};
 use crate::local::Up;
-use api::http::routes;
-use api::http::routes::{Endpoint, WorkspaceSource};
+use api::http::routes::{self, Endpoint, WorkspaceSource};
 use prost::Message;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, TimeSeries, WriteRequest};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};

@@ -3,8 +3,7 @@
 //! Each node knows this of its own replicas and reports it in its ping replies. The reports are not stored, so status and metrics show them
 //! even while the meta group has no leader.
 
-use crate::ClusterHandle;
-use crate::metrics;
+use crate::{ClusterHandle, metrics};
 use meta::MetaState;
 use meta::placement::target_of;
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};

@@ -1,7 +1,6 @@
 //! The handle that the functions of this crate take.
 
-use crate::availability;
-use crate::availability::Availability;
+use crate::availability::{self, Availability};
 use crate::disk::DiskState;
 use crate::identity::Identity;
 use crate::liveness::Liveness;

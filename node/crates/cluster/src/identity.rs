@@ -100,6 +100,9 @@ impl Identity {
 }
 
 /// Replaces the file `name` of `dir`, atomically and durably.
+///
+/// # Errors
+/// The file cannot be written or synced.
 pub fn replace_json(dir: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.new"));
     let mut file = File::create(&temporary)?;

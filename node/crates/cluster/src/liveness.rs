@@ -1,7 +1,6 @@
 //! Where the other nodes are, and whether they answer.
 
-use crate::ClusterHandle;
-use crate::bootstrap;
+use crate::{ClusterHandle, bootstrap};
 use model::StoreId;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +49,7 @@ impl ClusterHandle {
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let others = self.others();
-        let mut all = bootstrap::known_nodes(&self.config(), &self.identity().read());
+        let mut all = bootstrap::known_nodes(self.config(), &self.identity().read());
         // A store whose disk was lost had this node's address.
         let own = self.config().rpc.advertise_address.to_string();
         all.extend(others.values().filter(|address| **address != own).cloned());

@@ -5,8 +5,7 @@
 
 use super::planner::Cost;
 use super::scaler;
-use crate::ControlHandle;
-use crate::metrics;
+use crate::{ControlHandle, metrics};
 use cluster::meta_client::propose;
 use cluster::peers::{header, request};
 use futures::future::join_all;

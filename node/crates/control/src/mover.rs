@@ -4,8 +4,7 @@
 //! What joins takes the log, or a copy of the shard, before it counts; all who come and go do so in one joint change, so that there is
 //! never a moment with fewer replicas than before.
 
-use crate::ControlHandle;
-use crate::metrics;
+use crate::{ControlHandle, metrics};
 use cluster::meta_client::{MetaError, propose};
 use meta::state::{MetaState, ReplicaChange, ReplicaRole, ShardRecord};
 use meta::{MetaCommand, MetaResponse};

@@ -4,8 +4,7 @@
 
 mod balance;
 
-use meta::placement::target_of;
-use meta::placement::{ARRIVALS_MAX, CHANGES_MAX, arriving, choose_more, held, is_replaced};
+use meta::placement::{ARRIVALS_MAX, CHANGES_MAX, arriving, choose_more, held, is_replaced, target_of};
 use meta::state::{ChangeReason, MetaState, ReplicaChange, ReplicaRecord, ReplicaRole, ShardRecord, StoreRecord};
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, BTreeSet};

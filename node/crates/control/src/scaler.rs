@@ -11,16 +11,14 @@
 
 use crate::ControlHandle;
 use cluster::meta_client::{MetaError, propose};
-use limits::usage;
-use limits::usage::UsageError;
+use limits::usage::{self, UsageError};
 use meta::state::{MetaState, ScaleReason, WorkspaceRecord};
 use meta::{LEVEL_USAGE, MetaCommand, MetaResponse};
 use model::{Generation, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::admin;
-use storage::admin::AdminError;
+use storage::admin::{self, AdminError};
 use storage::shard::LocalShard;
 use tokio::time::MissedTickBehavior;
 use tsdb::shard::{FenceState, MapState};

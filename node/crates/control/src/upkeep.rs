@@ -1,7 +1,6 @@
 //! What a node watches about itself: free disk space, its clock, and whether leadership is where the meta group prefers it.
 
-use crate::ControlHandle;
-use crate::metrics;
+use crate::{ControlHandle, metrics};
 use base::task;
 use futures::future::join_all;
 use model::{ReplicaId, ShardId, StoreId};

@@ -6,8 +6,7 @@
 //! `__workspace__` and everything that begins with `__flotilla_`.
 
 use crate::decode::LabelBytes;
-use meta::quotas::LABELS_KEPT_MAX;
-use meta::quotas::Quotas;
+use meta::quotas::{LABELS_KEPT_MAX, Quotas};
 use model::labels::{METRIC_NAME, is_plain_label_name, quote};
 use model::limits::{LABEL_NAME_BYTES_MAX, LABEL_VALUE_BYTES_MAX, LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
 use model::{Sample, Timestamp};

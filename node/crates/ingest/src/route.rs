@@ -1,8 +1,7 @@
 //! Brings each part of a write to the leader of its shard and stays with it until its outcome is final or the budget is spent.
 
 use super::split::Part;
-use crate::IngestHandle;
-use crate::metrics;
+use crate::{IngestHandle, metrics};
 use bytes::Bytes;
 use cluster::peers::{header, request};
 use futures::future::join_all;

@@ -4,8 +4,7 @@
 use crate::IngestHandle;
 use crate::self_metrics::write;
 use crate::write::OwnSample;
-use limits::usage;
-use limits::usage::{ByShard, Usage};
+use limits::usage::{self, ByShard, Usage};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_USAGE, MetaState};
 use model::{Labels, LabelsBuilder, Sample, ShardId, Timestamp, WorkspaceId};

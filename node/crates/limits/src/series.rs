@@ -15,7 +15,7 @@ use proto::node::{BudgetsReply, BudgetsRequest, ShardBudgets, ShardUse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::desk::{ACTIVE_MS, MOVING_MS, unlimited};
+use storage::shard::desk::{ACTIVE_MS, MOVING_MS};
 use tokio::time::MissedTickBehavior;
 use tsdb::entry::{Budget, Budgets, LabelSetBudget};
 use tsdb::shard::{BudgetUse, HOT_METRICS_MAX};

@@ -35,6 +35,9 @@ pub fn make_known(state: &mut MetaState, incarnation: &str, store_id: Option<u64
 }
 
 /// Makes a store known.
+///
+/// # Panics
+/// The state rejects the store.
 pub fn register(state: &mut MetaState, id: u64, zone: &str) {
     let response = state.apply(MetaCommand::RegisterStore { store_id: Some(id), report: report(&format!("disk-{id}"), zone) });
     assert!(matches!(response, MetaResponse::Store { .. }), "{response:?}");
@@ -59,6 +62,9 @@ pub fn created(id: &str, shards: u32, client_token: Option<&str>) -> MetaCommand
 }
 
 /// Creates a workspace.
+///
+/// # Panics
+/// The state rejects the workspace.
 pub fn workspace(state: &mut MetaState, id: &str, shards: u32) {
     let response = state.apply(created(id, shards, None));
     assert!(matches!(response, MetaResponse::Workspace { .. }), "{response:?}");

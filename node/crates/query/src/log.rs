@@ -6,8 +6,7 @@
 
 use super::federation::Federation;
 use super::frontend::{QueryRequest, Timings};
-use crate::QueryHandle;
-use crate::metrics;
+use crate::{QueryHandle, metrics};
 use axum::http::header::USER_AGENT;
 use axum::http::request::Parts;
 use base::task;

@@ -1,15 +1,9 @@
 //! What a node does so that it can be supervised: its part of the contract of [`super`].
 
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
-use std::time::Duration;
 
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-use tokio::net::{TcpListener, TcpSocket};
-use tokio::time::{Instant, sleep};
-
-use base::config::Address;
 
 /// Why a node does not follow its supervisor.
 #[derive(Debug, thiserror::Error)]

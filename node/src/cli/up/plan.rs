@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::args::UpArgs;
 use crate::cli::probe::Secure;
-use base::config::settings;
-use base::config::settings::Setting;
+use base::config::settings::{self, Setting};
 use base::config::{Address, Config, ConfigError, Fact, FileArgs, Flags, Origin, Problem};
 
 /// The host of a local cluster.

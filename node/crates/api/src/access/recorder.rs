@@ -3,8 +3,7 @@
 //! A change waits for its record: whoever was told that something changed finds it in the log, also after this node was lost. Reads and denials
 //! do not wait, and there may be a flood of them: beyond an allowance they are folded into records that tell how many there were.
 
-use crate::ApiHandle;
-use crate::metrics;
+use crate::{ApiHandle, metrics};
 use auth::audit::{Record, Who};
 use cluster::meta_client::{MetaError, propose};
 use meta::MetaCommand;

@@ -7,14 +7,12 @@ use super::params::Params;
 use super::routes::{self, Endpoint, Route};
 use super::{cors, encoding, health, respond};
 use crate::ApiHandle;
-use crate::access;
-use crate::access::{Granted, Refusal, Trail};
+use crate::access::{self, Granted, Refusal, Trail};
 use crate::admin::{active_api, audit_api, cluster_api, digest_api, ingest_api, limits_api};
-use crate::amp;
-use crate::metrics;
 use crate::prometheus::{
     admin_api, cardinality_api, exemplars_api, family_api, features_api, metadata_api, query_api, remote_write, text_api, tsdb_api,
 };
+use crate::{amp, metrics};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, State};

@@ -1,7 +1,6 @@
 //! The one table of all routes. The router is built from it; nothing is reachable that is not in it.
 
-use crate::amp::operation;
-use crate::amp::operation::Operation;
+use crate::amp::operation::{self, Operation};
 use auth::Action;
 use axum::routing::MethodFilter;
 use std::sync::LazyLock;

@@ -10,8 +10,7 @@ use meta::LEVEL_LONG_PATTERNS;
 use meta::state::WorkspaceRecord;
 use model::limits::SHORT_REGEX_BYTES_MAX;
 use std::sync::Arc;
-use storage::admin;
-use storage::admin::AdminError;
+use storage::admin::{self, AdminError};
 
 /// Deletes what the series that match any of `match[]` hold between `start` and `end`, both included; by default all of time.
 ///

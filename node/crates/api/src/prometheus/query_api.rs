@@ -16,8 +16,7 @@ use promql::plan::QueryParams;
 use query::admit::TooManyQueries;
 use query::engine::QueryError;
 use query::federation::Federation;
-use query::frontend;
-use query::frontend::QueryRequest;
+use query::frontend::{self, QueryRequest};
 use stats::{StatsLevel, Thresholds};
 use std::time::Duration;
 use storage::read::fragment_service::ReadError;
@@ -36,7 +35,7 @@ pub async fn query(node: &ApiHandle, workspaces: &Federation, params: &Params, a
 /// Answers a range query.
 ///
 /// # Errors
-/// As [`query`]; also 400 for more than 11,000 points.
+/// As [`query()`]; also 400 for more than 11,000 points.
 pub async fn query_range(node: &ApiHandle, workspaces: &Federation, params: &Params, asker: &Asker) -> Result<Response, ApiError> {
     let limit = params.limit("limit")?;
     let range = params.range()?;

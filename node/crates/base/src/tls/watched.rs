@@ -51,6 +51,9 @@ impl Watched {
     }
 
     /// See [`super::NodeTls::set_store`].
+    ///
+    /// # Errors
+    /// The certificate names another store.
     pub fn set_store(&self, store: StoreId) -> Result<(), TlsError> {
         check_store(self.current().store, store).map_err(TlsError::Identity)?;
         *self.store.lock() = Some(store);

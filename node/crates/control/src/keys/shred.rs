@@ -6,8 +6,7 @@
 //! keys, the log behind it purged, the files of both written anew. The log also goes of what the workspace's shards had last written, which is
 //! sealed with keys of this store.
 
-use crate::ControlHandle;
-use crate::metrics;
+use crate::{ControlHandle, metrics};
 use base::task;
 use cluster::meta_client::propose;
 use meta::keys::KeyCommand;

@@ -1,8 +1,7 @@
 //! Prometheus's documentation and behaviour, rule by rule.
 
 use crate::admit::AdmitLimits;
-use crate::dry_run::DryRun;
-use crate::dry_run::try_on;
+use crate::dry_run::{DryRun, try_on};
 use meta::ingest::{Action, IngestRecord, RelabelRule};
 use meta::relabel::*;
 use model::Labels;

@@ -2,6 +2,7 @@ use super::*;
 use meta::quotas::Quotas;
 use meta::state::GenerationRecord;
 use meta::testing;
+use storage::shard::desk::unlimited;
 
 const W: &str = "w";
 const SHARDS: u32 = 3;

@@ -2,8 +2,7 @@
 
 use crate::LEVEL_ROOM;
 use crate::command::MetaResponse;
-use crate::placement;
-use crate::placement::{ARRIVALS_MAX, CHANGES_MAX};
+use crate::placement::{self, ARRIVALS_MAX, CHANGES_MAX};
 use crate::state::{ChangeReason, MetaState, ReplicaChange, ReplicaRecord, ReplicaRole, ShardRecord};
 use model::{ReplicaId, ShardId, StoreId};
 use std::collections::{BTreeMap, BTreeSet};

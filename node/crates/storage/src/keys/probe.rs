@@ -4,8 +4,7 @@
 //! unwraps every new wrapping at once. After that it unwraps one workspace's key per external key and interval, in turn, because
 //! providers charge by the request. A failed probe is repeated every interval.
 
-use crate::StorageHandle;
-use crate::metrics;
+use crate::{StorageHandle, metrics};
 use futures::future::join_all;
 use meta::state::WorkspaceRecord;
 use model::WorkspaceId;

@@ -22,6 +22,9 @@ impl NodeKeys {
     }
 
     /// Wraps a workspace's newest data key, by the key that `arn` names or by that of the key file.
+    ///
+    /// # Errors
+    /// See [`ProviderError`].
     pub async fn wrap(&self, workspace: &str, arn: Option<&str>, key: &DataKey) -> Result<String, ProviderError> {
         match (&self.provider, arn) {
             (None, _) => Err(ProviderError::NotEncrypted),
@@ -31,6 +34,9 @@ impl NodeKeys {
     }
 
     /// All data keys of a workspace by their numbers, whoever has to be asked for the newest.
+    ///
+    /// # Errors
+    /// See [`ProviderError`].
     pub async fn open_keys(&self, record: &WorkspaceRecord) -> Result<Vec<DataKey>, ProviderError> {
         match (&record.wrapped_key, &record.service.kms_key_arn) {
             (Some(wrapped), Some(arn)) => Ok(with_older(record, self.external.unwrap(arn, &record.id, wrapped).await?)?),

@@ -6,10 +6,9 @@ pub use spec::{Found, FoundExemplar, ReadError, ReadKind, ReadSpec, SeriesExempl
 
 use super::changes::ShardChanges;
 use super::frames::{FRAME_BYTES, put_exemplars, put_family, put_samples, put_series, put_text};
-use crate::StorageHandle;
-use crate::metrics;
 use crate::shard::LocalShard;
 use crate::shard::scrubber::Suspicion;
+use crate::{StorageHandle, metrics};
 use base::compute::ComputeError;
 use bytes::Bytes;
 use model::planted::{self, Bug};

@@ -220,6 +220,8 @@ pub fn status_of(error: &ReadError) -> tonic::Status {
     tonic::Status::new(code, error.to_string())
 }
 
+/// Turns the status of a failed read RPC into an error.
+#[must_use]
 pub fn error_of(shard: ShardId, status: &tonic::Status) -> ReadError {
     match status.code() {
         tonic::Code::FailedPrecondition => ReadError::StaleMap { shard },

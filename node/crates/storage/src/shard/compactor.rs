@@ -2,8 +2,7 @@
 
 use super::damage::Damage;
 use super::{LocalShard, repair};
-use crate::StorageHandle;
-use crate::metrics;
+use crate::{StorageHandle, metrics};
 use base::task;
 use model::ShardId;
 use std::collections::{HashMap, HashSet};

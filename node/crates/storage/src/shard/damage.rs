@@ -2,10 +2,7 @@
 //! those the whole chunk database goes, at the next start, if other nodes hold everything that is in it.
 
 use super::repair;
-use crate::StorageHandle;
-use crate::databases;
-use crate::metrics;
-use crate::reconcile;
+use crate::{StorageHandle, databases, metrics, reconcile};
 use base::task;
 use raft::Halt;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
 //! Fetches a damaged day of a replica from another one.
 
 use super::LocalShard;
-use crate::StorageHandle;
-use crate::admin;
 use crate::read::fragment_service::{Found, KnownMap, ReadError, ReadKind, ReadSpec, ready};
 use crate::read::scatter::read_from;
+use crate::{StorageHandle, admin};
 use base::task;
 use model::{Labels, StoreId, Timestamp};
 use std::collections::BTreeMap;

@@ -2,8 +2,7 @@
 //! once when a read has met damage there.
 
 use super::LocalShard;
-use crate::StorageHandle;
-use crate::metrics;
+use crate::{StorageHandle, metrics};
 use base::task;
 use model::ShardId;
 use std::sync::Arc;

@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use meta::LEVEL_WRITE_RULES_V2;
 use meta::ingest::FailoverTimeout;
-use meta::state;
-use meta::state::WorkspaceRecord;
+use meta::state::{self, WorkspaceRecord};
 use tsdb::Shard;
 use tsdb::entry::{self, Limits, RulesVersion};
 
