@@ -174,13 +174,14 @@ def assert_nothing_failed(prometheus):
 def check(nodes, servers, prometheus, workspaces, pairs):
     for _ in range(2):
         expose_next_exemplars(prometheus[0], workspaces)
+        # The next step replaces the exposed exemplars, so b must have scraped these first.
+        common.eventually("b has the exemplars too", lambda: exemplars(prometheus[1]) == exemplars(prometheus[0]))
     for kind, url in workspaces.items():
         common.eventually(f"{kind} has the histogram", lambda url=url: query(url, "histogram_count(app_native) == 3"))
         metadata = common.eventually(f"{kind} has metadata", lambda url=url: read(url, "metadata", metric="app_native"))
         assert metadata == {"app_native": [{"type": "histogram", "unit": "", "help": "Latency."}]}, (kind, metadata)
     assert_nothing_failed(prometheus[0])
 
-    common.eventually("b has the exemplars too", lambda: exemplars(prometheus[1]) == exemplars(prometheus[0]))
     servers[0].kill()
     servers[0].wait()
     killed = time.time()
