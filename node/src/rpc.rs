@@ -108,6 +108,10 @@ impl NodeRpc for NodeService {
         let command = decode::<MetaCommand>(&request.command).map_err(|e| Status::invalid_argument(e.to_string()))?;
         // Who joins has no id yet, and may know no node but this one. Members find the leader by themselves, so nothing goes in circles.
         if request.header.as_ref().is_some_and(|header| header.from_store == 0) {
+            // Until the first initial member has registered, the meta group would give this node the ID of that member.
+            if self.node.meta().get().stores.is_empty() {
+                return Err(Status::unavailable("the initial members of the cluster have not registered yet"));
+            }
             let answer = meta_client::propose(&self.node, command).await.map_err(|e| Status::unavailable(e.to_string()))?;
             return Ok(Response::new(ProposeMetaReply { response: encode(&answer) }));
         }

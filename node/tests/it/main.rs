@@ -21,6 +21,7 @@ mod hibernate;
 mod image;
 mod ingest;
 mod integrity;
+mod join;
 mod keepers;
 mod key_providers;
 mod keys;
