@@ -228,7 +228,7 @@ fn measure_bombs() {
 
 #[test]
 fn bombs_cost_at_most_three_times_their_body() {
-    let alone = ["--exact", "ingest::split::tests::measure_bombs", "--ignored", "--test-threads=1"];
+    let alone = ["--exact", "split::tests::measure_bombs", "--ignored", "--test-threads=1"];
     let child = std::process::Command::new(std::env::current_exe().unwrap()).args(alone).output().unwrap();
     let report = String::from_utf8_lossy(&child.stdout);
     assert!(child.status.success() && report.contains("1 passed"), "{report}");

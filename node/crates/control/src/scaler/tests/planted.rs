@@ -3,7 +3,7 @@
 use model::planted::{BUGS, Level, VARIABLE};
 use std::process::Command;
 
-const HISTORIES: &str = "cluster::scaler::tests::c8_whatever_the_views_and_their_order_every_acknowledged_sample_is_read_once";
+const HISTORIES: &str = "scaler::tests::c8_whatever_the_views_and_their_order_every_acknowledged_sample_is_read_once";
 
 /// Seeds that are tried against a bug; each takes the processor for a second or two.
 const SEEDS: u32 = 20;
