@@ -17,6 +17,8 @@ pub enum Level {
     Alerts,
     /// No simulation: the random histories of shard maps among the tests of `node`.
     Histories,
+    /// No simulation: real processes under `jepsen`.
+    Processes,
 }
 
 macro_rules! bugs {
@@ -111,6 +113,12 @@ bugs! {
     /// See [`BUGS`].
     DeleteByNewestMap = "delete-by-newest-map", Nodes, "a delete is not brought to shards of closed generations";
     /// See [`BUGS`].
+    BootstrapOnlyUnchanged = "bootstrap-only-unchanged", Nodes, "a group is not bootstrapped once its replicas have begun to change";
+    /// See [`BUGS`].
+    FinishUncommitted = "finish-uncommitted", Nodes, "a replica move finishes on a membership that is not committed";
+    /// See [`BUGS`].
+    FinishUnconfirmed = "finish-unconfirmed", Nodes, "a deposed leader finishes a replica move, and nothing completes the joint membership";
+    /// See [`BUGS`].
     FenceNotJudged = "fence-not-judged", Histories, "a shard takes a fence although it holds samples beyond it that would move";
     /// See [`BUGS`].
     DecidedTwice = "decided-twice", Histories, "a generation that was decided is aborted afterwards";
@@ -126,6 +134,10 @@ bugs! {
     CheckpointDropsAlertmanager = "checkpoint-drops-alertmanager", Alerts, "a checkpoint omits alerts, silences and the notification log";
     /// See [`BUGS`].
     NotificationNotRecorded = "notification-not-recorded", Alerts, "a delivered notification is not entered in the notification log";
+    /// See [`BUGS`].
+    BackupKeepsStaleDay = "backup-keeps-stale-day", Processes, "a backup reuses the object of a day that has changed since";
+    /// See [`BUGS`].
+    RestoreSkipsSegment = "restore-skips-segment", Processes, "a restore leaves out a segment and reports success";
 }
 
 /// Whether this bug is planted.
