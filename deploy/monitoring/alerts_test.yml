@@ -148,6 +148,19 @@ tests:
         summary: a has detected a violation of invariant C1.
         runbook: docs/operate/runbooks.md#flotillainvariantviolated
 
+- name: one panic is enough
+  input_series:
+  - {series: 'flotilla_panics_total{instance="a"}', values: '0 1'}
+  alert_rule_test:
+  - {alertname: FlotillaPanicked, eval_time: 0m}
+  - alertname: FlotillaPanicked
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: a}
+      exp_annotations:
+        summary: A request or the rules of a workspace have panicked on a.
+        runbook: docs/operate/runbooks.md#flotillapanicked
+
 - name: one certificate expires in 13 days and one in 15
   input_series:
   - {series: 'flotilla_tls_certificate_expiry_timestamp_seconds{instance="a", door="rpc"}', values: '1123200x6'}

@@ -15,6 +15,7 @@ use base::connections;
 use base::host::{Host, Listen, System};
 use base::memory::Shares;
 use base::signals::{StopOn, StopSignals};
+use base::task::essential;
 use base::tls::{Tls, TlsError};
 use cluster::identity::{Identity, IdentityError, Membership};
 use cluster::peers::Peers;
@@ -113,7 +114,7 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
     NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
     let tls = Tls::open(&config)?;
     up::write_pid_file(&config.node.data).map_err(io_error("pid file"))?;
-    let _certificates = AbortOnDropHandle::new(tokio::spawn(tls.clone().watch()));
+    let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch())));
     let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
     let started = tokio::select! {
         started = start(config, &System, tls, &shared, exposition) => started?,
@@ -160,7 +161,7 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     let limits = ServeLimits { drain: HTTP_DRAIN, ..ServeLimits::default() };
     let http = (http, tls.web.clone());
     let routes = router::build(shared.clone()).merge(api::ui::files::router(crate::UI_ASSETS, config.auth.is_on));
-    let http = tokio::spawn(serve(http, routes, limits, http_stop.clone().cancelled_owned()));
+    let http = tokio::spawn(essential("HTTP server", serve(http, routes, limits, http_stop.clone().cancelled_owned())));
     Ok(Door { shared, http, http_stop })
 }
 

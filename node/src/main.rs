@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use base::config::{Config, is_allocator_told};
 use base::signals::StopOn;
-use base::{client, memory, telemetry};
+use base::{client, memory, task, telemetry};
 use clap::Parser;
 use node::app;
 use node::cli::args::{Cli, Command, ServeArgs};
@@ -56,6 +56,7 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
     if let Some(error) = unchanged {
         tracing::warn!(%error, "cannot set the allocator's options");
     }
+    task::watch_panics();
     memory::return_freed_memory();
     let stop_on = if args.supervisor_pid.is_some() { StopOn::Terminate } else { StopOn::InterruptOrTerminate };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

@@ -80,11 +80,11 @@ impl<L: Listen> RpcServer<L> {
         let stop = CancellationToken::new();
         let incoming = incoming(Arc::clone(&self.listener), self.tls.clone());
         let stopped = stop.clone().cancelled_owned();
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(base::task::essential("RPC server", async move {
             if let Err(e) = builder().serve_with_incoming_shutdown(service, incoming, stopped).await {
                 tracing::error!(error = %e, "RPC server ended");
             }
-        });
+        }));
         Running { stop, task }
     }
 }

@@ -3,35 +3,33 @@
 use crate::cluster::{now_ms, series};
 use crate::local::{eventually, free_ports};
 use crate::members::caller;
+use crate::process::Server;
 use model::ShardId;
 use model::seal::Seal;
 use reqwest::StatusCode;
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::Read;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use tsdb::db::{Db, DbOptions, ShardIdentity};
 use tsdb::error::StoreError;
 use tsdb::store::FaultPlan;
 
 /// A node that is alone in its cluster.
 struct Alone {
-    child: Child,
+    child: Server,
     url: String,
 }
 
 impl Alone {
     fn start(data: &Path, port: u16) -> Self {
         let [http, rpc] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
-        let child = Command::new(env!("CARGO_BIN_EXE_flotilla"))
-            .args(["serve", "--bootstrap", "--initial-nodes", &rpc, "--rpc.listen-address", &rpc, "--web.listen-address", &http])
-            .args(["--self-metrics.interval=0s", "--log.level=error", "--data"])
-            .arg(data)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let child = Server::spawn(
+            Command::new(env!("CARGO_BIN_EXE_flotilla"))
+                .args(["serve", "--bootstrap", "--initial-nodes", &rpc, "--rpc.listen-address", &rpc, "--web.listen-address", &http])
+                .args(["--self-metrics.interval=0s", "--log.level=error", "--data"])
+                .arg(data)
+                .stdout(Stdio::null()),
+        );
         Self { child, url: format!("http://{http}") }
     }
 
@@ -44,9 +42,7 @@ impl Alone {
     /// Waits until it ends; what it said with it.
     fn wait(&mut self) -> (ExitStatus, String) {
         let status = eventually("the node ends", || self.child.try_wait().unwrap());
-        let mut said = String::new();
-        self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-        (status, said)
+        (status, self.child.end())
     }
 
     /// What `/-/ready` answers, once that is `expected` and contains `text`.
@@ -64,13 +60,6 @@ impl Alone {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
         panic!("{last}");
-    }
-}
-
-impl Drop for Alone {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

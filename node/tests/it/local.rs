@@ -5,13 +5,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
+use crate::process::Server;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -21,7 +22,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// A running `flotilla up`, killed at the end of the test.
 pub(crate) struct Up {
-    child: Child,
+    child: Server,
     lines: Receiver<String>,
     seen: Vec<String>,
     pub(crate) port: u16,
@@ -38,16 +39,15 @@ impl Up {
     pub(crate) fn start_with(nodes: u16, dir: &TempDir, flags: &[&str]) -> Self {
         let port = free_ports(2 * nodes);
         let data = dir.path().join("data");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_flotilla"))
-            .args(["up", "--nodes", &nodes.to_string(), "--http-port", &port.to_string(), "--log.level=error", "--data"])
-            .arg(&data)
-            .args(flags)
-            // Several shards exercise splitting and merging. A flag overrides it.
-            .envs((nodes >= 3).then_some(("FLOTILLA_CLUSTER__INITIAL_SHARDS", "3")))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut child = Server::spawn(
+            Command::new(env!("CARGO_BIN_EXE_flotilla"))
+                .args(["up", "--nodes", &nodes.to_string(), "--http-port", &port.to_string(), "--log.level=error", "--data"])
+                .arg(&data)
+                .args(flags)
+                // Several shards exercise splitting and merging. A flag overrides it.
+                .envs((nodes >= 3).then_some(("FLOTILLA_CLUSTER__INITIAL_SHARDS", "3")))
+                .stdout(Stdio::piped()),
+        );
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = channel();
         thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
@@ -135,13 +135,6 @@ impl Up {
 
     pub(crate) fn wait_exit(&mut self) -> ExitStatus {
         eventually("up exits", || self.child.try_wait().unwrap())
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -38,6 +38,7 @@ mod members;
 mod monitoring;
 mod oidc;
 mod otlp;
+mod process;
 mod query;
 mod query_api;
 mod query_limits;

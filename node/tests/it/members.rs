@@ -2,11 +2,12 @@
 
 use crate::cluster::{Caller, eventually_async, now_ms, series};
 use crate::local::{Up, eventually, free_ports};
+use crate::process::Server;
 use reqwest::StatusCode;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::Value;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -16,7 +17,7 @@ const STEP_MS: i64 = 100;
 
 /// A node beside those of [`Up`], killed at the end of the test.
 pub(crate) struct Joined {
-    child: Child,
+    child: Server,
     pub(crate) url: String,
 }
 
@@ -34,16 +35,15 @@ impl Joined {
     pub(crate) fn start_with(port: u16, name: &str, dir: &tempfile::TempDir, first_rpc: u16, flags: &[&str]) -> Self {
         let data: PathBuf = dir.path().join(name);
         std::fs::create_dir_all(&data).unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_flotilla"))
-            .args(["serve", "--node-name", name, "--initial-nodes", &format!("127.0.0.1:{first_rpc}"), "--cluster.replace-after=4s"])
-            .args(["--web.listen-address", &format!("127.0.0.1:{port}"), "--rpc.listen-address", &format!("127.0.0.1:{}", port + 1)])
-            .args(["--log.level=error", "--data"])
-            .arg(&data)
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
+        let child = Server::spawn(
+            Command::new(env!("CARGO_BIN_EXE_flotilla"))
+                .args(["serve", "--node-name", name, "--initial-nodes", &format!("127.0.0.1:{first_rpc}"), "--cluster.replace-after=4s"])
+                .args(["--web.listen-address", &format!("127.0.0.1:{port}"), "--rpc.listen-address", &format!("127.0.0.1:{}", port + 1)])
+                .args(["--log.level=error", "--data"])
+                .arg(&data)
+                .args(flags)
+                .stdout(Stdio::null()),
+        );
         Self { child, url: format!("http://127.0.0.1:{port}") }
     }
 
@@ -71,12 +71,6 @@ impl Joined {
     pub(crate) fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-impl Drop for Joined {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 

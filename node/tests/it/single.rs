@@ -1,16 +1,17 @@
-//! One `flotilla serve` process with its log in a file, and raw HTTP requests to it.
+//! One `flotilla serve` process, and raw HTTP requests to it.
 
 use crate::local::{PATIENCE, eventually, free_ports};
-use std::fs::{self, File};
+use crate::process::Server;
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use tempfile::TempDir;
 
 /// A cluster of one node, killed at the end of the test.
 pub(crate) struct Single {
-    child: Child,
-    dir: TempDir,
+    child: Server,
+    _dir: TempDir,
     pub(crate) port: u16,
     pub(crate) url: String,
 }
@@ -23,20 +24,16 @@ impl Single {
     /// Runs the shell command `setup` first, and serves RPC on `rpc_host`. Returns when the node is ready.
     pub(crate) fn start_with(setup: &str, rpc_host: &str, flags: &[&str]) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(2));
-        let log = File::create(dir.path().join("log")).unwrap();
-        let child = Command::new("sh")
-            .args(["-c", &format!("{setup} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_flotilla"), "serve", "--bootstrap"])
-            .args(["--node-name=only", "--log.level=warn", &format!("--web.listen-address=127.0.0.1:{port}")])
-            .args([format!("--rpc.listen-address={rpc_host}:{}", port + 1), format!("--rpc.advertise-address=127.0.0.1:{}", port + 1)])
-            .arg("--data")
-            .arg(dir.path().join("data"))
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        let mut node = Self { child, dir, port, url: format!("http://127.0.0.1:{port}") };
+        let child = Server::spawn(
+            Command::new("sh")
+                .args(["-c", &format!("{setup} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_flotilla"), "serve", "--bootstrap"])
+                .args(["--node-name=only", "--log.level=warn", &format!("--web.listen-address=127.0.0.1:{port}")])
+                .args([format!("--rpc.listen-address={rpc_host}:{}", port + 1), format!("--rpc.advertise-address=127.0.0.1:{}", port + 1)])
+                .arg("--data")
+                .arg(dir.path().join("data"))
+                .args(flags),
+        );
+        let mut node = Self { child, _dir: dir, port, url: format!("http://127.0.0.1:{port}") };
         eventually("the node is ready", || {
             assert!(node.child.try_wait().unwrap().is_none(), "{}", node.log());
             get(port, "/-/ready").filter(|(status, _)| *status == 200)
@@ -45,20 +42,13 @@ impl Single {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.dir.path().join("log")).unwrap()
+        self.child.log()
     }
 
     /// Returns the numbers on the line of `/proc/PID/{file}` that starts with `name`.
     pub(crate) fn proc_numbers(&self, file: &str, name: &str) -> Vec<u64> {
         let text = fs::read_to_string(format!("/proc/{}/{file}", self.child.id())).unwrap();
         text.lines().find(|line| line.starts_with(name)).unwrap().split_whitespace().filter_map(|word| word.parse().ok()).collect()
-    }
-}
-
-impl Drop for Single {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::cluster::{eventually_async, now_ms, series};
 use crate::local::{Up, eventually, free_ports};
+use crate::process::Server;
 use axum::http::{Method, Request, StatusCode};
 use base::client::{Credentials, HttpClient, Trust};
 use base::config::{RpcTls, TlsMode};
@@ -23,7 +24,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -344,16 +345,7 @@ struct Fleet {
     port: u16,
     data: PathBuf,
     folder: PathBuf,
-    nodes: Vec<Option<Child>>,
-}
-
-impl Drop for Fleet {
-    fn drop(&mut self) {
-        for mut child in self.nodes.drain(..).flatten() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
+    nodes: Vec<Option<Server>>,
 }
 
 impl Fleet {
@@ -387,7 +379,7 @@ impl Fleet {
             format!("--rpc.tls-ca-file={}", self.folder.join("ca.crt").display()),
             "--log.level=error".to_owned(),
         ];
-        let child = Command::new(env!("CARGO_BIN_EXE_flotilla")).arg("serve").args(flags).stdin(Stdio::null()).spawn().unwrap();
+        let child = Server::spawn(Command::new(env!("CARGO_BIN_EXE_flotilla")).arg("serve").args(flags));
         self.nodes[usize::from(node)] = Some(child);
     }
 

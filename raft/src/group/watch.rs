@@ -2,8 +2,10 @@
 
 use super::{Group, GroupStatus};
 use crate::error::FatalError;
+use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use rand::RngExt;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -27,6 +29,13 @@ impl Watcher {
     /// Publishes every change of the status, and adjusts the ticks to it. A group that stopped by itself lost its storage: the process
     /// must stop, unless it is known that only this replica is concerned.
     pub(crate) async fn run(self) {
+        if AssertUnwindSafe(self.follow()).catch_unwind().await.is_err() {
+            let inner = &self.group.inner;
+            inner.config.fatal.call(&FatalError::Group { shard: inner.shard, reason: "its watcher panicked".to_owned() });
+        }
+    }
+
+    async fn follow(&self) {
         let inner = &self.group.inner;
         let mut changes = inner.raft.metrics();
         let mut burst = (Instant::now(), 0);

@@ -75,6 +75,12 @@ groups:
     annotations:
       summary: '{{ $labels.instance }} has detected a violation of invariant {{ $labels.rule }}.'
       runbook: docs/operate/runbooks.md#flotillainvariantviolated
+  - alert: FlotillaPanicked
+    expr: flotilla_panics_total > 0
+    labels: {severity: warning}
+    annotations:
+      summary: A request or the rules of a workspace have panicked on {{ $labels.instance }}.
+      runbook: docs/operate/runbooks.md#flotillapanicked
   - alert: FlotillaCertificateExpiring
     expr: flotilla_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
     for: 5m

@@ -7,6 +7,7 @@ const MEMORY_USED: &str = "flotilla_storage_memory_used_bytes";
 const OPEN_CONNECTIONS: &str = "flotilla_open_connections";
 const CONNECTIONS_LIMIT: &str = "flotilla_connections_limit";
 const EVICTED_CONNECTIONS: &str = "flotilla_evicted_connections_total";
+const PANICS: &str = "flotilla_panics_total";
 const TLS_HANDSHAKES: &str = "flotilla_tls_handshakes_total";
 const TLS_REFUSALS: &str = "flotilla_tls_refused_total";
 const TLS_RELOADS: &str = "flotilla_tls_reloads_total";
@@ -19,6 +20,8 @@ pub fn describe() {
     describe_gauge!(OPEN_CONNECTIONS, "Open incoming connections, by listener (`web` or `rpc`).");
     describe_gauge!(CONNECTIONS_LIMIT, "Maximum number of incoming connections, by listener. Derived from the limit of open files.");
     describe_counter!(EVICTED_CONNECTIONS, "Idle connections closed to admit new ones, by listener.");
+    describe_counter!(PANICS, "Panics that this process has survived.");
+    counter!(PANICS).increment(0);
     describe_counter!(TLS_HANDSHAKES, "Accepted connections, by listener (label `door`) and whether they are encrypted.");
     describe_counter!(TLS_REFUSALS, "Rejected connections, by listener (label `door`), side (`accept` or `connect`) and reason.");
     describe_counter!(TLS_RELOADS, "Reloads of changed certificate files, by listener (label `door`) and outcome.");
@@ -38,6 +41,11 @@ pub fn set_connections_limit(listener: &'static str, connections: usize) {
 /// Counts an idle connection that was closed to admit a new one.
 pub fn count_evicted_connection(listener: &'static str) {
     counter!(EVICTED_CONNECTIONS, "listener" => listener).increment(1);
+}
+
+/// Counts a panic.
+pub fn count_panic() {
+    counter!(PANICS).increment(1);
 }
 
 /// Counts a connection that was let in.

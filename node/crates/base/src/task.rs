@@ -1,5 +1,10 @@
 //! Background work: every task has a name, is counted, and ends when the node drains.
 
+mod panics;
+
+pub use panics::{essential, isolated, watch_panics};
+
+use futures::future::BoxFuture;
 use std::future::Future;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -58,21 +63,13 @@ pub struct Tasks {
 
 impl Tasks {
     /// Runs `work` until it ends or the node drains; dropping it at an await must be safe.
+    ///
+    /// A panic ends the process. Wrap the work of one request or workspace in [`isolated`], so that its input cannot stop every node.
     pub fn spawn(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        let guarded = self.tracker.spawn(async move {
-            tokio::select! {
-                () = work => {}
-                () = stop.cancelled() => {}
-            }
-        });
-        self.tracker.spawn(async move {
-            if let Err(e) = guarded.await
-                && e.is_panic()
-            {
-                tracing::error!(task = name, "task panicked: a bug");
-            }
-        });
+        // One instance of the wrappers for all tasks keeps them small and quick to compile.
+        let work: BoxFuture<'static, ()> = Box::pin(work);
+        self.tracker.spawn(stop.run_until_cancelled_owned(essential(name, work)));
     }
 
     /// Resolves when draining begins.

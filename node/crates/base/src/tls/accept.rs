@@ -144,7 +144,7 @@ pub fn incoming<L: Listen>(listener: Arc<L>, acceptor: Option<Arc<Acceptor>>) ->
         return futures::stream::unfold(listener, accept).boxed();
     };
     let (ready, waiting) = mpsc::channel(RPC_WAITING_MAX);
-    tokio::spawn(accept_all(listener, acceptor, ready));
+    tokio::spawn(crate::task::essential("TLS listener", accept_all(listener, acceptor, ready)));
     ReceiverStream::new(waiting).boxed()
 }
 

@@ -47,7 +47,7 @@ impl Frames {
 pub(super) async fn start(node: &QueryHandle, session: Session, selections: Vec<Selection>) -> Result<Frames, QueryError> {
     let (sender, batches) = mpsc::channel(1);
     let (report, outcome) = oneshot::channel();
-    node.tasks().spawn("remote read", async move {
+    let read = async move {
         let result = tokio::select! {
             result = Box::pin(produce(&session, &selections, &sender)) => result,
             () = sender.closed() => return,
@@ -55,6 +55,9 @@ pub(super) async fn start(node: &QueryHandle, session: Session, selections: Vec<
         drop(session);
         // The client may have gone.
         let _ = report.send(result);
+    };
+    node.tasks().spawn("remote read", async move {
+        base::task::isolated("remote read", read).await;
     });
     let mut frames = Frames { first: None, batches, outcome: Some(outcome) };
     frames.first = frames.next_batch().await?;

@@ -33,7 +33,7 @@ impl Recorder {
 
 pub(super) fn spawn(node: &Arc<RulesHandle>, leader: &Arc<Leader>) -> Recorder {
     let (sender, queue) = mpsc::channel(QUEUE_MAX);
-    node.tasks().spawn("notification recorder", run(Arc::clone(node), Arc::clone(leader), queue));
+    leader.spawn(node.tasks(), "notification recorder", run(Arc::clone(node), Arc::clone(leader), queue));
     Recorder(sender)
 }
 

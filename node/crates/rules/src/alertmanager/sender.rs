@@ -106,7 +106,7 @@ impl Sender {
 
     fn spawn(self: &Arc<Self>, delivery: Delivery, is_resumed: bool) {
         let (this, delivery) = (Arc::clone(self), Arc::new(delivery));
-        self.node.tasks().spawn("notification", async move {
+        self.leader.spawn(self.node.tasks(), "notification", async move {
             if is_resumed {
                 this.stop.run_until_cancelled(sleep(RESUME_DELAY)).await;
             }

@@ -129,7 +129,7 @@ fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, url: String, added: Queue
     }
     queues.insert(url.clone(), added);
     let (work, ended) = (drain(Arc::clone(node), Arc::clone(leader), url), leader.ended().clone());
-    node.tasks().spawn("external Alertmanager", async move {
+    leader.spawn(node.tasks(), "external Alertmanager", async move {
         ended.run_until_cancelled(work).await;
     });
     0

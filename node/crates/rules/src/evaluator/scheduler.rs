@@ -120,7 +120,7 @@ fn distribute(node: &Arc<RulesHandle>, leader: &Arc<Leader>, revision: u64, assi
         let (orders, receiver) = watch::channel(order);
         running.insert(id.clone(), Running { orders, progress: Arc::default() });
         let (driver, ended) = (Driver::new(Arc::clone(node), Arc::clone(leader), id, receiver), leader.ended().clone());
-        node.tasks().spawn("rule group", async move {
+        leader.spawn(node.tasks(), "rule group", async move {
             ended.run_until_cancelled(Box::pin(driver.run())).await;
         });
     }

@@ -4,7 +4,9 @@ use super::CallError;
 use super::machine::Machine;
 use super::state::{Command, Entry, WorkspaceState, decode, encode};
 use crate::{alertmanager, evaluator};
+use base::task::{Tasks, isolated};
 use cluster::time::ClusterTime;
+use futures::future::BoxFuture;
 use model::{ShardId, Timestamp};
 use parking_lot::Mutex;
 use raft::{Group, ProposeError};
@@ -87,10 +89,15 @@ impl Leader {
         self.term.number
     }
 
-    /// Cancelled when the leadership ends or the workspace is deleted.
+    /// Cancelled when the leadership ends, the workspace is deleted, or one of its tasks panics.
     #[must_use]
     pub fn ended(&self) -> &CancellationToken {
         &self.ended
+    }
+
+    /// Runs `work` in the background. A panic ends this leadership, and the supervisor starts the workspace again from its replicated state.
+    pub(crate) fn spawn(&self, tasks: &Tasks, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        tasks.spawn(name, cancel_on_panic(name, self.ended.clone(), Box::pin(work)));
     }
 
     /// What the rule evaluator keeps in memory during this term.
@@ -150,5 +157,25 @@ impl Leader {
     /// After [`CallError::Unavailable`] the command may still take effect.
     pub async fn propose_alertmanager(&self, command: alertmanager::Command) -> Result<alertmanager::Outcome, CallError> {
         self.term.propose(&self.workspace, Command::Alertmanager(command)).await
+    }
+}
+
+async fn cancel_on_panic(name: &'static str, ended: CancellationToken, work: BoxFuture<'static, ()>) {
+    if isolated(name, work).await.is_none() {
+        ended.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_panic_of_a_task_ends_the_leadership() {
+        let ended = CancellationToken::new();
+        cancel_on_panic("task", ended.clone(), Box::pin(async {})).await;
+        assert!(!ended.is_cancelled());
+        cancel_on_panic("task", ended.clone(), Box::pin(async { panic!("as asked") })).await;
+        assert!(ended.is_cancelled());
     }
 }

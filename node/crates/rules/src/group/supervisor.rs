@@ -14,6 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How often the supervisor looks for new leaderships.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// The longest time before a workspace is started again after a panic.
+const RESTART_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Follows the leadership of this node's control groups. Runs until dropped.
 pub async fn run_leaders(node: Arc<RulesHandle>) {
@@ -71,10 +73,23 @@ async fn run_workspaces(node: &Arc<RulesHandle>, term: &Term, ended: &Cancellati
         for workspace in meta.workspaces.keys().filter(|id| is_assigned(&meta, id, group)) {
             start(node, term, workspace, ended);
         }
-        // A failed attempt is repeated at the next change of the meta state. Nodes report their time to it regularly.
+        // A failed attempt is repeated in the next round.
         remove_deleted(node, term, &meta).await;
-        if !changes.changed().await {
+        if tokio::time::timeout(RESTART_INTERVAL, changes.changed()).await == Ok(false) {
             return;
+        }
+        forget_panicked(node, term).await;
+    }
+}
+
+/// Forgets the workspaces whose tasks have panicked, so that they are started again.
+async fn forget_panicked(node: &RulesHandle, term: &Term) {
+    let has_panicked = |leader: &Leader| leader.group() == term.group.shard() && leader.ended().is_cancelled();
+    let is_any = node.workspace_leaders().lock().values().any(|leader| has_panicked(leader));
+    // The barrier applies what their tasks had committed.
+    if is_any && term.confirm().await.is_ok() {
+        for (workspace, _) in node.workspace_leaders().lock().extract_if(.., |_, leader| has_panicked(leader)) {
+            tracing::warn!(workspace, "restarting the rules and the Alertmanager of the workspace");
         }
     }
 }
@@ -97,7 +112,7 @@ fn start(node: &Arc<RulesHandle>, term: &Term, workspace: &str, ended: &Cancella
 
 fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Future<Output = ()> + Send + 'static) {
     let ended = leader.ended().clone();
-    node.tasks().spawn(name, async move {
+    leader.spawn(node.tasks(), name, async move {
         ended.run_until_cancelled(work).await;
     });
 }
