@@ -235,6 +235,7 @@ pub fn probe_reply(config: &base::config::Config, identity: &cluster::identity::
     let membership = identity.membership.as_ref();
     ProbeReply {
         address: config.rpc.advertise_address.to_string(),
+        cluster_name: config.cluster.name.clone(),
         initial_nodes: cluster::bootstrap::initial_nodes(config),
         incarnation: identity.incarnation.clone(),
         initialised: membership.is_some(),

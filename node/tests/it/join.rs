@@ -1,6 +1,8 @@
-//! A node that joins while the cluster bootstraps.
+//! Which cluster an empty node joins, and under which ID.
 
-use crate::local::{PATIENCE, Up};
+use crate::local::{PATIENCE, Up, eventually, free_ports};
+use crate::members::{Joined, ctl};
+use crate::single::get;
 use cluster::peers::{Peers, header, request};
 use meta::command::{decode, encode};
 use meta::state::StoreReport;
@@ -47,4 +49,26 @@ async fn c12_a_node_that_joins_at_once_does_not_get_the_id_of_an_initial_member(
         }
     };
     assert_ne!(tokio::time::timeout(PATIENCE, joined).await.unwrap(), 1);
+}
+
+#[test]
+fn c12_an_empty_node_does_not_join_a_cluster_of_another_name_but_a_member_keeps_starting() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut prod = Up::start_with(1, &dir, &["--cluster.name=prod"]);
+    prod.wait_ready();
+    let port = free_ports(2);
+    let start = |name: &str| Joined::start_with(port, "new", &dir, prod.port + 1, &[&format!("--cluster.name={name}")]);
+    let count_nodes = || ctl(&prod.urls()[0], &["nodes"]).unwrap().as_array().unwrap().len();
+    let wait_ready = || eventually("the node is ready", || get(port, "/-/ready").filter(|(status, _)| *status == 200));
+
+    let staging = start("staging");
+    let (status, reason) = eventually("the refusal", || get(port, "/-/ready").filter(|(_, text)| text.contains("refusing to join")));
+    assert!(reason.contains("the cluster prod, and this node to the cluster staging"), "{reason}");
+    assert_eq!((status, count_nodes()), (503, 1));
+    drop(staging);
+    for name in ["prod", "renamed"] {
+        let _node = start(name);
+        wait_ready();
+        assert_eq!(count_nodes(), 2);
+    }
 }

@@ -24,6 +24,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub struct Answer {
     /// The address that it advertises. Empty if its version does not report it.
     pub address: String,
+    /// Its `--cluster.name`. Empty if its version does not report it.
+    pub cluster_name: String,
     /// Its own `--initial-nodes`, sorted.
     pub initial_nodes: Vec<String>,
     /// Names its disk.
@@ -82,6 +84,29 @@ pub fn decide(own_address: &str, own_incarnation: &str, initial_nodes: &[String]
     Decision::Found { store_id: place as u64 + 1, founders }
 }
 
+fn is_other_cluster(own_name: &str, their_name: &str) -> bool {
+    !their_name.is_empty() && their_name != own_name
+}
+
+/// Treats the members of a cluster with another name as unreachable, and describes the first of them. The node keeps asking, because the
+/// cause may be an outdated DNS record.
+fn ignore_other_clusters(name: &str, (own, incarnation): (&str, &str), answers: &mut BTreeMap<String, Option<Answer>>) -> Option<String> {
+    let is_foreign = |answer: &mut Answer| {
+        let counts_us = answer.founders.get(own).is_some_and(|counted| counted == incarnation);
+        answer.initialised && !counts_us && is_other_cluster(name, &answer.cluster_name)
+    };
+    let mut first = None;
+    for (address, answer) in answers {
+        if let Some(Answer { cluster_name, .. }) = answer.take_if(is_foreign) {
+            first.get_or_insert(format!(
+                "refusing to join through {address}: it belongs to the cluster {cluster_name}, and this node to the cluster {name}; correct \
+                 --initial-nodes or --cluster.name"
+            ));
+        }
+    }
+    first
+}
+
 /// The founders' addresses, sorted; with `--bootstrap` and no list, this node alone.
 #[must_use]
 pub fn initial_nodes(config: &Config) -> Vec<String> {
@@ -106,9 +131,14 @@ pub fn known_nodes(config: &Config, identity: &Identity) -> BTreeSet<String> {
 /// Asks around until this node may found or has joined; `tell` hears what it waits for.
 pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, tell: impl Fn(&str)) -> Membership {
     let own = config.rpc.advertise_address.to_string();
-    let nodes = initial_nodes(config);
+    let (nodes, mut logged) = (initial_nodes(config), None::<String>);
     loop {
-        let answers = probe_all(&own, &nodes, identity, peers).await;
+        let mut answers = probe_all(&own, &nodes, identity, peers).await;
+        let foreign = ignore_other_clusters(&config.cluster.name, (&own, &identity.incarnation), &mut answers);
+        if let Some(reason) = foreign.as_ref().filter(|reason| logged.as_ref() != Some(reason)) {
+            tracing::error!("{reason}");
+            logged = Some(reason.clone());
+        }
         match decide(&own, &identity.incarnation, &nodes, &answers) {
             Decision::Found { store_id, founders } => return Membership { store_id, cluster_id: None, founders, peers: BTreeSet::new() },
             Decision::Join => match join(config, identity, &answers, peers).await {
@@ -116,7 +146,7 @@ pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, tel
                 Err(reason) => tell(&format!("joining: {reason}")),
             },
             Decision::Wait { reason } if nodes.is_empty() => tell(&format!("no --initial-nodes and no --bootstrap: {reason}")),
-            Decision::Wait { reason } => tell(&reason),
+            Decision::Wait { reason } => tell(&foreign.unwrap_or(reason)),
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -127,6 +157,7 @@ async fn probe_all(own: &str, nodes: &[String], identity: &Identity, peers: &Pee
         if address == own {
             let own = Answer {
                 address: address.clone(),
+                cluster_name: String::new(),
                 initial_nodes: nodes.to_vec(),
                 incarnation: identity.incarnation.clone(),
                 initialised: false,
@@ -150,6 +181,7 @@ impl From<ProbeReply> for Answer {
     fn from(reply: ProbeReply) -> Self {
         Self {
             address: reply.address,
+            cluster_name: reply.cluster_name,
             initial_nodes: reply.initial_nodes,
             incarnation: reply.incarnation,
             initialised: reply.initialised,
@@ -170,7 +202,8 @@ async fn join(
     for (address, _) in answers.iter().filter(|(_, a)| a.as_ref().is_some_and(|a| a.initialised)) {
         let mut client = peers.client(address).map_err(|e| e.to_string())?;
         let probe = client.probe(request(ProbeRequest::default(), PROBE_TIMEOUT)).await.map_err(|e| e.to_string())?.into_inner();
-        if probe.cluster_id.is_empty() {
+        // The address may lead to another node by now.
+        if probe.cluster_id.is_empty() || is_other_cluster(&config.cluster.name, &probe.cluster_name) {
             continue;
         }
         let message = ProposeMetaRequest { header: Some(header(&probe.cluster_id, 0, JOIN_TIMEOUT)), command: encode(&command) };
@@ -200,7 +233,14 @@ mod tests {
 
     fn empty(incarnation: &str) -> Option<Answer> {
         let (address, incarnation) = (String::new(), incarnation.into());
-        Some(Answer { address, initial_nodes: nodes(), incarnation, initialised: false, founders: BTreeMap::new() })
+        Some(Answer {
+            address,
+            cluster_name: String::new(),
+            initial_nodes: nodes(),
+            incarnation,
+            initialised: false,
+            founders: BTreeMap::new(),
+        })
     }
 
     fn founder(incarnation: &str, founders: [&str; 3]) -> Option<Answer> {
@@ -255,6 +295,21 @@ mod tests {
         assert_eq!(decide("b", "new", &nodes(), &all), Decision::Join);
         let first_is_down = round([None, empty("new"), founder("ic", ["ia", "new", "ic"])]);
         assert!(matches!(decide("b", "new", &nodes(), &first_is_down), Decision::Wait { .. }));
+    }
+
+    #[test]
+    fn c12_members_of_a_cluster_with_another_name_are_not_joined() {
+        let named = |name: &str, answer: Option<Answer>| Some(Answer { cluster_name: name.into(), ..answer.unwrap() });
+        let decided = |mut answers| {
+            let refusal = ignore_other_clusters("staging", ("b", "ib"), &mut answers);
+            (refusal.is_some(), decide("b", "ib", &nodes(), &answers))
+        };
+        let member = |name| named(name, founder("ia", ["ia", "old", "ic"]));
+        assert!(matches!(decided(round([member("prod"), empty("ib"), empty("ic")])), (true, Decision::Wait { .. })));
+        assert_eq!(decided(round([member("prod"), empty("ib"), member("staging")])), (true, Decision::Join));
+        assert_eq!(decided(round([member(""), empty("ib"), None])), (false, Decision::Join), "an older version reports no name");
+        let counts_us = named("prod", founder("ia", ["ia", "ib", "ic"]));
+        assert!(matches!(decided(round([counts_us, empty("ib"), empty("ic")])), (false, Decision::Found { .. })));
     }
 
     #[test]

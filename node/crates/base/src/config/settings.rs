@@ -85,7 +85,7 @@ settings! {
     AUTH_OIDC_TOKEN_FILE = "auth.oidc_token_file", "auth.oidc-token-file", "A,B,C", "", "File with a bearer token for fetching an issuer's keys, as PATH or ISSUER=PATH.";
     AWS_REGION = "aws.region", "aws.region", "REGION", "us-east-1", "Region in ARNs. Must be the same on all nodes.";
     AWS_ACCOUNT_ID = "aws.account_id", "aws.account-id", "DIGITS", "000000000000", "Twelve-digit account ID in ARNs. Must be the same on all nodes.";
-    CLUSTER_NAME = "cluster.name", "cluster.name", "NAME", "flotilla", "Cluster name in node certificates: lowercase letters, digits and .-_ only. Must be the same on all nodes.";
+    CLUSTER_NAME = "cluster.name", "cluster.name", "NAME", "flotilla", "Cluster name: lowercase letters, digits and .-_ only. An empty node joins only nodes with the same name, and node certificates contain it.";
     CLUSTER_INITIAL_NODES = "cluster.initial_nodes", "initial-nodes", "A,B,C", "", "Comma-separated RPC addresses of the initial members, the same on each of them. To join a cluster, list any of its nodes.";
     CLUSTER_BOOTSTRAP = "cluster.bootstrap", "bootstrap", "BOOL", "false", "Create a single-node cluster if the data directory is empty.";
     CLUSTER_REPLACE_AFTER = "cluster.replace_after", "cluster.replace-after", "DURATION", "10m", "Time after which the replicas of an unreachable node are rebuilt on other nodes. 0 disables replacement.";
