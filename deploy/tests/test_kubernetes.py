@@ -250,15 +250,29 @@ class ThreeNodes(Release):
     def test_replicas_grow_the_cluster_and_drain_before_they_shrink_it(self):
         self.upgrade("--set=replicas=5")
         self.eventually("replicas on the new nodes", lambda: all(self.nodes()[f"flotilla-{ordinal}"]["replicas"] for ordinal in [3, 4]))
-        self.assert_refused("every shard would have a single replica", "--set=replicas=1")
+        self.assert_refused("would not survive the failure of one", "--set=replicas=1")
         self.assert_refused("still draining: flotilla-", "--set=drainTimeout=0s")
         self.assertTrue(self.pod("flotilla-4").process.is_running())
         self.upgrade()
         self.eventually("three nodes", lambda: sorted(self.nodes()) == NODES)
+        self.assertEqual(plane.get(self.namespace, "persistentvolumeclaims/data-flotilla-4")["metadata"]["annotations"]["flotilla/removed"], "true")
         self.assertIn("full redundancy", self.ctl("wait", "redundant", "--timeout=1m"))
         self.assert_refused("kubectl delete pvc data-flotilla-3", "--set=replicas=4")
         self.kubectl("delete", "pvc", "data-flotilla-3", "data-flotilla-4")
         self.upgrade()
+
+    def test_scaling_by_hand_is_refused_or_can_be_undone(self):
+        self.upgrade("--set=scaleProtection.enabled=true")
+
+        def scale(replicas, *flags):
+            return self.kubectl("scale", "statefulset/flotilla", f"--replicas={replicas}", *flags, check=False)
+
+        self.eventually("the policy", lambda: "without draining them" in scale(2, "--dry-run=server").stderr)
+        self.assertEqual([scale(replicas, "--dry-run=server").returncode for replicas in [0, 3, 4]], [0, 0, 0])
+        self.upgrade()
+        self.eventually("the policy to go", lambda: scale(2).returncode == 0)
+        self.eventually("the node to stop", lambda: self.get("/cluster/status")["data"]["silentNodes"])
+        self.upgrade("--force-conflicts")
 
 
 class Encrypted(Release):
@@ -302,6 +316,8 @@ class Encrypted(Release):
         self.assertEqual(status["replicationTarget"], 3)
         self.assertEqual(self.get("/access")["data"]["roles"], {})
 
+        self.uninstall()
+        self.assert_refused("their nodes were not drained; use replicas=3", "--set=agent.enabled=false")
         self.uninstall()
         self.upgrade("--set=replicas=3", "--set=agent.enabled=false")
         self.assertEqual(self.eventually("the status", lambda: self.get("/cluster/status")["data"])["clusterId"], status["clusterId"])

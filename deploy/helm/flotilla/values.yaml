@@ -4,6 +4,9 @@
 replicas: 3
 # How long an upgrade waits for nodes to drain. Helm's --timeout must be longer.
 drainTimeout: 4m
+scaleProtection:
+  # Refuse `kubectl scale` to fewer pods, except to 0. Needs Kubernetes 1.30 and the permission to create admission policies.
+  enabled: false
 
 image:
   repository: flotilla

@@ -20,7 +20,7 @@ and it drains the nodes that a lower number of replicas removes.
 {{- $secrets = append $secrets (printf "--hosts=%s" (join "," $hosts)) -}}
 {{- end -}}
 {{- $rules := list (dict "apiGroups" (list "apps") "resources" (list "statefulsets") "resourceNames" (list $name) "verbs" (list "get")) -}}
-{{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "verbs" (list "get")) -}}
+{{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "verbs" (list "get" "list")) -}}
 {{- if $secrets -}}
 {{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "secrets") "verbs" (list "create")) -}}
 {{- end -}}

@@ -5,7 +5,8 @@ its role first. The spec of a Job cannot change, so its name does: with the revi
 {{- $name := include "flotilla.fullname" . -}}
 {{- $hash := list .Values .Chart.Version .Chart.AppVersion | toJson | sha256sum | trunc 6 -}}
 {{- $rule := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-workspaces" $name)) "verbs" (list "patch") -}}
-{{ include "flotilla.jobAccount" (dict "top" . "component" "setup" "rules" (list $rule)) }}
+{{- $claims := dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "verbs" (list "list" "patch") -}}
+{{ include "flotilla.jobAccount" (dict "top" . "component" "setup" "rules" (list $rule $claims)) }}
 ---
 # The Job fills this with the ID of each workspace.
 apiVersion: v1

@@ -88,7 +88,7 @@ pub enum KubernetesError {
     },
     /// The cluster would lose its redundancy.
     #[error(
-        "with {replicas} instead of {current} nodes, every shard would have a single replica; keep replicas at 3 or more, \
+        "with {replicas} instead of {current} nodes, the cluster would not survive the failure of one; keep replicas at 3 or more, \
          or restore a backup into a new release"
     )]
     TooFewNodes {
@@ -105,6 +105,19 @@ pub enum KubernetesError {
     StillDraining {
         /// Their names.
         nodes: Vec<String>,
+    },
+    /// Pods that would not run may hold data.
+    #[error(
+        "with replicas={replicas}, the volume claims {} would have no pod, but their nodes were not drained; use replicas={needed}, \
+         and then lower it with an upgrade, which drains them. Delete the claims only if their nodes were removed", .claims.join(", ")
+    )]
+    UndrainedVolumes {
+        /// The requested number of pods.
+        replicas: u32,
+        /// The number of pods that includes all of these claims.
+        needed: u32,
+        /// The names of the PersistentVolumeClaims.
+        claims: Vec<String>,
     },
     /// A new pod would start on the data of a removed node.
     #[error(
@@ -135,7 +148,7 @@ pub(super) async fn run(args: &CtlArgs, kubernetes: &KubernetesArgs) -> Result<V
             "prepared".to_owned()
         }
         KubernetesCommand::SetUp { size, apply, config_map } => {
-            resize::remove_drained(&Session { caller: Caller::new(args)?, retry_for: apply.retry_for }, size).await?;
+            resize::remove_drained(&api, &Session { caller: Caller::new(args)?, retry_for: apply.retry_for }, size).await?;
             let ids = apply::run(args, apply).await?;
             api.replace_data(config_map, &ids).await?;
             apply::show(&ids)

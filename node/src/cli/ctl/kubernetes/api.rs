@@ -2,7 +2,7 @@
 
 use super::KubernetesError;
 use crate::cli::ctl::rules::in_file;
-use crate::cli::ctl::session::{Session, body_of};
+use crate::cli::ctl::session::{Session, body_of, items};
 use crate::cli::ctl::{Caller, CtlError, TIMEOUT};
 use axum::http::{Method, StatusCode};
 use base::client::{Credentials, Trust, escape};
@@ -57,6 +57,18 @@ impl Api {
         let patch = json!([{"op": "add", "path": "/data", "value": data}]).to_string().into();
         let path = self.path("api/v1", "configmaps", config_map);
         self.send(Method::PATCH, &path, ("application/json-patch+json", patch), None).await.map(drop)
+    }
+
+    /// Returns all volume claims of the pod's namespace.
+    pub(super) async fn claims(&self) -> Result<Vec<Value>, CtlError> {
+        let list = self.get(&format!("api/v1/namespaces/{}/persistentvolumeclaims", self.namespace)).await?;
+        Ok(items(&list["items"]).cloned().collect())
+    }
+
+    /// Sets an annotation of an object to `true`, if the object exists.
+    pub(super) async fn annotate(&self, path: &str, key: &str) -> Result<(), CtlError> {
+        let patch = json!({"metadata": {"annotations": {key: "true"}}}).to_string().into();
+        self.send(Method::PATCH, path, ("application/merge-patch+json", patch), Some(StatusCode::NOT_FOUND)).await.map(drop)
     }
 
     /// Returns the body of the response, or `None` if it has the `tolerated` status.

@@ -10,6 +10,9 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Marks the volume claim of a node that has been removed from the cluster. It outlives the release.
+const REMOVED_ANNOTATION: &str = "flotilla/removed";
+
 #[derive(Debug, Args)]
 pub(super) struct Size {
     /// Name of the StatefulSet.
@@ -23,37 +26,77 @@ pub(super) struct Size {
 impl Size {
     /// Whether the node runs in a pod that the StatefulSet does not have at this size.
     fn excludes(&self, node: &Value) -> bool {
-        let ordinal = text(&node["name"]).strip_prefix(&self.stateful_set).and_then(|rest| rest.strip_prefix('-'));
-        ordinal.and_then(|ordinal| ordinal.parse::<u32>().ok()).is_some_and(|ordinal| ordinal >= self.replicas)
+        self.ordinal(text(&node["name"])).is_some_and(|ordinal| ordinal >= self.replicas)
+    }
+
+    fn ordinal(&self, pod: &str) -> Option<u32> {
+        pod.strip_prefix(&self.stateful_set)?.strip_prefix('-')?.parse().ok()
+    }
+
+    /// Returns the claims of this StatefulSet's pods, in the order of their ordinals.
+    fn volumes(&self, claims: &[Value]) -> Vec<Volume> {
+        let volume = |claim: &Value| {
+            let pod = text(&claim["metadata"]["name"]).strip_prefix("data-")?;
+            let is_removed = claim["metadata"]["annotations"][REMOVED_ANNOTATION] == "true";
+            Some(Volume { ordinal: self.ordinal(pod)?, pod: pod.to_owned(), is_removed })
+        };
+        let mut volumes: Vec<Volume> =
+            claims.iter().filter(|claim| claim["metadata"]["deletionTimestamp"].is_null()).filter_map(volume).collect();
+        volumes.sort_unstable_by_key(|volume| volume.ordinal);
+        volumes
+    }
+
+    /// Checks the volumes that have no pod now. `nodes` is `None` if the cluster cannot be asked.
+    fn check_stopped(&self, stopped: &[Volume], nodes: Option<&[Value]>, current: u32) -> Result<(), KubernetesError> {
+        let named = |volume: &Volume| nodes.map(|nodes| nodes.iter().filter(|node| node["name"] == volume.pod).collect::<Vec<_>>());
+        let (starting, staying): (Vec<&Volume>, _) = stopped.iter().partition(|volume| volume.ordinal < self.replicas);
+        // The first three pods are never removed.
+        let is_removed =
+            |volume: &&&Volume| volume.is_removed || volume.ordinal >= 3 && named(volume).is_some_and(|found| found.is_empty());
+        if let Some(volume) = starting.iter().find(is_removed) {
+            return Err(KubernetesError::RemovedVolume { claim: volume.claim() });
+        }
+        // An upgrade of running pods that do not answer may be what repairs them, and it stops no further node.
+        let holds_data = |volume: &&Volume| named(volume).map_or(current == 0, |found| found.iter().any(|node| node["replicas"] != 0));
+        let undrained: Vec<&Volume> = staying.into_iter().filter(|volume| !volume.is_removed).filter(holds_data).collect();
+        let Some(last) = undrained.last() else { return Ok(()) };
+        let claims = undrained.iter().map(|volume| volume.claim()).collect();
+        Err(KubernetesError::UndrainedVolumes { replicas: self.replicas, needed: last.ordinal.saturating_add(1), claims })
     }
 }
 
-/// Makes it safe to give the StatefulSet this size. It contacts the cluster only to shrink it, or if a new pod has a volume already.
+/// The volume claim of a pod, which may not exist.
+struct Volume {
+    ordinal: u32,
+    pod: String,
+    is_removed: bool,
+}
+
+impl Volume {
+    fn claim(&self) -> String {
+        format!("data-{}", self.pod)
+    }
+}
+
+/// Makes it safe to give the StatefulSet this size. It contacts the cluster only to shrink it, or if a volume has no pod.
 pub(super) async fn prepare(
     api: &Api,
     connect: impl Fn() -> Result<Session, CtlError>,
     size: &Size,
     timeout: Duration,
 ) -> Result<(), CtlError> {
-    let Some(set) = api.find(&api.path("apis/apps/v1", "statefulsets", &size.stateful_set)).await? else { return Ok(()) };
+    let set = api.find(&api.path("apis/apps/v1", "statefulsets", &size.stateful_set)).await?.unwrap_or_default();
     let current = set["spec"]["replicas"].as_u64().and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
-    if size.replicas < current {
-        if size.replicas < 3 {
-            return Err(KubernetesError::TooFewNodes { current, replicas: size.replicas }.into());
-        }
-        return drain(&connect()?, size, timeout).await;
+    if size.replicas < current.min(3) {
+        return Err(KubernetesError::TooFewNodes { current, replicas: size.replicas }.into());
     }
-    // The first three pods are never removed. They may be stopped, and then the cluster cannot be asked.
-    for ordinal in (current..size.replicas).filter(|ordinal| current >= 2 && *ordinal >= 3) {
-        let pod = format!("{}-{ordinal}", size.stateful_set);
-        let claim = format!("data-{pod}");
-        if api.find(&api.path("api/v1", "persistentvolumeclaims", &claim)).await?.is_some()
-            && !nodes(&connect()?).await?.iter().any(|node| node["name"] == pod)
-        {
-            return Err(KubernetesError::RemovedVolume { claim }.into());
-        }
-    }
-    Ok(())
+    let mut stopped = size.volumes(&api.claims().await?);
+    stopped.retain(|volume| volume.ordinal >= current);
+    // Without the stopped pods, the cluster may have no majority. That must not prevent starting them.
+    let is_needed = current > 0 && stopped.iter().any(|volume| !volume.is_removed);
+    let nodes = if is_needed { nodes(&connect()?).await.ok() } else { None };
+    size.check_stopped(&stopped, nodes.as_deref(), current)?;
+    if size.replicas < current { drain(&connect()?, size, timeout).await } else { Ok(()) }
 }
 
 async fn nodes(cluster: &Session) -> Result<Vec<Value>, CtlError> {
@@ -81,10 +124,16 @@ async fn drain(cluster: &Session, size: &Size, timeout: Duration) -> Result<(), 
 }
 
 /// Removes the drained nodes that have no pod at this size. A removed node can never rejoin, so this runs only after the upgrade.
-pub(super) async fn remove_drained(cluster: &Session, size: &Size) -> Result<(), CtlError> {
+pub(super) async fn remove_drained(api: &Api, cluster: &Session, size: &Size) -> Result<(), CtlError> {
     for node in nodes(cluster).await?.iter().filter(|node| size.excludes(node) && node["state"] == "drained") {
         cluster.json(Method::DELETE, &format!("cluster/nodes/{}", node["id"]), &Value::Null).await?;
         Progress::default().report(format_args!("removed the node {}", text(&node["name"])));
+    }
+    let nodes = nodes(cluster).await?;
+    for volume in size.volumes(&api.claims().await?).iter().filter(|volume| volume.ordinal >= size.replicas && !volume.is_removed) {
+        if !nodes.iter().any(|node| node["name"] == volume.pod) {
+            api.annotate(&api.path("api/v1", "persistentvolumeclaims", &volume.claim()), REMOVED_ANNOTATION).await?;
+        }
     }
     Ok(())
 }
@@ -93,6 +142,35 @@ pub(super) async fn remove_drained(cluster: &Session, size: &Size) -> Result<(),
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn no_volume_with_data_is_left_without_a_pod_and_no_removed_one_gets_a_pod() {
+        // `claims` has one letter for each ordinal: `r` is marked as removed.
+        let check = |claims: &str, current: u32, replicas: u32, nodes: Option<&[u64]>| {
+            let claim = |(n, kind): (usize, char)| json!({"metadata": {"name": format!("data-db-{n}"), "annotations": {REMOVED_ANNOTATION: (kind == 'r').to_string()}}});
+            let size = Size { stateful_set: "db".to_owned(), replicas };
+            let mut stopped = size.volumes(&claims.char_indices().map(claim).collect::<Vec<_>>());
+            stopped.retain(|volume| volume.ordinal >= current);
+            let node = |(n, held): (usize, &u64)| json!({"name": format!("db-{n}"), "replicas": held});
+            let nodes: Option<Vec<Value>> = nodes.map(|nodes| nodes.iter().enumerate().map(node).collect());
+            size.check_stopped(&stopped, nodes.as_deref(), current).err().map(|error| error.to_string()).unwrap_or_default()
+        };
+        assert_eq!(check("", 0, 3, None), "", "the first installation");
+        assert_eq!(check("xxxxx", 0, 5, None), "");
+        assert_eq!(check("xxxrr", 0, 3, None), "");
+        assert!(
+            check("xxxxx", 0, 3, None).contains("data-db-3, data-db-4 would have no pod, but their nodes were not drained; use replicas=5")
+        );
+        assert!(check("xxx", 0, 1, None).contains("use replicas=3"));
+        assert!(check("xxxrr", 0, 4, None).contains("kubectl delete pvc data-db-3"));
+        // After `kubectl scale`.
+        assert!(check("xxxxx", 3, 3, Some(&[4, 4, 4, 2, 0])).contains("use replicas=4"));
+        assert_eq!(check("xxxxx", 3, 3, Some(&[4, 4, 4, 0, 0])), "");
+        assert_eq!(check("xxxxx", 3, 5, None), "");
+        // An earlier version removed the nodes without marking their claims.
+        assert_eq!(check("xxxxx", 3, 3, Some(&[4, 4, 4])), "");
+        assert!(check("xxxxx", 3, 4, Some(&[4, 4, 4])).contains("kubectl delete pvc data-db-3"));
+    }
 
     #[test]
     fn only_the_higher_ordinals_of_the_stateful_set_are_excluded() {
