@@ -93,6 +93,9 @@ pub struct CtlArgs {
     /// Print the response as JSON.
     #[arg(long, global = true)]
     pub json: bool,
+    /// Do not ask before destroying data. Scripts and --json are never asked.
+    #[arg(long, short, global = true)]
+    pub yes: bool,
     /// What to do.
     #[command(subcommand)]
     pub command: CtlCommand,

@@ -5,6 +5,7 @@ pub mod alerts;
 mod apply;
 pub(crate) mod backup;
 mod certs;
+mod confirm;
 mod health;
 mod ingest_rules;
 mod kubernetes;
@@ -70,6 +71,9 @@ pub enum CtlError {
         /// What was missing at the last check.
         obstacle: String,
     },
+    /// The user did not confirm the command.
+    #[error("cancelled: nothing was changed")]
+    Declined,
     /// The cluster refuses.
     #[error("{0}")]
     Refused(String),
@@ -80,6 +84,7 @@ pub enum CtlError {
 /// # Errors
 /// See [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
+    confirm::confirm(args)?;
     if let CtlCommand::Recover { data, key_file, accept_loss } = &args.command {
         return Ok(text(args, &recover::run(data, key_file.as_deref(), *accept_loss)?));
     }

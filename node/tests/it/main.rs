@@ -13,6 +13,7 @@ mod backups;
 mod browsers;
 mod clients;
 mod cluster;
+mod confirmations;
 mod connections;
 mod dependencies;
 mod deploy;

@@ -2,7 +2,10 @@
 //!
 //! Tags mark what the command has created, so that a later run deletes only those objects. Every step can be repeated.
 
+mod loss;
 mod roles;
+
+pub(super) use loss::loss;
 
 use super::rules::{in_file, namespace_path};
 use super::session::{Session, body_of, duration, text};
@@ -156,25 +159,26 @@ pub(super) fn show(ids: &Value) -> String {
     lines.collect::<String>() + "applied"
 }
 
-/// Returns the workspace's `workspaceId`, `arn` and `tags`.
-async fn find_or_create(session: &Session, name: &str) -> Result<Value, CtlError> {
+/// Returns the workspace's `workspaceId`, `arn` and `tags`, if it exists.
+async fn find(session: &Session, name: &str) -> Result<Option<Value>, CtlError> {
     if [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM].contains(&name) {
-        return Ok(session.get(&format!("workspaces/{name}")).await?["workspace"].take());
+        return Ok(Some(session.get(&format!("workspaces/{name}")).await?["workspace"].take()));
     }
     if name.is_empty() || name.trim() != name {
         return Err(ApplyError::InvalidAlias.into());
     }
     let mut found = session.list(&format!("workspaces?alias={}", escape(name)), "workspaces").await?;
     found.retain(|workspace| workspace["alias"] == name);
-    match (found.pop(), found.is_empty()) {
-        (Some(workspace), true) => Ok(workspace),
-        (Some(_), false) => Err(ApplyError::AmbiguousAlias.into()),
-        (None, _) => {
-            // With the token, a retried request does not create a second workspace.
-            let token = format!("{:032x}", rand::RngExt::random::<u128>(&mut rand::rng()));
-            session.json(Method::POST, "workspaces", &json!({"alias": name, "clientToken": token})).await
-        }
+    if found.len() > 1 { Err(ApplyError::AmbiguousAlias.into()) } else { Ok(found.pop()) }
+}
+
+async fn find_or_create(session: &Session, name: &str) -> Result<Value, CtlError> {
+    if let Some(workspace) = find(session, name).await? {
+        return Ok(workspace);
     }
+    // With the token, a retried request does not create a second workspace.
+    let token = format!("{:032x}", rand::RngExt::random::<u128>(&mut rand::rng()));
+    session.json(Method::POST, "workspaces", &json!({"alias": name, "clientToken": token})).await
 }
 
 /// A workspace that exists.
@@ -240,13 +244,17 @@ impl Target<'_> {
             };
             uploaded.await.map_err(at(format!("rules {name}")))?;
         }
-        for stored in self.session.list(&self.path("rulegroupsnamespaces?maxResults=100"), "ruleGroupsNamespaces").await? {
-            let name = text(&stored["name"]);
-            if stored["tags"][OWNER_TAG] == self.owner && !rules.contains_key(name) {
-                self.session.json(Method::DELETE, &namespace_path(self.id(), name), &Value::Null).await?;
-            }
+        for name in self.unlisted_namespaces(rules).await? {
+            self.session.json(Method::DELETE, &namespace_path(self.id(), &name), &Value::Null).await?;
         }
         Ok(())
+    }
+
+    /// Returns the namespaces that this owner has applied earlier and that are missing from `rules`.
+    async fn unlisted_namespaces(&self, rules: &BTreeMap<String, String>) -> Result<Vec<String>, CtlError> {
+        let stored = self.session.list(&self.path("rulegroupsnamespaces?maxResults=100"), "ruleGroupsNamespaces").await?;
+        let owned = stored.iter().filter(|stored| stored["tags"][OWNER_TAG] == self.owner).map(|stored| text(&stored["name"]));
+        Ok(owned.filter(|name| !rules.contains_key(*name)).map(str::to_owned).collect())
     }
 
     async fn upload(&self, method: Method, path: &str, yaml: String) -> Result<(), CtlError> {

@@ -1,7 +1,7 @@
 //! `flotilla ctl ingest-rules`: shows, sets and tries the relabel and drop rules of a workspace.
 
-use super::CtlError;
 use super::show::lines;
+use super::{Caller, CtlError};
 use crate::cli::args::IngestRulesArgs;
 use axum::http::{Method, Request, header};
 use base::client::Credentials;
@@ -51,6 +51,15 @@ pub(super) fn show(args: &IngestRulesArgs, data: &Value) -> String {
         }
     }
     out
+}
+
+/// Describes the existing series whose new samples the given rules would drop, merge or refuse.
+pub(super) async fn loss(caller: &Caller, args: &IngestRulesArgs) -> Result<Option<String>, CtlError> {
+    let Some(file) = &args.set else { return Ok(None) };
+    let dry_run = IngestRulesArgs { workspace: args.workspace.clone(), set: None, dry_run: Some(file.clone()) };
+    let data = super::read(&caller.client.send(request(&caller.url, &dry_run, &caller.credentials)?).await?)?;
+    let is_lossy = ["dropped", "merged", "refused"].iter().any(|kind| !data["examples"][kind][0].is_null());
+    Ok(is_lossy.then(|| format!("These rules will discard new samples of existing series:\n{}", show(&dry_run, &data))))
 }
 
 #[cfg(test)]

@@ -43,6 +43,18 @@ pub(super) async fn ask(caller: &Caller, args: &RetentionArgs) -> Result<Value, 
     }
 }
 
+/// Describes what the given rules would delete, and which rules they would replace.
+pub(super) async fn loss(caller: &Caller, args: &RetentionArgs) -> Result<Option<String>, CtlError> {
+    if args.keep.is_empty() || args.dry_run {
+        return Ok(None);
+    }
+    let workspace = &args.workspace;
+    let with = |keep: &[String], dry_run| RetentionArgs { workspace: workspace.clone(), keep: keep.to_vec(), clear: false, dry_run };
+    let (new, old) = (show(&ask(caller, &with(&args.keep, true)).await?), ask(caller, &with(&[], false)).await?);
+    let replaced = if old["rules"][0].is_null() { String::new() } else { format!("\nThey replace these rules:\n{}", show(&old)) };
+    Ok(Some(format!("These rules will delete samples of workspace {workspace} permanently, now and every day:\n{new}{replaced}")))
+}
+
 /// One line for each rule, and the examples of a dry run.
 pub(super) fn show(data: &Value) -> String {
     let mut out = String::new();

@@ -153,6 +153,16 @@ async fn list(caller: &Caller, workspace: &str, namespace: Option<&String>) -> R
     Ok(json!({"groups": data["groups"].take(), "invalidNamespaces": invalid}))
 }
 
+/// Describes the rule groups that deleting a namespace or one of its groups would remove.
+pub(super) async fn loss(caller: &Caller, workspace: &str, namespace: &String, group: Option<&str>) -> Result<Option<String>, CtlError> {
+    let listed = list(caller, workspace, Some(namespace)).await?;
+    let groups = items(&listed["groups"]).filter(|found| group.is_none_or(|name| found["name"] == name));
+    let mut lines: Vec<String> =
+        groups.map(|found| format!("\n  {}: {} rule(s)", text(&found["name"]), items(&found["rules"]).count())).collect();
+    lines.extend(items(&listed["invalidNamespaces"]).map(|_| "\n  a definition that is invalid".to_owned()));
+    Ok((!lines.is_empty()).then(|| format!("This will delete from namespace {namespace:?} of workspace {workspace}:{}", lines.concat())))
+}
+
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }

@@ -1,4 +1,5 @@
-import { TextInput } from "@mantine/core";
+import { Checkbox, TextInput } from "@mantine/core";
+import { useState } from "react";
 import { send } from "../../api/client";
 import { useJson } from "../../api/hooks";
 import { useSession } from "../../app/session";
@@ -8,12 +9,38 @@ import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatCount } from "../../lib/format";
 
+const RETENTION = "retentionPeriodInDays";
 const SETTINGS = [
-  { name: "retentionPeriodInDays", label: "Retention", unit: "days", note: "Shortening it deletes older samples for good." },
+  { name: RETENTION, label: "Retention", unit: "days" },
   { name: "outOfOrderTimeWindowInSeconds", label: "Out-of-order window", unit: "seconds" },
   { name: "lateWindowInSeconds", label: "Late window", unit: "seconds" },
   { name: "ruleQueryOffsetInSeconds", label: "Rule query offset", unit: "seconds" },
 ];
+
+/** The form cannot be sent with a shorter retention until the user has confirmed the loss. */
+function SettingsFields({ values }: { values: Record<string, number> }) {
+  const current = values[RETENTION] ?? 0;
+  const [days, setDays] = useState(current);
+  return (
+    <>
+      {SETTINGS.map(({ name, label, unit }) => (
+        <TextInput
+          key={name}
+          name={name}
+          label={`${label} in ${unit}`}
+          type="number"
+          min={0}
+          required
+          defaultValue={values[name]}
+          onChange={(event) => name === RETENTION && setDays(Number(event.currentTarget.value))}
+        />
+      ))}
+      {days > 0 && days < current && (
+        <Checkbox key={days} required label={`Permanently delete the samples that are ${days} to ${current} days old`} />
+      )}
+    </>
+  );
+}
 
 export function Settings() {
   const { base, may } = useSession();
@@ -28,18 +55,7 @@ export function Settings() {
   };
   const actions = values && may("aps:UpdateWorkspaceConfiguration") && (
     <ActionDialog label="Edit settings" title="Settings" confirm="Save" action={save}>
-      {SETTINGS.map(({ name, label, unit, note }) => (
-        <TextInput
-          key={name}
-          name={name}
-          label={`${label} in ${unit}`}
-          description={note}
-          type="number"
-          min={0}
-          required
-          defaultValue={values[name]}
-        />
-      ))}
+      <SettingsFields values={values} />
     </ActionDialog>
   );
   return (

@@ -17,6 +17,12 @@ pub(super) struct Role {
     pub(super) allow: BTreeMap<String, Vec<String>>,
 }
 
+/// Returns the roles in the response of `GET /access` that `owner` has applied earlier and that are missing from `roles`.
+pub(super) fn unlisted(directory: &Value, owner: &str, roles: &BTreeMap<String, Role>) -> Vec<String> {
+    let stored = directory["data"]["roles"].as_object().into_iter().flatten();
+    stored.filter(|(name, role)| role["tags"][OWNER_TAG] == owner && !roles.contains_key(*name)).map(|(name, _)| name.clone()).collect()
+}
+
 /// Creates, updates and deletes the roles of `owner`. `arns` has every workspace that a role names.
 pub(super) async fn apply(
     session: &Session,
@@ -28,10 +34,8 @@ pub(super) async fn apply(
     let directory = session.get("access").await?;
     let stored = &directory["data"]["roles"];
     let is_owned = |role: &Value| role["tags"][OWNER_TAG] == owner;
-    for (name, role) in stored.as_object().into_iter().flatten() {
-        if is_owned(role) && !roles.contains_key(name) {
-            command("delete-role", json!({"name": name})).await.map_err(at(format!("role {name}")))?;
-        }
+    for name in unlisted(&directory, owner, roles) {
+        command("delete-role", json!({"name": name})).await.map_err(at(format!("role {name}")))?;
     }
     for (name, role) in roles {
         let trust = json!(role.trust).to_string();

@@ -1,0 +1,99 @@
+//! Shows a person at a terminal what a command would destroy, and asks before it runs. Scripts are never asked.
+
+use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
+use super::rules::{RulesArgs, RulesCommand};
+use super::session::{items, text};
+use super::{Caller, CtlError, apply, ingest_rules, retention, rules};
+use crate::cli::args::{CtlArgs, CtlCommand};
+use axum::http::Method;
+use rustix::process::{getpgrp, getpid};
+use serde_json::Value;
+use std::io::{self, BufRead, IsTerminal, Read, Write};
+
+const ANSWER_BYTES_MAX: u64 = 256;
+
+/// Returns once the command may run.
+pub(super) fn confirm(args: &CtlArgs) -> Result<(), CtlError> {
+    if args.yes || args.json || !is_typed_at_a_terminal() {
+        return Ok(());
+    }
+    let loss = match loss(args) {
+        Ok(None) => return Ok(()),
+        Ok(Some(loss)) => loss,
+        Err(error) => format!("Cannot tell what this command would destroy: {error}"),
+    };
+    write!(io::stderr().lock(), "{loss}\nContinue? [y/N] ")?;
+    let mut answer = String::new();
+    io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
+    if matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes") { Ok(()) } else { Err(CtlError::Declined) }
+}
+
+/// A script that was started from a terminal passes the terminal on. An interactive shell gives each command a process group of its own,
+/// and a script does not.
+fn is_typed_at_a_terminal() -> bool {
+    let is_in_script = getpgrp() != getpid() && std::fs::File::open("/dev/tty").is_ok();
+    io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal() && !is_in_script
+}
+
+/// Describes what the command would destroy, if anything. Changes nothing.
+fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let nodes = async || Caller::new(args)?.ask(Method::GET, "cluster/nodes", &[]).await;
+        match &args.command {
+            CtlCommand::Retention(command) => retention::loss(&Caller::new(args)?, command).await,
+            CtlCommand::IngestRules(command) => ingest_rules::loss(&Caller::new(args)?, command).await,
+            CtlCommand::Apply(command) => apply::loss(args, command).await,
+            CtlCommand::Drain { node, cancel: false } => Ok(drain_loss(&nodes().await?, node)),
+            CtlCommand::Remove { node } => Ok(removal_loss(&nodes().await?, node)),
+            CtlCommand::Rules(RulesArgs { workspace, command: RulesCommand::Delete { namespace, group } }) => {
+                rules::loss(&Caller::new(args)?, workspace, namespace, group.as_deref()).await
+            }
+            CtlCommand::Alertmanager(AlertmanagerArgs { workspace, command: AlertmanagerCommand::Delete }) => {
+                Ok(Some(format!("The receivers and routes of workspace {workspace} will be deleted. Its alerts will notify nobody.")))
+            }
+            _ => Ok(None),
+        }
+    })
+}
+
+fn is_named(node: &Value, name: &str) -> bool {
+    node["name"] == name || name.parse::<u64>().is_ok_and(|id| node["id"] == id)
+}
+
+fn drain_loss(nodes: &Value, name: &str) -> Option<String> {
+    let node = items(nodes).find(|node| is_named(node, name))?;
+    let left = items(nodes).filter(|other| other["state"] == "up" && !is_named(other, name)).count();
+    (left < 3 && node["replicas"] != 0).then(|| {
+        format!(
+            "Without {}, the cluster has {left} running node(s). It will then have fewer than three copies of its data, and will not survive \
+             the failure of a node. To avoid this, add a node first.",
+            text(&node["name"])
+        )
+    })
+}
+
+/// The cluster itself refuses to remove a node that holds replicas.
+fn removal_loss(nodes: &Value, name: &str) -> Option<String> {
+    let node = items(nodes).find(|node| is_named(node, name) && node["replicas"] == 0)?;
+    Some(format!("Node {} ({}) will be removed. Its data directory can never rejoin the cluster.", node["id"], text(&node["name"])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_drain_is_questioned_only_if_fewer_than_three_running_nodes_are_left() {
+        let nodes = |states: &[&str]| -> Value {
+            (1..).zip(states).map(|(id, state)| json!({"id": id, "name": format!("n{id}"), "state": state, "replicas": 4})).collect()
+        };
+        assert_eq!(drain_loss(&nodes(&["up"; 4]), "n1"), None);
+        assert_eq!(drain_loss(&nodes(&["silent", "up", "up", "up"]), "1"), None);
+        assert_eq!(drain_loss(&nodes(&["up"; 3]), "typo"), None);
+        for states in [&["up"; 3][..], &["up", "up", "up", "silent"], &["up", "up", "up", "draining"]] {
+            assert!(drain_loss(&nodes(states), "1").unwrap().starts_with("Without n1, the cluster has 2 running"));
+        }
+    }
+}

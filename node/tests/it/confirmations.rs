@@ -1,0 +1,71 @@
+//! `flotilla ctl` asks a person at a terminal before it destroys data, and never asks a script.
+
+use crate::cluster::{Caller, now_ms, series};
+use crate::local::Up;
+use crate::members::ctl;
+use reqwest::StatusCode;
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+/// Runs its arguments as the foreground process of a new terminal.
+const ON_A_TERMINAL: &str = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+
+/// Returns whether the command succeeded and what the terminal showed. `shell` is a script that runs `"$@"`.
+fn on_terminal(shell: &str, url: &str, args: &[&str], typed: &str) -> (bool, String) {
+    let mut command = Command::new("python3");
+    command.args(["-c", ON_A_TERMINAL, "sh", "-c", shell, "sh", env!("CARGO_BIN_EXE_flotilla"), "ctl", "--url", url]).args(args);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut keyboard = child.stdin.take().unwrap();
+    keyboard.write_all(typed.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+fn typed(url: &str, args: &[&str], answer: &str) -> (bool, String) {
+    on_terminal("exec \"$@\"", url, args, &format!("{answer}\n"))
+}
+
+fn assert_declined(url: &str, args: &[&str], losses: &[&str]) {
+    let (is_success, shown) = typed(url, args, "");
+    assert!(!is_success && shown.contains("Continue? [y/N]") && shown.contains("nothing was changed"), "{shown}");
+    assert!(losses.iter().all(|loss| shown.contains(loss)), "{shown}");
+}
+
+#[tokio::test]
+async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(1, &dir, &["--limits.late-window=10d"]);
+    up.wait_ready();
+    let (url, caller, now) = (&up.urls()[0], Caller::new(&up), now_ms());
+    let samples = vec![series(&[("__name__", "m"), ("job", "debug")], &[(now - 5 * 86_400_000, 1.0), (now, 2.0)])];
+    assert_eq!(caller.write(0, "/api/v1/write", samples).await.0, StatusCode::NO_CONTENT);
+    let file = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name).display().to_string()
+    };
+
+    let keep = |days| ["retention", "default", "--keep", days, "{job=\"debug\"}"];
+    let days = || ctl(url, &["retention", "default"]).unwrap()["rules"][0]["days"].as_u64();
+    assert_declined(url, &keep("1d"), &["of 1 series", "{__name__=\"m\", job=\"debug\"}"]);
+    assert_eq!(days(), None);
+    assert!(typed(url, &keep("10d"), "y").0);
+    assert_eq!(days(), Some(10));
+    assert_declined(url, &keep("1d"), &["They replace these rules", "keep 10d"]);
+    // Each would decline if it were asked.
+    for (shell, days_set) in [("exec \"$@\" --yes", "11d"), ("\"$@\" && true", "12d"), ("exec \"$@\" </dev/null", "13d")] {
+        let (is_success, shown) = on_terminal(shell, url, &keep(days_set), "n\n");
+        assert!(is_success && !shown.contains("Continue?"), "{shell}: {shown}");
+        assert_eq!(days().map(|days| format!("{days}d")).as_deref(), Some(days_set));
+    }
+
+    let rules = "rules: {main: 'groups: [{name: g, rules: [{record: one, expr: vector(1)}]}]'}";
+    let first = file("first.yml", &format!("workspaces: {{default: {{{rules}}}}}"));
+    assert!(typed(url, &["apply", &first], "n").0, "it destroys nothing");
+    let second = file("second.yml", "workspaces: {default: {configuration: {retentionPeriodInDays: 3}}}");
+    assert_declined(url, &["apply", &second], &["older than 3 days", "from 150 days", "the rule namespace main"]);
+    assert_declined(url, &["rules", "delete", "main"], &["g: 1 rule(s)"]);
+    assert_declined(url, &["alertmanager", "delete"], &["notify nobody"]);
+    let drop_all = file("drop.yml", "[{source_labels: [job], regex: '.*', action: drop}]");
+    assert_declined(url, &["ingest-rules", "default", "--set", &drop_all], &["dropped, for example"]);
+    assert_eq!(ctl(url, &["rules", "list"]).unwrap()["groups"][0]["name"], "g");
+}
