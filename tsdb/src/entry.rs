@@ -19,6 +19,7 @@
 //! EnableVersion: version u8
 //! SetHaFailoverTimeout: timeout_ms + 1 as n, or 0 for the default
 //! Import:        time i64 | batch_id u128 | hash u64 | generation u64 | batch (see `import`)
+//! StepBack:      time i64
 //! generation:    gen u64 | rev u64 | from_ms i64 | shards n, u64*
 //! matchers:      n, (op u8 | name | value)*
 //! ```
@@ -71,6 +72,7 @@ enum Kind {
     SetBudgets = 12,
     SetHaFailoverTimeout = 13,
     Import = 14,
+    StepBack = 15,
 }
 
 /// Why an entry cannot be applied by this binary.
@@ -168,6 +170,7 @@ pub(crate) enum Entry<'a> {
     Fence { time_ms: Timestamp, generation: Generation },
     Unfence { generation: u64, rev: u64 },
     Tick { time_ms: Timestamp },
+    StepBack { time_ms: Timestamp },
     EvictIdle { time_ms: Timestamp },
     DropDay { time_ms: Timestamp, before_ms: Timestamp },
     Delete(Delete),
@@ -237,6 +240,7 @@ impl<'a> Entry<'a> {
             k if k == Kind::Fence as u8 => Self::Fence { time_ms: i64::from_le_bytes(r.array()?), generation: read_generation(&mut r)? },
             k if k == Kind::Unfence as u8 => Self::Unfence { generation: r.u64_le()?, rev: r.u64_le()? },
             k if k == Kind::Tick as u8 => Self::Tick { time_ms: i64::from_le_bytes(r.array()?) },
+            k if k == Kind::StepBack as u8 => Self::StepBack { time_ms: i64::from_le_bytes(r.array()?) },
             k if k == Kind::EvictIdle as u8 => Self::EvictIdle { time_ms: i64::from_le_bytes(r.array()?) },
             k if k == Kind::DropDay as u8 => {
                 Self::DropDay { time_ms: i64::from_le_bytes(r.array()?), before_ms: i64::from_le_bytes(r.array()?) }
@@ -393,6 +397,14 @@ pub fn unfence(generation: u64, rev: u64) -> Bytes {
 #[must_use]
 pub fn tick(time_ms: Timestamp) -> Bytes {
     let mut out = begin(Kind::Tick);
+    out.extend_from_slice(&time_ms.to_le_bytes());
+    out.into()
+}
+
+/// Encodes the entry that moves a shard's time back. Written from feature level 9 on.
+#[must_use]
+pub fn step_back(time_ms: Timestamp) -> Bytes {
+    let mut out = begin(Kind::StepBack);
     out.extend_from_slice(&time_ms.to_le_bytes());
     out.into()
 }

@@ -147,6 +147,11 @@ impl Families {
         true
     }
 
+    /// Dates changes from after `now_ms` back to it, so that later changes on other shards count as newer.
+    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        self.by_name.values_mut().for_each(|known| known.since_ms = known.since_ms.min(now_ms));
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Known)> {
         self.by_name.iter().map(|(family, known)| (&**family, known))
     }

@@ -25,6 +25,7 @@ pub(crate) mod judge;
 mod repair;
 mod returns;
 mod standby;
+mod step_back;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -233,10 +234,11 @@ impl Shard {
         self.replicated.lock().extra.clone()
     }
 
-    /// The newest sample that was ever accepted, whether it is still there or not. Waits for an entry that is being applied.
+    /// The newest sample that was ever accepted, whether it is still there or not. Samples that a wrong clock left more than a day ahead
+    /// do not count. Waits for an entry that is being applied.
     #[must_use]
     pub fn newest_sample_ms(&self) -> Option<Timestamp> {
-        self.replicated.lock().bounds.map(|(_, newest)| newest)
+        self.replicated.lock().newest_for_fence_ms()
     }
 
     /// Samples ever accepted. Waits for an entry that is being applied.

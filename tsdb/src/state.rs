@@ -30,11 +30,15 @@ use crate::postings::Pair;
 use crate::shard::judge::Rules;
 use bytes::Bytes;
 use elections::Failover;
+use model::limits::FUTURE_MS_MAX;
 use model::{LogPoint, Timestamp};
 use std::sync::Arc;
 
 /// How far the newest sample of a series may lie behind that of its shard before the series counts as ended: as long as it counts as active.
 pub(crate) const ENDED_MS: i64 = 2 * 3_600_000;
+
+/// Samples that are further ahead of entry time do not delay a new generation.
+const FENCE_HORIZON_MS: i64 = 24 * 3_600_000;
 
 /// Everything that a replay from one log point on needs.
 #[derive(Clone, Debug)]
@@ -52,8 +56,10 @@ pub(crate) struct Replicated {
     pub(crate) applied: Option<LogPoint>,
     /// The state machine's own bytes beside the shard (membership).
     pub(crate) extra: Bytes,
-    /// Entry time: never goes back.
+    /// Entry time. Only a `StepBack` entry lowers it.
     pub(crate) time_ms: Timestamp,
+    /// The newest sample at the last `StepBack` entry. Series that end no later may have been written by a wrong clock.
+    pub(crate) ahead_until_ms: Option<Timestamp>,
     pub(crate) limits: Limits,
     /// Changed only by [`Replicated::set_rules`].
     pub(crate) rules_version: RulesVersion,
@@ -110,13 +116,30 @@ impl Replicated {
     /// may have left the heads of some replicas.
     pub(crate) fn ended_before_ms(&self) -> Timestamp {
         let window_ms = self.limits.late_window_ms.max(self.limits.out_of_order_window_ms);
-        let went_on_ms = self.bounds.map_or(Timestamp::MIN, |(_, newest)| newest.saturating_sub(ENDED_MS));
+        let went_on_ms = self.bounds.map_or(Timestamp::MIN, |(_, newest)| newest.min(self.accepted_until_ms()).saturating_sub(ENDED_MS));
         self.time_ms.saturating_sub(window_ms).max(went_on_ms)
+    }
+
+    /// The latest timestamp that a write may have. Stored samples are later only after a `StepBack` entry.
+    pub(crate) fn accepted_until_ms(&self) -> Timestamp {
+        self.time_ms.saturating_add(FUTURE_MS_MAX)
+    }
+
+    /// The time after which a new generation finds no samples here, apart from those that a wrong clock left far ahead.
+    pub(crate) fn newest_for_fence_ms(&self) -> Option<Timestamp> {
+        let (_, newest_ms) = self.bounds?;
+        Some(if newest_ms.saturating_sub(self.time_ms) > FENCE_HORIZON_MS { self.accepted_until_ms() } else { newest_ms })
     }
 
     /// What samples are judged against.
     pub(crate) fn rules(&self) -> Rules<'_> {
-        Rules { version: self.rules_version, now_ms: self.time_ms, limits: &self.limits, dropped_before_ms: self.dropped_before_ms }
+        Rules {
+            version: self.rules_version,
+            now_ms: self.time_ms,
+            limits: &self.limits,
+            dropped_before_ms: self.dropped_before_ms,
+            ahead_until_ms: self.ahead_until_ms,
+        }
     }
 
     /// Whether a series becomes active when the time of its newest sample changes so.

@@ -47,7 +47,7 @@ pub(super) struct EndedSeries {
 impl EndedSeries {
     /// Makes room for as many series as the head held lately: senders that are cut off may take most of them away, and bring them back.
     pub(super) fn make_room(&mut self, time_ms: Timestamp, live: u64) {
-        if time_ms >= self.until_ms {
+        if !(self.until_ms.saturating_sub(SPAN_MS)..self.until_ms).contains(&time_ms) {
             (self.most, self.until_ms) = ([0, self.most[0]], time_ms.saturating_add(SPAN_MS));
         }
         let [present, before] = &mut self.most;

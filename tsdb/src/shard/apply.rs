@@ -219,6 +219,7 @@ impl Shard {
                 replicated.advance(time_ms);
                 self.release_listed();
             }
+            Entry::StepBack { time_ms } => self.step_back(replicated, time_ms, point.index)?,
             Entry::EvictIdle { time_ms } => {
                 replicated.advance(time_ms);
                 self.imports.lock().evicted();

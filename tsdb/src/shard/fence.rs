@@ -20,11 +20,8 @@ pub enum FenceState {
 impl Shard {
     /// Takes a fence if no sample that it puts on another shard is here.
     pub(super) fn fence(&self, state: &mut Replicated, fence: Generation) {
-        let (bounds, time_ms) = (state.bounds, state.time_ms);
-        state.map.fence(fence, |fence| {
-            let newest = bounds.map_or(Timestamp::MIN, |(_, newest)| newest);
-            newest >= fence.from_ms && (fence.from_ms < time_ms || self.holds_elsewhere(fence))
-        });
+        let (newest, time_ms) = (state.newest_for_fence_ms().unwrap_or(Timestamp::MIN), state.time_ms);
+        state.map.fence(fence, |fence| newest >= fence.from_ms && (fence.from_ms < time_ms || self.holds_elsewhere(fence)));
         self.told.all(state);
     }
 

@@ -76,7 +76,7 @@ impl Shard {
         Ok(true)
     }
 
-    fn return_stored(&self, state: &Replicated, view: &StoreView, sids: &RoaringBitmap) -> Result<(), StoreError> {
+    pub(super) fn return_stored(&self, state: &Replicated, view: &StoreView, sids: &RoaringBitmap) -> Result<(), StoreError> {
         let sids: Vec<u32> = sids.iter().collect();
         sids.chunks(STORED_AT_ONCE).try_for_each(|sids| self.return_listed(state, view, sids))
     }

@@ -67,6 +67,10 @@ impl Restored for State<'_, '_> {
         self.replicated.imported_samples = samples;
     }
 
+    fn ahead_until(&mut self, newest_ms: Timestamp) {
+        self.replicated.ahead_until_ms = Some(newest_ms);
+    }
+
     fn day_version(&mut self, day: Day, version: DayVersion) {
         self.replicated.day_versions.add(day.first_ms(), day.last_ms(), version);
     }

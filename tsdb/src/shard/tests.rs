@@ -19,6 +19,7 @@ mod returning;
 mod rules;
 mod shared;
 mod space;
+mod step_back;
 mod thinned;
 mod twins;
 mod values;

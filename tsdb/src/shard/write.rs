@@ -15,7 +15,6 @@ use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use model::hash::fp128;
 use model::labels::METRIC_NAME;
-use model::limits::FUTURE_MS_MAX;
 use model::planted::{self, Bug};
 use model::sample::is_stale;
 use model::{Labels, Timestamp};
@@ -337,7 +336,7 @@ impl<'a> Writer<'a> {
     }
 
     fn exemplar(&mut self, state: &mut Replicated, head: &Head, slot: u32, exemplar: &Exemplar<'_>) {
-        let is_too_far = exemplar.timestamp_ms > state.time_ms.saturating_add(FUTURE_MS_MAX);
+        let is_too_far = exemplar.timestamp_ms > state.accepted_until_ms();
         let Some(series) = head.series(slot).filter(|_| !is_too_far) else {
             self.verdict.exemplars_dropped += 1;
             return;
@@ -346,6 +345,11 @@ impl<'a> Writer<'a> {
             Stored::Added => Arc::make_mut(&mut state.exemplars).add(series.sid, exemplar, state.limits.exemplars_max as usize),
             Stored::OutOfOrder if state.rules_version >= RulesVersion::V2 && state.exemplars.holds(series.sid, exemplar) => {
                 Stored::Unchanged
+            }
+            // Entry time has stepped back since the newest one was written.
+            Stored::OutOfOrder if state.exemplars.newest_ms(series.sid) > Some(state.accepted_until_ms()) => {
+                Arc::make_mut(&mut state.exemplars).append(series.sid, exemplar, state.limits.exemplars_max as usize);
+                Stored::Added
             }
             other => other,
         };

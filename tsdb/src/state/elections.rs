@@ -123,6 +123,14 @@ impl Elections {
         self.clusters.get(cluster).is_some_and(|followed| *followed.replica != *replica && !followed.is_silent(now_ms, self.failover))
     }
 
+    /// Lets the failover timeout of replicas that were heard after `now_ms` run from then on.
+    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        for followed in self.clusters.values_mut() {
+            followed.heard_ms = followed.heard_ms.min(now_ms);
+            followed.interval.step_back(now_ms);
+        }
+    }
+
     pub(crate) fn set_failover(&mut self, failover: Failover) {
         self.failover = failover;
     }

@@ -53,12 +53,23 @@ impl Exemplars {
     /// Takes an exemplar of series `sid`; at most `max` are kept.
     pub(crate) fn add(&mut self, sid: u32, exemplar: &Exemplar<'_>, max: usize) -> Stored {
         let outcome = self.judge(sid, exemplar);
-        if outcome == Stored::Added && max > 0 {
-            let Exemplar { timestamp_ms, value, labels } = *exemplar;
+        if outcome == Stored::Added {
+            self.append(sid, exemplar, max);
+        }
+        outcome
+    }
+
+    /// Makes an exemplar the newest of its series, whatever its timestamp.
+    pub(crate) fn append(&mut self, sid: u32, &Exemplar { timestamp_ms, value, labels }: &Exemplar<'_>, max: usize) {
+        if max > 0 {
             self.push(StoredExemplar { sid, timestamp_ms, bits: value.to_bits(), labels: labels.into() });
             self.shrink(max);
         }
-        outcome
+    }
+
+    /// The timestamp of the exemplar that series `sid` got last.
+    pub(crate) fn newest_ms(&self, sid: u32) -> Option<Timestamp> {
+        self.ring.get((self.newest.get(&sid)? - self.first) as usize).map(|newest| newest.timestamp_ms)
     }
 
     /// Whether adding the exemplar would change anything.

@@ -56,6 +56,8 @@ enum Kind {
     Imported = 13,
     /// Likewise.
     DayVersion = 14,
+    /// Written only after a `StepBack` entry: from feature level 9 on.
+    AheadUntil = 15,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -102,6 +104,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             applied,
             extra,
             time_ms,
+            ahead_until_ms,
             limits,
             rules_version,
             ha_failover_timeout_ms,
@@ -134,6 +137,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         out.extend_from_slice(&dropped_before_ms.to_le_bytes());
         self.record(Kind::Replicated, &out)?;
         self.level_8_records(*rules_version, *ha_failover_timeout_ms, *imported_samples)?;
+        ahead_until_ms.map_or(Ok(()), |ms| self.record(Kind::AheadUntil, &ms.to_le_bytes()))?;
         for tombstone in tombstones.iter().filter(|_| !planted::is(Bug::DeletesNotInCheckpoint)) {
             out.clear();
             tombstone.write(&mut out);
@@ -245,6 +249,8 @@ pub(crate) trait Restored {
     fn rules(&mut self, version: RulesVersion, ha_failover_timeout_ms: Option<u32>);
     /// The number of imported samples, where there are any.
     fn imported(&mut self, samples: u64);
+    /// The newest sample at the last `StepBack` entry, if there was one.
+    fn ahead_until(&mut self, newest_ms: i64);
     /// The version of a day.
     fn day_version(&mut self, day: Day, version: DayVersion);
     /// The state taken so far, to which verdicts are added.
@@ -286,6 +292,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
                 into.rules(RulesVersion::from_number(found).ok_or(unknown)?, read_optional_ms(&mut r)?);
             }
             k if k == Kind::Imported as u8 => into.imported(r.u64_le()?),
+            k if k == Kind::AheadUntil as u8 => into.ahead_until(i64::from_le_bytes(r.array()?)),
             k if k == Kind::DayVersion as u8 => {
                 let (day, version) = DayVersions::read_record(&mut r)?;
                 into.day_version(day, version);
@@ -298,7 +305,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             }
             k if k == Kind::Tombstone as u8 => into.tombstone(Tombstone::read(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::DayVersion as u8 }.into()),
+            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::AheadUntil as u8 }.into()),
         }
     }
     Ok(())

@@ -36,6 +36,11 @@ impl BatchRing {
         }
     }
 
+    /// Lets verdicts from after `now_ms` age from then on.
+    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        self.order.iter_mut().for_each(|(since, _)| *since = now_ms.min(*since));
+    }
+
     fn forget_oldest(&mut self) {
         let forgotten = self.order.pop_front().and_then(|(_, key)| self.verdicts.remove(&key));
         self.bytes -= forgotten.as_ref().map_or(0, bytes_of);

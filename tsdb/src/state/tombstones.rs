@@ -77,6 +77,11 @@ impl Tombstones {
         Arc::make_mut(&mut self.0).retain(keep);
     }
 
+    /// Lets deletes from after `now_ms` age from then on.
+    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        Arc::make_mut(&mut self.0).iter_mut().for_each(|tombstone| tombstone.time_ms = tombstone.time_ms.min(now_ms));
+    }
+
     /// Those that may hide something from `first_ms` to `last_ms`, both included.
     pub(crate) fn meeting(&self, first_ms: Timestamp, last_ms: Timestamp) -> Self {
         if self.iter().all(|tombstone| tombstone.meets(first_ms, last_ms)) {

@@ -94,6 +94,10 @@ impl ImportLoad {
         }
     }
 
+    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        self.days.values_mut().for_each(|last| last.time_ms = last.time_ms.min(now_ms));
+    }
+
     pub(crate) fn drop_days_before(&mut self, first: Day) {
         self.days = self.days.split_off(&first);
     }

@@ -38,6 +38,10 @@ impl ScrapeInterval {
         self.current_ms.into_iter().chain(self.previous_ms).min()
     }
 
+    pub(super) fn step_back(&mut self, now_ms: Timestamp) {
+        self.window_start_ms = self.window_start_ms.min(now_ms);
+    }
+
     /// Records the distance between two consecutive samples of a series.
     pub(super) fn measure(&mut self, now_ms: Timestamp, distance_ms: i64) {
         let Some(distance_ms) = u32::try_from(distance_ms).ok().filter(|ms| (1..=INTERVAL_MS_MAX).contains(ms)) else { return };

@@ -1,0 +1,66 @@
+//! Moves entry time back after the clocks were ahead (`invariants.md` C5). Samples that were written at the wrong time stay.
+
+use super::Shard;
+use crate::entry::Delete;
+use crate::error::StoreError;
+use crate::state::Replicated;
+use crate::store::Day;
+use model::Timestamp;
+use roaring::RoaringBitmap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Shard {
+    /// Sets entry time to `time_ms` if that is earlier, together with every time that something waits for. O(series of the current day).
+    pub(super) fn step_back(&self, state: &mut Replicated, time_ms: Timestamp, log_index: u64) -> Result<(), StoreError> {
+        if time_ms >= state.time_ms {
+            return Ok(());
+        }
+        state.time_ms = time_ms;
+        state.ahead_until_ms = state.bounds.map(|(_, newest)| newest);
+        state.ring.step_back(time_ms);
+        state.elections.step_back(time_ms);
+        state.tombstones.step_back(time_ms);
+        Arc::make_mut(&mut state.families).step_back(time_ms);
+        self.return_from(state, time_ms)?;
+        self.reopen_dropped_days(state, log_index);
+        if let Some(meter) = &mut state.meter {
+            meter.cutoff_ms = meter.cutoff_ms.min(time_ms);
+        }
+        self.count_active(state);
+        self.told.all(state);
+
+        self.imports.lock().step_back(time_ms);
+        self.last_evict_ms.fetch_min(time_ms, Ordering::SeqCst);
+        let mut since = self.since_checkpoint.lock();
+        since.time_ms = since.time_ms.min(time_ms);
+        since.changes += 1;
+        Ok(())
+    }
+
+    /// Brings back the evicted series that may have samples from `time_ms` on. Fences and the count of active series look only at the
+    /// head, and must find the same series on every replica.
+    fn return_from(&self, state: &Replicated, time_ms: Timestamp) -> Result<(), StoreError> {
+        let view = self.store().view();
+        let days: BTreeSet<Day> = view.parts().iter().filter(|part| part.kind.has_samples()).map(|part| part.day).collect();
+        let stored =
+            days.into_iter().filter(|day| day.last_ms() >= time_ms).fold(RoaringBitmap::new(), |all, day| all | view.series_of(day));
+        let evicted: RoaringBitmap = {
+            let head = self.head.read();
+            stored.iter().filter(|sid| head.slot_of_sid(*sid).is_none()).collect()
+        };
+        self.return_stored(state, &view, &evicted)
+    }
+
+    /// Accepts samples again for days that were dropped too early. Replicas differ in what they still hold of these days, so a delete
+    /// keeps it hidden.
+    fn reopen_dropped_days(&self, state: &mut Replicated, log_index: u64) {
+        let kept_from_ms = Day::of(state.time_ms.saturating_sub(state.limits.retention_ms)).map_or(0, Day::first_ms);
+        if kept_from_ms < state.dropped_before_ms {
+            let last_ms = std::mem::replace(&mut state.dropped_before_ms, kept_from_ms) - 1;
+            let everything = Delete { known_revision: u64::MAX, first_ms: kept_from_ms, last_ms, matcher_sets: vec![Vec::new()] };
+            self.delete(state, everything, log_index);
+        }
+    }
+}
