@@ -92,6 +92,19 @@ tests:
         summary: The disk of a is full, and its replicas accept no writes.
         runbook: docs/operate/runbooks.md#flotilladiskfull
 
+- name: all clocks have jumped
+  input_series:
+  - {series: 'flotilla_clock_jump_seconds{instance="a"}', values: '0 -86400x3'}
+  alert_rule_test:
+  - {alertname: FlotillaClockJump, eval_time: 1m}
+  - alertname: FlotillaClockJump
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning}
+      exp_annotations:
+        summary: The clocks of the cluster have jumped by more than an hour. Correct them, or confirm the new time.
+        runbook: docs/operate/runbooks.md#flotillaclockjump
+
 - name: a clock is behind
   input_series:
   - {series: 'flotilla_clock_offset_seconds{instance="a"}', values: '-1.5x3'}

@@ -151,6 +151,9 @@ pub struct History {
     events: Shared<VecDeque<Shared<Event>>>,
     last_sequence: u64,
     bytes: usize,
+    /// See [`super::state::State::hold_expiry`].
+    #[serde(skip)]
+    pub(super) safe_ms: Option<Timestamp>,
 }
 
 impl History {
@@ -166,7 +169,16 @@ impl History {
         let event = Event { sequence: self.last_sequence, time_ms, kind, subject, detail: detail.into() };
         self.bytes += event.bytes();
         self.events.make_mut().push_back(event.into());
-        self.trim(time_ms);
+        self.trim(self.expiry_ms(time_ms));
+    }
+
+    /// The time by which a command at `now_ms` removes what is old.
+    pub(super) fn expiry_ms(&self, now_ms: Timestamp) -> Timestamp {
+        self.safe_ms.map_or(now_ms, |safe_ms| safe_ms.min(now_ms))
+    }
+
+    pub(super) fn change_times(&mut self, change: impl Fn(&mut Timestamp)) {
+        self.events.make_mut().iter_mut().for_each(|event| change(&mut event.make_mut().time_ms));
     }
 
     pub(super) fn has_excess(&self, now_ms: Timestamp) -> bool {

@@ -5,6 +5,7 @@
 mod alerts;
 mod notifications;
 mod silences;
+mod step_back;
 
 use super::Shared;
 use super::alert::{Alert, Fingerprint};
@@ -230,7 +231,7 @@ impl State {
         self.history.record(now_ms, note.kind, note.subject, note.detail);
     }
 
-    /// Applies a command. `now_ms` never decreases.
+    /// Applies a command. `now_ms` decreases only after [`State::step_back`].
     pub fn apply(&mut self, now_ms: Timestamp, command: Command) -> Outcome {
         match command {
             Command::PutAlerts(alerts) => return Outcome::Dropped(self.put_alerts(now_ms, alerts)),
@@ -253,6 +254,12 @@ impl State {
         Outcome::Done
     }
 
+    /// Until the next call, lets silences and events expire by `safe_ms` where the time of a command is later. This is an input of
+    /// [`State::apply`], and is not stored.
+    pub fn hold_expiry(&mut self, safe_ms: Option<Timestamp>) {
+        self.history.safe_ms = safe_ms;
+    }
+
     /// Whether anything has outlived its retention.
     #[must_use]
     pub fn has_expired(&self, now_ms: Timestamp) -> bool {
@@ -262,6 +269,7 @@ impl State {
     }
 
     fn remove_expired(&mut self, now_ms: Timestamp) {
+        let now_ms = self.history.expiry_ms(now_ms);
         if self.has_expired(now_ms) {
             self.history.trim(now_ms);
             self.tombstones.make_mut().retain(|_, removed_ms| !is_past(*removed_ms, TOMBSTONE_RETENTION_MS, now_ms));

@@ -186,6 +186,15 @@ impl RuleState {
         self.alerts().map(Alert::state).max().unwrap_or(AlertState::Inactive)
     }
 
+    /// Moves the times of alerts that are after `now_ms` back to it, so that `for` and `keep_firing_for` can elapse.
+    pub fn step_back(&mut self, now_ms: i64) {
+        for Alert { lifecycle, .. } in self.alerts.values_mut() {
+            let Lifecycle { active_at_ms, fired_at_ms, resolved_at_ms, keep_firing_since_ms } = lifecycle;
+            let times = [Some(active_at_ms), fired_at_ms.as_mut(), resolved_at_ms.as_mut(), keep_firing_since_ms.as_mut()];
+            times.into_iter().flatten().for_each(|time_ms| *time_ms = now_ms.min(*time_ms));
+        }
+    }
+
     /// Applies a change, and returns the transition if it changed the state of an alert. A change to an unknown alert is ignored.
     pub fn apply(&mut self, change: Change) -> Option<Transition> {
         let transition = |from, to, alert: &Alert| (from != to).then(|| Transition { from, to, alert: alert.clone() });

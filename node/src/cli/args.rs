@@ -140,6 +140,8 @@ pub enum CtlCommand {
         /// Node ID or name.
         node: String,
     },
+    /// Confirm that the clocks are right after a jump. Data that is past its retention at the new time is then deleted.
+    ConfirmTime,
     /// Move a replica of a shard to another node.
     Move {
         /// Shard ID. 0 is the meta group.

@@ -211,6 +211,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         CtlCommand::Operator { command: None } => get("operators"),
         CtlCommand::Drain { node, cancel } => (Method::POST, format!("nodes/{node}/drain"), vec![("cancel", cancel.to_string())]),
         CtlCommand::Remove { node } => (Method::DELETE, format!("nodes/{node}"), Vec::new()),
+        CtlCommand::ConfirmTime => (Method::POST, "time/confirm".to_owned(), Vec::new()),
         CtlCommand::Move { shard, from, to } => {
             (Method::POST, format!("shards/{shard}/move"), vec![("from", from.clone()), ("to", to.clone())])
         }

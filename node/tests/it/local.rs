@@ -36,12 +36,18 @@ impl Up {
 
     /// Starts on ports of its own, also on data of a cluster that had others.
     pub(crate) fn start_with(nodes: u16, dir: &TempDir, flags: &[&str]) -> Self {
+        Self::start_with_env(nodes, dir, flags, &[])
+    }
+
+    /// The same with more environment variables, which the nodes inherit.
+    pub(crate) fn start_with_env(nodes: u16, dir: &TempDir, flags: &[&str], env: &[(&str, PathBuf)]) -> Self {
         let port = free_ports(2 * nodes);
         let data = dir.path().join("data");
         let mut child = Command::new(env!("CARGO_BIN_EXE_flotilla"))
             .args(["up", "--nodes", &nodes.to_string(), "--http-port", &port.to_string(), "--log.level=error", "--data"])
             .arg(&data)
             .args(flags)
+            .envs(env.iter().cloned())
             // Several shards exercise splitting and merging. A flag overrides it.
             .envs((nodes >= 3).then_some(("FLOTILLA_CLUSTER__INITIAL_SHARDS", "3")))
             .stdin(Stdio::null())

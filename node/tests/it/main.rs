@@ -12,6 +12,7 @@ mod availability;
 mod backups;
 mod browsers;
 mod clients;
+mod clock_jump;
 mod cluster;
 mod connections;
 mod dependencies;

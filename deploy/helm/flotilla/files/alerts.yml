@@ -55,6 +55,13 @@ groups:
     annotations:
       summary: The clock of {{ $labels.instance }} is off by more than 1 s. At 2 s, the node stops leading.
       runbook: docs/operate/runbooks.md#flotillaclockskew
+  - alert: FlotillaClockJump
+    expr: quantile by (cluster, namespace, job) (0.5, abs(flotilla_clock_jump_seconds)) > 0
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: The clocks of the cluster have jumped by more than an hour. Correct them, or confirm the new time.
+      runbook: docs/operate/runbooks.md#flotillaclockjump
   - alert: FlotillaKeyUnavailable
     expr: flotilla_workspaces_without_key > 0 or flotilla_failed_key_probes > 0
     for: 5m

@@ -27,7 +27,9 @@ const VISIBLE_WITHIN: Duration = Duration::from_secs(10);
 /// # Errors
 /// Another job is running, or the meta group cannot decide.
 pub async fn start(node: &ClusterHandle, task: Task) -> Result<String> {
-    let id = names::job_id(node.time().now().map_err(BackupError::unavailable)?);
+    let now_ms = node.time().now().map_err(BackupError::unavailable)?;
+    // IDs order the backups, so one from a wrong time would stay the newest.
+    let id = names::job_id(node.meta().clock().map_or(now_ms, |clock| clock.safe_at(now_ms)));
     change(node, &id, BackupCommand::Start { task }).await?;
     Ok(id)
 }
@@ -179,7 +181,12 @@ async fn watch(node: &ClusterHandle) {
         tokio::time::sleep(ROUND).await;
         let (meta, now_ms) = (node.meta().get(), node.time().now().unwrap_or_else(|_| node.clock().now_ms()));
         metrics::publish(&meta.backup, now_ms);
-        let task = node.config().backup.interval.filter(|_| leads(node, ShardId::META)).and_then(|interval| due(&meta, interval, now_ms));
+        let task = node
+            .config()
+            .backup
+            .interval
+            .filter(|_| leads(node, ShardId::META))
+            .and_then(|interval| due(&meta, interval, now_ms, node.meta().trusts(now_ms)));
         if let Some(task) = task
             && let Err(error) = start(node, task).await
         {
@@ -188,11 +195,11 @@ async fn watch(node: &ClusterHandle) {
     }
 }
 
-fn due(meta: &MetaState, interval: Duration, now_ms: i64) -> Option<Task> {
+fn due(meta: &MetaState, interval: Duration, now_ms: i64, is_time_trusted: bool) -> Option<Task> {
     if meta.level < LEVEL_BACKUP || meta.backup.running().is_some() {
         return None;
     }
-    if meta.backup.needs_expiry {
+    if meta.backup.needs_expiry && is_time_trusted {
         return Some(Task::Forget { backup: None });
     }
     let interval_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);

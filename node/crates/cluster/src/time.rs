@@ -50,6 +50,12 @@ pub enum NoTime {
         /// Cluster time minus what could be stamped.
         lag_ms: i64,
     },
+    /// The clocks have jumped back, and the shard has not followed.
+    #[error("the shard's time is {lead_ms} ms ahead of the clocks, until they are corrected or their jump is confirmed")]
+    Ahead {
+        /// Entry time minus cluster time.
+        lead_ms: i64,
+    },
 }
 
 /// Readings of the other nodes' clocks and the estimate they give.
@@ -162,11 +168,17 @@ impl Stamp {
         Self { previous_ms: applied_ms, previous_at: at, allowance_ms: ELECTION_STEP_MS }
     }
 
+    /// The time that was stamped last.
+    #[must_use]
+    pub fn previous_ms(&self) -> Timestamp {
+        self.previous_ms
+    }
+
     /// The time of the next entry: never back, never ahead of what twice the monotonic time since the one before allows,
     /// unless `confirmed_ms` says that a majority of nodes have been there.
     ///
     /// # Errors
-    /// [`NoTime::Unconfirmed`]: that is too far behind `estimate_ms` to judge samples by.
+    /// [`NoTime::Unconfirmed`]: that is too far behind `estimate_ms` to judge samples by. [`NoTime::Ahead`]: it is too far ahead.
     pub fn next(&mut self, estimate_ms: Timestamp, at: Duration, confirmed_ms: Option<Timestamp>) -> Result<Timestamp, NoTime> {
         let passed = i64::try_from(at.saturating_sub(self.previous_at).as_millis()).unwrap_or(i64::MAX);
         let reach = self.previous_ms.saturating_add(passed.saturating_mul(2)).saturating_add(self.allowance_ms);
@@ -178,6 +190,9 @@ impl Stamp {
             self.allowance_ms = 0;
         }
         let lag_ms = estimate_ms.saturating_sub(next);
+        if lag_ms < -LAG_MS_MAX {
+            return Err(NoTime::Ahead { lead_ms: lag_ms.saturating_neg() });
+        }
         if lag_ms > LAG_MS_MAX { Err(NoTime::Unconfirmed { lag_ms }) } else { Ok(next) }
     }
 }
@@ -275,6 +290,12 @@ mod tests {
         assert_eq!(stamp.next(9_100_000, Duration::from_secs(3), Some(9_000_000)), Ok(9_000_000));
         assert_eq!(stamp.next(9_000_500, Duration::from_secs(3), None), Ok(9_000_000));
         assert_eq!(stamp.next(9_000_500, Duration::from_secs(4), None), Ok(9_000_500));
+    }
+
+    #[test]
+    fn c5_nothing_is_stamped_far_ahead_of_the_clocks() {
+        let mut stamp = Stamp::elected(3_700_000, Duration::ZERO);
+        assert_eq!(stamp.next(100_000, Duration::ZERO, None), Err(NoTime::Ahead { lead_ms: 3_600_000 }));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The newest meta state this node has applied or fetched, for everyone to read and watch, and what requests need of it, computed once
 //! per change.
 
+use meta::clock::ClockState;
 use meta::relabel::LazyRelabel;
 use meta::state::{MetaState, WorkspaceRecord};
 use model::generation::{GenerationError, GenerationList};
@@ -59,11 +60,13 @@ impl Shown {
 #[derive(Clone, Debug)]
 pub struct MetaView {
     sender: Arc<watch::Sender<Arc<Shown>>>,
+    /// Stands in for [`MetaState::clock`] until the meta group has one.
+    local_clock: Arc<parking_lot::Mutex<Option<ClockState>>>,
 }
 
 impl Default for MetaView {
     fn default() -> Self {
-        Self { sender: Arc::new(watch::Sender::new(Arc::default())) }
+        Self { sender: Arc::new(watch::Sender::new(Arc::default())), local_clock: Arc::default() }
     }
 }
 
@@ -113,6 +116,37 @@ impl MetaView {
     #[must_use]
     pub fn confirmed_ms(&self) -> Option<i64> {
         self.sender.borrow().confirmed_ms
+    }
+
+    /// What is known about jumps of cluster time: the meta group's record, or else this node's own observations.
+    #[must_use]
+    pub fn clock(&self) -> Option<ClockState> {
+        let recorded = self.sender.borrow().state.clock;
+        recorded.or_else(|| *self.local_clock.lock())
+    }
+
+    /// Sets what [`MetaView::clock`] returns while the meta group has no record.
+    pub fn set_local_clock(&self, clock: ClockState) {
+        *self.local_clock.lock() = Some(clock);
+    }
+
+    /// The safe time when cluster time is `now_ms`: the only time by which anything may be deleted (`invariants.md` C5). It is 0, so
+    /// that nothing expires, while nothing is known about jumps.
+    #[must_use]
+    pub fn safe_ms(&self, now_ms: i64) -> i64 {
+        self.clock().map_or(0, |clock| clock.safe_at(now_ms))
+    }
+
+    /// Whether it is known that no jump is provisional when cluster time is `now_ms`.
+    #[must_use]
+    pub fn trusts(&self, now_ms: i64) -> bool {
+        self.clock().is_some_and(|clock| clock.trusts(now_ms))
+    }
+
+    /// Whether a group whose entry time is `time_ms` must step back to `now_ms`. Never before the meta group records the clock.
+    #[must_use]
+    pub fn steps_back(&self, time_ms: i64, now_ms: i64) -> bool {
+        self.sender.borrow().state.clock.is_some_and(|clock| clock.steps_back(time_ms, now_ms))
     }
 
     /// Takes `state` if it is newer than what is shown.

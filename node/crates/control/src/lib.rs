@@ -1,5 +1,6 @@
 //! The control loops: replica placement, resharding, leadership and key rotation. Most of them run on the leader of the meta group.
 
+pub mod clock;
 mod handle;
 pub mod keys;
 pub mod loads;

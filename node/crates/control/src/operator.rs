@@ -1,6 +1,7 @@
 //! What a node does for the meta group: it registers itself and, while it leads, creates what every cluster has and starts the changes of
 //! replicas that [`super::planner`] finds.
 
+use super::clock::Recorder;
 use super::planner::{self, Seen, Wanted};
 use super::scaler;
 use super::silence::Silence;
@@ -39,6 +40,7 @@ pub fn default_limits(config: &Config) -> Limits {
 /// Keeps this node known, its peers' addresses current, and, on the leader, the cluster founded. Runs until dropped.
 pub async fn run(node: Arc<ControlHandle>) {
     let mut reported: Option<Instant> = None;
+    let mut clock = Recorder::default();
     let mut led_since: Option<Instant> = None;
     let mut last_round = Instant::now();
     let mut rounds = tokio::time::interval(ROUND);
@@ -54,7 +56,7 @@ pub async fn run(node: Arc<ControlHandle>) {
         }
         last_round = Instant::now();
         led_since = led_since.filter(|_| leads).or_else(|| leads.then(Instant::now));
-        if let Err(e) = round(&node, store, &mut reported, led_since).await {
+        if let Err(e) = round(&node, store, &mut reported, &mut clock, led_since).await {
             tracing::debug!(error = %e, "meta group maintenance postponed");
         }
     }
@@ -76,6 +78,7 @@ async fn round(
     node: &Arc<ControlHandle>,
     store: StoreId,
     reported: &mut Option<Instant>,
+    clock: &mut Recorder,
     led_since: Option<Instant>,
 ) -> Result<(), MetaError> {
     let meta = node.meta().get();
@@ -94,10 +97,13 @@ async fn round(
         register(node, Some(store.0)).await?;
         return Ok(());
     }
+    clock.round(node, led_since.is_some()).await?;
     let tells_synced = meta.level >= meta::LEVEL_SYNCED;
     let is_untold = tells_synced && meta.stores.get(&store.0).is_some_and(|record| record.synced == 0);
-    if (is_untold || reported.is_none_or(|at| at.elapsed() >= REPORT))
-        && let Ok(now_ms) = node.time().now()
+    // Shards take no writes after a jump until a majority has reported the new time.
+    let has_jumped = |now_ms: i64| u128::from(now_ms.abs_diff(meta.stores[&store.0].reported_ms)) > 2 * REPORT.as_millis();
+    if let Ok(now_ms) = node.time().now()
+        && (is_untold || has_jumped(now_ms) || reported.is_none_or(|at| at.elapsed() >= REPORT))
     {
         let synced = tells_synced.then(|| node.groups().log_synced());
         propose(node, MetaCommand::ReportTime { store_id: store.0, now_ms, synced }).await?;

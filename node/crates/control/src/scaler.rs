@@ -47,6 +47,9 @@ pub enum ScaleError {
     /// This node does not know the time.
     #[error("{0}")]
     Time(String),
+    /// A generation that began at a wrong time could not be taken back.
+    #[error("the clocks have jumped, and resharding waits until the new time is confirmed; see `flotilla ctl status`")]
+    Provisional,
 }
 
 /// What the leader of a shard does next about its map.
@@ -178,7 +181,7 @@ fn overdue(workspace: &WorkspaceRecord, now_ms: i64) -> Option<MetaCommand> {
 pub async fn retire(node: &Arc<ControlHandle>, meta: &MetaState) {
     let Ok(now_ms) = node.time().now() else { return };
     for workspace in meta.workspaces.values() {
-        let Some(MetaCommand::RetireGenerations { id, before_ms, .. }) = overdue(workspace, now_ms) else { continue };
+        let Some(MetaCommand::RetireGenerations { id, before_ms, .. }) = overdue(workspace, node.meta().safe_ms(now_ms)) else { continue };
         let (_, shards) = workspace.retiring(before_ms);
         match forget(node, workspace, before_ms, &shards).await {
             Ok(()) => tracing::info!(workspace = id, ?shards, "expired generations removed"),
@@ -203,6 +206,9 @@ async fn forget(node: &Arc<ControlHandle>, workspace: &WorkspaceRecord, before_m
 pub async fn begin(node: &Arc<ControlHandle>, workspace: &str, shards: u32, reason: ScaleReason) -> Result<MetaResponse, ScaleError> {
     let newest_ms = admin::newest_sample(node.storage(), workspace).await?;
     let now_ms = node.time().now().map_err(|e| ScaleError::Time(e.to_string()))?;
+    if !node.meta().trusts(now_ms) {
+        return Err(ScaleError::Provisional);
+    }
     let lead = node.config().cluster.scale_lead;
     let ms = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
     let from_ms = now_ms.max(newest_ms).saturating_add(ms(lead));

@@ -16,6 +16,8 @@ pub struct Silence {
     observed: BTreeMap<u64, Duration>,
     /// Cluster time, if this node knows it.
     now_ms: Option<i64>,
+    /// The safe time, so that a jump of the clocks does not count as time without an answer.
+    safe_ms: Option<i64>,
 }
 
 impl Silence {
@@ -27,7 +29,12 @@ impl Silence {
         let others = meta.stores.keys().copied().filter(|store| *store != node.store_id().0);
         let heard_at = node.liveness().heard_at.read();
         let silence = |store: u64| heard_at.get(&StoreId(store)).map_or(led, |at| now.saturating_sub(*at).min(led));
-        Self { unreachable, observed: others.map(|store| (store, silence(store))).collect(), now_ms }
+        Self {
+            unreachable,
+            observed: others.map(|store| (store, silence(store))).collect(),
+            now_ms,
+            safe_ms: now_ms.map(|now_ms| node.meta().safe_ms(now_ms)),
+        }
     }
 
     /// The command that records the observation, unless the meta state has it already.
@@ -43,7 +50,7 @@ impl Silence {
     pub fn timed_out(&self, meta: &MetaState, timeout: Option<Duration>) -> BTreeSet<u64> {
         let recorded = |store: &u64| {
             let since_ms = meta.silent_since_ms.get(store).filter(|_| self.unreachable.contains(store))?;
-            u64::try_from(self.now_ms?.saturating_sub(*since_ms)).ok().map(Duration::from_millis)
+            u64::try_from(self.safe_ms?.saturating_sub(*since_ms)).ok().map(Duration::from_millis)
         };
         let is_over = |store: &u64, observed: Duration| timeout.is_some_and(|timeout| recorded(store).max(Some(observed)) >= Some(timeout));
         self.observed.iter().filter(|(store, observed)| is_over(store, **observed)).map(|(store, _)| *store).collect()
@@ -76,6 +83,7 @@ mod tests {
             unreachable: unreachable.iter().copied().collect(),
             observed: [2, 3].map(observed).into(),
             now_ms: Some(minute * MINUTE_MS),
+            safe_ms: Some(minute * MINUTE_MS),
         }
     }
 
@@ -120,6 +128,14 @@ mod tests {
         lead(&mut meta, &[3], 1000);
         let silence = Silence { observed: [(3, Duration::from_secs(600))].into(), ..new_leader(&[3], 1) };
         assert_eq!(silence.timed_out(&meta, TIMEOUT), BTreeSet::from([3]));
+    }
+
+    #[test]
+    fn c5_a_provisional_jump_times_out_no_store() {
+        let mut meta = cluster(LEVEL_SILENT_SINCE);
+        lead(&mut meta, &[3], 1);
+        let jumped = Silence { now_ms: Some(500_000 * MINUTE_MS), ..new_leader(&[3], 2) };
+        assert!(jumped.timed_out(&meta, TIMEOUT).is_empty());
     }
 
     #[test]

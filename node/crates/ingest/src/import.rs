@@ -238,7 +238,7 @@ impl<'a> Importer<'a> {
             }
         };
         let workspace = self.node.meta().workspace(self.workspace).ok_or(ImportError::NoWorkspace)?;
-        Ok(Plan { workspace, scope: self.scope.clone(), now_ms, confirmed_ms: self.node.meta().confirmed_ms() })
+        Ok(Plan { workspace, scope: self.scope.clone(), now_ms, confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)) })
     }
 
     /// Sends batches until each has a final result, and encodes again those that the shard map or the retention rules have outdated

@@ -122,7 +122,8 @@ async fn store(
     };
     // A sender drops what is refused, so only a time that a majority has reached expires anything (`invariants.md` C5); the shard judges the rest.
     let retention_ms = workspace.record.limits.retention_ms;
-    let oldest_ms = node.meta().confirmed_ms().map_or(i64::MIN, |now_ms| now_ms.saturating_sub(retention_ms));
+    // Just after the clocks have gone back, that time is still ahead.
+    let oldest_ms = node.meta().confirmed_ms().map_or(i64::MIN, |ms| ms.min(node.clock().now_ms()).saturating_sub(retention_ms));
     let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
     let id = &workspace.record.id;
     let deadline = Instant::now() + route::BUDGET;

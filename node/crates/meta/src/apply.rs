@@ -2,6 +2,7 @@
 
 mod backup;
 mod change;
+mod clock;
 mod control_groups;
 mod keys;
 mod loss;
@@ -44,6 +45,7 @@ impl MetaState {
             MetaCommand::AcceptLoss { survivor, cluster_id, now_ms } => self.accept_loss(survivor, cluster_id, now_ms),
             MetaCommand::RaiseLevel { level } => self.assigning_control_groups(|state| state.raise_level(level)),
             MetaCommand::ReportTime { store_id, now_ms, synced } => self.report_time(store_id, now_ms, synced),
+            MetaCommand::SetClock { from, to } => self.set_clock(from, to),
             MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),
             MetaCommand::ReportSilent { stores, now_ms } => self.report_silent(stores, now_ms),
             MetaCommand::CreateWorkspace {

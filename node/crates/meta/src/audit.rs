@@ -38,7 +38,7 @@ pub struct Batch {
     pub start: u64,
     /// Counts the batches of that start, from 1.
     pub number: u64,
-    /// Cluster time of the proposer.
+    /// The safe time of the proposer, by which old records expire.
     pub now_ms: Timestamp,
     /// What it tells.
     pub records: Vec<Record>,

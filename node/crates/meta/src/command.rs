@@ -134,6 +134,13 @@ pub enum MetaCommand {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         synced: Option<u64>,
     },
+    /// Records a reading of cluster time or the confirmation of a jump, from the level [`LEVEL_CLOCK`](super::LEVEL_CLOCK) on.
+    SetClock {
+        /// The state that the proposer read. The command is refused if it has changed.
+        from: Option<super::clock::ClockState>,
+        /// The new state.
+        to: super::clock::ClockState,
+    },
     /// One node's reading of its disk; from the level [`LEVEL_ROOM`](super::LEVEL_ROOM) on.
     ReportDisk {
         /// Who reports.

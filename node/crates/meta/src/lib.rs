@@ -10,12 +10,14 @@
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
+//! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
 //! | [`backup`] | backup and restore jobs |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
 
 pub mod apply;
 pub mod audit;
 pub mod backup;
+pub mod clock;
 pub mod command;
 pub mod disk;
 pub mod ingest;
@@ -69,6 +71,9 @@ pub const LEVEL_SILENT: u32 = 6;
 
 /// The level from which on time is confirmed by the stores that vote in a group, and no longer by all that are listed.
 pub const LEVEL_VOTERS: u32 = 7;
+
+/// The level from which the meta group records jumps of cluster time, and entry time can step back.
+pub const LEVEL_CLOCK: u32 = 9;
 
 /// The level from which on shards switch to `tsdb::entry::RulesVersion::V2`, and a workspace's late window and HA failover timeout can be set.
 pub const LEVEL_WRITE_RULES_V2: u32 = 8;

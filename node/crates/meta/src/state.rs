@@ -6,6 +6,7 @@ pub use workspace::{GenerationRecord, Limits, PendingGeneration, ScaleReason, Wo
 
 use super::LEVEL_VOTERS;
 use super::backup::BackupState;
+use super::clock::ClockState;
 use super::disk::DiskRecord;
 use super::keys::Shredding;
 use auth::Directory;
@@ -36,6 +37,9 @@ pub struct MetaState {
     /// [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silent_since_ms: BTreeMap<u64, i64>,
+    /// The last reading of cluster time. `None` before the cluster's level is [`LEVEL_CLOCK`](super::LEVEL_CLOCK).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<ClockState>,
     /// Workspaces by id.
     pub workspaces: BTreeMap<String, WorkspaceRecord>,
     /// Shards of all workspaces, and control groups, by id.

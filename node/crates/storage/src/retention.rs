@@ -38,6 +38,7 @@ pub async fn run(node: Arc<StorageHandle>) {
             for record in &workspace.service.retention_rules {
                 let is_leader = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
                 let Some(now_ms) = node.time().now().ok().filter(|_| is_leader) else { continue };
+                let now_ms = node.meta().safe_ms(now_ms);
                 if due(&meta, workspace, record, now_ms).is_some()
                     && let Err(error) = carry_out(&node, &workspace.id, record, now_ms).await
                 {
@@ -52,10 +53,10 @@ pub async fn run(node: Arc<StorageHandle>) {
     }
 }
 
-/// The range that a rule has to delete now. Only a time that a majority has confirmed expires samples (`invariants.md` C5).
+/// The range that a rule has to delete at the safe time `now_ms`. Only a time that a majority has confirmed expires samples (`invariants.md` C5).
 fn due(meta: &MetaState, workspace: &WorkspaceRecord, record: &RetentionRecord, now_ms: Timestamp) -> Option<(Timestamp, Timestamp)> {
     let confirmed_ms = meta.confirmed_ms().filter(|_| now_ms >= record.set_ms.saturating_add(GRACE_MS))?;
-    record.due(&workspace.limits, confirmed_ms)
+    record.due(&workspace.limits, confirmed_ms.min(now_ms))
 }
 
 async fn carry_out(node: &Arc<StorageHandle>, id: &str, record: &RetentionRecord, now_ms: Timestamp) -> Result<(), RetentionError> {

@@ -81,6 +81,8 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
             "cancelling, unless the change has already completed".to_owned()
         }
+        CtlCommand::ConfirmTime if data["jumpMs"] == 0 => format!("nothing to confirm: cluster time is {}", cell(&data["time"])),
+        CtlCommand::ConfirmTime => format!("confirmed: cluster time is {}", cell(&data["time"])),
         CtlCommand::RotateKey { .. } => {
             format!("done: the workspace has {} data keys, and new data is encrypted with the newest", cell(&data["keys"]))
         }

@@ -179,7 +179,7 @@ pub async fn flush(node: &ApiHandle) {
 /// Tells one batch; false if there is none.
 async fn tell(node: &ApiHandle) -> bool {
     let Some((number, records)) = node.audit().next(node.clock().monotonic()) else { return false };
-    let now_ms = node.time().estimate().unwrap_or_else(|_| node.clock().now_ms());
+    let now_ms = node.meta().safe_ms(node.time().estimate().unwrap_or_else(|_| node.clock().now_ms()));
     let batch = Batch { store: node.store_id().0, start: node.started(), number, now_ms, records };
     let command = MetaCommand::Audit { command: AuditCommand::Append { batch } };
     loop {

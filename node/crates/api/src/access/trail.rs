@@ -131,6 +131,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::CancelScale
             | E::RotateKey
             | E::RewrapKey
+            | E::ConfirmTime
             | E::DrainNode
             | E::RemoveNode
             | E::MoveShard

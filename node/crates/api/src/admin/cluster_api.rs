@@ -9,6 +9,7 @@ use crate::http::respond;
 use crate::http::routes::Endpoint;
 use axum::response::Response;
 use cluster::meta_client::propose;
+use control::clock::{self, ConfirmError};
 use control::keys::change::{self, KeyChangeError};
 use control::scaler::{self, ScaleError};
 use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason};
@@ -66,6 +67,7 @@ pub async fn answer(
             let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
             show::workspace(&change::rewrap(node.control(), path_text(path, "id"), arn).await.map_err(key_error)?)
         }
+        Endpoint::ConfirmTime => confirm_time(node).await?,
         Endpoint::DrainNode => {
             let is_draining = params.get("cancel") != "true";
             ask(node, MetaCommand::SetDraining { store_id: store_of(&meta, path_text(path, "node"))?, is_draining }).await?
@@ -125,6 +127,14 @@ fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, par
 
 async fn ask(node: &ApiHandle, command: MetaCommand) -> Result<Value, ApiError> {
     told(propose(node, command).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
+}
+
+async fn confirm_time(node: &ApiHandle) -> Result<Value, ApiError> {
+    match clock::confirm(node).await {
+        Ok((now_ms, jump_ms)) => Ok(json!({"time": model::time::format_time(now_ms), "jumpMs": jump_ms})),
+        Err(error @ ConfirmError::Impossible { .. }) => Err(ApiError::new(ErrorType::BadData, error)),
+        Err(error) => Err(ApiError::new(ErrorType::Unavailable, error)),
+    }
 }
 
 fn scale_error(error: ScaleError) -> ApiError {

@@ -157,6 +157,7 @@ async fn serve(
         | Endpoint::CancelScale
         | Endpoint::RotateKey
         | Endpoint::RewrapKey
+        | Endpoint::ConfirmTime
         | Endpoint::DrainNode
         | Endpoint::RemoveNode
         | Endpoint::MoveShard

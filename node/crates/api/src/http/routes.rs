@@ -75,6 +75,7 @@ pub enum Endpoint {
     CancelScale,
     RotateKey,
     RewrapKey,
+    ConfirmTime,
     DrainNode,
     RemoveNode,
     MoveShard,
@@ -210,7 +211,7 @@ static QUOTAS: [Route; 3] = [
     row(MethodFilter::PUT, "/workspaces/{workspace}/limits", Action::PutWorkspaceLimits, WorkspaceSource::Path, Endpoint::PutLimits),
 ];
 
-static OTHERS: [Route; 29] = [
+static OTHERS: [Route; 30] = [
     row(MethodFilter::POST, "/api/v1/push", Action::RemoteWrite, WorkspaceSource::Header, Endpoint::RemoteWrite),
     row(MethodFilter::POST, "/api/v1/receive", Action::RemoteWrite, WorkspaceSource::Header, Endpoint::RemoteWrite),
     row(MethodFilter::GET, "/admin/queries", Action::ListAllQueries, WorkspaceSource::None, Endpoint::AllQueries),
@@ -226,6 +227,7 @@ static OTHERS: [Route; 29] = [
     row(MethodFilter::POST, "/cluster/workspaces/{id}/scale/cancel", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CancelScale),
     row(MethodFilter::POST, "/cluster/workspaces/{id}/key/rotate", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RotateKey),
     row(MethodFilter::POST, "/cluster/workspaces/{id}/key/rewrap", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RewrapKey),
+    row(MethodFilter::POST, "/cluster/time/confirm", Action::ChangeCluster, WorkspaceSource::None, Endpoint::ConfirmTime),
     row(MethodFilter::POST, "/cluster/nodes/{node}/drain", Action::ChangeCluster, WorkspaceSource::None, Endpoint::DrainNode),
     row(MethodFilter::DELETE, "/cluster/nodes/{node}", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RemoveNode),
     row(MethodFilter::POST, "/cluster/shards/{shard}/move", Action::ChangeCluster, WorkspaceSource::None, Endpoint::MoveShard),

@@ -18,6 +18,7 @@ const GROUPS: Gauge = ("flotilla_cluster_groups", "Raft groups of the cluster as
 const REACHABLE: Gauge = ("flotilla_cluster_node_reachable", "1 if a node answers this node.");
 const LEADERLESS: Gauge = ("flotilla_raft_leaderless_replicas", "Replicas on this node that know no leader.");
 const CLOCK_OFFSET: Gauge = ("flotilla_clock_offset_seconds", "This node's clock minus the median of the nodes.");
+const CLOCK_JUMP: Gauge = ("flotilla_clock_jump_seconds", "The provisional jump of cluster time: positive if forward, 0 if there is none.");
 const DISK_RESERVE: Gauge = ("flotilla_disk_reserve_bytes", "Free space below which this node rejects writes.");
 const BACKUP_INTERVAL: Gauge = ("flotilla_backup_interval_seconds", "Interval between scheduled backups, or 0 without a schedule.");
 const LIMIT: Gauge = ("flotilla_configured_limit", "The limits max_series and ingestion_rate of workspaces. Reported by the meta leader.");
@@ -45,6 +46,7 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
     for (gauge, value) in [
         (LEADERLESS, Some(leaderless as f64)),
         (CLOCK_OFFSET, clock_offset_ms(node).map(|offset_ms| offset_ms as f64 / 1000.0)),
+        (CLOCK_JUMP, node.meta().clock().map(|clock| clock.jump_ms() as f64 / 1000.0)),
         (DISK_RESERVE, Some(config.storage.min_free_bytes as f64)),
         (BACKUP_INTERVAL, backup_interval),
     ] {

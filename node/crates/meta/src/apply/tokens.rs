@@ -34,6 +34,7 @@ impl MetaState {
     }
 
     fn forget_old_tokens(&mut self, now_ms: i64) {
+        let now_ms = self.clock.map_or(now_ms, |clock| clock.safe_at(now_ms));
         self.tokens.retain(|_, known| known.created_ms > now_ms.saturating_sub(TOKEN_MS));
     }
 

@@ -77,7 +77,8 @@ struct Fallback {
 
 impl Fallback {
     async fn round(&mut self, node: &Arc<RulesHandle>, group: Option<Arc<Group>>, interval: Duration) {
-        let (scrape, before, now_ms) = (node.ingest().last_scrape(), self.states.clone(), node.time().latest());
+        let (scrape, mut before, now_ms) = (node.ingest().last_scrape(), self.states.clone(), node.time().latest());
+        before.values_mut().for_each(|state| state.step_back(now_ms));
         let is_stored = scrape.is_stored;
         self.states = match group {
             Some(group) => {

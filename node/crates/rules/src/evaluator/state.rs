@@ -207,6 +207,18 @@ impl State {
         self.groups.iter().flat_map(ids).collect()
     }
 
+    /// Moves cursors and alerts that are after `now_ms` back.
+    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+        for group in self.groups.values_mut().flat_map(BTreeMap::values_mut) {
+            // A commit that was prepared before the step is ignored.
+            group.sequence += 1;
+            group.staged.clear();
+            let Cursor { slot_ms, interval_ms, .. } = group.cursor;
+            group.cursor.slot_ms = slot_ms.min(now_ms - (now_ms - slot_ms).rem_euclid(interval_ms.max(1)));
+            group.rules.values_mut().for_each(|rule| Arc::make_mut(&mut rule.alerts.0).step_back(now_ms));
+        }
+    }
+
     fn group_mut(&mut self, id: &GroupId) -> Option<&mut GroupState> {
         self.groups.get_mut(&id.namespace)?.get_mut(&id.name)
     }

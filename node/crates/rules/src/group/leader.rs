@@ -5,6 +5,8 @@ use super::machine::Machine;
 use super::state::{Command, Entry, WorkspaceState, decode, encode};
 use crate::{alertmanager, evaluator};
 use cluster::time::ClusterTime;
+use cluster::view::MetaView;
+use meta::LEVEL_CLOCK;
 use model::{ShardId, Timestamp};
 use parking_lot::Mutex;
 use raft::{Group, ProposeError};
@@ -29,6 +31,7 @@ pub(super) struct Term {
     pub(super) machine: Arc<Machine>,
     pub(super) number: u64,
     pub(super) time: Arc<ClusterTime>,
+    pub(super) meta: MetaView,
 }
 
 impl Term {
@@ -41,7 +44,10 @@ impl Term {
 
     pub(super) async fn propose<T: DeserializeOwned>(&self, workspace: &str, command: Command) -> Result<T, CallError> {
         let time_ms = self.time.now().map_err(CallError::unavailable)?;
-        let payload = encode(&Entry { workspace: workspace.to_owned(), time_ms, command }).map_err(CallError::malformed)?;
+        // Also while the workspace's time is still ahead of the entry's.
+        let newest_ms = self.machine.read(|group| group.workspaces.get(workspace).map_or(time_ms, |state| state.time_ms.max(time_ms)));
+        let safe_ms = Some(self.meta.safe_ms(time_ms)).filter(|_| !self.meta.trusts(newest_ms) && self.meta.get().level >= LEVEL_CLOCK);
+        let payload = encode(&Entry { workspace: workspace.to_owned(), time_ms, safe_ms, command }).map_err(CallError::malformed)?;
         // An entry that cannot be decoded would halt every replica.
         decode::<Entry>(&payload).map_err(CallError::malformed)?;
         match self.group.propose(payload, Some(self.number)).await {

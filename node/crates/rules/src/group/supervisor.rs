@@ -1,11 +1,13 @@
 //! Starts and stops the rule evaluator and the Alertmanager of each workspace as the leadership of control groups changes.
 
+use super::CallError;
 use super::checkpoints::replicas;
 use super::leader::{Leader, Term};
 use super::state::Command;
 use crate::{RulesHandle, alertmanager, evaluator};
 use cluster::meta_client;
 use meta::MetaState;
+use meta::clock::is_ahead;
 use model::{ReplicaId, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How often the supervisor looks for new leaderships.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// The pause before another attempt to step the time of workspaces back.
+const STEP_BACK_RETRY: Duration = Duration::from_secs(1);
 
 /// Follows the leadership of this node's control groups. Runs until dropped.
 pub async fn run_leaders(node: Arc<RulesHandle>) {
@@ -28,7 +32,7 @@ pub async fn run_leaders(node: Arc<RulesHandle>) {
             }
             leading.insert((status.replica, status.term));
             if !started.contains(&(status.replica, status.term)) {
-                let term = Term { group, machine, number: status.term, time: Arc::clone(node.time()) };
+                let term = Term { group, machine, number: status.term, time: Arc::clone(node.time()), meta: node.meta().clone() };
                 node.tasks().spawn("control group leader", lead(Arc::clone(&node), term));
             }
         }
@@ -64,19 +68,43 @@ async fn run_workspaces(node: &Arc<RulesHandle>, term: &Term, ended: &Cancellati
     }
     let group = term.group.shard();
     let mut changes = node.meta().watch();
+    let mut recorded_ms = None;
     loop {
         let meta = changes.newest();
-        let stop = |leader: &Leader| leader.group() == group && !is_assigned(&meta, leader.workspace(), group);
-        node.workspace_leaders().lock().extract_if(.., |_, leader| stop(leader)).for_each(|(_, leader)| leader.ended().cancel());
+        // The timers of a leader are useless once the clocks have gone back.
+        let before_ms = std::mem::replace(&mut recorded_ms, meta.clock.map(|clock| clock.now_ms));
+        let is_back = before_ms.zip(recorded_ms).is_some_and(|(before_ms, now_ms)| is_ahead(before_ms, now_ms));
+        stop(node, group, |workspace| is_back || !is_assigned(&meta, workspace, group));
+        let is_in_step = step_back(node, term).await.is_ok();
         for workspace in meta.workspaces.keys().filter(|id| is_assigned(&meta, id, group)) {
             start(node, term, workspace, ended);
         }
         // A failed attempt is repeated at the next change of the meta state. Nodes report their time to it regularly.
         remove_deleted(node, term, &meta).await;
-        if !changes.changed().await {
-            return;
+        tokio::select! {
+            is_open = changes.changed() => if !is_open { return },
+            () = tokio::time::sleep(STEP_BACK_RETRY), if !is_in_step => {}
         }
     }
+}
+
+fn stop(node: &RulesHandle, group: ShardId, is_stopped: impl Fn(&str) -> bool) {
+    let mut leaders = node.workspace_leaders().lock();
+    let stopped = leaders.extract_if(.., |workspace, leader| leader.group() == group && is_stopped(workspace));
+    stopped.for_each(|(_, leader)| leader.ended().cancel());
+}
+
+/// Stops the workspaces whose time is ahead of the clocks, and steps their time back.
+async fn step_back(node: &RulesHandle, term: &Term) -> Result<(), CallError> {
+    let now_ms = node.time().now().map_err(CallError::unavailable)?;
+    let ahead: Vec<String> = term.machine.read(|group| {
+        group.workspaces.iter().filter(|(_, state)| node.meta().steps_back(state.time_ms, now_ms)).map(|(id, _)| id.clone()).collect()
+    });
+    for workspace in ahead {
+        stop(node, term.group.shard(), |id| id == workspace);
+        term.propose::<()>(&workspace, Command::StepBack).await?;
+    }
+    Ok(())
 }
 
 fn is_assigned(meta: &MetaState, workspace: &str, group: ShardId) -> bool {

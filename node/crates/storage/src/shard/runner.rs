@@ -19,6 +19,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use meta::LEVEL_USAGE;
+use meta::clock::is_ahead;
 use model::StoreId;
 use model::limits::ENTRY_BYTES_TARGET;
 use model::seal::Seal;
@@ -184,7 +185,8 @@ impl Runner {
     fn stamp(&mut self, term: u64) -> Result<i64, NoTime> {
         let estimate = self.time.now()?;
         let at = self.time.clock().monotonic();
-        if self.stamp.as_ref().is_none_or(|(t, _)| *t != term) {
+        // After the clocks have gone back, only the time in the log counts, which a `StepBack` entry lowers.
+        if self.stamp.as_ref().is_none_or(|(t, stamp)| *t != term || is_ahead(stamp.previous_ms(), estimate)) {
             self.stamp = Some((term, Stamp::elected(self.local.shard.time_ms(), at)));
         }
         let confirmed = self.meta.confirmed_ms();
@@ -294,10 +296,13 @@ impl Runner {
         self.local.imports.refuse_all(&outcome);
     }
 
-    /// The next entry that brings the shard's settings up to date with the workspace's.
+    /// The next entry that brings the shard's settings up to date with the workspace's, or its time back to the cluster's.
     fn due_settings(&self) -> Option<Bytes> {
         let workspace = self.meta.workspace(self.local.workspace.as_str())?;
-        settings::due(&self.local.shard, &workspace.record, self.meta.get().level)
+        settings::due(&self.local.shard, &workspace.record, self.meta.get().level).or_else(|| {
+            let now_ms = self.time.now().ok()?;
+            self.meta.steps_back(self.local.shard.time_ms(), now_ms).then(|| tsdb::entry::step_back(now_ms))
+        })
     }
 
     /// Proposes what is due next: settings, first budgets, then map, other budgets, and the time. The future tells whether that was applied.
@@ -336,7 +341,7 @@ impl Runner {
             return Some(entry);
         }
         let now = self.stamp(term).ok()?;
-        if let Some(before_ms) = shard.wants_drop_day(now) {
+        if let Some(before_ms) = shard.wants_drop_day(self.meta.safe_ms(now)) {
             return Some(tsdb::entry::drop_day(now, before_ms));
         }
         shard.wants_evict_idle(now).then(|| tsdb::entry::evict_idle(now))
