@@ -1,6 +1,7 @@
 //! Backups and restores, as an operator makes them.
 
 mod disaster;
+mod restores;
 mod s3;
 mod store;
 

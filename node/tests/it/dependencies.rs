@@ -42,7 +42,7 @@ const TABLE: &[Row] = &[
     Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "rules", may_import: &["base", "meta", "notify", "cluster", "storage", "limits", "ingest", "query"], never: &[] },
-    Row { name: "backup", may_import: &["base", "meta", "cluster", "storage", "ingest", "rules"], never: &["aws-lc-rs"] },
+    Row { name: "backup", may_import: &["base", "meta", "cluster", "storage", "ingest", "control", "rules"], never: &["aws-lc-rs"] },
     Row {
         name: "api",
         may_import: &["base", "meta", "notify", "cluster", "storage", "limits", "ingest", "query", "control", "rules", "backup"],

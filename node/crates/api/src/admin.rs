@@ -7,4 +7,5 @@ pub mod cluster_api;
 pub mod digest_api;
 pub mod ingest_api;
 pub mod limits_api;
+mod restore_api;
 pub mod retention_api;

@@ -7,6 +7,7 @@ pub mod exemplars_api;
 pub mod family_api;
 pub mod features_api;
 mod federate;
+mod gaps;
 pub mod import;
 pub mod metadata_api;
 pub mod query_api;

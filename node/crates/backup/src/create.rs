@@ -6,8 +6,8 @@ use crate::format::documents::{Identities, Listing, Manifest, Settings, Workspac
 use crate::format::envelope::Keys;
 use crate::format::names;
 use crate::jobs::{Attempt, ROUND};
-use crate::silences;
 use crate::store::Store;
+use crate::{gaps, silences};
 use cluster::meta_client::propose;
 use meta::audit::{Entry, Filter, PAGE_MAX};
 use meta::backup::{Job, Progress, Task};
@@ -72,7 +72,13 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
         let document = Settings { record: record.clone(), silences: silences::read(node, record).await? };
         let bytes = store.put_document(&keys, &settings, document).await?;
         (manifest.bytes, uploaded) = (manifest.bytes + bytes, uploaded + bytes);
-        manifest.workspaces.push(WorkspaceEntry { id: record.id.clone(), alias: record.alias.clone(), settings, listings });
+        manifest.workspaces.push(WorkspaceEntry {
+            id: record.id.clone(),
+            alias: record.alias.clone(),
+            settings,
+            listings,
+            gaps: gaps::of(record),
+        });
     }
     if only.is_none() {
         let name = manifest.identities.insert(names::of_backup(&job.id, "identities"));
@@ -81,7 +87,9 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
         (manifest.bytes, uploaded) = (manifest.bytes + bytes, uploaded + bytes);
     }
     manifest.finished_ms = node.time().now().map_err(BackupError::unavailable)?;
-    attempt.advance(&Progress { bytes: uploaded, total_bytes: manifest.bytes, ..Progress::default() }).await?;
+    let mut progress = Progress { bytes: uploaded, total_bytes: manifest.bytes, ..Progress::default() };
+    workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(node, &mut progress, record));
+    attempt.advance(&progress).await?;
     store.put_document(&Keys::default(), &names::manifest(&job.id), manifest).await.map(drop)
 }
 

@@ -17,6 +17,7 @@ mod create;
 mod error;
 mod forget;
 mod format;
+mod gaps;
 pub mod jobs;
 pub mod metrics;
 pub mod restore;

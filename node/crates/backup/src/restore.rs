@@ -1,7 +1,10 @@
 //! Restores a backup: workspaces and identities first, and then the samples as an import, newest day first.
 
+mod choice;
+mod omissions;
 mod plan;
 mod request;
+mod retention;
 mod settings;
 
 pub use request::{Request, resolve};
@@ -16,10 +19,11 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use ingest::import::{self, ImportError, Source, Summary};
 use meta::backup::{BackupCommand, Cursor, Progress, Restore};
+use meta::gap::{Gap, GapCause};
 use model::{Labels, Sample, Timestamp};
-use plan::{Item, Target};
+use plan::{Item, Range, Target};
 use rules::RulesHandle;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tsdb::chunk::Samples;
 use tsdb::metadata::{Known, MetricKind};
@@ -37,58 +41,93 @@ struct Restoration<'a> {
     archive: &'a Archive,
     parameters: &'a Restore,
     progress: Progress,
+    /// The workspaces that this attempt leaves out. `progress` also lists those of earlier attempts, until they have caught up.
+    left_out: BTreeSet<String>,
 }
 
 pub(crate) async fn run(attempt: &Attempt, parameters: &Restore) -> Result<()> {
     let archive = &Archive::open(&attempt.node, &attempt.store, &parameters.backup).await?;
-    let mut restoration = Restoration { attempt, archive, parameters, progress: attempt.job.progress.clone() };
-    let (targets, items) = restoration.plan().boxed().await?;
-    restoration.progress.total_bytes = items.iter().map(|item| item.bytes).sum();
-    if restoration.progress.cursor.is_none() {
-        restoration.prepare(&targets).boxed().await?;
-        restoration.progress.cursor = Some(Cursor::default());
-        attempt.advance(&restoration.progress).await?;
+    let now_ms = attempt.node.time().now().map_err(BackupError::unavailable)?;
+    let mut restoration = Restoration { attempt, archive, parameters, progress: attempt.job.progress.clone(), left_out: BTreeSet::new() };
+    let (targets, items) = restoration.plan(now_ms).boxed().await?;
+    if attempt.job.workspaces.is_empty() && !parameters.skips_expired {
+        retention::check(&targets, archive.manifest.started_ms, now_ms)?;
     }
+    restoration.leave_out_absent().boxed().await?;
+    restoration.prepare(&targets).boxed().await?;
+    let items: Vec<Item> = items.into_iter().filter(|item| !restoration.left_out.contains(&targets[item.target].id)).collect();
+    restoration.progress.total_bytes = items.iter().map(|item| item.bytes).sum();
+    restoration.progress.cursor.get_or_insert_default();
+    attempt.advance(&restoration.progress).await?;
     // Shard leaders must know the restored retention before they judge samples by it.
     cluster::propagation::wait(&attempt.node).await;
-    let (resumed, mut bytes) = (restoration.progress.cursor.clone().unwrap_or_default(), 0);
-    for item in &items {
-        let target = &targets[item.target];
-        bytes += item.bytes;
-        if item.cursor(u32::MAX) <= resumed {
-            continue;
-        }
-        // A workspace that was deleted meanwhile stays deleted.
-        if attempt.node.meta().workspace(&target.id).is_some() {
-            match item.range {
-                Some(_) => restoration.day(target, item, &resumed).boxed().await?,
-                None => restoration.extras(target, item).boxed().await?,
-            }
-        }
-        (restoration.progress.bytes, restoration.progress.cursor) = (bytes, Some(item.cursor(u32::MAX)));
-        let missing = Some((target.id.clone(), item.missing_after));
-        attempt.change(BackupCommand::Advance { progress: restoration.progress.clone(), missing }).await?;
-    }
-    attempt.advance(&restoration.progress).await
+    restoration.import(&targets, &items).boxed().await?;
+    restoration.progress.bytes = restoration.progress.total_bytes;
+    restoration.progress.left_out.retain(|one| restoration.left_out.contains(&one.workspace));
+    attempt.advance(&restoration.progress).await?;
+    restoration.ensure_complete(&targets, now_ms).boxed().await
 }
 
 impl Restoration<'_> {
+    /// The position up to which earlier attempts have restored a workspace. `None` if they have not begun with it or have left it out.
+    fn position(&self, id: &str) -> Option<Cursor> {
+        let earlier = &self.attempt.job.progress;
+        earlier.cursor.clone().filter(|_| earlier.left_out.iter().all(|one| one.workspace != id))
+    }
+
+    /// Moves the job's position, which stays where it is while a workspace that was left out catches up.
+    fn reach(&mut self, cursor: Cursor, bytes: u64) {
+        (self.progress.cursor, self.progress.bytes) = (self.progress.cursor.take().max(Some(cursor)), bytes);
+    }
+
+    async fn import(&mut self, targets: &[Target], items: &[Item]) -> Result<()> {
+        let positions: Vec<Cursor> = targets.iter().map(|target| self.position(&target.id).unwrap_or_default()).collect();
+        let mut bytes = 0;
+        for item in items {
+            let (target, resumed) = (&targets[item.target], &positions[item.target]);
+            bytes += item.bytes;
+            if item.cursor(u32::MAX) <= *resumed {
+                continue;
+            }
+            // A workspace that was deleted meanwhile stays deleted.
+            if self.attempt.node.meta().workspace(&target.id).is_some() {
+                match item.range {
+                    Some(range) => self.day(target, item, range, resumed).boxed().await?,
+                    None => self.extras(target, item).boxed().await?,
+                }
+            }
+            self.reach(item.cursor(u32::MAX), bytes);
+            let missing = Some((target.id.clone(), item.missing_after));
+            self.attempt.change(BackupCommand::Advance { progress: self.progress.clone(), missing }).await?;
+        }
+        Ok(())
+    }
+
     /// Turns a damaged object into `None` if the operator has asked to skip such objects.
     fn tolerate<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
         if self.parameters.skips_damaged { note_damage(&mut self.progress, read) } else { read.map(Some) }
     }
 
-    async fn day(&mut self, target: &Target, item: &Item, resumed: &Cursor) -> Result<()> {
+    /// As [`Self::tolerate`], for an object with samples in `range`. Skipping it leaves a gap.
+    async fn tolerate_gap<T>(&mut self, target: &Target, range: Range, read: Result<T>) -> Result<Option<T>> {
+        let found = self.tolerate(read)?;
+        if found.is_none() {
+            self.add_gap(&target.id, Gap::new(range, GapCause::DamagedBackup)).await?;
+        }
+        Ok(found)
+    }
+
+    async fn day(&mut self, target: &Target, item: &Item, day: Range, resumed: &Cursor) -> Result<()> {
         let store = &self.archive.store;
         let directory = store.document::<DayDirectory>(&target.keys, &names::directory(&item.object)).await;
-        let Some(DayDirectory { segments }) = self.tolerate(directory)? else { return Ok(()) };
+        let Some(DayDirectory { segments }) = self.tolerate_gap(target, day, directory).await? else { return Ok(()) };
         let count = segments.len();
         for (number, blocks) in segments.into_iter().enumerate() {
             let (name, cursor) = (names::segment(&item.object, number), item.cursor(number as u32 + 1));
             if cursor <= *resumed {
                 continue;
             }
-            let Some(segment) = self.tolerate(store.get(&name).await)? else { continue };
+            let Some(segment) = self.tolerate_gap(target, day, store.get(&name).await).await? else { continue };
             let range = self.parameters.range;
             let mut imports = Vec::new();
             for block in blocks.into_iter().filter(|block| block.range.0 <= range.1 && block.range.1 >= range.0) {
@@ -96,11 +135,17 @@ impl Restoration<'_> {
                 imports.push(import_block(Arc::clone(&self.attempt.node), target.id.clone(), range, read).boxed());
             }
             let mut imports = futures::stream::iter(imports).buffer_unordered(BLOCKS_AT_ONCE);
+            let mut has_damage = false;
             while let Some(imported) = imports.next().await {
-                self.progress.expired_samples += self.tolerate(imported)?.unwrap_or(0);
+                let imported = self.tolerate(imported)?;
+                self.progress.expired_samples += imported.unwrap_or(0);
+                has_damage |= imported.is_none();
+            }
+            if has_damage {
+                self.add_gap(&target.id, Gap::new(day, GapCause::DamagedBackup)).await?;
             }
             if number + 1 < count {
-                (self.progress.bytes, self.progress.cursor) = (self.progress.bytes + segment.len() as u64, Some(cursor));
+                self.reach(cursor, self.progress.bytes + segment.len() as u64);
                 self.attempt.advance(&self.progress).await?;
             }
         }

@@ -45,6 +45,7 @@ impl Verification<'_> {
     async fn workspace(&mut self, entry: &WorkspaceEntry) -> Result<()> {
         let archive = self.archive;
         let Some(settings) = self.note(archive.settings(entry).await)? else { return Ok(()) };
+        crate::gaps::note(&self.attempt.node, &mut self.progress, &settings.record);
         let keys = workspace_keys(&self.attempt.node, &settings.record).await?;
         for name in &entry.listings {
             let Some(listing) = self.note(archive.store.document::<Listing>(&Keys::default(), name).await)? else { continue };

@@ -200,7 +200,7 @@ async fn forget(node: &Arc<ControlHandle>, workspace: &WorkspaceRecord, before_m
 ///
 /// # Errors
 /// See [`ScaleError`]; the meta group's own refusals are in its answer.
-pub async fn begin(node: &Arc<ControlHandle>, workspace: &str, shards: u32, reason: ScaleReason) -> Result<MetaResponse, ScaleError> {
+pub async fn begin(node: &limits::LimitsHandle, workspace: &str, shards: u32, reason: ScaleReason) -> Result<MetaResponse, ScaleError> {
     let newest_ms = admin::newest_sample(node.storage(), workspace).await?;
     let now_ms = node.time().now().map_err(|e| ScaleError::Time(e.to_string()))?;
     let lead = node.config().cluster.scale_lead;

@@ -5,6 +5,7 @@ mod change;
 mod control_groups;
 mod keys;
 mod loss;
+mod restore;
 mod scale;
 mod service;
 mod stores;

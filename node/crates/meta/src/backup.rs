@@ -2,11 +2,12 @@
 //!
 //! Nothing here is written before the cluster's level is [`LEVEL_BACKUP`](super::LEVEL_BACKUP).
 
+use crate::gap::Gap;
 use crate::service::Definition;
 use crate::state::WorkspaceRecord;
 use auth::Directory;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Jobs that the state keeps.
 pub const JOBS_MAX: usize = 16;
@@ -40,6 +41,18 @@ impl BackupState {
     #[must_use]
     pub fn running(&self) -> Option<&Job> {
         self.jobs.last().filter(|job| job.state == JobState::Running)
+    }
+
+    /// Whether a restore that is running or can be resumed has objects of the workspace left to read.
+    #[must_use]
+    pub fn is_restoring(&self, workspace: &str) -> bool {
+        let has_work = |progress: &Progress| {
+            progress.cursor.is_none()
+                || progress.bytes < progress.total_bytes
+                || progress.left_out.iter().any(|one| one.workspace == workspace)
+        };
+        let mut unfinished = self.jobs.iter().filter(|job| matches!(job.state, JobState::Running | JobState::Failed));
+        unfinished.any(|job| job.workspaces.contains(workspace) && has_work(&job.progress))
     }
 }
 
@@ -84,6 +97,12 @@ pub struct Restore {
     pub shards: u32,
     /// Whether to go on past damaged objects.
     pub skips_damaged: bool,
+    /// The retention of restored workspaces that had a shorter one; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_ms: Option<i64>,
+    /// Whether a workspace may come back without samples because all are past retention; from the same level on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_expired: bool,
 }
 
 /// Whether and how a job has ended.
@@ -136,6 +155,13 @@ pub struct Progress {
     pub expired_samples: u64,
     /// One message for each of the first [`DAMAGED_MAX`] damaged or missing objects.
     pub damaged: Vec<String>,
+    /// The gaps of the first [`DAMAGED_MAX`] workspaces that have any, in a backup that was created or verified; from the level
+    /// [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub gaps: BTreeMap<String, Vec<Gap>>,
+    /// The workspaces that the job has left out; from level 9 on.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<LeftOut>,
     /// Where a restore continues. `None` until its workspaces and identities are in place.
     pub cursor: Option<Cursor>,
 }
@@ -228,6 +254,13 @@ pub enum BackupCommand {
         namespace: Option<String>,
         /// The definition.
         definition: Definition,
+    },
+    /// Records samples that a restore cannot bring back; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    AddGap {
+        /// The workspace.
+        workspace: String,
+        /// The range and the cause.
+        gap: Gap,
     },
     /// Adds identities.
     PutIdentities {

@@ -11,6 +11,7 @@
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
 //! | [`backup`] | backup and restore jobs |
+//! | [`gap`] | time ranges in which a workspace lacks samples |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
 
 pub mod apply;
@@ -18,6 +19,7 @@ pub mod audit;
 pub mod backup;
 pub mod command;
 pub mod disk;
+pub mod gap;
 pub mod ingest;
 pub mod keys;
 pub mod otlp;
@@ -82,6 +84,9 @@ pub const LEVEL_OTLP: u32 = 8;
 
 /// The level from which the meta group runs backup and restore jobs.
 pub const LEVEL_BACKUP: u32 = 8;
+
+/// The level from which workspaces have [gaps](gap), and a restore can leave out workspaces and lengthen their retention.
+pub const LEVEL_GAPS: u32 = 9;
 
 /// The level from which shards take `Import` entries and workspaces have retention rules.
 pub const LEVEL_IMPORT: u32 = 8;

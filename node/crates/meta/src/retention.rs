@@ -5,6 +5,8 @@ use model::regex::RegexError;
 use model::{MatchOp, Matcher, Timestamp};
 use serde::{Deserialize, Serialize};
 
+/// Days of the longest retention of a workspace.
+pub const RETENTION_DAYS_MAX: i64 = 36_500;
 /// Retention rules of one workspace.
 pub const RULES_MAX: usize = 16;
 /// Bytes of the selector of a rule.

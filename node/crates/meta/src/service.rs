@@ -1,5 +1,6 @@
 //! What the users of a workspace set beside its data: configuration, resource policy, definitions of rules and alert manager, logging.
 
+use super::gap::Gap;
 use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
 use super::retention::{RetentionRecord, RetentionRule};
@@ -29,7 +30,10 @@ pub struct ServiceRecord {
     /// The first and last timestamp of the samples that a restore has yet to bring back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_range: Option<(i64, i64)>,
-    /// Whether the rules are not evaluated, as after a restore.
+    /// The ranges that lack samples which no restore will bring back; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
+    /// Whether the rules are not evaluated, as after a restore. The built-in alerts are never paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub are_rules_paused: bool,
     /// Who may read and write the data, beside identity policies.
@@ -202,6 +206,11 @@ pub enum ServiceCommand {
     },
     /// Evaluates paused rules again; from the level [`LEVEL_BACKUP`](super::LEVEL_BACKUP) on.
     ResumeRules,
+    /// Stops reporting gaps; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    EndGaps {
+        /// Gaps that reach this time stay.
+        before_ms: i64,
+    },
     /// Sets the resource policy.
     PutPolicy {
         /// The JSON.

@@ -64,9 +64,9 @@ pub enum QueryError {
         /// How much it may.
         limit: DisplayDuration,
     },
-    /// It reads days that a restore has not brought back yet.
+    /// It reads a time range in which a workspace lacks samples.
     #[error(transparent)]
-    Restoring(#[from] crate::restoring::Restoring),
+    Incomplete(#[from] crate::gaps::Incomplete),
     /// The query waited longer than its deadline for a place.
     #[error("query timed out in query queue")]
     QueueTimeout,

@@ -11,6 +11,7 @@ pub use format::Format;
 use crate::QueryHandle;
 use crate::engine::QueryError;
 use crate::federation::Federation;
+use crate::gaps::Gaps;
 use crate::remote_read::RemoteReadError;
 use crate::scan::{Client, Purpose, Scan, Selection, Session};
 use model::histogram::CounterResetHint;
@@ -42,7 +43,8 @@ enum Kind {
     GaugeHistogram,
 }
 
-/// Returns the newest sample within the lookback of each series that matches any of the sets.
+/// Returns the newest sample within the lookback of each series that matches any of the sets, and a warning for each gap in that
+/// time. The text format begins with the warnings as comments.
 ///
 /// # Errors
 /// See [`RemoteReadError`].
@@ -52,12 +54,17 @@ pub async fn run(
     matcher_sets: Vec<Vec<Matcher>>,
     format: Format,
     client: Client,
-) -> Result<Vec<u8>, RemoteReadError> {
+) -> Result<(Vec<u8>, Vec<String>), RemoteReadError> {
     let end_ms = node.time().latest();
     let lookback_ms = i64::try_from(node.config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
     let selections = [Selection { matcher_sets, start_ms: end_ms.saturating_sub(lookback_ms), end_ms, newest_only: true }];
+    let warnings = Gaps::find(workspaces, [(selections[0].start_ms, end_ms)]).check(false).map_err(QueryError::from)?;
     let session = Session::admit(node, workspaces, Purpose::Federate, &selections, client).await?;
-    session.within(session.deadline(), respond(&session, &selections[0], format)).await
+    let mut body = session.within(session.deadline(), respond(&session, &selections[0], format)).await?;
+    if !format.is_protobuf {
+        body.splice(..0, warnings.iter().flat_map(|warning| format!("# {warning}\n").into_bytes()));
+    }
+    Ok((body, warnings))
 }
 
 async fn respond(session: &Session, selection: &Selection, format: Format) -> Result<Vec<u8>, RemoteReadError> {

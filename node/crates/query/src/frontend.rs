@@ -67,6 +67,8 @@ pub struct Answer {
     pub shards: Vec<ShardStats>,
     /// Whether samples of some shards are missing, which a warning tells.
     pub is_partial: bool,
+    /// A warning for each gap that the query reads. They are not among the warnings of the result.
+    pub gaps: Vec<String>,
     /// The plan, if it was asked for.
     pub plan: Option<ExplainedNode>,
 }
@@ -101,7 +103,8 @@ async fn run_charged(
 ) -> Result<Answer, QueryError> {
     let plan = Plan::new(expr, request.params)?;
     check_length(workspaces, &plan)?;
-    let restoring = crate::restoring::check(workspaces, &plan, request.partial_response)?;
+    let ranges = plan.spans().map(|(after_ms, to_ms)| (after_ms.saturating_add(1), to_ms));
+    let gaps = crate::gaps::Gaps::find(workspaces, ranges).check(request.partial_response)?;
     let explained = request.explain.then(|| Distributed::new(plan.clone()).explain(&request.text));
     let prepared = began.elapsed();
     let deadline = began + request.timeout;
@@ -123,12 +126,10 @@ async fn run_charged(
     give_back(node, workspaces, place);
     let answer = answer?;
     metrics::observe_query(began.elapsed());
-    let Answered { mut result, shards, is_partial } = answer;
-    let is_partial = is_partial || restoring.is_some();
-    result.warnings.extend(restoring.map(|restoring| restoring.to_string()));
+    let Answered { result, shards, is_partial } = answer;
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
     log::note(node, workspaces, &request, result.stats.samples_queryable, &timings);
-    Ok(Answer { result, shards, is_partial, plan: explained, timings })
+    Ok(Answer { result, shards, is_partial, gaps, plan: explained, timings })
 }
 
 /// Takes the query from the rate of each workspace that it reads, or from none.

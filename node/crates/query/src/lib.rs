@@ -17,13 +17,13 @@ pub mod engine;
 pub mod federate;
 pub mod federation;
 pub mod frontend;
+pub mod gaps;
 mod handle;
 pub mod log;
 pub mod metrics;
 pub mod pace;
 pub mod parse;
 pub mod remote_read;
-pub mod restoring;
 pub mod result;
 pub mod scan;
 

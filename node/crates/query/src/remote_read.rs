@@ -10,6 +10,7 @@ pub use stream::Frames;
 use crate::QueryHandle;
 use crate::engine::QueryError;
 use crate::federation::Federation;
+use crate::gaps::Gaps;
 use crate::scan::{Client, Purpose, Selection, Session};
 use bytes::Bytes;
 use model::time::DisplayDuration;
@@ -41,23 +42,28 @@ pub enum Response {
     Chunks(Frames),
 }
 
-/// Answers the Snappy-compressed `ReadRequest` in `body`. Dropping the future or the frames stops all work.
+/// Answers the Snappy-compressed `ReadRequest` in `body`, and returns a warning for each gap that it reads. Dropping the future or the
+/// frames stops all work.
 ///
 /// # Errors
 /// See [`RemoteReadError`]. A stream reports here what fails before its first frame.
-pub async fn run(node: &Arc<QueryHandle>, workspaces: &Federation, body: Bytes, client: Client) -> Result<Response, RemoteReadError> {
+pub async fn run(
+    node: &Arc<QueryHandle>,
+    workspaces: &Federation,
+    body: Bytes,
+    client: Client,
+) -> Result<(Response, Vec<String>), RemoteReadError> {
     let regex_bytes_max = node.config().query.lengths.regex_bytes;
     let request = node.compute(move || request::decode(&body, regex_bytes_max)).await.map_err(|_| QueryError::Aborted)??;
     request.selections.iter().try_for_each(|selection| check_length(workspaces, selection))?;
-    if let Some(restoring) = request.selections.iter().find_map(|one| crate::restoring::within(workspaces, one.start_ms, one.end_ms)) {
-        return Err(QueryError::from(restoring).into());
-    }
+    let gaps = Gaps::find(workspaces, request.selections.iter().map(|one| (one.start_ms, one.end_ms)));
+    let warnings = gaps.check(false).map_err(QueryError::from)?;
     let purpose = if request.is_streamed { Purpose::Stream } else { Purpose::Samples };
     let session = Session::admit(node, workspaces, purpose, &request.selections, client).await?;
     if request.is_streamed {
-        return Ok(Response::Chunks(stream::start(node, session, request.selections).await?));
+        return Ok((Response::Chunks(stream::start(node, session, request.selections).await?), warnings));
     }
-    session.within(session.deadline(), samples::respond(&session, &request.selections)).await.map(Response::Samples)
+    Ok((Response::Samples(session.within(session.deadline(), samples::respond(&session, &request.selections)).await?), warnings))
 }
 
 fn check_length(workspaces: &Federation, selection: &Selection) -> Result<(), QueryError> {

@@ -54,6 +54,19 @@ pub fn has_user_rules(workspace: &WorkspaceRecord) -> bool {
     workspace.service.rules.keys().any(|name| !is_builtin(name))
 }
 
+/// Returns whether a restore pauses the rules of a namespace. The built-in alerts, edited or not, watch the new cluster from its start.
+#[must_use]
+pub fn is_pausable(workspace: &str, namespace: &str) -> bool {
+    workspace != WorkspaceId::SYSTEM || namespace != NAMESPACE
+}
+
+/// Returns the command that removes the built-in alerts from `system`, unless they have been edited.
+#[must_use]
+pub fn removal(workspace: &WorkspaceRecord) -> Option<ServiceCommand> {
+    let stored = workspace.service.rules.get(NAMESPACE).filter(|_| workspace.id == WorkspaceId::SYSTEM && is_unchanged(workspace))?;
+    Some(ServiceCommand::SwapNamespace { name: NAMESPACE.to_owned(), expected: Some(stored.into()), data: None })
+}
+
 /// Returns how long to wait before the next step.
 async fn take_step(node: &RulesHandle, wanted: Option<&str>) -> Result<Duration, MetaError> {
     // An outdated view could take a deleted namespace for one that was never installed.

@@ -1,5 +1,6 @@
 //! Carries out the retention rules of workspaces. The leader of the meta group issues an ordinary delete for each rule once a day.
 
+mod gaps;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +48,7 @@ pub async fn run(node: Arc<StorageHandle>) {
                 }
             }
         }
+        gaps::end_expired(&node, &meta).await;
         drop(meta);
         tokio::time::sleep(pause).await;
     }

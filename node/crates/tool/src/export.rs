@@ -58,7 +58,7 @@ struct Counts {
 /// Runs the export and prints its summary to standard error.
 pub(crate) fn run(args: &ExportArgs) -> ExitCode {
     transfer::run(|runtime, progress| {
-        let counts = export(args, runtime, progress)?;
+        let (counts, has_gaps) = export(args, runtime, progress)?;
         progress.finish();
         progress.note(format_args!("Exported {} samples to {}.", HumanCount(counts.written), args.output.display()));
         for (count, kind) in [(counts.omitted_histograms, "native histogram samples"), (counts.omitted_stale_markers, "stale markers")] {
@@ -66,11 +66,12 @@ pub(crate) fn run(args: &ExportArgs) -> ExitCode {
                 progress.warn(format_args!("{} {kind} were left out because the format cannot hold them; blocks can", HumanCount(count)));
             }
         }
-        Ok(counts.omitted_histograms == 0)
+        Ok(counts.omitted_histograms == 0 && !has_gaps)
     })
 }
 
-fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<Counts, TransferError> {
+/// Also returns whether the workspace lacks samples in the exported range.
+fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<(Counts, bool), TransferError> {
     let now_ms = SystemClock::default().now_ms();
     let mut selection = args.selection.resolve(now_ms)?;
     let (start_ms, end_ms) = (selection.start_ms.ok_or(TransferError::NoStart)?, *selection.end_ms.get_or_insert(now_ms));
@@ -83,7 +84,7 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<C
     let mut ranges: Vec<TimeRange> = days.map(|day| selection.range_on(day)).collect();
     progress.start(runtime);
     if args.format == Format::Blocks {
-        return export_blocks(&reader, &ranges, &args.output);
+        return Ok((export_blocks(&reader, &ranges, &args.output)?, reader.server.has_gaps()));
     }
     if args.format == Format::Openmetrics {
         // OpenMetrics requires the samples of a series to be adjacent.
@@ -91,7 +92,7 @@ fn export(args: &ExportArgs, runtime: &Runtime, progress: &Progress) -> Result<C
     }
     let mut output = TextOutput::create(&args.output, args.format)?;
     reader.each_range(&ranges, |range| reader.read(range, |series| output.write(series)))?;
-    output.finish()
+    Ok((output.finish()?, reader.server.has_gaps()))
 }
 
 fn export_blocks(reader: &Reader<'_>, days: &[TimeRange], directory: &Path) -> Result<Counts, TransferError> {

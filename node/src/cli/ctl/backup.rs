@@ -79,6 +79,11 @@ enum BackupCommand {
         /// Workspace ID.
         workspace: String,
     },
+    /// Accept that a workspace lacks samples, so that reads no longer report it.
+    AcceptGaps {
+        /// Workspace ID.
+        workspace: String,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -101,6 +106,12 @@ struct RestoreArgs {
     /// Leave out damaged and missing objects, and restore the rest.
     #[arg(long)]
     skip_damaged: bool,
+    /// Lengthen a shorter retention to this, such as 90d, and its retention rules by as many days.
+    #[arg(long, value_name = "DURATION")]
+    retention: Option<String>,
+    /// Restore a workspace even if all its samples are past retention.
+    #[arg(long)]
+    skip_expired: bool,
     #[command(flatten)]
     wait: Wait,
 }
@@ -115,10 +126,11 @@ fn request(command: &BackupCommand) -> (Method, String, Vec<(&'static str, Strin
         BackupCommand::List => (Method::GET, "backups".into(), Vec::new(), false),
         BackupCommand::Verify { backup, wait } => (Method::POST, format!("backups/{}/verify", escape(backup)), Vec::new(), wait.wait),
         BackupCommand::Forget { backup, wait } => (Method::DELETE, format!("backups/{}", escape(backup)), Vec::new(), wait.wait),
-        BackupCommand::Restore(RestoreArgs { backup, workspace, alias, start, end, skip_damaged, wait }) => {
+        BackupCommand::Restore(RestoreArgs { backup, workspace, alias, start, end, skip_damaged, retention, skip_expired, wait }) => {
             let skip = Some(("skipDamaged", skip_damaged.to_string()));
             let query = [given("workspace", workspace), given("as", alias), given("start", start), given("end", end), skip];
-            (Method::POST, format!("backups/{}/restore", escape(backup)), query.into_iter().flatten().collect(), wait.wait)
+            let query = query.into_iter().chain([given("retention", retention), skip_expired.then(|| ("skipExpired", "true".to_owned()))]);
+            (Method::POST, format!("backups/{}/restore", escape(backup)), query.flatten().collect(), wait.wait)
         }
         BackupCommand::Status => (Method::GET, "backup-jobs".into(), Vec::new(), false),
         BackupCommand::Cancel => (Method::POST, "backup-jobs/cancel".into(), Vec::new(), false),
@@ -127,6 +139,9 @@ fn request(command: &BackupCommand) -> (Method, String, Vec<(&'static str, Strin
         }
         BackupCommand::ResumeRules { workspace } => {
             (Method::POST, format!("workspaces/{}/rules/resume", escape(workspace)), Vec::new(), false)
+        }
+        BackupCommand::AcceptGaps { workspace } => {
+            (Method::POST, format!("workspaces/{}/gaps/accept", escape(workspace)), Vec::new(), false)
         }
     }
 }
@@ -149,6 +164,8 @@ pub(super) async fn run(args: &CtlArgs, BackupArgs { command }: &BackupArgs) -> 
         BackupCommand::Status if items(&data).next().is_none() => "no backup jobs".to_owned(),
         BackupCommand::Status => items(&data).map(describe).collect::<Vec<_>>().join("\n"),
         BackupCommand::ResumeRules { workspace } => format!("the rules of workspace {workspace} are evaluated"),
+        BackupCommand::AcceptGaps { workspace } if gaps(&data).next().is_none() => format!("workspace {workspace} has no gaps"),
+        BackupCommand::AcceptGaps { .. } => gaps(&data).map(|gap| format!("no longer reported: {gap}")).collect::<Vec<_>>().join("\n"),
         _ => describe(&data),
     })
 }
@@ -193,6 +210,11 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// The messages of the gaps of a job, a backup or a workspace.
+fn gaps(of: &Value) -> impl Iterator<Item = &str> {
+    items(&of["gaps"]).map(|gap| text(&gap["message"]))
+}
+
 fn bytes(value: &Value) -> String {
     HumanBytes(value.as_u64().unwrap_or(0)).to_string()
 }
@@ -202,7 +224,8 @@ fn list(backups: &Value) -> String {
     for backup in items(backups) {
         let cluster = if backup["isOwn"] == true { "this" } else { text(&backup["cluster"]) };
         let name = |one: &Value| {
-            one["alias"].as_str().map_or_else(|| text(&one["id"]).to_owned(), |alias| format!("{} ({alias})", text(&one["id"])))
+            let name = one["alias"].as_str().map_or_else(|| text(&one["id"]).to_owned(), |alias| format!("{} ({alias})", text(&one["id"])));
+            if items(&backup["gaps"]).any(|gap| gap["workspace"] == one["id"]) { format!("{name} [has gaps]") } else { name }
         };
         let workspaces = items(&backup["workspaces"]).map(name).collect::<Vec<_>>().join(", ");
         let scope = match (backup["isScheduled"] == true, backup["isWholeCluster"] == true) {
@@ -234,6 +257,11 @@ fn describe(job: &Value) -> String {
     };
     job["error"].as_str().into_iter().chain(items(&job["damaged"]).map(text)).for_each(|problem| line(problem.to_owned()));
     items(&job["workspaces"]).for_each(|id| line(format!("workspace {}", text(id))));
+    items(&job["leftOut"]).for_each(|one| line(format!("left out workspace {}: {}", text(&one["workspace"]), text(&one["reason"]))));
+    gaps(job).for_each(|gap| line(gap.to_owned()));
+    if kind == "restore" && gaps(job).next().is_some() {
+        line("reads report these gaps until you run: flotilla ctl backup accept-gaps WORKSPACE".to_owned());
+    }
     if job["expiredSamples"].as_u64() > Some(0) {
         line(format!("{} samples are past retention and were left out", job["expiredSamples"]));
     }

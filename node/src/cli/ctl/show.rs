@@ -113,7 +113,8 @@ fn workspace(data: &Value) -> String {
         ["newest key created".to_owned(), time(&data["keyMadeMs"])],
         ["wrapped by".to_owned(), cell(&data["kmsKeyArn"])],
     ];
-    let head = aligned(&head.map(Vec::from));
+    let gaps = data["gaps"].as_array().into_iter().flatten().map(|gap| ["gap".to_owned(), cell(&gap["message"])]);
+    let head = aligned(&head.into_iter().chain(gaps).map(Vec::from).collect::<Vec<_>>());
     format!("{head}\n\n{}\n\n{}", table(GENERATIONS, &data["generations"]), table(SHARDS, &data["allShards"]))
 }
 

@@ -99,7 +99,7 @@ async fn damage_is_named_and_the_rest_is_restored_on_request() {
 
     assert_eq!(operator.job("resume --skip-damaged")["damaged"].as_array().unwrap().len(), 2);
     assert!((1200..3600).contains(&count(&operator.contents(&copy).await)));
-    operator.get(&query(1, "")).await;
+    assert!(operator.get(&query(1, "")).await["warnings"][0].as_str().unwrap().contains("skipped damaged objects"));
 
     // The next backup does not build on the damaged objects.
     assert_ne!(id(&operator.job("create")), id(&backup));

@@ -1,8 +1,8 @@
 //! The routes of backups and their jobs.
 
 use super::limits_api::ensure_level;
+use super::restore_api;
 use crate::ApiHandle;
-use crate::amp::input;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -15,7 +15,7 @@ use backup::restore::{self, Request};
 use backup::store::Store;
 use backup::{BackupError, jobs};
 use cluster::meta_client::{newest, propose};
-use meta::backup::{BackupCommand, Job, JobState, Restore, Task};
+use meta::backup::{BackupCommand, Job, JobState, Task};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_BACKUP, MetaCommand, MetaResponse, MetaState};
 use model::time::format_time;
@@ -38,6 +38,7 @@ pub enum BackupEndpoint {
     Cancel,
     Resume,
     ResumeRules,
+    AcceptGaps,
 }
 
 impl BackupEndpoint {
@@ -59,7 +60,7 @@ const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoi
     }
 }
 
-pub(crate) static ROUTES: [Route; 9] = [
+pub(crate) static ROUTES: [Route; 10] = [
     route(MethodFilter::GET, "/cluster/backups", Action::ListBackups, BackupEndpoint::List),
     route(MethodFilter::POST, "/cluster/backups", Action::CreateBackup, BackupEndpoint::Create),
     route(MethodFilter::DELETE, "/cluster/backups/{id}", Action::DeleteBackup, BackupEndpoint::Forget),
@@ -69,6 +70,7 @@ pub(crate) static ROUTES: [Route; 9] = [
     route(MethodFilter::POST, "/cluster/backup-jobs/cancel", Action::DeleteBackup, BackupEndpoint::Cancel),
     route(MethodFilter::POST, "/cluster/backup-jobs/resume", Action::RestoreBackup, BackupEndpoint::Resume),
     route(MethodFilter::POST, "/cluster/workspaces/{id}/rules/resume", Action::RestoreBackup, BackupEndpoint::ResumeRules),
+    route(MethodFilter::POST, "/cluster/workspaces/{id}/gaps/accept", Action::RestoreBackup, BackupEndpoint::AcceptGaps),
 ];
 
 impl From<BackupError> for ApiError {
@@ -94,6 +96,7 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str,
             meta.backup.jobs.iter().map(|job| shown(&meta, job)).collect()
         }
         BackupEndpoint::ResumeRules => resume_rules(node, id).await?,
+        BackupEndpoint::AcceptGaps => restore_api::accept_gaps(node, id).await?,
         _ => {
             let job = match endpoint {
                 BackupEndpoint::Cancel | BackupEndpoint::Resume => change_job(node, endpoint, &params).await?,
@@ -122,7 +125,8 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
     let store = Store::open(node.config()).await?;
     match endpoint {
         BackupEndpoint::Restore => {
-            let request = Request { restore: restore_of(node, workspace, params)?, backup: (id != NEWEST).then(|| id.to_owned()) };
+            let request =
+                Request { restore: restore_api::parameters(node, workspace, params)?, backup: (id != NEWEST).then(|| id.to_owned()) };
             Ok(Task::Restore(restore::resolve(node, &store, request).await?))
         }
         BackupEndpoint::Verify if id == NEWEST => {
@@ -148,35 +152,13 @@ fn has_left_objects(job: &Job, backup: &str) -> bool {
     }
 }
 
-fn restore_of(node: &ApiHandle, workspace: Option<String>, params: &Params) -> Result<Restore, ApiError> {
-    let alias = input::alias(Some(params.get("as").to_owned())).map_err(|_| ApiError::invalid_parameter("as", "the alias is too long"))?;
-    if alias.is_some() && workspace.is_none() {
-        return Err(ApiError::invalid_parameter("as", "it needs the parameter workspace"));
-    }
-    let range = (params.time_or("start", i64::MIN)?, params.time_or("end", i64::MAX)?);
-    if range.0 > range.1 {
-        return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
-    }
-    let rename = alias.map(|alias| (format!("ws-{}", uuid::Uuid::new_v4()), alias));
-    let shards = node.config().cluster.initial_shards;
-    Ok(Restore { backup: String::new(), workspace, rename, range, shards, skips_damaged: skips_damaged(params)? })
-}
-
-fn skips_damaged(params: &Params) -> Result<bool, ApiError> {
-    match params.get("skipDamaged") {
-        "" | "false" => Ok(false),
-        "true" => Ok(true),
-        _ => Err(ApiError::invalid_parameter("skipDamaged", "expected true or false")),
-    }
-}
-
 /// Cancels the running job or else the failed restore, or resumes the failed restore. Returns the job's ID.
 async fn change_job(node: &ApiHandle, endpoint: BackupEndpoint, params: &Params) -> Result<String, ApiError> {
     let meta = newest(node).await.map_err(unavailable)?;
     let failed = meta.backup.jobs.iter().rfind(|job| matches!(job.task, Task::Restore(_)) && job.state == JobState::Failed);
     let (job, command, what) = match endpoint {
         BackupEndpoint::Cancel => (meta.backup.running().or(failed), BackupCommand::Cancel, "running job and no failed restore"),
-        _ => (failed, BackupCommand::Resume { skips_damaged: skips_damaged(params)? }, "failed restore"),
+        _ => (failed, BackupCommand::Resume { skips_damaged: restore_api::flag(params, "skipDamaged")? }, "failed restore"),
     };
     let job = job.ok_or_else(|| BackupError::NotFound { what: what.to_owned() })?;
     jobs::change(node, &job.id, command).await?;
@@ -209,6 +191,7 @@ fn listed(node: &ApiHandle, Listed { cluster, id, manifest }: &Listed) -> Value 
             "isEncrypted": manifest.wrapped_key.is_some(),
             "bytes": manifest.bytes,
             "samples": manifest.samples,
+            "gaps": manifest.workspaces.iter().flat_map(|one| restore_api::shown(&one.id, one.gaps.iter().copied())).collect::<Vec<_>>(),
             "workspaces": manifest.workspaces.iter().map(|one| json!({"id": one.id, "alias": one.alias})).collect::<Vec<_>>(),
         }),
     }
@@ -239,6 +222,8 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
         "damaged": job.progress.damaged,
         "expiredSamples": job.progress.expired_samples,
         "workspaces": job.workspaces,
+        "leftOut": job.progress.left_out,
+        "gaps": restore_api::of_job(meta, job),
         "pausedRules": paused.collect::<Vec<_>>(),
     })
 }

@@ -9,14 +9,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cluster::propagation;
 use meta::LEVEL_WRITE_RULES_V2;
+use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use meta::service::{LabelSetLimit, ServiceCommand};
 use meta::state::WorkspaceRecord;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const DAY_MS: i64 = 86_400_000;
-const RETENTION_DAYS_MAX: i64 = 36_500;
 /// A shorter late window would refuse samples that a healthy sender has only just scraped.
 const LATE_WINDOW_MS_MIN: i64 = 60_000;
 /// Limits of label sets that a workspace has at most.

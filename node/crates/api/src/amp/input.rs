@@ -140,6 +140,7 @@ const fn verb(command: &ServiceCommand) -> &'static str {
         | C::PutRetentionRules { .. }
         | C::AdvanceRetention { .. }
         | C::ResumeRules
+        | C::EndGaps { .. }
         | C::Tag { .. } => "put",
     }
 }

@@ -1,10 +1,11 @@
 //! Mimir's cardinality API: which labels make so many series. Its answers have no envelope.
 
+use super::gaps::marked;
 use super::query_api::read_error;
 use crate::ApiHandle;
 use crate::admin::limits_api::ensure_level;
 use crate::http::error::{ApiError, ErrorType};
-use crate::http::json::{write_labels, write_list};
+use crate::http::json::{write_labels, write_list, write_string};
 use crate::http::params::Params;
 use crate::http::respond;
 use axum::response::Response;
@@ -13,6 +14,7 @@ use meta::state::WorkspaceRecord;
 use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp, Matcher, Timestamp};
 use query::CancelOnDrop;
+use query::gaps::Gaps;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -93,13 +95,15 @@ fn selector(node: &ApiHandle, params: &Params) -> Result<Vec<Matcher>, ApiError>
 /// # Errors
 /// 400 for a malformed parameter; 503 if a shard is unavailable, or while some nodes have an older binary.
 pub async fn label_names(node: &ApiHandle, workspace: &WorkspaceRecord, params: &Params) -> Result<Response, ApiError> {
-    let counted = Asked::read(node, params)?.count(node, workspace, None).await?;
+    let asked = Asked::read(node, params)?;
+    let counted = asked.count(node, workspace, None).await?;
     let name = |Count { name, count }: &Count| json!({"label_name": name, "label_values_count": count});
-    answer(&json!({
+    let body = json!({
         "label_values_count_total": counted.label_pairs,
         "label_names_count": counted.label_names,
         "cardinality": counted.values_by_name.iter().map(name).collect::<Vec<_>>(),
-    }))
+    });
+    Ok(answer(workspace, asked.since_ms, body.to_string().into_bytes()))
 }
 
 /// How many series each value of some labels has, those with most first.
@@ -123,7 +127,7 @@ pub async fn label_values(node: &ApiHandle, workspace: &WorkspaceRecord, params:
     }
     labels.sort_by_key(|(_, counted)| Reverse(counted.series));
     let labels = labels.iter().map(|(name, counted)| of_label(name, counted)).collect::<Vec<_>>();
-    answer(&json!({"series_count_total": all.series, "labels": labels}))
+    Ok(answer(workspace, asked.since_ms, json!({"series_count_total": all.series, "labels": labels}).to_string().into_bytes()))
 }
 
 fn of_label(label: &str, counted: &Cardinality) -> Value {
@@ -137,8 +141,16 @@ fn of_label(label: &str, counted: &Cardinality) -> Value {
     })
 }
 
-fn answer(body: &Value) -> Result<Response, ApiError> {
-    Ok(respond::json(body.to_string().into_bytes()))
+/// Returns the JSON object `body`, with the member `warnings` if the workspace has gaps from `since_ms` on.
+fn answer(workspace: &WorkspaceRecord, since_ms: Timestamp, mut body: Vec<u8>) -> Response {
+    let warnings = Gaps::of([workspace], [(since_ms, Timestamp::MAX)]).warnings();
+    if !warnings.is_empty() {
+        body.pop();
+        body.extend_from_slice(b",\"warnings\":");
+        write_list(&mut body, &warnings, |out, warning| write_string(out, warning));
+        body.push(b'}');
+    }
+    marked(respond::json(body), &warnings)
 }
 
 /// The label sets of active series that match `selector`.
@@ -163,7 +175,7 @@ pub async fn active_series(node: &ApiHandle, workspace: &WorkspaceRecord, params
     let mut body = b"{\"data\":".to_vec();
     write_list(&mut body, &series, write_labels);
     body.push(b'}');
-    Ok(respond::json(body))
+    Ok(answer(workspace, since_ms, body))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `query_exemplars`: exemplars of the series that a query selects.
 
+use super::gaps;
 use super::query_api::{checked_query, read_error};
 use crate::ApiHandle;
 use crate::http::error::ApiError;
@@ -33,6 +34,7 @@ pub async fn query_exemplars(node: &ApiHandle, workspaces: &Federation, params: 
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let spec = ReadSpec { matcher_sets, ..ReadSpec::new(ReadKind::Exemplars, start_ms, end_ms) };
+    let warnings = gaps::of_extras(node, workspaces, (start_ms, end_ms));
     let cancel = CancelOnDrop::default();
     let deadline = Instant::now() + node.config().query.timeout;
     let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
@@ -52,7 +54,7 @@ pub async fn query_exemplars(node: &ApiHandle, workspaces: &Federation, params: 
         write_list(out, exemplars.iter(), write_exemplar);
         out.push(b'}');
     });
-    Ok(respond::json(success.finish(Annotations { warnings: &[], infos: &[] })))
+    Ok(gaps::marked(respond::json(success.finish(Annotations { warnings: &warnings, infos: &[] })), &warnings))
 }
 
 fn write_exemplar(out: &mut Vec<u8>, exemplar: &FoundExemplar) {

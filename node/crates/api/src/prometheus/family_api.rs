@@ -1,5 +1,6 @@
 //! `metadata`: type, help and unit of metric families.
 
+use super::gaps;
 use super::query_api::read_error;
 use crate::ApiHandle;
 use crate::http::error::ApiError;
@@ -25,6 +26,7 @@ pub async fn metadata(node: &ApiHandle, workspaces: &Federation, params: &Params
     let limit_per_family = self::limit(params, "limit_per_metric")?.filter(|limit| *limit > 0);
     let family = Some(params.get("metric")).filter(|family| !family.is_empty()).map(str::to_owned);
     let spec = ReadSpec::new(ReadKind::Metadata { family }, i64::MIN, i64::MAX);
+    let warnings = gaps::of_extras(node, workspaces, (i64::MIN, i64::MAX));
     let cancel = CancelOnDrop::default();
     let deadline = Instant::now() + node.config().query.timeout;
     let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
@@ -48,7 +50,7 @@ pub async fn metadata(node: &ApiHandle, workspaces: &Federation, params: &Params
         write_list(&mut success.out, entries.iter().take(limit_per_family.unwrap_or(usize::MAX)), write_known);
     }
     success.out.push(b'}');
-    Ok(respond::json(success.finish(Annotations { warnings: &[], infos: &[] })))
+    Ok(gaps::marked(respond::json(success.finish(Annotations { warnings: &warnings, infos: &[] })), &warnings))
 }
 
 /// The last written entry of each family in one workspace: shards of several generations may know it.

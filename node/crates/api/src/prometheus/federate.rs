@@ -1,5 +1,6 @@
 //! `/federate`.
 
+use super::gaps::marked;
 use super::query_api::matcher_sets;
 use super::remote_read::{client, failure, plain_error};
 use crate::ApiHandle;
@@ -19,7 +20,7 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, head: Part
     };
     let format = Format::negotiate(head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or(""));
     match federate::run(node.query(), workspaces, selectors, format, client(&head)).await {
-        Ok(body) => ([(CONTENT_TYPE, format.content_type())], body).into_response(),
+        Ok((body, warnings)) => marked(([(CONTENT_TYPE, format.content_type())], body).into_response(), &warnings),
         Err(error) => failure(error),
     }
 }

@@ -1,5 +1,6 @@
 //! `series`, `labels`, `label/{name}/values` and `status/buildinfo`.
 
+use super::gaps::marked;
 use super::query_api::read_error;
 use crate::ApiHandle;
 use crate::http::error::ApiError;
@@ -10,6 +11,7 @@ use axum::response::Response;
 use model::Labels;
 use query::CancelOnDrop;
 use query::federation::{Federation, Member, WORKSPACE_LABEL};
+use query::gaps::Gaps;
 use std::collections::BTreeSet;
 use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
 use tokio::time::Instant;
@@ -30,8 +32,9 @@ pub async fn series(node: &ApiHandle, workspaces: &Federation, params: &Params) 
         }
     }
     let (shown, mut warnings) = cut(found.iter().collect(), limit);
-    warnings.extend(restoring(workspaces, params));
-    Ok(respond::json(series_body(shown, Annotations { warnings: &warnings, infos: &[] })))
+    let gaps = gaps(workspaces, params);
+    warnings.extend_from_slice(&gaps);
+    Ok(marked(respond::json(series_body(shown, Annotations { warnings: &warnings, infos: &[] })), &gaps))
 }
 
 /// Label names.
@@ -45,7 +48,7 @@ pub async fn labels(node: &ApiHandle, workspaces: &Federation, params: &Params) 
     if workspaces.only().is_none() && !names.is_empty() {
         names.insert(WORKSPACE_LABEL.to_owned());
     }
-    Ok(texts(&names, limit, restoring(workspaces, params)))
+    Ok(texts(&names, limit, &gaps(workspaces, params)))
 }
 
 /// Values of one label; `U__` names are unescaped.
@@ -63,13 +66,9 @@ pub async fn label_values(node: &ApiHandle, workspaces: &Federation, name: &str,
         let found = read(node, workspaces, params, ReadKind::Series, Some(1)).await?;
         let has_any = |parts: &[Found]| parts.iter().any(|part| matches!(part, Found::Series(series) if !series.is_empty()));
         let ids = found.iter().filter(|(_, parts)| has_any(parts)).map(|(member, _)| member.id().to_owned()).collect();
-        return Ok(texts(&ids, limit, restoring(workspaces, params)));
+        return Ok(texts(&ids, limit, &gaps(workspaces, params)));
     }
-    Ok(texts(
-        &texts_of(read(node, workspaces, params, ReadKind::LabelValues { label }, limit).await?),
-        limit,
-        restoring(workspaces, params),
-    ))
+    Ok(texts(&texts_of(read(node, workspaces, params, ReadKind::LabelValues { label }, limit).await?), limit, &gaps(workspaces, params)))
 }
 
 /// What was found in each workspace.
@@ -80,16 +79,15 @@ fn texts_of(found: Parts<'_>) -> BTreeSet<String> {
     found.into_iter().flat_map(|(_, parts)| parts).flat_map(texts).collect()
 }
 
-/// The warning for a time range that a restore has not completed.
-fn restoring(workspaces: &Federation, params: &Params) -> Option<String> {
-    let (start_ms, end_ms) = params.interval().ok()?;
-    query::restoring::within(workspaces, start_ms, end_ms).map(|restoring| restoring.to_string())
+/// The warnings for gaps in the requested time range.
+fn gaps(workspaces: &Federation, params: &Params) -> Vec<String> {
+    Gaps::find(workspaces, params.interval().ok()).warnings()
 }
 
-fn texts(found: &BTreeSet<String>, limit: Option<usize>, warning: Option<String>) -> Response {
+fn texts(found: &BTreeSet<String>, limit: Option<usize>, gaps: &[String]) -> Response {
     let (shown, mut warnings) = cut(found.iter().map(String::as_str).collect(), limit);
-    warnings.extend(warning);
-    respond::json(strings_body(shown, Annotations { warnings: &warnings, infos: &[] }))
+    warnings.extend_from_slice(gaps);
+    marked(respond::json(strings_body(shown, Annotations { warnings: &warnings, infos: &[] })), gaps)
 }
 
 async fn read<'w>(

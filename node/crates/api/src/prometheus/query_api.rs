@@ -109,6 +109,7 @@ async fn answer(
     if let Some(warning) = options.stats.deprecation() {
         write::warn(&mut answer.result.warnings, warning);
     }
+    answer.gaps.iter().rev().for_each(|warning| write::warn(&mut answer.result.warnings, warning.clone()));
     let mut extras = write::Extras::new();
     if options.stats.is_wanted() {
         let steps_of = (options.stats == StatsLevel::All && features.per_step_stats).then_some(&query);
@@ -123,7 +124,7 @@ async fn answer(
     if is_partial {
         response.headers_mut().insert("x-partial-response", HeaderValue::from_static("true"));
     }
-    Ok(response)
+    Ok(super::gaps::marked(response, &answer.gaps))
 }
 
 /// The parameter `query`, not longer than a query may be.
@@ -153,7 +154,7 @@ pub(super) async fn matcher_sets(node: &ApiHandle, selectors: &[&str]) -> Result
 pub(super) fn api_error(error: QueryError) -> ApiError {
     let error_type = match &error {
         QueryError::Parse(_) | QueryError::Plan(_) => return ApiError::invalid_parameter("query", error),
-        QueryError::Restoring(_) => ErrorType::Unavailable,
+        QueryError::Incomplete(_) => ErrorType::Unavailable,
         QueryError::TooLong { .. } => ErrorType::BadData,
         QueryError::Eval(EvalError::TimedOut) | QueryError::QueueTimeout | QueryError::Read(ReadError::Cancelled) => ErrorType::Timeout,
         QueryError::Eval(EvalError::Cancelled) | QueryError::QueueCancelled => ErrorType::Canceled,

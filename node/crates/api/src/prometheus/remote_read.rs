@@ -1,5 +1,6 @@
 //! `read`: Prometheus remote read.
 
+use super::gaps::marked;
 use super::query_api::api_error;
 use crate::ApiHandle;
 use crate::http::asker::Asker;
@@ -29,10 +30,12 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, request: R
         Err(error) => return error.into_response(),
     };
     match remote_read::run(node.query(), workspaces, body, client(&head)).await {
-        Ok(remote_read::Response::Samples(body)) => {
-            ([(CONTENT_TYPE, "application/x-protobuf"), (CONTENT_ENCODING, "snappy")], body).into_response()
+        Ok((remote_read::Response::Samples(body), warnings)) => {
+            marked(([(CONTENT_TYPE, "application/x-protobuf"), (CONTENT_ENCODING, "snappy")], body).into_response(), &warnings)
         }
-        Ok(remote_read::Response::Chunks(frames)) => ([(CONTENT_TYPE, exchange::frame::CONTENT_TYPE)], streamed(frames)).into_response(),
+        Ok((remote_read::Response::Chunks(frames), warnings)) => {
+            marked(([(CONTENT_TYPE, exchange::frame::CONTENT_TYPE)], streamed(frames)).into_response(), &warnings)
+        }
         Err(error) => failure(error),
     }
 }

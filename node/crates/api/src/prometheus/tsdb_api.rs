@@ -1,5 +1,6 @@
 //! `status/tsdb`: what the series in memory consist of, over all shards of a workspace.
 
+use super::gaps::marked;
 use super::query_api::read_error;
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
@@ -9,6 +10,7 @@ use crate::http::respond;
 use axum::response::Response;
 use meta::state::WorkspaceRecord;
 use query::CancelOnDrop;
+use query::gaps::Gaps;
 use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
 use storage::read::scatter::{scatter, shards_in_range};
 use tokio::time::Instant;
@@ -35,7 +37,8 @@ pub async fn status(node: &ApiHandle, workspace: &WorkspaceRecord, params: &Para
         Cardinality::merge(told, limit)
     });
     let merged = merged.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
-    Ok(respond::json(body(&merged)))
+    let warnings = Gaps::of([workspace], [(i64::MIN, i64::MAX)]).warnings();
+    Ok(marked(respond::json(body(&merged, &warnings)), &warnings))
 }
 
 fn limit(params: &Params) -> Result<usize, ApiError> {
@@ -50,7 +53,7 @@ fn limit(params: &Params) -> Result<usize, ApiError> {
     }
 }
 
-fn body(of: &Cardinality) -> Vec<u8> {
+fn body(of: &Cardinality, warnings: &[String]) -> Vec<u8> {
     // Without samples Prometheus's head has the bounds of nothing.
     let (min_time, max_time) = of.times_ms.unwrap_or((i64::MAX, i64::MIN));
     let mut success = Success::begin();
@@ -74,7 +77,7 @@ fn body(of: &Cardinality) -> Vec<u8> {
         });
     }
     success.out.push(b'}');
-    success.finish(Annotations::default())
+    success.finish(Annotations { warnings, infos: &[] })
 }
 
 #[cfg(test)]
@@ -110,8 +113,8 @@ mod tests {
             r#""seriesCountByMetricName":[{"name":"up","value":2}],"labelValueCountByLabelName":[{"name":"job","value":2}],"#,
             r#""memoryInBytesByLabelName":[{"name":"job","value":12}],"seriesCountByLabelValuePair":[{"name":"job=\"","value":1}]}}"#,
         );
-        assert_eq!(String::from_utf8(body(&of)).unwrap(), expected);
-        let empty = String::from_utf8(body(&Cardinality::default())).unwrap();
+        assert_eq!(String::from_utf8(body(&of, &[])).unwrap(), expected);
+        let empty = String::from_utf8(body(&Cardinality::default(), &[])).unwrap();
         assert!(
             empty.contains(r#""minTime":9223372036854775807,"maxTime":-9223372036854775808},"seriesCountByMetricName":[],"#),
             "{empty}"

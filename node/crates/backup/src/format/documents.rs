@@ -4,6 +4,7 @@ use super::envelope::{Keys, compress, decompress};
 use crate::error::{BackupError, Result};
 use alerting::alertmanager::silence::Silence;
 use meta::backup::LeftOut;
+use meta::gap::Gap;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use serde::de::DeserializeOwned;
@@ -49,6 +50,9 @@ pub struct WorkspaceEntry {
     pub settings: String,
     /// One listing for each shard.
     pub listings: Vec<String>,
+    /// The time ranges in which it lacked samples. A restore takes them from the settings, which older backups have too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
 }
 
 /// Encrypted with the backup's key.

@@ -1,27 +1,32 @@
 //! The objects that a restore reads, in their order.
 
-use super::Restoration;
+use super::{Restoration, retention};
 use crate::archive::workspace_keys;
 use crate::error::Result;
 use crate::format::documents::{Listing, Settings, hull};
 use crate::format::envelope::Keys;
 use meta::backup::Cursor;
+use meta::gap::{Gap, GapCause};
 use model::Timestamp;
 
 /// The rank of exemplars and metadata. They come after all days, because an exemplar needs its series.
 const EXTRAS_RANK: u32 = 1 << 17;
 
-type Range = (Timestamp, Timestamp);
+/// A first and a last timestamp.
+pub(super) type Range = (Timestamp, Timestamp);
 
 /// A workspace to restore.
 pub(super) struct Target {
     /// Its ID in this cluster.
     pub(super) id: String,
+    /// Its settings, with the retention and the gaps that it gets.
     pub(super) settings: Settings,
     /// The keys of its objects.
     pub(super) keys: Keys,
     /// The time range of all its samples.
     pub(super) range: Option<Range>,
+    /// The gap that a skipped listing leaves.
+    pub(super) damage: Option<Gap>,
 }
 
 /// A day object, or an object with exemplars and metadata.
@@ -45,20 +50,35 @@ impl Item {
 }
 
 impl Restoration<'_> {
-    pub(super) async fn plan(&mut self) -> Result<(Vec<Target>, Vec<Item>)> {
+    pub(super) async fn plan(&mut self, now_ms: Timestamp) -> Result<(Vec<Target>, Vec<Item>)> {
         let (archive, parameters) = (self.archive, self.parameters);
         let (mut targets, mut items) = (Vec::new(), Vec::new());
         for entry in &archive.manifest.workspaces {
             if parameters.workspace.as_ref().is_some_and(|only| *only != entry.id) {
                 continue;
             }
-            let Some(settings) = self.tolerate(archive.settings(entry).await)? else { continue };
+            let Some(mut settings) = self.tolerate(archive.settings(entry).await)? else {
+                self.mark_built_in(&entry.id).await?;
+                continue;
+            };
+            let keys = workspace_keys(&self.attempt.node, &settings.record).await;
+            let Some(keys) = self.unless_locked(&entry.id, keys).await? else { continue };
+            let (record, mut damage) = (&mut settings.record, None);
             for name in &entry.listings {
-                let Some(listing) = self.tolerate(archive.store.document::<Listing>(&Keys::default(), name).await)? else { continue };
-                items.extend(items_of(listing, targets.len(), parameters.range));
+                match self.tolerate(archive.store.document::<Listing>(&Keys::default(), name).await)? {
+                    Some(listing) => items.extend(items_of(listing, targets.len(), parameters.range)),
+                    None => damage = Some(Gap::new(self.whole_range(record), GapCause::DamagedBackup)),
+                }
+            }
+            retention::lengthen(record, parameters.retention_ms.unwrap_or(0));
+            let retained_ms = now_ms.saturating_sub(record.limits.retention_ms);
+            let gaps = crate::gaps::of(record).into_iter().filter_map(|gap| gap.within(parameters.range));
+            record.service.gaps = gaps.filter(|gap| gap.last_ms >= retained_ms).collect();
+            if !record.service.gaps.is_empty() {
+                self.ensure_can_record()?;
             }
             let id = parameters.rename.as_ref().map_or(&entry.id, |(id, _)| id).clone();
-            targets.push(Target { id, keys: workspace_keys(&self.attempt.node, &settings.record).await?, settings, range: None });
+            targets.push(Target { id, keys, settings, range: None, damage });
         }
         items.sort_by(|a, b| (a.rank, &a.object).cmp(&(b.rank, &b.object)));
         for item in items.iter_mut().rev() {

@@ -1,12 +1,16 @@
 //! Chooses the backup of a restore, and checks that the restore overwrites nothing.
 
+use super::choice::{self, Destination, fits};
+use super::plan::Range;
 use crate::Manifest;
-use crate::archive::{self, Archive, Listed};
+use crate::archive::{self, Archive};
 use crate::error::{BackupError, Result};
 use crate::store::Store;
 use cluster::meta_client::newest;
 use meta::MetaState;
-use meta::backup::Restore;
+use meta::backup::{Job, JobState, Restore, Task};
+use meta::retention::DAY_MS;
+use meta::state::WorkspaceRecord;
 use model::WorkspaceId;
 use std::sync::Arc;
 use storage::StorageHandle;
@@ -26,46 +30,41 @@ pub struct Request {
 /// Returns the parameters of the job.
 ///
 /// # Errors
-/// There is no such backup, its key is not here, or the restore would overwrite something.
+/// There is no such backup or several clusters have one, its key is not here, or the restore would overwrite something.
 pub async fn resolve(node: &StorageHandle, store: &Store, Request { mut restore, backup }: Request) -> Result<Restore> {
+    let meta = Box::pin(newest(node)).await.map_err(BackupError::unavailable)?;
+    let default = meta.workspaces.get(WorkspaceId::DEFAULT).filter(|_| meta.workspaces.contains_key(WorkspaceId::SYSTEM));
+    let default = default.ok_or_else(|| BackupError::unavailable("the cluster is still bootstrapping"))?;
     restore.backup = match backup {
         Some(id) => id,
-        None => newest_fitting(archive::list(store).await?, restore.workspace.as_deref(), &node.cluster_id())?,
+        None => {
+            let destination = Destination { cluster: &node.cluster_id(), created_ms: default.created_ms };
+            choice::newest(&archive::list(store).await?, restore.workspace.as_deref(), destination)?
+        }
     };
     let manifest = Archive::open(node, store, &restore.backup).await?.manifest;
-    let meta = Box::pin(newest(node)).await.map_err(BackupError::unavailable)?;
     match &restore.workspace {
-        Some(id) if !fits(&manifest, Some(id)) => Err(BackupError::NotFound { what: format!("workspace {id} in backup {}", manifest.id) }),
-        Some(id) if restore.rename.is_none() && meta.workspaces.contains_key(id) => {
+        Some(id) if !fits(&manifest, Some(id)) => {
+            let alternative = choice::alternative(&archive::list(store).await?, &manifest.cluster, id);
+            Err(BackupError::NotFound { what: format!("workspace {id} in backup {}; {alternative}", manifest.id) })
+        }
+        Some(id) if restore.rename.is_none() && meta.workspaces.get(id).is_some_and(|existing| !existing.awaits_restore()) => {
             Err(BackupError::refused(format_args!("workspace {id} exists; restore it beside that one with --as ALIAS")))
         }
         Some(_) => Ok(restore),
         None if !fits(&manifest, None) => {
             Err(BackupError::refused(format_args!("backup {} holds only one workspace; name it with --workspace", manifest.id)))
         }
-        None => ensure_empty(node, &meta, &manifest).await.map(|()| restore),
+        None => ensure_empty(node, &meta, default, &manifest).await.map(|()| restore),
     }
 }
 
-fn fits(manifest: &Manifest, workspace: Option<&str>) -> bool {
-    workspace.map_or(manifest.identities.is_some(), |id| manifest.workspaces.iter().any(|entry| entry.id == id))
-}
-
-fn newest_fitting(mut listed: Vec<Listed>, workspace: Option<&str>, own_cluster: &str) -> Result<String> {
-    // A damaged manifest is not passed over: restoring an older backup is the operator's decision.
-    listed.retain(|one| one.manifest.as_ref().map_or(true, |manifest| fits(manifest, workspace)));
-    // An empty cluster wants the backup of its predecessor, even if it has made one of itself. A single workspace is most likely its own.
-    let is_preferred = |one: &&Listed| (one.cluster == own_cluster) == workspace.is_some();
-    let what = workspace.map_or_else(|| "backup of a whole cluster".to_owned(), |id| format!("backup of workspace {id}"));
-    listed.iter().rfind(is_preferred).or(listed.last()).map(|one| one.id.clone()).ok_or(BackupError::NotFound { what })
-}
-
-/// Senders may already write to `default`, so only samples from before the backup count.
-async fn ensure_empty(node: &StorageHandle, meta: &MetaState, manifest: &Manifest) -> Result<()> {
+/// Samples that senders may have written to `default` since the backup do not count.
+async fn ensure_empty(node: &StorageHandle, meta: &MetaState, default: &WorkspaceRecord, manifest: &Manifest) -> Result<()> {
     let refuse =
         |what: &str| Err(BackupError::refused(format_args!("the cluster is not empty: {what}; use --workspace to restore one workspace")));
     for workspace in meta.workspaces.values() {
-        if !matches!(workspace.id.as_str(), WorkspaceId::DEFAULT | WorkspaceId::SYSTEM) {
+        if !workspace.is_built_in() {
             return refuse(&format!("it has the workspace {}", workspace.id));
         }
         if rules::builtin::has_user_rules(workspace) || workspace.service.alert_manager.is_some() {
@@ -76,12 +75,25 @@ async fn ensure_empty(node: &StorageHandle, meta: &MetaState, manifest: &Manifes
     if directory.users.len() + directory.groups.len() + directory.roles.len() + directory.policies.len() > 0 {
         return refuse("it has users, groups, roles or policies");
     }
-    let default = meta.workspaces.get(WorkspaceId::DEFAULT).filter(|_| meta.workspaces.contains_key(WorkspaceId::SYSTEM));
-    let default = default.ok_or_else(|| BackupError::unavailable("the cluster is still bootstrapping"))?;
-    let spec = ReadSpec { limit: Some(1), ..ReadSpec::new(ReadKind::Series, 0, manifest.started_ms) };
-    let found = Box::pin(scatter(node, default, spec, Instant::now() + node.config().query.timeout, &Arc::default())).await;
-    if found.map_err(BackupError::unavailable)?.iter().any(|found| matches!(found, Found::Series(series) if !series.is_empty())) {
+    let has_filled = |job: &Job| {
+        matches!(job.task, Task::Restore(_)) && job.state == JobState::Succeeded && job.workspaces.contains(WorkspaceId::DEFAULT)
+    };
+    let last_ms = if manifest.cluster == node.cluster_id() || meta.backup.jobs.iter().any(has_filled) {
+        manifest.started_ms
+    } else {
+        // A sender delivers what it has buffered, as far back as the windows allow. The index of series knows only whole days.
+        let window_ms = default.limits.late_window_ms.max(default.limits.out_of_order_window_ms);
+        (manifest.started_ms.saturating_sub(window_ms) / DAY_MS * DAY_MS).saturating_sub(1)
+    };
+    if last_ms >= 0 && has_series(node, default, (0, last_ms)).await? {
         return refuse("workspace default has samples from before the backup");
     }
     Ok(())
+}
+
+/// Whether a workspace has samples on the days of a time range.
+pub(super) async fn has_series(node: &StorageHandle, workspace: &WorkspaceRecord, (first_ms, last_ms): Range) -> Result<bool> {
+    let spec = ReadSpec { limit: Some(1), ..ReadSpec::new(ReadKind::Series, first_ms, last_ms) };
+    let found = Box::pin(scatter(node, workspace, spec, Instant::now() + node.config().query.timeout, &Arc::default())).await;
+    Ok(found.map_err(BackupError::unavailable)?.iter().any(|found| matches!(found, Found::Series(series) if !series.is_empty())))
 }

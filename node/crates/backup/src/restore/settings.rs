@@ -7,12 +7,14 @@ use crate::format::documents::Identities;
 use crate::silences;
 use auth::Directory;
 use cluster::meta_client::propose;
-use meta::MetaCommand;
+use control::keys::change::{KeyChangeError, rewrap};
+use control::scaler;
 use meta::audit::{Batch, Entry, PAGE_MAX};
 use meta::backup::BackupCommand;
 use meta::command::{AuditCommand, encode};
 use meta::keys::KeyHistory;
-use meta::state::WorkspaceRecord;
+use meta::state::{ScaleReason, WorkspaceRecord};
+use meta::{MetaCommand, MetaResponse};
 use rand::RngExt;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -21,12 +23,17 @@ use std::collections::BTreeMap;
 const PIECE_BYTES: usize = 512 << 10;
 
 impl Restoration<'_> {
+    /// Prepares what earlier attempts have not.
     pub(super) async fn prepare(&mut self, targets: &[Target]) -> Result<()> {
+        let mut prepared = Vec::new();
         for target in targets {
-            self.workspace(target).await?;
+            if self.position(&target.id).is_none() {
+                let created = self.workspace(target).await;
+                prepared.extend(self.unless_locked(&target.id, created).await?.map(|()| target));
+            }
         }
-        let archive = self.archive;
-        if let Some(name) = archive.manifest.identities.as_ref().filter(|_| self.parameters.workspace.is_none())
+        let (archive, is_first) = (self.archive, self.attempt.job.progress.cursor.is_none());
+        if let Some(name) = archive.manifest.identities.as_ref().filter(|_| is_first && self.parameters.workspace.is_none())
             && let Some(Identities { directory, audit }) = self.tolerate(archive.store.document(&archive.keys, name).await)?
         {
             for piece in pieces(directory) {
@@ -34,8 +41,11 @@ impl Restoration<'_> {
             }
             self.audit_log(&audit).await?;
         }
-        for target in targets {
+        for target in prepared {
+            // A workspace that was deleted meanwhile stays deleted.
+            let Some(workspace) = self.attempt.node.meta().workspace(&target.id) else { continue };
             silences::write(&self.attempt.node, &target.id, target.settings.silences.clone()).await?;
+            self.scale(&workspace.record, &target.settings.record).await?;
         }
         Ok(())
     }
@@ -52,16 +62,56 @@ impl Restoration<'_> {
         if self.parameters.rename.is_some() || record.wrapped_key.is_none() {
             (record.wrapped_key, record.keys) = (self.new_key(&record).await?, KeyHistory::default());
         }
-        let has_user_rules = rules::builtin::has_user_rules(&record);
+        self.rewrap(&record).await?;
+        self.remove_built_in_alerts(&target.id).await?;
+        let is_paused = record.service.rules.keys().any(|namespace| rules::builtin::is_pausable(&target.id, namespace));
         let service = &mut record.service;
         let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
-        (service.missing_range, service.are_rules_paused) = (target.range, has_user_rules);
+        (service.missing_range, service.are_rules_paused) = (target.range, is_paused);
         let shards = record.current_shards().len() as u32;
         self.attempt.change(BackupCommand::PutWorkspace { record, shards }).await?;
         let mut definitions: Vec<_> = rules.into_iter().map(|(name, definition)| (Some(name), definition)).collect();
         definitions.extend(alert_manager.map(|definition| (None, definition)));
         for (namespace, definition) in definitions {
             self.attempt.change(BackupCommand::PutDefinition { workspace: target.id.clone(), namespace, definition }).await?;
+        }
+        match target.damage {
+            Some(gap) => self.add_gap(&target.id, gap).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Wraps the data keys of `default` or `system` with the external key that the workspace had, unless it has been given one here.
+    /// These workspaces exist already, and keep their data keys because they may hold samples.
+    async fn rewrap(&self, record: &WorkspaceRecord) -> Result<()> {
+        let node = &self.attempt.node;
+        let lacks_one = node.meta().workspace(&record.id).is_some_and(|existing| existing.record.service.kms_key_arn.is_none());
+        let Some(arn) = record.service.kms_key_arn.clone().filter(|_| record.is_built_in() && lacks_one) else { return Ok(()) };
+        match Box::pin(rewrap(node, &record.id, Some(arn))).await {
+            Ok(_) => Ok(()),
+            Err(KeyChangeError::Provider(error)) => {
+                Err(BackupError::Key { owner: format!("workspace {}", record.id), cause: error.to_string() })
+            }
+            Err(error) => Err(BackupError::unavailable(error)),
+        }
+    }
+
+    /// A workspace that is restored late keeps its definitions. This lets the backup's version of the built-in alerts replace a default one.
+    async fn remove_built_in_alerts(&self, id: &str) -> Result<()> {
+        let existing = self.attempt.node.meta().workspace(id).filter(|existing| existing.record.awaits_restore());
+        let Some(command) = existing.and_then(|existing| rules::builtin::removal(&existing.record)) else { return Ok(()) };
+        let command = MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms: self.attempt.job.updated_ms };
+        Box::pin(propose(&self.attempt.node, command)).await.map(drop).map_err(BackupError::unavailable)
+    }
+
+    /// Begins to reshard `default` or `system` if it had more shards. Other workspaces are created with their number of shards.
+    async fn scale(&self, existing: &WorkspaceRecord, stored: &WorkspaceRecord) -> Result<()> {
+        let shards = stored.current_shards().len();
+        if existing.is_built_in() && existing.pending.is_none() && existing.current_shards().len() < shards {
+            let begun = Box::pin(scaler::begin(&self.attempt.node, &existing.id, shards as u32, ScaleReason::Asked)).await;
+            if let MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } = begun.map_err(BackupError::unavailable)? {
+                tracing::warn!(workspace = existing.id, shards, reason, "the restored workspace keeps fewer shards than it had");
+            }
         }
         Ok(())
     }

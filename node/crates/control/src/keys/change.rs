@@ -9,6 +9,7 @@ use model::ShardId;
 use model::seal::DataKey;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::StorageHandle;
 use storage::keys::external::ProviderError;
 use storage::keys::random_key;
 use storage::keys::wrap::wrap_older;
@@ -60,14 +61,14 @@ pub async fn rotate(node: &ControlHandle, id: &str) -> Result<WorkspaceRecord, K
 ///
 /// # Errors
 /// See [`KeyChangeError`].
-pub async fn rewrap(node: &ControlHandle, id: &str, arn: Option<String>) -> Result<WorkspaceRecord, KeyChangeError> {
+pub async fn rewrap(node: &StorageHandle, id: &str, arn: Option<String>) -> Result<WorkspaceRecord, KeyChangeError> {
     let record = known(node, id).await?;
     let keys = node.keys().open_keys(&record).await?;
     replace(node, &record, &keys, (arn, record.key_made_ms())).await
 }
 
 /// The workspace as it is by now: another node may have changed its key, or made it, a moment ago.
-async fn known(node: &ControlHandle, id: &str) -> Result<WorkspaceRecord, KeyChangeError> {
+async fn known(node: &StorageHandle, id: &str) -> Result<WorkspaceRecord, KeyChangeError> {
     let meta = newest(node).await?;
     if meta.level < LEVEL_KEYS {
         return Err(KeyChangeError::Level);
@@ -77,7 +78,7 @@ async fn known(node: &ControlHandle, id: &str) -> Result<WorkspaceRecord, KeyCha
 }
 
 async fn replace(
-    node: &ControlHandle,
+    node: &StorageHandle,
     record: &WorkspaceRecord,
     keys: &[DataKey],
     (kms_key_arn, made_ms): (Option<String>, i64),

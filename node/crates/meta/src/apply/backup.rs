@@ -2,15 +2,11 @@
 
 use crate::backup::{BackupCommand, DAMAGED_MAX, JOBS_MAX, Job, JobState, Progress, Task};
 use crate::command::MetaResponse;
-use crate::service::{DOCUMENT_BYTES_MAX, Definition, ServiceRecord};
-use crate::state::{MetaState, WorkspaceRecord};
-use crate::usage::Taken;
-use auth::Directory;
-use model::WorkspaceId;
+use crate::state::MetaState;
 use std::collections::BTreeSet;
 
 /// The error is the reason for a conflict.
-type Applied = Result<(), String>;
+pub(super) type Applied = Result<(), String>;
 
 impl MetaState {
     pub(super) fn change_backup(&mut self, id: String, command: BackupCommand, now_ms: i64) -> MetaResponse {
@@ -85,7 +81,7 @@ impl MetaState {
         (job.state, job.updated_ms) = (JobState::Cancelled, now_ms);
         job.shards.clear();
         let workspaces = job.workspaces.clone();
-        self.clear_missing(&workspaces);
+        self.abandon_missing(&workspaces);
         Ok(())
     }
 
@@ -130,6 +126,7 @@ impl MetaState {
             BackupCommand::PutDefinition { workspace, namespace, definition } => {
                 self.restore_definition(&workspace, namespace, definition)?
             }
+            BackupCommand::AddGap { workspace, gap } => self.restore_gap(&workspace, gap),
             BackupCommand::PutIdentities { directory } => self.restore_identities(*directory),
             BackupCommand::Finish { error } => self.finish_job(job, error),
             BackupCommand::Start { .. } | BackupCommand::Cancel | BackupCommand::Resume { .. } => {}
@@ -159,61 +156,6 @@ impl MetaState {
     fn clear_missing(&mut self, ids: &BTreeSet<String>) {
         self.workspaces.values_mut().filter(|workspace| ids.contains(&workspace.id)).for_each(|one| one.service.missing_range = None);
     }
-
-    fn restore_workspace(&mut self, job: &mut Job, record: WorkspaceRecord, shards: u32) -> Applied {
-        let Task::Restore(restore) = &job.task else { return Err("the job is not a restore".to_owned()) };
-        let id = record.id.clone();
-        if job.workspaces.contains(&id) {
-            return Ok(());
-        }
-        if let Some(existing) = self.workspaces.get_mut(&id) {
-            if restore.workspace.is_some() || !matches!(id.as_str(), WorkspaceId::DEFAULT | WorkspaceId::SYSTEM) {
-                return Err(format!("workspace {id} exists"));
-            }
-            let WorkspaceRecord { alias, mut limits, tags, service, quotas, .. } = record;
-            limits.version = existing.limits.version + 1;
-            existing.service = ServiceRecord { kms_key_arn: existing.service.kms_key_arn.take(), ..service };
-            (existing.alias, existing.limits, existing.tags, existing.quotas) = (alias, limits, tags, quotas);
-        } else {
-            let record = WorkspaceRecord { pending: None, decided_rev: 1, retired: Taken::default(), control_group: None, ..record };
-            let mut created = self.create_workspace(record.clone(), shards.max(restore.shards), None);
-            if matches!(created, MetaResponse::Full { .. }) {
-                created = self.create_workspace(record, restore.shards, None);
-            }
-            if let MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } = created {
-                return Err(format!("cannot create workspace {id}: {reason}"));
-            }
-        }
-        job.workspaces.insert(id);
-        Ok(())
-    }
-
-    fn restore_definition(&mut self, id: &str, namespace: Option<String>, definition: Definition) -> Applied {
-        let used: usize = self.workspaces.values().map(|workspace| workspace.service.document_bytes()).sum();
-        let Some(WorkspaceRecord { service, .. }) = self.workspaces.get_mut(id) else { return Ok(()) };
-        if namespace.as_ref().map_or(service.alert_manager.is_some(), |name| service.rules.contains_key(name)) {
-            return Ok(());
-        }
-        if used + definition.data.len() > DOCUMENT_BYTES_MAX {
-            return Err(format!("the definitions of workspace {id} exceed the cluster's limit of {DOCUMENT_BYTES_MAX} bytes"));
-        }
-        match namespace {
-            Some(name) => drop(service.rules.insert(name, definition)),
-            None => service.alert_manager = Some(definition),
-        }
-        Ok(())
-    }
-
-    fn restore_identities(&mut self, directory: Directory) {
-        // The cluster keeps its own session keys, which sessions may already use.
-        let Directory { users, groups, roles, policies, keys, tokens, session_keys: _ } = directory;
-        self.directory.users.extend(users);
-        self.directory.groups.extend(groups);
-        self.directory.roles.extend(roles);
-        self.directory.policies.extend(policies);
-        self.directory.keys.extend(keys);
-        self.directory.tokens.extend(tokens);
-    }
 }
 
 #[cfg(test)]
@@ -222,6 +164,7 @@ mod tests {
     use crate::MetaCommand;
     use crate::backup::{Cursor, Restore};
     use crate::command::{decode, encode};
+    use crate::state::WorkspaceRecord;
     use crate::testing::{founded, workspace};
 
     fn apply(state: &mut MetaState, job: &str, command: BackupCommand) -> bool {

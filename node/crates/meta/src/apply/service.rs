@@ -63,6 +63,7 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
     match command {
         ServiceCommand::SetAlias { alias } => workspace.alias = alias,
         ServiceCommand::ResumeRules => workspace.service.are_rules_paused = false,
+        ServiceCommand::EndGaps { before_ms } => workspace.service.end_gaps(before_ms),
         ServiceCommand::Tag { namespace, tags } => {
             let known = tags_of(workspace, namespace)?;
             known.extend(tags);

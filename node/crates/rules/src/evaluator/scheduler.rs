@@ -89,7 +89,8 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
 
 async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<BTreeMap<GroupId, Assignment>, ComputeError> {
     let mut assignments = BTreeMap::new();
-    for (namespace, stored) in workspace.service.rules.iter().filter(|_| !workspace.service.are_rules_paused) {
+    let is_paused = |namespace: &str| workspace.service.are_rules_paused && crate::builtin::is_pausable(&workspace.id, namespace);
+    for (namespace, stored) in workspace.service.rules.iter().filter(|(namespace, _)| !is_paused(namespace)) {
         let groups = match definition::load(node, &workspace.id, namespace, stored).await? {
             Ok(loaded) => loaded.groups.clone(),
             Err(error) => {

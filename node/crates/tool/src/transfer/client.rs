@@ -66,6 +66,8 @@ pub(crate) struct Server {
     retry_for: Duration,
     /// Connection errors are retried only after a first response, so that a wrong URL fails at once.
     has_responded: Arc<AtomicBool>,
+    /// Whether a response has reported that the workspace lacks samples.
+    has_gaps: Arc<AtomicBool>,
     progress: Progress,
 }
 
@@ -93,12 +95,17 @@ impl Server {
             .read_timeout(READ_TIMEOUT)
             .build()
             .map_err(|error| TransferError::Request { url: public(&base), source: RequestError::Connection(error) })?;
-        Ok(Self { http, base, retry_for, has_responded: Arc::default(), progress: progress.clone() })
+        Ok(Self { http, base, retry_for, has_responded: Arc::default(), has_gaps: Arc::default(), progress: progress.clone() })
     }
 
     /// Returns a client of the same server that does not retry.
     pub(crate) fn without_retries(&self) -> Self {
         Self { retry_for: Duration::ZERO, ..self.clone() }
+    }
+
+    /// Returns whether a response has reported that the workspace lacks samples. The first report was printed as a warning.
+    pub(crate) fn has_gaps(&self) -> bool {
+        self.has_gaps.load(Ordering::Relaxed)
     }
 
     /// Returns the URL of `path` without credentials.
@@ -151,6 +158,11 @@ impl Server {
         self.has_responded.store(true, Ordering::Relaxed);
         let status = response.status();
         if status.is_success() {
+            if let Some(gap) = response.headers().get("x-missing-data").and_then(|value| value.to_str().ok())
+                && !self.has_gaps.swap(true, Ordering::Relaxed)
+            {
+                self.progress.warn(format_args!("{gap}"));
+            }
             return Ok(response);
         }
         let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);

@@ -167,6 +167,7 @@ pub(super) fn workspace(workspace: &WorkspaceRecord) -> Value {
         "keys": workspace.key_count(),
         "keyMadeMs": Some(workspace.key_made_ms()).filter(|_| workspace.wrapped_key.is_some()),
         "kmsKeyArn": workspace.service.kms_key_arn,
+        "gaps": crate::admin::restore_api::shown(&workspace.id, workspace.service.all_gaps()),
         "decideByMs": workspace.pending.as_ref().map(|pending| pending.decide_by_ms),
     })
 }

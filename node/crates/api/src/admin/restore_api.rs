@@ -1,0 +1,82 @@
+//! The options of a restore, and the gaps that restores leave.
+
+use super::limits_api::ensure_level;
+use crate::ApiHandle;
+use crate::amp::input;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::params::Params;
+use backup::BackupError;
+use cluster::meta_client::{newest, propose};
+use cluster::propagation;
+use meta::backup::{Job, Restore};
+use meta::gap::Gap;
+use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
+use meta::service::ServiceCommand;
+use meta::{LEVEL_GAPS, MetaCommand, MetaResponse, MetaState};
+use model::time::format_time;
+use serde_json::{Value, json};
+
+/// Reads the parameters of a restore. The backup's ID is left empty.
+pub(super) fn parameters(node: &ApiHandle, workspace: Option<String>, params: &Params) -> Result<Restore, ApiError> {
+    let alias = input::alias(Some(params.get("as").to_owned())).map_err(|_| ApiError::invalid_parameter("as", "the alias is too long"))?;
+    if alias.is_some() && workspace.is_none() {
+        return Err(ApiError::invalid_parameter("as", "it needs the parameter workspace"));
+    }
+    let range = (params.time_or("start", i64::MIN)?, params.time_or("end", i64::MAX)?);
+    if range.0 > range.1 {
+        return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
+    }
+    let (retention_ms, skips_expired) = (params.duration_ms("retention")?, flag(params, "skipExpired")?);
+    if retention_ms.is_some_and(|ms| ms % DAY_MS != 0 || !(1..=RETENTION_DAYS_MAX).contains(&(ms / DAY_MS))) {
+        return Err(ApiError::invalid_parameter("retention", format_args!("expected whole days from 1d to {RETENTION_DAYS_MAX}d")));
+    }
+    if retention_ms.is_some() || skips_expired {
+        ensure_level(node, LEVEL_GAPS)?;
+    }
+    let rename = alias.map(|alias| (format!("ws-{}", uuid::Uuid::new_v4()), alias));
+    let (shards, skips_damaged) = (node.config().cluster.initial_shards, flag(params, "skipDamaged")?);
+    Ok(Restore { backup: String::new(), workspace, rename, range, shards, skips_damaged, retention_ms, skips_expired })
+}
+
+pub(super) fn flag(params: &Params, name: &str) -> Result<bool, ApiError> {
+    match params.get(name) {
+        "" | "false" => Ok(false),
+        "true" => Ok(true),
+        _ => Err(ApiError::invalid_parameter(name, "expected true or false")),
+    }
+}
+
+/// Stops reporting the gaps of a workspace, and returns them.
+pub(super) async fn accept_gaps(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
+    ensure_level(node, LEVEL_GAPS)?;
+    let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
+    let not_found = || ApiError::from(BackupError::NotFound { what: format!("workspace {id}") });
+    let meta = newest(node).await.map_err(|error| unavailable(error.to_string()))?;
+    let gaps = shown(id, meta.workspaces.get(id).ok_or_else(not_found)?.service.all_gaps());
+    if meta.backup.is_restoring(id) {
+        return Err(ApiError::bad_data(format_args!("the restore of workspace {id} is unfinished; let it finish or cancel it first")));
+    }
+    let now_ms = node.time().now().map_err(|error| unavailable(error.to_string()))?;
+    let command = MetaCommand::Serve { id: id.to_owned(), command: ServiceCommand::EndGaps { before_ms: i64::MAX }, token: None, now_ms };
+    match propose(node, command).await.map_err(|error| unavailable(error.to_string()))? {
+        MetaResponse::Workspace { .. } => propagation::wait(node).await,
+        MetaResponse::NotFound { .. } => return Err(not_found()),
+        other => return Err(unavailable(format!("unexpected response {other:?}"))),
+    }
+    Ok(json!({"workspace": id, "gaps": gaps}))
+}
+
+/// Describes the gaps of a workspace.
+pub(super) fn shown(id: &str, gaps: impl IntoIterator<Item = Gap>) -> Vec<Value> {
+    let show = |gap: Gap| {
+        let (start, end) = (format_time(gap.first_ms), format_time(gap.last_ms));
+        json!({"workspace": id, "start": start, "end": end, "cause": gap.cause, "message": gap.describe(id)})
+    };
+    gaps.into_iter().map(show).collect()
+}
+
+/// Describes the gaps of the backup that a job has created or verified, or those that its restored workspaces have now.
+pub(super) fn of_job(meta: &MetaState, job: &Job) -> Vec<Value> {
+    let restored = job.workspaces.iter().filter_map(|id| Some((id, &meta.workspaces.get(id)?.service.gaps)));
+    job.progress.gaps.iter().chain(restored).flat_map(|(id, gaps)| shown(id, gaps.iter().copied())).collect()
+}

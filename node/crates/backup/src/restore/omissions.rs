@@ -1,0 +1,123 @@
+//! What a restore cannot bring back: workspaces that it leaves out, and gaps.
+
+use super::plan::{Range, Target};
+use super::request::has_series;
+use super::{Restoration, choice, retention};
+use crate::archive;
+use crate::error::{BackupError, Result};
+use meta::LEVEL_GAPS;
+use meta::backup::{BackupCommand, LeftOut};
+use meta::gap::{Gap, GapCause};
+use meta::state::WorkspaceRecord;
+use model::Timestamp;
+
+/// Workspaces that the error of an incomplete restore names. The job lists all of them.
+const NAMED_MAX: usize = 10;
+
+impl Restoration<'_> {
+    fn can_record(&self) -> bool {
+        self.attempt.node.meta().get().level >= LEVEL_GAPS
+    }
+
+    pub(super) fn ensure_can_record(&self) -> Result<()> {
+        let reason = "the backup is incomplete, and can be restored once every node is upgraded";
+        if self.can_record() { Ok(()) } else { Err(BackupError::unavailable(reason)) }
+    }
+
+    /// Turns the failure of a workspace's key into `None`, and leaves the workspace out. Other errors stay.
+    pub(super) async fn unless_locked<T>(&mut self, id: &str, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error @ BackupError::Key { .. }) if self.parameters.workspace.is_none() && self.can_record() => {
+                self.leave_out(id, format!("{error}; once the key is available, continue with `flotilla ctl backup resume`")).await?;
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    /// Leaves out the workspaces that the backup has left out.
+    pub(super) async fn leave_out_absent(&mut self) -> Result<()> {
+        let manifest = &self.archive.manifest;
+        if manifest.left_out.is_empty() || self.parameters.workspace.is_some() {
+            return Ok(());
+        }
+        self.ensure_can_record()?;
+        let listed = archive::list(&self.attempt.store).await?;
+        for LeftOut { workspace, reason } in &manifest.left_out {
+            let alternative = choice::alternative(&listed, &manifest.cluster, workspace);
+            self.leave_out(workspace, format!("the backup left it out: {reason}; {alternative}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn leave_out(&mut self, id: &str, reason: String) -> Result<()> {
+        tracing::warn!(workspace = id, reason, "the restore leaves out a workspace");
+        self.progress.left_out.retain(|known| known.workspace != id);
+        self.progress.left_out.push(LeftOut { workspace: id.to_owned(), reason });
+        self.left_out.insert(id.to_owned());
+        self.mark_built_in(id).await
+    }
+
+    /// Gives `default` or `system` a gap if the restore does not take it over. It exists all the same, and would look complete.
+    pub(super) async fn mark_built_in(&self, id: &str) -> Result<()> {
+        let is_untouched = self.parameters.workspace.is_none() && !self.attempt.job.workspaces.contains(id);
+        match self.attempt.node.meta().workspace(id).filter(|workspace| is_untouched && workspace.record.is_built_in()) {
+            Some(workspace) => self.add_gap(id, Gap::new(self.whole_range(&workspace.record), GapCause::LeftOut)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The time range in which the backup can have samples of a workspace.
+    pub(super) fn whole_range(&self, record: &WorkspaceRecord) -> Range {
+        let manifest = &self.archive.manifest;
+        (manifest.started_ms.saturating_sub(record.limits.retention_ms).max(0), manifest.finished_ms)
+    }
+
+    /// Records the requested part of a gap, if the cluster's level allows it.
+    pub(super) async fn add_gap(&self, id: &str, gap: Gap) -> Result<()> {
+        match gap.within(self.parameters.range).filter(|_| self.can_record()) {
+            Some(gap) => self.attempt.change(BackupCommand::AddGap { workspace: id.to_owned(), gap }).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Fails the restore if anything is missing that the operator has not agreed to do without.
+    pub(super) async fn ensure_complete(&self, targets: &[Target], now_ms: Timestamp) -> Result<()> {
+        let (node, mut problems) = (&self.attempt.node, Vec::new());
+        let left_out: Vec<&str> = self.left_out.iter().map(String::as_str).collect();
+        problems.extend(names(&left_out).map(|names| format!("it left out {names}")));
+        let mut with_gaps = Vec::new();
+        for (target, workspace) in targets.iter().filter_map(|target| Some((target, node.meta().workspace(&target.id)?))) {
+            let (inherited, current) = (&target.settings.record.service, &workspace.record.service);
+            if !inherited.gaps.is_empty() && !current.gaps.is_empty() {
+                with_gaps.push(target.id.as_str());
+            }
+            // Which series a retention rule matches is known only once they are read.
+            let may_be_expired = self.progress.expired_samples > 0 && !inherited.retention_rules.is_empty();
+            let is_checked = may_be_expired && !self.parameters.skips_expired && !self.left_out.contains(&target.id);
+            let retained_ms = now_ms.saturating_sub(workspace.record.limits.retention_ms);
+            if let Some(range) = target.range.filter(|(_, last_ms)| is_checked && *last_ms >= retained_ms)
+                && !has_series(node, &workspace.record, range).await?
+            {
+                let advice = retention::advice(target, self.archive.manifest.started_ms, now_ms);
+                problems.push(format!("all samples of workspace {} are past its retention rules; {advice}", target.id));
+            }
+        }
+        problems.extend(names(&with_gaps).map(|names| format!("the backup has gaps in {names}")));
+        problems.truncate(NAMED_MAX);
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(BackupError::refused(format_args!("the restore is incomplete: {}", problems.join("; "))))
+        }
+    }
+}
+
+fn names(ids: &[&str]) -> Option<String> {
+    match ids {
+        [] => None,
+        [only] => Some(format!("workspace {only}")),
+        _ if ids.len() <= NAMED_MAX => Some(format!("the workspaces {}", ids.join(", "))),
+        _ => Some(format!("the workspaces {} and {} more", ids[..NAMED_MAX].join(", "), ids.len() - NAMED_MAX)),
+    }
+}

@@ -1,0 +1,23 @@
+//! Ends the gaps of workspaces once retention has passed them.
+
+use crate::StorageHandle;
+use cluster::meta_client::propose;
+use meta::service::ServiceCommand;
+use meta::{LEVEL_GAPS, MetaCommand, MetaState};
+use model::ShardId;
+
+/// Does nothing unless this node leads the meta group. Only a time that a majority has confirmed ends a gap (`invariants.md` C5).
+pub(super) async fn end_expired(node: &StorageHandle, meta: &MetaState) {
+    let is_leader = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
+    for workspace in meta.workspaces.values().filter(|_| is_leader && meta.level >= LEVEL_GAPS) {
+        let Some(last_ms) = workspace.service.all_gaps().map(|gap| gap.last_ms).min() else { continue };
+        let Some(now_ms) = meta.confirmed_ms() else { return };
+        let before_ms = now_ms.saturating_sub(workspace.limits.retention_ms);
+        if last_ms < before_ms {
+            let command = ServiceCommand::EndGaps { before_ms };
+            if let Err(error) = propose(node, MetaCommand::Serve { id: workspace.id.clone(), command, token: None, now_ms }).await {
+                return tracing::debug!(workspace = workspace.id, %error, "cannot end an expired gap");
+            }
+        }
+    }
+}
