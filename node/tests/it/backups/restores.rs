@@ -257,8 +257,12 @@ async fn a_restore_of_only_expired_samples_fails_and_names_the_option() {
         assert!(error.contains(cause), "{error}");
         let advised = error.split("--retention ").nth(1).unwrap().split(' ').next().unwrap();
         let job = operator.job(&format!("restore {args} --retention {advised}"));
-        assert!(job["expiredSamples"] == 0 && count(&operator.contents(text(&job["workspaces"][0])).await) > 0, "{job}");
-        assert!(operator.job(&format!("restore {args} --skip-expired"))["expiredSamples"].as_u64() > Some(0));
+        let samples = count(&operator.contents(text(&job["workspaces"][0])).await);
+        assert!(job["expiredSamples"] == 0 && samples > 0, "{job}");
+        // An import judges by confirmed time, so it may still store a sample that expired seconds ago.
+        let job = operator.job(&format!("restore {args} --skip-expired"));
+        let stored = count(&operator.contents(text(&job["workspaces"][0])).await);
+        assert_eq!(job["expiredSamples"], samples - stored, "{job}");
     }
     assert!(operator.failing_restore(" --retention 90").contains("expected whole days"));
 }
