@@ -36,7 +36,10 @@ impl FatalHandler {
 impl Default for FatalHandler {
     fn default() -> Self {
         Self::new(|error| {
-            tracing::error!(%error, "stopping the process: the durability of written data is unknown");
+            match error {
+                FatalError::DeclaredLost { .. } => tracing::error!(%error, "stopping the process"),
+                _ => tracing::error!(%error, "stopping the process: the durability of written data is unknown"),
+            }
             std::process::abort();
         })
     }

@@ -77,6 +77,12 @@ pub enum FatalError {
         /// How far another node has heard that it was synced.
         heard: u64,
     },
+    /// The cluster was recovered without this store, and its groups have continued from other logs.
+    #[error("store {store} was declared lost by `flotilla ctl recover`: this node can rejoin only with an empty data directory")]
+    DeclaredLost {
+        /// This store.
+        store: StoreId,
+    },
 }
 
 /// A replica that this node does not open, because it may have forgotten what it once acknowledged. To be replaced under a new id.
@@ -291,6 +297,9 @@ pub enum HelloError {
         /// Theirs, in hexadecimal.
         theirs: String,
     },
+    /// The peer is [fenced](crate::Identity::fence).
+    #[error("store {0} was declared lost")]
+    Fenced(StoreId),
     /// The peer is not the store that was dialled.
     #[error("store differs: expected {expected}, reached {actual}")]
     Store {

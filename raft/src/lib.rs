@@ -46,7 +46,7 @@ pub use error::{
     BarrierError, FatalError, GroupError, Halt, HaltedReplica, HelloError, Leader, LossCause, LostReplica, MembershipError, OpenError,
     ProposeError, StateMachineError, TransportError, WaitError,
 };
-pub use group::{Group, GroupStatus, Proposal, Role};
+pub use group::{Group, GroupStatus, LogState, Proposal, Role};
 pub use groups::{GroupSpec, Groups};
 pub use log_store::recover;
 pub use log_store::{LogEngine, LogLoss, LogOp, MemoryEngine, RocksEngine, RocksOptions, StateTag, boots_in_use};

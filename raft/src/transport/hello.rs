@@ -2,9 +2,11 @@
 
 use crate::error::HelloError;
 use crate::metrics;
+use futures::{Stream, StreamExt};
 use model::StoreId;
 use parking_lot::RwLock;
 use proto::raft::Hello;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Oldest protocol this binary speaks.
@@ -19,6 +21,7 @@ struct Inner {
     binary_version: String,
     feature_level: u32,
     cluster: RwLock<Vec<u8>>,
+    fenced: RwLock<BTreeSet<StoreId>>,
 }
 
 /// What the certificate of a connection proves of the peer; nothing where there is none.
@@ -53,7 +56,7 @@ impl Identity {
     #[must_use]
     pub fn new(store: StoreId, incarnation: u64, binary_version: &str, feature_level: u32) -> Self {
         let binary_version = binary_version.to_owned();
-        Self(Arc::new(Inner { store, incarnation, binary_version, feature_level, cluster: RwLock::default() }))
+        Self(Arc::new(Inner { store, incarnation, binary_version, feature_level, cluster: RwLock::default(), fenced: RwLock::default() }))
     }
 
     /// This store.
@@ -79,6 +82,29 @@ impl Identity {
         }
         *current = cluster.to_vec();
         Ok(())
+    }
+
+    /// Refuses all further messages from and to these stores, on open connections too.
+    pub fn fence(&self, stores: impl IntoIterator<Item = StoreId>) {
+        self.0.fenced.write().extend(stores);
+    }
+
+    /// Whether `store` is fenced.
+    #[must_use]
+    pub fn is_fenced(&self, store: StoreId) -> bool {
+        self.0.fenced.read().contains(&store)
+    }
+
+    /// All fenced stores.
+    #[must_use]
+    pub fn fenced(&self) -> BTreeSet<StoreId> {
+        self.0.fenced.read().clone()
+    }
+
+    /// Ends a stream of messages from `store` once that store is fenced.
+    pub(super) fn until_fenced<S: Stream>(&self, store: StoreId, messages: S) -> impl Stream<Item = S::Item> + use<S> {
+        let identity = self.clone();
+        messages.take_while(move |_| std::future::ready(!identity.is_fenced(store)))
     }
 
     /// What we say first.
@@ -116,6 +142,7 @@ impl Identity {
         let actual = StoreId(theirs.store_id);
         match expected {
             Some(expected) if expected != actual => Err(HelloError::Store { expected, actual }),
+            _ if self.is_fenced(actual) => Err(HelloError::Fenced(actual)),
             _ => Ok(actual),
         }
     }
@@ -149,6 +176,17 @@ mod tests {
         assert_eq!(Proven { store: Some(StoreId(3)) }.check(StoreId(3)), Ok(()));
         let refusal = Proven { store: Some(StoreId(3)) }.check(StoreId(2)).unwrap_err();
         assert_eq!(refusal.to_string(), "the certificate is of store 3, but the peer claims to be 2");
+    }
+
+    #[tokio::test]
+    async fn c12_a_fenced_store_is_refused_on_new_and_open_connections() {
+        let (ours, lost) = (identity(1, &[7]), StoreId(2));
+        let mut open = ours.until_fenced(lost, futures::stream::iter([1, 2]));
+        assert_eq!(open.next().await, Some(1));
+        ours.fence([lost]);
+        assert_eq!(open.next().await, None);
+        assert_eq!(ours.check(&identity(2, &[7]).hello(), None), Err(HelloError::Fenced(lost)));
+        assert_eq!(ours.check(&identity(3, &[7]).hello(), None), Ok(StoreId(3)));
     }
 
     #[test]

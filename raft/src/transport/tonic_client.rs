@@ -68,6 +68,9 @@ impl TonicTransport {
 
 impl Inner {
     fn client(&self, store: StoreId, lane: Lane) -> Result<Client, TransportError> {
+        if self.identity.is_fenced(store) {
+            return Err(TransportError::Hello { store, source: HelloError::Fenced(store) });
+        }
         let address = self.addresses.read().get(&store).cloned().ok_or(TransportError::UnknownPeer(store))?;
         let mut channels = self.channels.lock();
         let key = (store, lane, address);
@@ -125,7 +128,7 @@ async fn pipe(inner: Arc<Inner>, store: StoreId, lane: Lane) -> Result<Connectio
         return Err(TransportError::Hello { store, source: HelloError::Missing });
     };
     inner.identity.check(&theirs, Some(store)).map_err(|source| TransportError::Hello { store, source })?;
-    Ok(Connection { outgoing, incoming: frames(rest.collect(), answers) })
+    Ok(Connection { outgoing, incoming: frames(rest.collect(), inner.identity.until_fenced(store, answers)) })
 }
 
 /// One question and its answer, beside the streams.

@@ -54,6 +54,7 @@ impl RaftTransport for RaftService {
             _ => None,
         };
         self.check(hello.as_ref(), proven)?;
+        let messages = self.inbox.identity().until_fenced(StoreId(hello.map_or(0, |hello| hello.store_id)), messages);
         let (outgoing, answers) = mpsc::channel(FRAMES_WAITING_MAX);
         let ours = Frame { body: Some(Body::Hello(self.inbox.identity().hello())), ..Frame::default() };
         outgoing.send(ours).await.map_err(|_| Status::internal("connection queue closed"))?;

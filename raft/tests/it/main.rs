@@ -8,5 +8,6 @@ mod group;
 mod heartbeats;
 mod hibernate;
 mod pitfalls;
+mod recover;
 mod snapshots;
 mod tonic;
