@@ -288,6 +288,7 @@ fn open<H: Host>(
     shares.publish();
     let membership = identity.membership.clone().ok_or_else(|| AppError::Setting("the node is not a member of a cluster".to_owned()))?;
     let raft_identity = raft_identity(&membership)?;
+    raft_identity.fence(cluster::fence::load(&config.node.data)?);
     let clock = host.clock();
     let key_file = config.storage.encryption_key_file.as_deref();
     let keys = NodeKeys::open(&config.node.data, key_file, StoreId(membership.store_id))?.asking(External::new(&config, &clock)?);
@@ -350,6 +351,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     let tasks = node.tasks();
     tasks.spawn("identity", watch::identity(Arc::clone(node.cluster())));
     tasks.spawn("recovery", recover::at_start(Arc::clone(node)));
+    tasks.spawn("group recovery", control::recovery::run(Arc::clone(node.control())));
     tasks.spawn("clocks", watch::clocks(Arc::clone(node.cluster())));
     tasks.spawn("meta fetch", watch::meta(Arc::clone(node.cluster())));
     tasks.spawn("meta operator", operator::run(Arc::clone(node.control())));

@@ -1,4 +1,5 @@
-//! `flotilla ctl recover`: makes a cluster of one node out of what is left when a majority is lost for good (`invariants.md` C12).
+//! `flotilla ctl recover --data`: makes a cluster of one node out of the last surviving disk (`invariants.md` C12). [`control::recovery`]
+//! recovers a cluster with several survivors.
 //!
 //! Works on a stopped node's data directory. It makes every group on it a group of its own and gives the cluster another id, so that nodes of
 //! the old one are not listened to. At the next start the node tells its meta group ([`at_start`]), which forgets the other stores.
@@ -8,16 +9,18 @@ use base::client::ClientError;
 use base::config::{Config, ConfigError, FileArgs, Flags, settings};
 use base::memory::Shares;
 use base::task;
-use cluster::identity::{Identity, IdentityError, RECOVERY_MARK, is_recovery_pending, random_hex};
+use cluster::identity::{Identity, IdentityError, RECOVERY_MARK, is_recovery_pending, random_hex, replace_json};
 use cluster::meta_client::propose;
 use cluster::view::MetaView;
-use meta::{MetaCommand, MetaResponse};
+use meta::recovery::{Loss, WorkspaceLoss, affected_workspaces};
+use meta::state::{ReplicaRole, ShardRecord};
+use meta::{MetaCommand, MetaResponse, MetaState};
 use model::clock::SystemClock;
 use model::{Clock, ShardId, StoreId, seal};
 use raft::recover::{StoppedReplica, last_entry, proposals, stand_alone};
 use raft::{LogEngine, OpenError, RocksEngine, RocksOptions, StateMachine};
 use serde::Serialize;
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +55,9 @@ pub enum RecoverError {
     /// The directory never belonged to a cluster.
     #[error("{0} holds no node of a cluster")]
     NoCluster(PathBuf),
+    /// The disk has no replica of the meta group.
+    #[error("{0} holds no replica of the meta group: start the surviving nodes and use `flotilla ctl recover --lost`")]
+    NoMetaReplica(PathBuf),
     /// The keys.
     #[error(transparent)]
     Keys(#[from] KeysError),
@@ -96,6 +102,10 @@ pub struct Recovered {
     pub groups: Vec<RecoveredGroup>,
     /// Whether every group stands alone from now on.
     pub stands_alone: bool,
+    /// The workspaces that lose data if this node continues alone.
+    pub workspaces: Vec<WorkspaceLoss>,
+    /// The names of the nodes with copies of the groups of which this disk has no complete one.
+    pub nodes_with_other_copies: BTreeSet<String>,
 }
 
 /// One group on the disk.
@@ -118,14 +128,24 @@ impl fmt::Display for Recovered {
                 None => writeln!(f, "{name}: nothing")?,
             }
         }
-        f.write_str(match self.stands_alone {
-            true => "every group now has this node as its only member: start this node; all others must start with empty disks",
-            false => "nothing was changed: with --accept-loss, this node becomes the only member of each of these groups",
+        self.workspaces.iter().try_for_each(|workspace| writeln!(f, "WARNING: {workspace}"))?;
+        let others = self.nodes_with_other_copies.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        if !others.is_empty() {
+            writeln!(f, "WARNING: this node lacks data that these nodes hold: {others}; do not erase any of their disks that survive")?;
+        }
+        if !self.stands_alone {
+            writeln!(f, "if other nodes survive, start all survivors and use `flotilla ctl recover --lost`, which keeps their data too")?;
+        }
+        f.write_str(match (self.stands_alone, others.is_empty()) {
+            (true, true) => "every group now has this node as its only member: start this node; all others must start with empty disks",
+            (true, false) => "every group now has this node as its only member: start this node; others can join with new data directories",
+            (false, _) => "nothing was changed: with --accept-loss, this node becomes the only member of each of these groups",
         })
     }
 }
 
-/// Shows how far each group's log reaches on this disk; with `accept_loss` makes each a group of its own as well. Blocks.
+/// Shows how far each group's log reaches on this disk, and what workspaces would lose. With `accept_loss`, also makes each replica a group
+/// of its own. Blocks.
 ///
 /// # Errors
 /// See [`RecoverError`]; a recovery that failed half-way is repeated.
@@ -146,17 +166,12 @@ pub fn run(data: &Path, key_file: Option<&Path>, accept_loss: bool) -> Result<Re
     let memory_bytes = bytes(shares.chunk_db);
     let options = DbOptions { path: databases::chunks(data), memory_bytes, seal: keys.seal.clone(), faults: FaultPlan::default() };
     let db = Db::open(options)?;
-    let keys = take_keys((&engine, &db), keys, (data, store))?;
-    let mark = data.join(RECOVERY_MARK);
-    if accept_loss {
-        membership.cluster_id = Some(random_hex());
-        membership.founders.clear();
-        // The mark first: a start between the two finds a cluster of another id, and nothing to tell its meta group yet.
-        let marked = File::create(&mark).and_then(|file| file.sync_all()).and_then(|()| File::open(data)?.sync_all());
-        marked.map_err(|source| RecoverError::Io { path: mark, source })?;
-        identity.store(data)?;
+    let meta = read_meta(&engine, &db, &keys, store)?;
+    if accept_loss && meta.cluster_id.is_none() {
+        return Err(RecoverError::NoMetaReplica(data.to_owned()));
     }
-    let mut groups = Vec::new();
+    let keys = take_keys(keys, &meta, data)?;
+    let (mut groups, mut with_log) = (Vec::new(), Vec::new());
     for known in db.shards() {
         let checkpoint = match db.open_shard(known.shard, known.replica) {
             Ok(store) => store.point(),
@@ -165,33 +180,62 @@ pub fn run(data: &Path, key_file: Option<&Path>, accept_loss: bool) -> Result<Re
             Err(error) => return Err(error.into()),
         };
         let stopped = StoppedReplica { shard: known.shard, replica: known.replica, store, checkpoint };
-        let failed = |source| RecoverError::Replica { shard: known.shard, source };
-        let last = last_entry(&engine, &keys.seal, &stopped).map_err(failed)?;
+        let last = last_entry(&engine, &keys.seal, &stopped).map_err(|source| RecoverError::Replica { shard: known.shard, source })?;
         groups.push(RecoveredGroup { shard: known.shard.0, term: last.map(|last| last.term), entry: last.map(|last| last.index) });
-        if accept_loss && last.is_some() {
-            stand_alone(&engine, &keys.seal, &stopped).map_err(failed)?;
+        with_log.extend(last.map(|_| stopped));
+    }
+    let losses: BTreeMap<u64, Loss> = meta.shards.values().filter_map(|record| Some((record.shard, loss(record, &with_log)?))).collect();
+    if accept_loss {
+        membership.cluster_id = Some(random_hex());
+        membership.founders.clear();
+        let without_log: Vec<u64> = losses.iter().filter(|(_, loss)| **loss == Loss::All).map(|(shard, _)| *shard).collect();
+        // The mark first: a start between the two finds a cluster of another id, and nothing to tell its meta group yet.
+        replace_json(data, RECOVERY_MARK, &without_log).map_err(|source| RecoverError::Io { path: data.join(RECOVERY_MARK), source })?;
+        identity.store(data)?;
+        for stopped in &with_log {
+            stand_alone(&engine, &keys.seal, stopped).map_err(|source| RecoverError::Replica { shard: stopped.shard, source })?;
         }
     }
     db.flush()?;
     engine.flush().map_err(|source| RecoverError::Io { path: data.join("raftdb"), source })?;
-    Ok(Recovered { groups, stands_alone: accept_loss })
+    let lacking = meta.shards.values().filter(|record| matches!(losses.get(&record.shard), Some(Loss::All | Loss::Part)));
+    let holders = lacking.flat_map(|record| &record.replicas).filter(|replica| replica.store != store.0);
+    let nodes_with_other_copies = holders.filter_map(|replica| Some(meta.stores.get(&replica.store)?.report.name.clone())).collect();
+    Ok(Recovered { groups, stands_alone: accept_loss, workspaces: affected_workspaces(&meta, &losses), nodes_with_other_copies })
 }
 
-/// Gets the keys of workspaces: what is stored of their shards cannot be read without. Checkpoints of the meta group are minutes apart, so a key
-/// that shards were stored with since may stand in its log alone.
-fn take_keys((engine, db): (&RocksEngine, &Db), keys: NodeKeys, (data, store): (&Path, StoreId)) -> Result<NodeKeys, RecoverError> {
-    let members = db.shards().into_iter().filter(|known| known.shard == ShardId::META);
-    let Some(member) = members.max_by_key(|known| known.replica).filter(|_| keys.seal.encrypts()) else { return Ok(keys) };
-    let (view, stored) = (MetaView::default(), db.open_shard(member.shard, member.replica)?);
-    let stopped = StoppedReplica { shard: member.shard, replica: member.replica, store, checkpoint: stored.point() };
-    let logged = proposals(engine, &keys.seal, &stopped).map_err(|source| RecoverError::Replica { shard: member.shard, source })?;
-    MetaMachine::open(stored, view.clone())?.apply(logged)?;
-    let meta = view.get();
+/// What a group loses if only the `local` replicas survive.
+fn loss(record: &ShardRecord, local: &[StoppedReplica]) -> Option<Loss> {
+    let own = record.replicas.iter().find(|replica| !replica.is_lost && local.iter().any(|stopped| stopped.replica.0 == replica.replica));
+    match own.map(|replica| replica.role) {
+        None => Some(Loss::All),
+        Some(ReplicaRole::Learner) => Some(Loss::Part),
+        Some(ReplicaRole::Voter) => (record.replicas.len() > 1).then_some(Loss::LastWrites),
+    }
+}
+
+/// Returns the state that this disk's replica of the meta group reaches with its whole log; the empty state if there is no replica.
+fn read_meta(engine: &RocksEngine, db: &Db, keys: &NodeKeys, store: StoreId) -> Result<Arc<MetaState>, RecoverError> {
+    let view = MetaView::default();
+    if let Some(member) = db.shards().into_iter().filter(|known| known.shard == ShardId::META).max_by_key(|known| known.replica) {
+        let stored = db.open_shard(member.shard, member.replica)?;
+        let stopped = StoppedReplica { shard: member.shard, replica: member.replica, store, checkpoint: stored.point() };
+        let logged = proposals(engine, &keys.seal, &stopped).map_err(|source| RecoverError::Replica { shard: member.shard, source })?;
+        MetaMachine::open(stored, view.clone())?.apply(logged)?;
+    }
+    Ok(view.get())
+}
+
+/// Gets the keys of all workspaces, without which their shards cannot be read.
+fn take_keys(keys: NodeKeys, meta: &MetaState, data: &Path) -> Result<NodeKeys, RecoverError> {
+    if !keys.seal.encrypts() {
+        return Ok(keys);
+    }
     let is_kept_elsewhere = meta.workspaces.values().any(|workspace| workspace.service.kms_key_arn.is_some());
     let keys = if is_kept_elsewhere { keys.asking(key_keepers(data)?) } else { keys };
     let failed = |source| RecoverError::Io { path: data.to_owned(), source };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-    let taken = runtime.block_on(take_all(&keys, &meta));
+    let taken = runtime.block_on(take_all(&keys, meta));
     taken.map_err(|(workspace, source)| RecoverError::WorkspaceKey { workspace, source: Box::new(source) })?;
     Ok(keys)
 }
@@ -212,7 +256,9 @@ pub async fn at_start(node: Arc<ApiHandle>) {
     let Some(cluster_id) = node.identity().read().membership.as_ref().and_then(|m| m.cluster_id.clone()) else { return };
     while is_recovery_pending(&node.config().node.data) {
         let now_ms = node.time().now().unwrap_or_else(|_| node.clock().now_ms());
-        let command = MetaCommand::AcceptLoss { survivor: node.store_id().0, cluster_id: cluster_id.clone(), now_ms };
+        // The mark of a binary before feature level 9 is empty.
+        let without_log = Some(std::fs::read(&mark).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default());
+        let command = MetaCommand::AcceptLoss { survivor: node.store_id().0, cluster_id: cluster_id.clone(), now_ms, without_log };
         match propose(&node, command).await {
             Ok(MetaResponse::Done) => {
                 tracing::warn!("the cluster continues with this node alone: data that only the other nodes had is lost");

@@ -16,8 +16,8 @@ use proto::node::node_rpc_server::NodeRpc;
 use proto::node::{
     AdminReply, AdminRequest, BudgetsReply, BudgetsRequest, ExecuteFrame, ExecuteRequest, FetchMetaReply, FetchMetaRequest, Header,
     LeaseReply, LeaseRequest, LoadsReply, LoadsRequest, PingReply, PingRequest, ProbeReply, ProbeRequest, ProposeMetaReply,
-    ProposeMetaRequest, ReadFrame, ReadRequest, RulesReply, RulesRequest, ScanReply, ScanRequest, UsageReply, UsageRequest, WriteReply,
-    WriteRequest,
+    ProposeMetaRequest, ReadFrame, ReadRequest, RecoveryReply, RecoveryRequest, RulesReply, RulesRequest, ScanReply, ScanRequest,
+    UsageReply, UsageRequest, WriteReply, WriteRequest,
 };
 use query::CancelOnDrop;
 use query::ask::{spec_of, to_wire};
@@ -48,9 +48,20 @@ impl NodeService {
         Self { node }
     }
 
-    /// Checks that the caller is of this cluster and the store that its certificate names; answers what is left of its deadline.
+    /// As [`Self::identify`], and refuses a store that was declared lost.
     #[allow(clippy::result_large_err)]
     fn admit<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
+        let left = self.identify(request, header)?;
+        let caller = StoreId(header(request.get_ref()).map_or(0, |header| header.from_store));
+        if self.node.raft_identity().is_fenced(caller) {
+            return Err(Status::permission_denied(raft::HelloError::Fenced(caller).to_string()));
+        }
+        Ok(left)
+    }
+
+    /// Checks that the caller is of this cluster and the store that its certificate names; answers what is left of its deadline.
+    #[allow(clippy::result_large_err)]
+    fn identify<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
         let proven: Proven = request.extensions().get().copied().unwrap_or_default();
         let header = header(request.get_ref());
         let header = header.ok_or_else(|| Status::invalid_argument("request without header"))?;
@@ -88,7 +99,7 @@ impl NodeRpc for NodeService {
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
-        self.admit(&request, |request| request.header.as_ref())?;
+        self.identify(&request, |request| request.header.as_ref())?;
         let header = request.into_inner().header;
         let caller = StoreId(header.map_or(0, |header| header.from_store));
         Ok(Response::new(PingReply {
@@ -97,6 +108,7 @@ impl NodeRpc for NodeService {
             unfit: !self.node.is_fit(),
             synced: self.node.groups().log_synced(),
             heard_synced: self.node.remembered_synced(caller),
+            is_caller_lost: self.node.raft_identity().is_fenced(caller),
             started: self.node.started(),
             conditions: storage::conditions::own(&self.node),
             stopped: cluster::availability::report(&self.node),
@@ -115,12 +127,12 @@ impl NodeRpc for NodeService {
                 return Err(Status::unavailable("the initial members of the cluster have not registered yet"));
             }
             let answer = meta_client::propose(&self.node, command).await.map_err(|e| Status::unavailable(e.to_string()))?;
-            return Ok(Response::new(ProposeMetaReply { response: encode(&answer) }));
+            return Ok(Response::new(ProposeMetaReply { response: encode(&answer), store_id: self.node.store_id().0 }));
         }
         let group = self.node.groups().group(ShardId::META).ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
         let answer = tokio::time::timeout(left, group.propose(request.command, None)).await;
         match answer {
-            Ok(Ok(response)) => Ok(Response::new(ProposeMetaReply { response })),
+            Ok(Ok(response)) => Ok(Response::new(ProposeMetaReply { response, store_id: self.node.store_id().0 })),
             Ok(Err(e @ ProposeError::Unknown)) => Err(Status::unknown(e.to_string())),
             Ok(Err(e)) => Err(Status::failed_precondition(e.to_string())),
             Err(_) => Err(Status::deadline_exceeded("not committed in time")),
@@ -132,7 +144,7 @@ impl NodeRpc for NodeService {
         let request = request.into_inner();
         let meta = self.node.meta().get();
         let state = if meta.revision > request.revision { encode(meta.as_ref()) } else { Bytes::new() };
-        Ok(Response::new(FetchMetaReply { revision: meta.revision, state }))
+        Ok(Response::new(FetchMetaReply { revision: meta.revision, state, store_id: self.node.store_id().0 }))
     }
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
@@ -199,6 +211,11 @@ impl NodeRpc for NodeService {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
         admin::serve(self.node.storage(), &request, left).await.map(Response::new)
+    }
+
+    async fn recovery(&self, request: Request<RecoveryRequest>) -> Result<Response<RecoveryReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(RecoveryReply { survey: control::recovery::serve(self.node.control(), request.get_ref()).await? }))
     }
 
     async fn loads(&self, request: Request<LoadsRequest>) -> Result<Response<LoadsReply>, Status> {
@@ -290,6 +307,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn admin(&self, _: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn recovery(&self, _: Request<RecoveryRequest>) -> Result<Response<RecoveryReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

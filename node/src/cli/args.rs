@@ -233,18 +233,8 @@ pub enum CtlCommand {
     Wait(super::ctl::WaitArgs),
     /// Run a step of the Helm chart inside a pod.
     Kubernetes(Box<super::ctl::KubernetesArgs>),
-    /// Recover from a stopped node's data directory after the permanent loss of a majority. Runs locally and ignores --url.
-    Recover {
-        /// The node's data directory.
-        #[arg(long, value_name = "DIR")]
-        data: PathBuf,
-        /// Key file, if the node uses encryption at rest.
-        #[arg(long = "storage.encryption-key-file", value_name = "PATH")]
-        key_file: Option<PathBuf>,
-        /// Perform the recovery. Data that only other nodes have is lost. Without this flag, only show where each log ends.
-        #[arg(long)]
-        accept_loss: bool,
-    },
+    /// Recover from the permanent loss of nodes that leaves Raft groups without a majority.
+    Recover(super::ctl::RecoverArgs),
     /// Create and inspect certificates in local files.
     Certs {
         /// Which.

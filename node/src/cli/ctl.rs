@@ -10,6 +10,7 @@ mod ingest_rules;
 mod kubernetes;
 mod limits;
 mod otlp;
+mod recover;
 mod retention;
 pub mod rules;
 mod session;
@@ -22,11 +23,12 @@ pub use certs::CertsError;
 pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
+pub use recover::RecoverArgs;
 pub use retention::RetentionArgs;
 pub use wait::{Condition, WaitArgs};
 
 use crate::cli::args::{CtlArgs, CtlCommand, OperatorCommand};
-use crate::recover::{self, RecoverError};
+use crate::recover::RecoverError;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, Response};
 use base::client::{ClientError, Credentials, HttpClient, Trust, escape};
@@ -80,8 +82,8 @@ pub enum CtlError {
 /// # Errors
 /// See [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
-    if let CtlCommand::Recover { data, key_file, accept_loss } = &args.command {
-        return Ok(text(args, &recover::run(data, key_file.as_deref(), *accept_loss)?));
+    if let CtlCommand::Recover(command) = &args.command {
+        return recover::run(args, command);
     }
     if let CtlCommand::Certs { command } = &args.command {
         return Ok(text(args, &certs::run(command)?));

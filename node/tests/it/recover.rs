@@ -1,5 +1,7 @@
 //! A cluster whose majority is lost for good goes on with what one disk holds.
 
+mod survivors;
+
 use crate::cluster::{now_ms, series};
 use crate::local::{Up, eventually, free_ports};
 use crate::members::{Joined, caller, ctl, id_of, wait_placed};

@@ -7,5 +7,6 @@ pub mod cluster_api;
 pub mod digest_api;
 pub mod ingest_api;
 pub mod limits_api;
+pub mod recovery_api;
 mod restore_api;
 pub mod retention_api;

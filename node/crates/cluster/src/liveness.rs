@@ -2,7 +2,7 @@
 
 use crate::{ClusterHandle, bootstrap};
 use model::StoreId;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub struct Liveness {
     pub heard_synced: RwLock<BTreeMap<StoreId, u64>>,
     /// Other stores that cannot lead now, as they told last.
     pub unfit: RwLock<BTreeSet<StoreId>>,
+    /// Held while the file of [fenced](crate::fence) stores is replaced.
+    pub(crate) fence_file: Mutex<()>,
 }
 
 impl ClusterHandle {
@@ -41,6 +43,7 @@ impl ClusterHandle {
         known.extend(meta.stores.values().map(|s| (StoreId(s.store_id), s.report.rpc_address.clone())));
         known.extend(self.liveness().heard.read().iter().map(|(store, address)| (*store, address.clone())));
         known.retain(|store, _| *store != self.store_id() && !meta.removed_stores.contains_key(&store.0));
+        known.retain(|store, _| !self.raft_identity().is_fenced(*store));
         known
     }
 

@@ -108,7 +108,12 @@ fn settle(node: &ClusterHandle, command: &MetaCommand, response: MetaResponse) -
 
 /// One attempt; an error says why, and whether the command may have been taken all the same.
 async fn propose_once(node: &ClusterHandle, command: Bytes, deadline: Instant) -> Result<Bytes, (String, bool)> {
-    if let Some(group) = node.groups().group(ShardId::META) {
+    // A replica that a recovery has left out still follows the lost leader.
+    let is_listed = |group: &raft::Group| {
+        let meta = node.meta().get();
+        meta.recoveries.is_empty() || meta.store_of(ShardId::META, group.replica()).is_some()
+    };
+    if let Some(group) = node.groups().group(ShardId::META).filter(is_listed) {
         match group.propose(command.clone(), None).await {
             Ok(answer) => return Ok(answer),
             Err(ProposeError::NotLeader { leader: Some((_, store)) }) if store != node.store_id() => {
@@ -129,6 +134,7 @@ async fn forward(node: &ClusterHandle, addresses: &[String], command: Bytes, dea
         let message = ProposeMetaRequest { header: Some(header(&node.cluster_id(), node.store_id().0, left)), command: command.clone() };
         let Ok(mut client) = node.peers().client(address) else { continue };
         match client.propose_meta(request(message, left)).await {
+            Ok(reply) if crate::fence::rejects_reply(node, reply.get_ref().store_id) => last.0 = format!("{address} was declared lost"),
             Ok(reply) => return Ok(reply.into_inner().response),
             Err(status) => last = (format!("{address}: {}", status.message()), last.1 || status.code() != tonic::Code::FailedPrecondition),
         }

@@ -55,8 +55,11 @@ async fn ping(node: &ClusterHandle, address: &str) {
     let Ok(reply) = client.ping(request(message, PING_TIMEOUT)).await else { return };
     let reply = reply.into_inner();
     let store = StoreId(reply.store_id);
-    if store == node.store_id() {
+    if store == node.store_id() || node.raft_identity().is_fenced(store) {
         return;
+    }
+    if reply.is_caller_lost {
+        return node.fatal().call(&FatalError::DeclaredLost { store: node.store_id() });
     }
     refuse_old_image(node, reply.heard_synced);
     if reply.unfit {
@@ -119,6 +122,9 @@ async fn fetch(node: &ClusterHandle, address: &str, is_told: &mut bool) -> Optio
         revision: node.meta().get().revision,
     };
     let reply = client.fetch_meta(request(message, FETCH_TIMEOUT)).await.ok()?.into_inner();
+    if crate::fence::rejects_reply(node, reply.store_id) {
+        return None;
+    }
     if reply.state.is_empty() {
         return Some(());
     }

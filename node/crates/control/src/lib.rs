@@ -7,6 +7,7 @@ pub mod metrics;
 pub mod mover;
 pub mod operator;
 pub mod planner;
+pub mod recovery;
 pub mod scaler;
 pub mod silence;
 pub mod upkeep;

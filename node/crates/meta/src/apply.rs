@@ -25,6 +25,7 @@ use auth::directory::Outcome;
 use change::Begin;
 use model::ShardId;
 use scale::BeginScale;
+use std::collections::BTreeMap;
 
 impl MetaState {
     /// Applies one command. `revision` grows if, and only if, anything changed.
@@ -42,7 +43,10 @@ impl MetaState {
             MetaCommand::SetDraining { store_id, is_draining } => self.set_draining(store_id, is_draining),
             MetaCommand::RemoveStore { store_id } => self.remove_store(store_id),
             MetaCommand::RegisterStore { store_id, report } => self.register_store(report.record(store_id.unwrap_or(0))),
-            MetaCommand::AcceptLoss { survivor, cluster_id, now_ms } => self.accept_loss(survivor, cluster_id, now_ms),
+            MetaCommand::AcceptLoss { survivor, cluster_id, now_ms, without_log } => {
+                self.accept_loss(survivor, cluster_id, now_ms, without_log)
+            }
+            MetaCommand::Recover { decision } => self.recover(decision),
             MetaCommand::RaiseLevel { level } => self.assigning_control_groups(|state| state.raise_level(level)),
             MetaCommand::ReportTime { store_id, now_ms, synced } => self.report_time(store_id, now_ms, synced),
             MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),
@@ -59,25 +63,8 @@ impl MetaState {
                 client_token,
                 now_ms,
             } => {
-                let (generations, pending, decided_rev) = (Vec::new(), None, 1);
-                let (created_ms, service) = (now_ms, ServiceRecord { kms_key_arn, ..ServiceRecord::default() });
-                let workspace = WorkspaceRecord {
-                    id,
-                    alias,
-                    created_ms,
-                    placement_key,
-                    wrapped_key,
-                    generations,
-                    pending,
-                    decided_rev,
-                    limits,
-                    tags,
-                    service,
-                    quotas: Quotas::default(),
-                    keys: KeyHistory::default(),
-                    retired: Taken::default(),
-                    control_group: None,
-                };
+                let service = ServiceRecord { kms_key_arn, ..ServiceRecord::default() };
+                let workspace = WorkspaceRecord { alias, wrapped_key, tags, service, ..new_workspace(id, placement_key, limits, now_ms) };
                 self.create_workspace(workspace, shards, client_token)
             }
             MetaCommand::Access { command } => self.change_access(command),
@@ -213,6 +200,27 @@ impl MetaState {
     }
 }
 
+/// A workspace without shards or settings.
+fn new_workspace(id: String, placement_key: u64, limits: Limits, created_ms: i64) -> WorkspaceRecord {
+    WorkspaceRecord {
+        id,
+        alias: None,
+        created_ms,
+        placement_key,
+        wrapped_key: None,
+        generations: Vec::new(),
+        pending: None,
+        decided_rev: 1,
+        limits,
+        tags: BTreeMap::new(),
+        service: ServiceRecord::default(),
+        quotas: Quotas::default(),
+        keys: KeyHistory::default(),
+        retired: Taken::default(),
+        control_group: None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -236,7 +244,9 @@ mod tests {
         state.apply(MetaCommand::SetDraining { store_id: 2, is_draining: true });
         let had: Vec<u64> = state.shards.values().filter(|s| s.replicas.iter().any(|r| r.store == 2)).map(|s| s.shard).collect();
         let before = state.shards.len();
-        let accept = |state: &mut MetaState| state.apply(MetaCommand::AcceptLoss { survivor: 2, cluster_id: "d".into(), now_ms: 9 });
+        let accept = |state: &mut MetaState| {
+            state.apply(MetaCommand::AcceptLoss { survivor: 2, cluster_id: "d".into(), now_ms: 9, without_log: None })
+        };
         assert_eq!(accept(&mut state), MetaResponse::Done);
         assert_eq!((state.stores.len(), state.shards.len(), state.cluster_id.as_deref()), (1, before, Some("d")));
         assert!(state.records().all(|r| r.replicas.len() == 1 && r.replicas[0].store == 2 && r.replicas[0].role == ReplicaRole::Voter));

@@ -9,6 +9,7 @@ use super::backup::BackupCommand;
 use super::disk::DiskReport;
 use super::keys::KeyCommand;
 use super::quotas::Quotas;
+use super::recovery::Decision;
 use super::service::ServiceCommand;
 use super::state::{ChangeReason, Limits, ScaleReason, StoreReport};
 use super::usage::{Taken, UsageCommand};
@@ -118,6 +119,16 @@ pub enum MetaCommand {
         cluster_id: String,
         /// The survivor's time.
         now_ms: i64,
+        /// Shards of which the survivor has no log. If present, the command also records the samples that workspaces lose, and raises the
+        /// cluster to [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        without_log: Option<Vec<u64>>,
+    },
+    /// Removes lost stores and continues the groups that have no majority without them. Raises the cluster to
+    /// [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY), which the binaries of all other stores must have.
+    Recover {
+        /// The stores and groups.
+        decision: Decision,
     },
     /// Lets the cluster do what all of its binaries can; none that cannot is taken back from then on.
     RaiseLevel {

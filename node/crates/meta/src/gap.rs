@@ -20,6 +20,8 @@ pub enum GapCause {
     Restoring,
     /// The workspace comes from a backup that was made during such a restore.
     UnfinishedRestore,
+    /// An operator accepted the loss of every complete copy of a shard.
+    LostShard,
     /// An operator cancelled the restore.
     CancelledRestore,
     /// An operator let the restore skip damaged objects.
@@ -74,6 +76,7 @@ impl Gap {
         let cause = match self.cause {
             GapCause::Restoring => return format!("workspace {workspace} is being restored: {range} are still missing"),
             GapCause::UnfinishedRestore => "its backup was made during an unfinished restore",
+            GapCause::LostShard => "all copies of one of its shards were lost",
             GapCause::CancelledRestore => "its restore was cancelled",
             GapCause::DamagedBackup => "its restore skipped damaged objects",
             GapCause::LeftOut => "the restore of the cluster left it out",

@@ -10,6 +10,7 @@
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
+//! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
 //! | [`gap`] | time ranges in which a workspace lacks samples |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
@@ -25,6 +26,7 @@ pub mod keys;
 pub mod otlp;
 pub mod placement;
 pub mod quotas;
+pub mod recovery;
 pub mod relabel;
 pub mod retention;
 pub mod service;
@@ -42,6 +44,10 @@ pub const LEVEL: u32 = 9;
 
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
+
+/// The level from which the meta group records recoveries of single groups, and the samples that workspaces lost. A recovery itself raises
+/// the cluster to this level, because the lost stores would hold it back.
+pub const LEVEL_RECOVERY: u32 = 9;
 
 /// From this level on, deletes and relabel rules may hold regular expressions of more than 4 KiB, and relabel rules may exceed 64 KiB.
 pub const LEVEL_LONG_PATTERNS: u32 = 8;

@@ -8,6 +8,7 @@ use super::LEVEL_VOTERS;
 use super::backup::BackupState;
 use super::disk::DiskRecord;
 use super::keys::Shredding;
+use super::recovery::Restart;
 use auth::Directory;
 use model::{ReplicaId, ShardId, StoreId};
 use serde::{Deserialize, Serialize};
@@ -52,6 +53,13 @@ pub struct MetaState {
     pub removed_stores: BTreeMap<u64, String>,
     /// How often the loss of a majority was accepted, and what it cost: kept for ever.
     pub recoveries: Vec<Recovery>,
+    /// The node names of the stores that a recovery of the running cluster removed. Every node refuses them. Empty before the cluster's level
+    /// is [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_stores: BTreeMap<u64, String>,
+    /// The replicas that must stand alone after a recovery, by shard. An entry ends with the group's next replica change.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts: BTreeMap<u64, Restart>,
     /// The next shard id; 0 is the meta group.
     pub next_shard: u64,
     /// The next replica id.
@@ -208,7 +216,7 @@ pub enum ReplicaRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recovery {
-    /// The store that was left.
+    /// The store that continued the meta group; 0 if that group kept its majority.
     pub survivor: u64,
     /// The stores that were given up.
     pub lost_stores: Vec<u64>,

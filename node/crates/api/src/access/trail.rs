@@ -133,6 +133,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::RewrapKey
             | E::DrainNode
             | E::RemoveNode
+            | E::Recovery(_)
             | E::MoveShard
             | E::LeadShard
             | E::CancelOperator

@@ -8,7 +8,7 @@ use super::routes::{self, Endpoint, Route};
 use super::{cors, encoding, health, respond};
 use crate::ApiHandle;
 use crate::access::{self, Granted, Refusal, Trail};
-use crate::admin::{active_api, audit_api, backup_api, cluster_api, digest_api, ingest_api, limits_api, retention_api};
+use crate::admin::{active_api, audit_api, backup_api, cluster_api, digest_api, ingest_api, limits_api, recovery_api, retention_api};
 use crate::prometheus::{
     admin_api, cardinality_api, exemplars_api, family_api, features_api, import, metadata_api, query_api, remote_write, text_api, tsdb_api,
 };
@@ -180,6 +180,7 @@ async fn serve(
             let query = request.uri().query().unwrap_or("").to_owned();
             Box::pin(backup_api::answer(node, endpoint, path_id(path), &query)).await.unwrap_or_else(IntoResponse::into_response)
         }
+        Endpoint::Recovery(endpoint) => Box::pin(recovery_api::answer(node, endpoint, request)).await.into_response(),
         Endpoint::ShardDigest => {
             let shard = path.get("shard").map_or("", String::as_str);
             digest_api::answer(node, shard).await.unwrap_or_else(IntoResponse::into_response)

@@ -1,6 +1,7 @@
 //! The one table of all routes. The router is built from it; only the [files of the UI](crate::ui::files) are served besides.
 
 use crate::admin::backup_api::{self, BackupEndpoint};
+use crate::admin::recovery_api::{self, RecoveryEndpoint};
 use crate::admin::retention_api::RetentionEndpoint;
 use crate::alertmanager::{self, AlertmanagerEndpoint};
 use crate::amp::operation::{self, Operation};
@@ -77,6 +78,7 @@ pub enum Endpoint {
     RewrapKey,
     DrainNode,
     RemoveNode,
+    Recovery(RecoveryEndpoint),
     MoveShard,
     LeadShard,
     CancelOperator,
@@ -265,6 +267,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
     let of_workspaces = of_workspaces.chain(IMPORT.iter().copied().flatten()).chain(&RETENTION_RULES);
     of_workspaces
         .chain(&OTHERS)
+        .chain(&recovery_api::ROUTES)
         .chain(&backup_api::ROUTES)
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::routes::all())

@@ -123,6 +123,7 @@ impl MetaState {
         let left: Vec<StoreId> = left.collect();
         let led = placement::led(self);
         self.changes.remove(&shard);
+        self.restarts.remove(&shard);
         self.revision += 1;
         self.note_relief(&left);
         if let Some(record) = self.record_mut(shard) {

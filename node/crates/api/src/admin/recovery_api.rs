@@ -1,0 +1,60 @@
+//! The routes of the recovery from the permanent loss of nodes.
+
+use crate::ApiHandle;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::params::Params;
+use crate::http::respond;
+use crate::http::routes::{Endpoint, Route, WorkspaceSource};
+use auth::Action;
+use axum::body::Body;
+use axum::http::Request;
+use axum::response::Response;
+use axum::routing::MethodFilter;
+use control::recovery::{self, RecoveryError};
+use serde_json::json;
+
+/// What answers one of these routes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum RecoveryEndpoint {
+    PlanRecovery,
+    Recover,
+}
+
+const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoint: RecoveryEndpoint) -> Route {
+    let endpoint = Endpoint::Recovery(endpoint);
+    Route { methods, path, action: Some(action), workspace: WorkspaceSource::None, endpoint, before_ready: false }
+}
+
+pub(crate) static ROUTES: [Route; 2] = [
+    route(MethodFilter::GET, "/cluster/recovery", Action::ReadCluster, RecoveryEndpoint::PlanRecovery),
+    route(MethodFilter::POST, "/cluster/recovery", Action::ChangeCluster, RecoveryEndpoint::Recover),
+];
+
+/// Answers one of these routes.
+///
+/// # Errors
+/// 400 for a node that is alive or a missing `acceptLoss`; 404 for an unknown node; 503 if the recovery cannot complete now.
+pub async fn answer(node: &ApiHandle, endpoint: RecoveryEndpoint, request: Request<Body>) -> Result<Response, ApiError> {
+    let params = Params::new(request.uri().query().unwrap_or(""), None)?;
+    let is_accepted = endpoint == RecoveryEndpoint::Recover;
+    if is_accepted && params.get("acceptLoss") != "true" {
+        return Err(ApiError::bad_data("a recovery can lose data and needs the parameter acceptLoss=true; GET shows its plan"));
+    }
+    let lost: Vec<&str> = params.all("lost").collect();
+    let data = recovery::recover(node.control(), &lost, is_accepted).await.map_err(api_error)?;
+    Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
+}
+
+fn api_error(error: RecoveryError) -> ApiError {
+    let kind = match error {
+        RecoveryError::UnknownNode { .. } => ErrorType::NotFound,
+        RecoveryError::Alive { .. } | RecoveryError::NoMetaCopy | RecoveryError::Rejected { .. } => ErrorType::BadData,
+        RecoveryError::Unreachable { .. }
+        | RecoveryError::Survivor { .. }
+        | RecoveryError::Postponed { .. }
+        | RecoveryError::Meta(_)
+        | RecoveryError::NoLeader { .. } => ErrorType::Unavailable,
+    };
+    ApiError::new(kind, error)
+}

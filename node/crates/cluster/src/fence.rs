@@ -1,0 +1,72 @@
+//! The stores that an operator has declared lost (`invariants.md` C12).
+//!
+//! A lost store that returns could form a quorum of an old membership, so this node neither serves it nor accepts its replies. The list is a
+//! file of its own: it must hold before the meta group has a majority again, and from the first moment of every later start.
+
+use crate::ClusterHandle;
+use crate::identity::{IdentityError, replace_json};
+use base::task;
+use model::StoreId;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+/// A JSON array of store IDs.
+const FILE: &str = "lost-stores.json";
+
+/// Reads the fenced stores of a data directory.
+///
+/// # Errors
+/// The file exists and cannot be read.
+pub fn load(data: &Path) -> Result<Vec<StoreId>, IdentityError> {
+    let path = data.join(FILE);
+    let stores: Vec<u64> = match fs::read(&path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| IdentityError::Malformed { path, detail: error.to_string() })?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(source) => return Err(IdentityError::Io { path, source }),
+    };
+    Ok(stores.into_iter().map(StoreId).collect())
+}
+
+/// Fences `stores` permanently. Durable when this returns.
+///
+/// # Errors
+/// The file cannot be written. Nothing is fenced then.
+pub async fn add(node: &Arc<ClusterHandle>, stores: BTreeSet<u64>) -> io::Result<()> {
+    if stores.iter().all(|store| node.raft_identity().is_fenced(StoreId(*store))) {
+        return Ok(());
+    }
+    let node = Arc::clone(node);
+    task::blocking(move || {
+        let _writing = node.liveness().fence_file.lock();
+        let all: BTreeSet<u64> = node.raft_identity().fenced().into_iter().map(|store| store.0).chain(stores).collect();
+        replace_json(&node.config().node.data, FILE, &all)?;
+        tracing::warn!(stores = ?all, "these stores were declared lost and are refused from now on");
+        node.raft_identity().fence(all.into_iter().map(StoreId));
+        Ok(())
+    })
+    .await?
+}
+
+/// Whether a reply that names `store` as its sender must be ignored. Only binaries before feature level 9 send 0, and a cluster that has
+/// fenced a store has no such member.
+#[must_use]
+pub fn rejects_reply(node: &ClusterHandle, store: u64) -> bool {
+    if store == 0 { !node.raft_identity().fenced().is_empty() } else { node.raft_identity().is_fenced(StoreId(store)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_file_fences_nothing_and_a_damaged_one_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(load(dir.path()).unwrap(), []);
+        fs::write(dir.path().join(FILE), "[2, 1024]").unwrap();
+        assert_eq!(load(dir.path()).unwrap(), [StoreId(2), StoreId(1024)]);
+        fs::write(dir.path().join(FILE), "[2, 10").unwrap();
+        assert!(matches!(load(dir.path()), Err(IdentityError::Malformed { .. })));
+    }
+}

@@ -1,0 +1,46 @@
+//! `flotilla ctl recover`: recovers a running cluster, or the data directory of its last node, from the permanent loss of nodes.
+
+use super::{Caller, CtlError, text};
+use crate::cli::args::CtlArgs;
+use axum::http::Method;
+use clap::Args;
+use control::recovery::Report;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Longer than the node waits for the recovered groups.
+const TIMEOUT: Duration = Duration::from_secs(150);
+
+/// Arguments of `flotilla ctl recover`.
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// IDs or names of the nodes whose disks are permanently lost. All other nodes must be running.
+    #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
+    pub lost: Vec<String>,
+    /// Continue from this data directory of a stopped node alone, and give up all other nodes. Runs locally and ignores --url.
+    #[arg(long, value_name = "DIR", conflicts_with = "lost")]
+    pub data: Option<PathBuf>,
+    /// Key file for --data, if the node uses encryption at rest.
+    #[arg(long = "storage.encryption-key-file", value_name = "PATH", requires = "data")]
+    pub key_file: Option<PathBuf>,
+    /// Perform the recovery. Without this flag, only show what would be lost.
+    #[arg(long)]
+    pub accept_loss: bool,
+}
+
+/// Runs the command and returns the text to print. Blocks.
+pub(super) fn run(args: &CtlArgs, command: &RecoverArgs) -> Result<String, CtlError> {
+    if let Some(data) = &command.data {
+        return Ok(text(args, &crate::recover::run(data, command.key_file.as_deref(), command.accept_loss)?));
+    }
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(ask(args, command))
+}
+
+async fn ask(args: &CtlArgs, command: &RecoverArgs) -> Result<String, CtlError> {
+    let caller = Caller::of(&args.url, &args.trust.trust(), args.credentials(), TIMEOUT)?;
+    let mut query: Vec<(&str, String)> = command.lost.iter().map(|node| ("lost", node.clone())).collect();
+    query.extend(command.accept_loss.then(|| ("acceptLoss", true.to_string())));
+    let data = caller.ask(if command.accept_loss { Method::POST } else { Method::GET }, "cluster/recovery", &query).await?;
+    let report: Report = serde_json::from_value(data).map_err(|error| CtlError::Refused(format!("unexpected response: {error}")))?;
+    Ok(text(args, &report))
+}
