@@ -16,6 +16,7 @@ mod cluster;
 mod connections;
 mod dependencies;
 mod deploy;
+mod drain;
 mod exemplars;
 mod federation;
 mod formats;

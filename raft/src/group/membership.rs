@@ -2,11 +2,13 @@
 
 use super::{Group, leader_of};
 use crate::error::MembershipError;
-use crate::types::{Node, TypeConfig, Vote};
+use crate::types::{Metrics, Node, TypeConfig, Vote};
 use model::{ReplicaId, StoreId};
 use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::type_config::TypeConfigExt;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn refused(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> MembershipError {
@@ -70,6 +72,23 @@ impl Group {
         self.rouse().await;
         let learners: BTreeSet<u64> = learners.into_iter().map(|replica| replica.0).collect();
         self.inner.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.map(|_| ()).map_err(refused)
+    }
+
+    /// Leader only: returns those of `replicas` that acknowledge a request sent after this call. Waits for an election timeout at most.
+    pub async fn responding(&self, mut replicas: BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
+        let (raft, began) = (&self.inner.raft, TypeConfig::now());
+        self.stir();
+        let has_responded = |seen: &Metrics, replica: &ReplicaId| {
+            let acknowledged = seen.heartbeat.as_ref().and_then(|times| *times.get(&replica.0)?);
+            *replica == self.inner.replica || acknowledged.is_some_and(|sent| *sent >= began)
+        };
+        if raft.trigger().heartbeat().await.is_ok() {
+            let wait = raft.wait(Some(self.inner.config.election_max));
+            let _timed_out = wait.metrics(|seen| replicas.iter().all(|replica| has_responded(seen, replica)), "replicas respond").await;
+        }
+        let seen = raft.metrics().borrow_watched().clone();
+        replicas.retain(|replica| has_responded(&seen, replica));
+        replicas
     }
 
     /// Asks a voter to take over. Returns when the request is on its way; follow [`Group::watch`] for the outcome.

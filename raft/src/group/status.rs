@@ -66,6 +66,8 @@ pub struct GroupStatus {
     pub learners: BTreeMap<ReplicaId, StoreId>,
     /// True while a membership change is running.
     pub is_joint: bool,
+    /// True while the entry that `voters` and `learners` come from is not known to be committed.
+    pub is_membership_pending: bool,
     /// Leader only: how far each replica's log agrees.
     pub matched: BTreeMap<ReplicaId, Option<u64>>,
 }
@@ -97,6 +99,7 @@ impl GroupStatus {
             voters,
             learners,
             is_joint: membership.get_joint_config().len() > 1,
+            is_membership_pending: metrics.membership_config.log_id() != metrics.committed_membership_config.log_id(),
             matched,
         }
     }

@@ -1,6 +1,7 @@
 //! The control loops: replica placement, resharding, leadership and key rotation. Most of them run on the leader of the meta group.
 
 mod handle;
+mod handover;
 pub mod keys;
 pub mod loads;
 pub mod metrics;

@@ -163,7 +163,7 @@ async fn begin_changes(node: &Arc<ControlHandle>, meta: &MetaState, led_since: I
     let timed_out = silence.timed_out(meta, node.config().cluster.replace_after);
     let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs };
     for shard in planner::hopeless(meta, &seen.silent) {
-        tracing::warn!(shard, "replica change cancelled: the target node is unreachable or low on disk space");
+        tracing::warn!(shard, "replica change cancelled: a node that it needs is unreachable or low on disk space");
         propose(node, MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
     }
     // A removed store can never return, so removal waits for the full timeout: its address may only have gone to another node.

@@ -5,7 +5,8 @@
 mod balance;
 
 use meta::placement::{
-    ARRIVALS_MAX, CHANGES_MAX, arriving, choose_by_counts, held, is_replaced, is_within_group_limit, replica_counts, target_of,
+    ARRIVALS_MAX, CHANGES_MAX, arriving, choose_by_counts, held, is_replaced, is_valid_voter_count, is_within_group_limit, lasting_stores,
+    meta_replication_target, replica_counts, replicas_on,
 };
 use meta::state::{ChangeReason, MetaState, ReplicaChange, ReplicaRecord, ReplicaRole, ShardRecord, StoreRecord};
 use model::{ShardId, StoreId};
@@ -56,11 +57,16 @@ struct Room<'a> {
     /// Replicas on each store.
     counts: BTreeMap<u64, usize>,
     changes: usize,
+    /// Replicas that the stores can hold of each shard, and of the meta group.
+    shard_target: usize,
+    meta_target: usize,
 }
 
 /// The changes to begin now: first what restores safety, then what was asked for, then what balances. O(shards × stores).
 #[must_use]
 pub fn plan(state: &MetaState, seen: &Seen) -> Vec<Wanted> {
+    let stores = lasting_stores(state);
+    let shard_target = replicas_on(state, stores);
     let mut room = Room {
         state,
         seen,
@@ -69,13 +75,17 @@ pub fn plan(state: &MetaState, seen: &Seen) -> Vec<Wanted> {
         arriving: arriving(state),
         counts: replica_counts(state),
         changes: state.changes.len(),
+        shard_target,
+        meta_target: meta_replication_target(stores).max(shard_target),
     };
     let has_room = |s: &StoreRecord| !s.disk.is_some_and(|disk| disk.is_short());
     let has_group_room = |s: &StoreRecord| is_within_group_limit(state, s, ShardId::META.0);
     let ready = || state.stores.values().filter(|s| room.stays(s) && has_room(s));
     (room.ready, room.ready_for_control) =
         (ready().filter(|s| has_group_room(s)).map(|s| s.store_id).collect(), ready().map(|s| s.store_id).collect());
-    let mut wanted: Vec<Wanted> = state.records().filter(|r| is_free(state, r)).filter_map(|record| repair(&room, record)).collect();
+    let repairs =
+        state.records().filter(|r| is_free(state, r)).filter_map(|record| repair(&room, record).filter(|w| room.allows(record, w)));
+    let mut wanted: Vec<Wanted> = repairs.collect();
     wanted.extend(balance::relieve(&room, &wanted));
     wanted.sort_by_key(|w| (urgency(w.reason), w.shard));
     wanted.retain(|w| room.take(&w.add));
@@ -86,14 +96,15 @@ pub fn plan(state: &MetaState, seen: &Seen) -> Vec<Wanted> {
 }
 
 /// Shards whose change cannot end by itself: a store that should get a replica fell silent before it had one, or has no room for it any more.
-/// Another takes its place once the change is cancelled.
+/// Another takes its place once the change is cancelled. The same holds for a change that would leave no working majority.
 #[must_use]
 pub fn hopeless(state: &MetaState, silent: &BTreeSet<u64>) -> Vec<u64> {
     let is_full = |store: u64| state.stores.get(&store).is_some_and(|store| balance::is_full(state, store));
     let is_in_vain = |r: &ReplicaRecord| r.is_lost || silent.contains(&r.store) || is_full(r.store);
     let cannot_end = |change: &&ReplicaChange| {
-        let replicas = state.record(ShardId(change.shard)).map_or(&[][..], |record| &record.replicas);
-        !change.is_cancelled && replicas.iter().any(|r| change.add.contains(&r.replica) && is_in_vain(r))
+        let Some(record) = state.record(ShardId(change.shard)).filter(|_| !change.is_cancelled) else { return false };
+        record.replicas.iter().any(|r| change.add.contains(&r.replica) && is_in_vain(r))
+            || shrinks_below_majority(state, silent, record, change.add.len(), &change.remove)
     };
     state.changes.values().filter(cannot_end).map(|change| change.shard).collect()
 }
@@ -104,6 +115,14 @@ pub fn hopeless(state: &MetaState, silent: &BTreeSet<u64>) -> Vec<u64> {
 pub fn superseded(state: &MetaState, silent: &BTreeSet<u64>) -> Vec<u64> {
     let is_gone = |store: &&StoreRecord| silent.contains(&store.store_id) && is_replaced(state, store) && held(state, store.store_id) == 0;
     state.stores.values().filter(is_gone).map(|store| store.store_id).collect()
+}
+
+/// Whether a change leaves fewer voters than before, and no majority of them that can take writes now.
+fn shrinks_below_majority(state: &MetaState, silent: &BTreeSet<u64>, record: &ShardRecord, added: usize, remove: &[u64]) -> bool {
+    let staying = || record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter && !remove.contains(&r.replica));
+    let is_full = |store: u64| state.stores.get(&store).and_then(|s| s.disk).is_some_and(|disk| disk.free_bytes < disk.reserve_bytes);
+    let works = |r: &&ReplicaRecord| !r.is_lost && !silent.contains(&r.store) && !state.silent.contains(&r.store) && !is_full(r.store);
+    added < remove.len() && (staying().filter(works).count() + added) * 2 <= staying().count() + added
 }
 
 fn is_free(state: &MetaState, record: &ShardRecord) -> bool {
@@ -130,6 +149,12 @@ impl Room<'_> {
         self.changes += 1;
         stores.iter().for_each(|store| *self.arriving.entry(*store).or_default() += 1);
         true
+    }
+
+    /// Whether a change may begin now. Otherwise the group keeps its replicas, and a drain waits.
+    fn allows(&self, record: &ShardRecord, Wanted { add, remove, .. }: &Wanted) -> bool {
+        is_valid_voter_count(self.state, record.replicas.len() + add.len() - remove.len())
+            && !shrinks_below_majority(self.state, &self.seen.silent, record, add.len(), remove)
     }
 
     fn zone(&self, store: u64) -> &str {
@@ -172,11 +197,11 @@ fn repair(room: &Room<'_>, record: &ShardRecord) -> Option<Wanted> {
         return None;
     }
     let beside: Vec<u64> = keep.iter().map(|r| r.store).collect();
-    let mut target = target_of(room.state, record);
+    let mut target = if record.shard == ShardId::META.0 { room.meta_target } else { room.shard_target };
     let mut more = room.choose(record.shard, &beside, target.saturating_sub(keep.len()));
     let found = keep.len() + more.len();
-    if found < target && found >= 3 && leave.iter().any(|r| room.state.is_draining(StoreId(r.store))) {
-        // A store that is silent keeps nobody from draining another: three are safe enough until it is back.
+    if found < target && found >= 3 && (voters.len() < 3 || leave.iter().any(|r| room.state.is_draining(StoreId(r.store)))) {
+        // A store that is silent delays neither a drain nor the third replica: three are safe enough until it is back.
         target = 3;
         more.truncate(target.saturating_sub(keep.len()));
     }
@@ -186,8 +211,9 @@ fn repair(room: &Room<'_>, record: &ShardRecord) -> Option<Wanted> {
         changes.then(|| Wanted::of(record, add, remove, reason))
     };
     if keep.len() > target {
-        // The preferred leader comes first in the record and stays.
-        let stay = spread(room, &keep);
+        // The preferred leader comes first in the record and stays. Unreachable replicas go first.
+        let (unreachable, reachable): (Vec<_>, Vec<_>) = keep.iter().partition(|r| room.state.silent.contains(&r.store));
+        let stay = [spread(room, &reachable), unreachable].concat();
         let stays = |r: &ReplicaRecord| stay.iter().take(target).any(|s| s.replica == r.replica);
         let remove = voters.iter().filter(|r| !stays(r)).map(|r| r.replica).collect();
         return wanted(Vec::new(), remove, ChangeReason::Replication);
@@ -209,7 +235,7 @@ fn reason(silent: &BTreeSet<u64>, leave: &[&ReplicaRecord], voters: usize, targe
         ChangeReason::Lost
     } else if leave.iter().any(|r| silent.contains(&r.store)) {
         ChangeReason::Dead
-    } else if voters != target {
+    } else if voters != target && (target != 2 || leave.is_empty()) {
         ChangeReason::Replication
     } else {
         ChangeReason::Drain

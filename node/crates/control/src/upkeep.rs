@@ -1,10 +1,10 @@
 //! What a node watches about itself: free disk space, its clock, and whether leadership is where the meta group prefers it.
 
+use crate::handover::{SILENT_AFTER, hand_over, heirs};
 use crate::{ControlHandle, metrics};
 use base::task;
 use futures::future::join_all;
-use model::{ReplicaId, ShardId, StoreId};
-use raft::GroupStatus;
+use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,17 +14,11 @@ use tokio::time::{Instant, MissedTickBehavior};
 const ROUND: Duration = Duration::from_secs(1);
 /// Time between two transfers of one shard's leadership.
 const COOL_DOWN: Duration = Duration::from_secs(10);
-/// A store that has not answered for this long may be gone with the leaders that sleep on it.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// Time in which a voter takes a leadership over that it was handed.
-const TAKE_OVER_MAX: Duration = Duration::from_millis(500);
 /// How long a node that stops tries to give its leaderships away, and how much longer for each of its groups.
 const GIVE_AWAY_MAX: Duration = Duration::from_secs(2);
 const GIVE_AWAY_PER_GROUP: Duration = Duration::from_millis(5);
-/// Transfers at the same time. Hundreds at once would not all end within [`TAKE_OVER_MAX`].
+/// Transfers at the same time. Hundreds at once would not all end in time.
 const TRANSFERS_MAX: usize = 32;
-/// A target may lag so many entries.
-const LAG_MAX: u64 = 128;
 
 /// Brings leadership to where the meta group prefers it, and away from here while this node is not fit to lead. Runs until dropped.
 pub async fn leadership(node: Arc<ControlHandle>) {
@@ -62,27 +56,6 @@ pub async fn leadership(node: Arc<ControlHandle>) {
     }
 }
 
-/// A voter that could lead in this replica's place.
-struct Heir {
-    replica: ReplicaId,
-    store: StoreId,
-    /// Entries that it lacks, as far as is known.
-    lag: u64,
-}
-
-/// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
-fn heirs<'a>(node: &'a ControlHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
-    let unfit = node.liveness().unfit.read().clone();
-    let last = status.last_log_index.unwrap_or(0);
-    let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
-    let answering = others.filter(move |(_, store)| !unfit.contains(store) && !node.is_silent_for(**store, SILENT_AFTER));
-    let all = answering.map(move |(replica, store)| {
-        let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
-        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched) }
-    });
-    all.filter(|heir| heir.lag <= LAG_MAX)
-}
-
 /// Hands over every leadership that somebody else can take, each to the voter that lacks least; tells whether there was any. Groups that
 /// are in use go first.
 async fn hand_over_all(node: &ControlHandle) -> bool {
@@ -100,30 +73,6 @@ async fn hand_over_all(node: &ControlHandle) -> bool {
         join_all(transfers).await;
     }
     !given.is_empty()
-}
-
-/// Asks a voter to lead in this replica's place. Until it does, nobody takes writes; if it does not, this replica stands for election again.
-/// Returns whether the voter took over in time.
-async fn hand_over(group: &raft::Group, Heir { replica, store, .. }: Heir) -> bool {
-    let term = group.status().term;
-    match group.transfer_leader(replica).await {
-        Ok(()) => tracing::info!(shard = %group.shard(), %store, "leadership transferred"),
-        Err(e) => {
-            tracing::debug!(shard = %group.shard(), %store, error = %e, "cannot transfer leadership");
-            metrics::count_leader_transfer("refused");
-            return false;
-        }
-    }
-    let mut status = group.watch();
-    // What is watched may lag behind, and tell of a time before this replica led.
-    let taken = status.wait_for(|status| status.term > term);
-    let is_taken = tokio::time::timeout(TAKE_OVER_MAX, taken).await.is_ok();
-    metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
-    if !is_taken && group.status().is_leader {
-        tracing::warn!(shard = %group.shard(), %store, "leadership transfer timed out");
-        let _closed = group.take_back(replica).await;
-    }
-    is_taken
 }
 
 /// The store that should lead, unless it is this one.

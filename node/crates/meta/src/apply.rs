@@ -35,7 +35,7 @@ impl MetaState {
                 self.begin_change(Begin { shard, conf_ver, add, remove, reason, now_ms })
             }
             MetaCommand::CancelChange { shard, rest_until_ms } => self.cancel_change(shard, rest_until_ms),
-            MetaCommand::FinishChange { shard, voters } => self.finish_change(shard, &voters),
+            MetaCommand::FinishChange { shard, voters, conf_ver } => self.finish_change(shard, &voters, conf_ver),
             MetaCommand::MarkLost { shard, replica } => self.mark_lost(shard, replica),
             MetaCommand::PreferLeader { shard, store } => self.prefer_leader(shard, store),
             MetaCommand::SetDraining { store_id, is_draining } => self.set_draining(store_id, is_draining),
@@ -159,7 +159,7 @@ impl MetaState {
 
     /// Places so many new shards of a workspace, or none if there is no room for all.
     fn new_shards(&mut self, workspace: &str, count: u32) -> Result<Vec<u64>, Box<MetaResponse>> {
-        let replication = placement::replication_target(placement::kept_stores(self));
+        let replication = placement::initial_replicas(self);
         if placement::room(self) < count as usize * replication {
             let reason = "the nodes have reached their limit of Raft groups".to_owned();
             return Err(Box::new(MetaResponse::Full { id: workspace.to_owned(), reason }));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn c12_replication_is_one_or_three_never_two() {
+    fn c12_replication_grows_from_one_to_three() {
         assert_eq!([1, 2, 3, 4].map(placement::replication_target), [1, 1, 3, 3]);
     }
 

@@ -76,6 +76,10 @@ pub enum MetaCommand {
         shard: u64,
         /// Its voters now.
         voters: BTreeSet<u64>,
+        /// The record's `conf_ver` during the change, so that a delayed command cannot finish a later one. Set from the level
+        /// [`LEVEL_FINISH_VERSION`](super::LEVEL_FINISH_VERSION).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        conf_ver: Option<u64>,
     },
     /// Notes that a replica's store has lost what it had stored.
     MarkLost {
@@ -357,7 +361,7 @@ mod tests {
                 now_ms: -1,
             },
             MetaCommand::BeginChange { shard: 0, conf_ver: 1, add: vec![2], remove: vec![1], reason: ChangeReason::Dead, now_ms: 5 },
-            MetaCommand::FinishChange { shard: 7, voters: BTreeSet::from([1024, 1025]) },
+            MetaCommand::FinishChange { shard: 7, voters: BTreeSet::from([1024, 1025]), conf_ver: None },
             MetaCommand::BeginScale {
                 id: "w".into(),
                 shards: 6,

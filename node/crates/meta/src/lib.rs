@@ -51,6 +51,12 @@ pub const LEVEL_SERVICE: u32 = 2;
 /// lets shards rest after one was cancelled.
 pub const LEVEL_ROOM: u32 = 3;
 
+/// The level from which a group can have two voters, so that draining one of three nodes keeps both remaining replicas.
+pub const LEVEL_TWO_VOTERS: u32 = 9;
+
+/// The level from which `FinishChange` names the change that it finishes.
+pub const LEVEL_FINISH_VERSION: u32 = 9;
+
 /// The level from which on shards know pairs of senders, and workspaces quotas and rules of ingestion.
 pub const LEVEL_QUOTAS: u32 = 3;
 

@@ -1,5 +1,6 @@
 //! Where replicas go: pure functions of the state.
 
+use super::LEVEL_TWO_VOTERS;
 use super::state::{MetaState, ReplicaRecord, ReplicaRole, ShardRecord, StoreRecord};
 use model::ShardId;
 use std::cmp::Reverse;
@@ -10,7 +11,7 @@ pub const CHANGES_MAX: usize = 4;
 /// Replicas under way to one store at most.
 pub const ARRIVALS_MAX: usize = 2;
 
-/// Replicas per shard for a cluster of so many stores: never 2, because two replicas survive nothing that one does not.
+/// Replicas per shard for a cluster that has grown to so many stores. It skips 2, because two replicas need both nodes for every write.
 #[must_use]
 pub fn replication_target(stores: usize) -> usize {
     if stores >= 3 { 3 } else { 1 }
@@ -20,6 +21,36 @@ pub fn replication_target(stores: usize) -> usize {
 #[must_use]
 pub fn meta_replication_target(stores: usize) -> usize {
     if stores >= 5 { 5 } else { replication_target(stores) }
+}
+
+/// Whether any group has several voters. Two initial nodes do not count: both vote in the meta group until its first change has finished.
+fn is_replicated(state: &MetaState) -> bool {
+    let is_initial_pair =
+        |record: &ShardRecord| record.shard == ShardId::META.0 && record.conf_ver <= 2 && record.voting_stores().count() == 2;
+    state.records().any(|record| has_several_voters(record) && !is_initial_pair(record))
+}
+
+fn has_several_voters(record: &ShardRecord) -> bool {
+    record.voting_stores().nth(1).is_some()
+}
+
+/// Replicas per shard that `stores` stores hold. A replicated cluster that is down to two keeps a replica on both. O(shards).
+#[must_use]
+pub fn replicas_on(state: &MetaState, stores: usize) -> usize {
+    if stores == 2 && is_replicated(state) { 2 } else { replication_target(stores) }
+}
+
+/// Replicas that a new shard or control group gets.
+#[must_use]
+pub fn initial_replicas(state: &MetaState) -> usize {
+    let stores = kept_stores(state);
+    if state.level >= LEVEL_TWO_VOTERS { replicas_on(state, stores) } else { replication_target(stores) }
+}
+
+/// Whether a change may leave a group with `voters` voters.
+#[must_use]
+pub fn is_valid_voter_count(state: &MetaState, voters: usize) -> bool {
+    !voters.is_multiple_of(2) || voters == 2 && state.level >= LEVEL_TWO_VOTERS
 }
 
 /// Stores that are not being drained, whether they answer or not: a silent store is replaced, not done without.
@@ -78,7 +109,7 @@ fn takers(state: &MetaState) -> Vec<&StoreRecord> {
     let kept = state.stores.values().filter(|store| !store.is_draining);
     let (mut silent, mut takers): (Vec<_>, Vec<_>) = kept.partition(|store| state.silent.contains(&store.store_id));
     silent.sort_by_key(|store| Reverse(held(state, store.store_id)));
-    silent.truncate(replication_target(kept_stores(state)).saturating_sub(takers.len()));
+    silent.truncate(initial_replicas(state).saturating_sub(takers.len()));
     takers.extend(silent);
     takers
 }
@@ -160,10 +191,33 @@ pub fn allocate_replicas(state: &mut MetaState, stores: &[u64]) -> Vec<ReplicaRe
         .collect()
 }
 
-/// Replicas that a shard should have. A lost disk counts only until its node has another, or the meta group could want more replicas than there
-/// can be.
+/// Stores that can hold replicas in the long run. A lost disk counts only until its node has another, or the meta group could want more replicas
+/// than there can be.
+#[must_use]
+pub fn lasting_stores(state: &MetaState) -> usize {
+    state.stores.values().filter(|store| !store.is_draining && !is_replaced(state, store)).count()
+}
+
+/// Replicas per shard that full redundancy takes. Unlike [`replicas_on`], it stays 3 while a drained node is listed or two replicas are left.
+/// O(shards).
+#[must_use]
+pub fn redundancy_target(state: &MetaState) -> usize {
+    if is_replicated(state) { 3 } else { replication_target(listed_nodes(state)) }
+}
+
+/// Replicas that a group has at full redundancy, as in [`redundancy_target`].
 #[must_use]
 pub fn target_of(state: &MetaState, record: &ShardRecord) -> usize {
-    let stores = state.stores.values().filter(|store| !store.is_draining && !is_replaced(state, store)).count();
-    if record.shard == ShardId::META.0 { meta_replication_target(stores) } else { replication_target(stores) }
+    if record.shard == ShardId::META.0 {
+        meta_replication_target(lasting_stores(state)).max(redundancy_target(state))
+    } else if has_several_voters(record) {
+        3
+    } else {
+        replication_target(listed_nodes(state))
+    }
+}
+
+/// Nodes that have not been removed, drained ones included.
+fn listed_nodes(state: &MetaState) -> usize {
+    state.stores.values().filter(|store| !is_replaced(state, store)).count()
 }

@@ -12,6 +12,7 @@ use cluster::meta_client;
 use futures::future::join_all;
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
 use meta::{MetaCommand, MetaResponse, MetaState};
+use model::planted::{self, Bug};
 use model::seal::OpenError;
 use model::{ReplicaId, ShardId, StoreId, WorkspaceId};
 use raft::{GroupError, GroupSpec, Halt, HaltedReplica};
@@ -159,7 +160,7 @@ async fn open_all(node: &Arc<StorageHandle>, meta: &MetaState, records: Vec<&Sha
             if node.groups().group(ShardId(record.shard)).is_none() {
                 let replica = ReplicaId(replica.replica);
                 let opened = if record.is_control_group() {
-                    open_control(node, record, replica).await
+                    open_control(node, meta, record, replica).await
                 } else {
                     open_meta(node, replica).await.map(drop)
                 };
@@ -174,7 +175,7 @@ async fn open_all(node: &Arc<StorageHandle>, meta: &MetaState, records: Vec<&Sha
             continue;
         }
         if node.shards().get(ShardId(record.shard)).is_none() {
-            openings.push(open_or_tell(node, record, ReplicaId(replica.replica)));
+            openings.push(open_or_tell(node, meta, record, ReplicaId(replica.replica)));
         }
     }
     // Each applies again what its log holds, on a core: a start would otherwise take as long as all of them together.
@@ -198,8 +199,8 @@ async fn so_many_at_once<W: Future>(count: usize, work: Vec<W>) -> Vec<W::Output
     join_all(placed).await
 }
 
-async fn open_or_tell(node: &Arc<StorageHandle>, record: &ShardRecord, replica: ReplicaId) -> bool {
-    let opened = open(node, record, replica).await;
+async fn open_or_tell(node: &Arc<StorageHandle>, meta: &MetaState, record: &ShardRecord, replica: ReplicaId) -> bool {
+    let opened = open(node, meta, record, replica).await;
     opened.inspect_err(|error| not_opened(node, record, replica, error)).is_ok()
 }
 
@@ -313,7 +314,7 @@ pub async fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> Result<
 }
 
 /// Opens a replica of a control group. Its state is encrypted with the cluster's key, as that of the meta group is.
-async fn open_control(node: &Arc<StorageHandle>, record: &ShardRecord, replica: ReplicaId) -> Result<(), ReconcileError> {
+async fn open_control(node: &Arc<StorageHandle>, meta: &MetaState, record: &ShardRecord, replica: ReplicaId) -> Result<(), ReconcileError> {
     let (shard, workspace) = (ShardId(record.shard), WorkspaceId::new(""));
     let (of, identity) = (Arc::clone(node), ShardIdentity { shard, replica, workspace: workspace.clone() });
     let (known, machine) = task::blocking(move || -> Result<_, ReconcileError> {
@@ -324,15 +325,17 @@ async fn open_control(node: &Arc<StorageHandle>, record: &ShardRecord, replica: 
     .await??;
     let spec = GroupSpec { shard, replica, workspace, is_new: !known && node.horizon().is_before(replica) };
     let group = node.groups().create(spec, machine).await?;
-    initialize(node, record, &group).await?;
+    initialize(node, meta, record, &group).await?;
     tracing::info!(%shard, %replica, "replica of a control group open");
     Ok(())
 }
 
 /// Gives a new group its first membership.
-async fn initialize(node: &StorageHandle, record: &ShardRecord, group: &raft::Group) -> Result<(), ReconcileError> {
-    if !group.is_initialized() && record.conf_ver == 1 {
-        let founded = group.initialize(voters(record)).await;
+async fn initialize(node: &StorageHandle, meta: &MetaState, record: &ShardRecord, group: &raft::Group) -> Result<(), ReconcileError> {
+    if !group.is_initialized()
+        && let Some(voters) = initial_voters(meta, record).filter(|voters| voters.contains_key(&group.replica()))
+    {
+        let founded = group.initialize(voters).await;
         // Another founder may have asked for a vote in between: then the group is founded, and its log brings the rest.
         if founded.is_err() && !group.is_initialized() {
             node.groups().close(group.shard()).await?;
@@ -342,7 +345,7 @@ async fn initialize(node: &StorageHandle, record: &ShardRecord, group: &raft::Gr
     Ok(())
 }
 
-async fn open(node: &Arc<StorageHandle>, record: &ShardRecord, replica: ReplicaId) -> Result<(), ReconcileError> {
+async fn open(node: &Arc<StorageHandle>, meta: &MetaState, record: &ShardRecord, replica: ReplicaId) -> Result<(), ReconcileError> {
     let id = ShardId(record.shard);
     let workspace = WorkspaceId::new(&record.workspace);
     let identity = ShardIdentity { shard: id, replica, workspace: workspace.clone() };
@@ -358,7 +361,7 @@ async fn open(node: &Arc<StorageHandle>, record: &ShardRecord, replica: ReplicaI
     let machine = Arc::new(ShardMachine::new(Arc::clone(&shard)));
     let spec = GroupSpec { shard: id, replica, workspace: workspace.clone(), is_new: !known && node.horizon().is_before(replica) };
     let group = node.groups().create(spec, machine).await?;
-    initialize(node, record, &group).await?;
+    initialize(node, meta, record, &group).await?;
     let local = Arc::new(LocalShard::new(id, replica, workspace, shard, group, WriteQueue::default()));
     let runner = Runner::new(Arc::clone(&local), Arc::clone(node.time()), node.meta().clone(), Arc::clone(&node.disk_state().disk_full))
         .with_new_series_in(Arc::clone(node.head_room()))
@@ -395,8 +398,14 @@ async fn recover(local: Arc<LocalShard>) {
     }
 }
 
-fn voters(record: &ShardRecord) -> BTreeMap<ReplicaId, StoreId> {
-    record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter).map(|r| (ReplicaId(r.replica), StoreId(r.store))).collect()
+/// The voters that a group was placed with, unless it is known to have had a leader.
+///
+/// The first change lists only learners until it finishes, and only a leader finishes it. Every meta state therefore yields the same voters or
+/// none.
+fn initial_voters(meta: &MetaState, record: &ShardRecord) -> Option<BTreeMap<ReplicaId, StoreId>> {
+    let is_in_first_change = record.conf_ver == 2 && meta.changes.contains_key(&record.shard) && !planted::is(Bug::BootstrapOnlyUnchanged);
+    let voters = record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter).map(|r| (ReplicaId(r.replica), StoreId(r.store)));
+    (record.conf_ver == 1 || is_in_first_change).then(|| voters.collect())
 }
 
 /// Ends what this node does with a replica; what it has stored stays.
@@ -452,6 +461,27 @@ mod tests {
             true
         };
         vec![waits.boxed(), opens.boxed()]
+    }
+
+    #[test]
+    fn c12_every_meta_state_yields_the_same_initial_voters_or_none() {
+        let mut meta = meta::testing::founded(&["", "", "", ""]);
+        meta::testing::workspace(&mut meta, "w", 1);
+        let initial = |meta: &MetaState| initial_voters(meta, &meta.shards[&1]);
+        let begin = |meta: &mut MetaState, from: u64, to: u64| {
+            let (conf_ver, reason) = (meta.shards[&1].conf_ver, meta::state::ChangeReason::Asked);
+            let remove = vec![meta.replica_on(ShardId(1), StoreId(from)).unwrap().replica];
+            let begun = meta.apply(MetaCommand::BeginChange { shard: 1, conf_ver, add: vec![to], remove, reason, now_ms: 1 });
+            assert!(matches!(begun, MetaResponse::Change { .. }), "{begun:?}");
+        };
+        let placed = initial(&meta).unwrap();
+        begin(&mut meta, 3, 4);
+        assert_eq!(initial(&meta), Some(placed));
+        let voters = meta.shards[&1].replicas.iter().filter(|r| r.store != 3).map(|r| r.replica).collect();
+        assert_eq!(meta.apply(MetaCommand::FinishChange { shard: 1, voters, conf_ver: None }), MetaResponse::Done);
+        assert_eq!(initial(&meta), None);
+        begin(&mut meta, 4, 3);
+        assert_eq!(initial(&meta), None);
     }
 
     #[tokio::test]

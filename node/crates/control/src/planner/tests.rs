@@ -1,8 +1,11 @@
+mod shrink;
+
 use super::*;
 use meta::disk::DiskReport;
+use meta::placement::target_of;
 use meta::state::StoreReport;
 use meta::testing::{founded, register, report, workspace};
-use meta::{MetaCommand, MetaResponse};
+use meta::{LEVEL_TWO_VOTERS, MetaCommand, MetaResponse};
 use proptest::prelude::*;
 
 const MINUTE_MS: i64 = 60_000;
@@ -22,7 +25,14 @@ fn finish(state: &mut MetaState, shard: u64) {
     let change = state.changes[&shard].clone();
     let record = state.record(ShardId(shard)).unwrap();
     let voters = record.replicas.iter().map(|r| r.replica).filter(|r| !change.remove.contains(r)).collect();
-    assert_eq!(state.apply(MetaCommand::FinishChange { shard, voters }), MetaResponse::Done);
+    assert_eq!(state.apply(MetaCommand::FinishChange { shard, voters, conf_ver: None }), MetaResponse::Done);
+}
+
+/// Registers a store whose binary has the cluster's level.
+fn join(state: &mut MetaState, store: u64, zone: &str) {
+    let report = StoreReport { level: state.level, ..report(&format!("disk-{store}"), zone) };
+    let joined = state.apply(MetaCommand::RegisterStore { store_id: Some(store), report });
+    assert!(matches!(joined, MetaResponse::Store { .. }), "{joined:?}");
 }
 
 fn tell_time(state: &mut MetaState, now_ms: i64) {
@@ -68,7 +78,7 @@ fn nothing_is_planned_where_nothing_is_wrong() {
 }
 
 #[test]
-fn c12_one_node_grows_into_three_and_back_without_ever_two_replicas() {
+fn c12_one_node_grows_into_three_without_two_replicas_and_can_shrink_to_one() {
     let mut state = founded(&[""]);
     workspace(&mut state, "default", 1);
     register(&mut state, 2, "");
@@ -80,9 +90,9 @@ fn c12_one_node_grows_into_three_and_back_without_ever_two_replicas() {
     assert!(done.iter().all(|w| w.add.len() == 2 && w.reason == ChangeReason::Replication));
     assert!(state.records().all(|r| stores_of(r) == BTreeSet::from([1, 2, 3])));
 
-    state.apply(MetaCommand::SetDraining { store_id: 1, is_draining: true });
+    (1..=2).for_each(|store_id| drop(state.apply(MetaCommand::SetDraining { store_id, is_draining: true })));
     settle(&mut state, &BTreeSet::new());
-    assert!(state.records().all(|r| r.replicas.len() == 1 && r.replicas[0].store != 1));
+    assert!(state.records().all(|r| stores_of(r) == BTreeSet::from([3])));
     assert_eq!(state.apply(MetaCommand::RemoveStore { store_id: 1 }), MetaResponse::Done);
     let again = state.apply(MetaCommand::RegisterStore { store_id: Some(1), report: report("disk-1", "") });
     assert!(matches!(again, MetaResponse::Conflict { .. }), "a removed disk does not come back");
@@ -220,7 +230,7 @@ fn a_cancelled_change_is_not_planned_again_until_the_shard_has_rested() {
     let cancel = |state: &mut MetaState, rest_until_ms| state.apply(MetaCommand::CancelChange { shard: 1, rest_until_ms });
     cancel(&mut state, Some(10 * MINUTE_MS));
     let before = state.shards[&1].replicas.iter().filter(|r| r.role == ReplicaRole::Voter).map(|r| r.replica).collect();
-    assert_eq!(state.apply(MetaCommand::FinishChange { shard: 1, voters: before }), MetaResponse::Done);
+    assert_eq!(state.apply(MetaCommand::FinishChange { shard: 1, voters: before, conf_ver: None }), MetaResponse::Done);
     assert_eq!(of_shard(&state), None);
     let asked = Wanted { conf_ver: state.shards[&1].conf_ver, reason: ChangeReason::Asked, ..wanted };
     assert!(matches!(begin(&mut state.clone(), asked), MetaResponse::Change { .. }), "who asks for it gets it");
@@ -250,7 +260,7 @@ fn cancel_and_plan(state: &mut MetaState, silent: &BTreeSet<u64>) -> Vec<u64> {
     state.apply(MetaCommand::CancelChange { shard: 1, rest_until_ms: None });
     assert_eq!(hopeless(state, silent), [0; 0], "once");
     let voters = state.shards[&1].replicas.iter().filter(|r| r.role == ReplicaRole::Voter).map(|r| r.replica).collect();
-    state.apply(MetaCommand::FinishChange { shard: 1, voters });
+    state.apply(MetaCommand::FinishChange { shard: 1, voters, conf_ver: None });
     plan(state, &seen(state, silent)).into_iter().find(|w| w.shard == 1).unwrap().add
 }
 
@@ -336,8 +346,8 @@ proptest! {
         }
     }
 
-    /// Whatever stores come, drain and fall silent: it settles, with an odd number of replicas on different stores, none of them on a
-    /// store that is being drained if the others suffice.
+    /// Whatever stores come, drain and fall silent: it settles, with replicas on different stores, none of them on a store that is
+    /// being drained if the others suffice. No group gives up one of three copies while there is a store for it.
     #[test]
     fn every_history_settles(
         zones in proptest::collection::vec(0u8..3, 1..6),
@@ -350,11 +360,13 @@ proptest! {
             workspace(&mut state, &format!("w{n}"), shards);
         }
         let mut silent = BTreeSet::new();
+        state.level = LEVEL_TWO_VOTERS;
         settle(&mut state, &silent);
         for (kind, store, zone) in steps {
+            let copies: Vec<usize> = state.records().map(|record| record.replicas.len()).collect();
             match kind {
                 0 if !state.stores.contains_key(&store) && !state.removed_stores.contains_key(&store) => {
-                    register(&mut state, store, &zone.to_string());
+                    join(&mut state, store, &zone.to_string());
                 }
                 1 => drop(state.apply(MetaCommand::SetDraining { store_id: store, is_draining: zone > 0 })),
                 2 if silent.is_empty() => drop(silent.insert(store)),
@@ -363,10 +375,10 @@ proptest! {
             }
             settle(&mut state, &silent);
             let ready = state.stores.values().filter(|s| !s.is_draining && !silent.contains(&s.store_id)).count();
-            for record in state.records() {
+            for (record, before) in state.records().zip(copies) {
                 let stores = stores_of(record);
                 prop_assert_eq!(stores.len(), record.replicas.len());
-                prop_assert_eq!(stores.len() % 2, 1);
+                prop_assert!(stores.len() >= before.min(lasting_stores(&state)).min(3), "{} before {:?}", before, record);
                 // Who holds a majority that is silent waits.
                 if ready >= 3 && stores.iter().filter(|s| silent.contains(s)).count() * 2 < stores.len() {
                     prop_assert!(stores.iter().all(|s| !state.stores[s].is_draining), "{:?}", record);

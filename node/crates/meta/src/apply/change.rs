@@ -33,7 +33,7 @@ impl MetaState {
             return MetaResponse::Conflict { id, reason: format!("replica {stray} does not belong to it") };
         }
         let stays = record.replicas.iter().filter(|r| !goes(r.replica)).count();
-        if add.is_empty() && remove.is_empty() || (stays + add.len()).is_multiple_of(2) {
+        if add.is_empty() && remove.is_empty() || !placement::is_valid_voter_count(self, stays + add.len()) {
             return MetaResponse::Conflict { id, reason: format!("{} replicas would be left: an odd number is needed", stays + add.len()) };
         }
         for (n, store) in add.iter().enumerate() {
@@ -110,9 +110,13 @@ impl MetaState {
         MetaResponse::Change { change }
     }
 
-    pub(super) fn finish_change(&mut self, shard: u64, voters: &BTreeSet<u64>) -> MetaResponse {
+    pub(super) fn finish_change(&mut self, shard: u64, voters: &BTreeSet<u64>, conf_ver: Option<u64>) -> MetaResponse {
         let Some(change) = self.changes.get(&shard) else { return MetaResponse::NotFound { id: shard.to_string() } };
         let Some(record) = self.record(ShardId(shard)) else { return MetaResponse::NotFound { id: shard.to_string() } };
+        if conf_ver.is_some_and(|conf_ver| conf_ver != record.conf_ver) {
+            let reason = format!("its replicas have changed: version {} now", record.conf_ver);
+            return MetaResponse::Conflict { id: shard.to_string(), reason };
+        }
         let before: BTreeSet<u64> = record.replicas.iter().filter(|r| r.role == ReplicaRole::Voter).map(|r| r.replica).collect();
         let mut after: BTreeSet<u64> = before.iter().filter(|replica| !change.remove.contains(replica)).copied().collect();
         after.extend(&change.add);

@@ -45,7 +45,7 @@ impl MetaState {
         let stores = placement::kept_stores(self);
         let group = match pool.iter().min_by_key(|(_, workspaces)| **workspaces) {
             Some((group, workspaces)) if *workspaces == 0 || pool.len() >= POOL_MIN.max(stores) => *group,
-            _ => self.place_group("", placement::replication_target(stores)),
+            _ => self.place_group("", placement::initial_replicas(self)),
         };
         if let Some(workspace) = self.workspaces.get_mut(id) {
             workspace.control_group = Some(group);

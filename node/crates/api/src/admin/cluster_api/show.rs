@@ -4,7 +4,7 @@ use crate::ApiHandle;
 use cluster::availability::Overview;
 use control::loads;
 use meta::MetaState;
-use meta::placement::{held, kept_stores, led, replication_target};
+use meta::placement::{held, led, redundancy_target};
 use meta::state::{GenerationRecord, ReplicaChange, ShardRecord, StoreRecord, WorkspaceRecord};
 use model::ShardId;
 use proto::node::SeenLoad;
@@ -69,7 +69,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
         "workspaces": meta.workspaces.len(),
         "nodesWithOldKeys": meta.stores.keys().filter(|store| meta.may_hold_old_keys(**store)).collect::<Vec<_>>(),
         "shards": meta.shards.values().filter(|record| !record.is_control_group()).count(),
-        "replicationTarget": replication_target(kept_stores(meta)),
+        "replicationTarget": redundancy_target(meta),
         "groups": meta.records().count(),
         "groupsAtTarget": meta.records().count() - overview.groups_below_target(meta),
         "unavailableReplicas": unavailable.collect::<Vec<_>>(),

@@ -71,3 +71,31 @@ fn shards_rest_no_longer_than_they_exist() {
     cancel(&mut state, 1, Some(300));
     assert_eq!(state.rests, BTreeMap::from([(1, 300)]));
 }
+
+#[test]
+fn c12_two_voters_need_the_feature_level_and_four_or_none_are_never_allowed() {
+    let begins = |level, add: &[u64], removed: usize| {
+        let mut state = MetaState { level, ..six_stores(1) };
+        let remove = state.shards[&1].replicas.iter().take(removed).map(|r| r.replica).collect();
+        let command = MetaCommand::BeginChange { shard: 1, conf_ver: 1, add: add.into(), remove, reason: ChangeReason::Drain, now_ms: 1 };
+        matches!(state.apply(command), MetaResponse::Change { .. })
+    };
+    assert!(begins(crate::LEVEL_TWO_VOTERS, &[], 1));
+    assert!(!begins(crate::LEVEL_TWO_VOTERS - 1, &[], 1));
+    assert!(!begins(crate::LEVEL_TWO_VOTERS, &[4], 0) && !begins(crate::LEVEL_TWO_VOTERS, &[], 3));
+}
+
+#[test]
+fn a_delayed_finish_does_not_end_a_later_change() {
+    let finish = |voters: &BTreeSet<u64>, conf_ver| MetaCommand::FinishChange { shard: 1, voters: voters.clone(), conf_ver };
+    let mut state = six_stores(1);
+    let before: BTreeSet<u64> = state.shards[&1].replicas.iter().map(|r| r.replica).collect();
+    for (conf_ver, is_done) in [(2, true), (2, false), (4, true)] {
+        moved(&mut state, 1, 4);
+        state.apply(MetaCommand::CancelChange { shard: 1, rest_until_ms: None });
+        assert_eq!(state.apply(finish(&before, Some(conf_ver))) == MetaResponse::Done, is_done);
+    }
+    let bytes = |conf_ver| crate::command::encode(&finish(&BTreeSet::from([7]), conf_ver));
+    assert_eq!(bytes(None)[1..], *br#"{"kind":"finish_change","shard":1,"voters":[7]}"#);
+    assert_eq!(bytes(Some(2))[1..], *br#"{"kind":"finish_change","shard":1,"voters":[7],"conf_ver":2}"#);
+}

@@ -1,0 +1,59 @@
+//! Transfers the leadership of a group to a live voter, and takes it back if the transfer fails.
+
+use crate::{ControlHandle, metrics};
+use model::{ReplicaId, StoreId};
+use raft::GroupStatus;
+use std::time::Duration;
+
+/// A store that has not answered for this long may be gone with the leaders that sleep on it.
+pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// Time in which a voter takes a leadership over that it was handed.
+const TAKE_OVER_MAX: Duration = Duration::from_millis(500);
+/// A target may lag so many entries.
+const LAG_MAX: u64 = 128;
+
+/// A voter that could lead in this replica's place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Heir {
+    pub(crate) replica: ReplicaId,
+    pub(crate) store: StoreId,
+    /// Entries that it lacks, as far as is known.
+    pub(crate) lag: u64,
+}
+
+/// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
+pub(crate) fn heirs<'a>(node: &'a ControlHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
+    let unfit = node.liveness().unfit.read().clone();
+    let last = status.last_log_index.unwrap_or(0);
+    let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
+    let answering = others.filter(move |(_, store)| !unfit.contains(store) && !node.is_silent_for(**store, SILENT_AFTER));
+    let all = answering.map(move |(replica, store)| {
+        let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
+        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched) }
+    });
+    all.filter(|heir| heir.lag <= LAG_MAX)
+}
+
+/// Asks a voter to lead in this replica's place. Until it does, nobody takes writes; if it does not, this replica stands for election again.
+/// Returns whether the voter took over in time.
+pub(crate) async fn hand_over(group: &raft::Group, Heir { replica, store, .. }: Heir) -> bool {
+    let term = group.status().term;
+    match group.transfer_leader(replica).await {
+        Ok(()) => tracing::info!(shard = %group.shard(), %store, "leadership transferred"),
+        Err(e) => {
+            tracing::debug!(shard = %group.shard(), %store, error = %e, "cannot transfer leadership");
+            metrics::count_leader_transfer("refused");
+            return false;
+        }
+    }
+    let mut status = group.watch();
+    // What is watched may lag behind, and tell of a time before this replica led.
+    let taken = status.wait_for(|status| status.term > term);
+    let is_taken = tokio::time::timeout(TAKE_OVER_MAX, taken).await.is_ok();
+    metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
+    if !is_taken && group.status().is_leader {
+        tracing::warn!(shard = %group.shard(), %store, "leadership transfer timed out");
+        let _closed = group.take_back(replica).await;
+    }
+    is_taken
+}
