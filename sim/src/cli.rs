@@ -44,6 +44,9 @@ struct Scene {
     /// With whole nodes: evaluate rules, add silences and send notifications too
     #[arg(long, requires = "nodes")]
     alerts: bool,
+    /// With whole nodes: instead of random faults, fail one node at one step of a bootstrap or a move, which the seed selects
+    #[arg(long, requires = "nodes", conflicts_with_all = ["exits", "alerts"])]
+    steps: bool,
 }
 
 #[derive(Debug, Args)]
@@ -116,7 +119,8 @@ pub(crate) fn main() -> ExitCode {
 
 /// What every process is told beside its seed.
 fn arguments(scene: &Scene) -> Vec<String> {
-    let flags = [(scene.nodes, "--nodes"), (scene.exits, "--exits"), (scene.alerts, "--alerts")].into_iter().filter(|(is_on, _)| *is_on);
+    let flags = [(scene.nodes, "--nodes"), (scene.exits, "--exits"), (scene.alerts, "--alerts"), (scene.steps, "--steps")];
+    let flags = flags.into_iter().filter(|(is_on, _)| *is_on);
     ["--storm".to_owned(), scene.storm.to_string()].into_iter().chain(flags.map(|(_, name)| name.to_owned())).collect()
 }
 
@@ -173,7 +177,11 @@ fn run(options: &Run) -> ExitCode {
     model::threads::run_inline();
     panics::watch();
     let (scene, storm) = (&options.scene, Duration::from_secs(options.scene.storm));
-    let mut plan = if scene.nodes { Plan::of_nodes(options.seed, storm) } else { Plan::new(options.seed, storm) };
+    let mut plan = match (scene.nodes, scene.steps) {
+        (true, true) => Plan::of_steps(options.seed),
+        (true, false) => Plan::of_nodes(options.seed, storm),
+        (false, _) => Plan::new(options.seed, storm),
+    };
     plan.has_exits = scene.exits;
     plan.has_alerts = scene.alerts;
     let keep_trace = options.trace.is_some();

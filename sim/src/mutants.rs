@@ -5,6 +5,9 @@ use model::planted::{BUGS, Level};
 use std::io::{self, Write};
 use std::time::Duration;
 
+/// Bugs that need a failure at a particular step of a bootstrap or a move.
+const FOUND_BY_STEPS: [&str; 3] = ["bootstrap-only-unchanged", "finish-uncommitted", "finish-unconfirmed"];
+
 /// How one bug fared.
 #[derive(Clone, Debug)]
 pub struct Hunt {
@@ -32,6 +35,7 @@ pub fn hunt(many: &Many, only: &[String], out: &mut dyn Write) -> io::Result<Vec
         let mut arguments = many.arguments.clone();
         arguments.extend((*level != Level::Groups).then(|| "--nodes".to_owned()));
         arguments.extend((*level == Level::Alerts).then(|| "--alerts".to_owned()));
+        arguments.extend(FOUND_BY_STEPS.contains(name).then(|| "--steps".to_owned()));
         let planted = Many { arguments, planted: Some(name), stop_at_first: true, ..many.clone() };
         let ended = planted.run(|_| ())?;
         let found = ended.iter().find(|one| !one.is_ok).map(|one| (one.seed, rule(&one.line)));

@@ -11,8 +11,10 @@ pub mod oracle;
 mod requests;
 mod rest;
 pub mod samples;
+mod steps;
 mod store;
 mod wire;
 mod work;
 
 pub use control::{directory, run};
+pub use steps::Case;

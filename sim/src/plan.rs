@@ -1,5 +1,6 @@
 //! What a seed means: sizes, speeds, and which faults are left out. Every run leaves some out, so that the others get further.
 
+use crate::nodes::Case;
 use crate::random::Random;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -93,6 +94,8 @@ pub struct Plan {
     pub has_exits: bool,
     /// Whether rules are evaluated and notifications are sent.
     pub has_alerts: bool,
+    /// The one failure of a run without random faults.
+    pub case: Option<Case>,
     /// How far ahead of the present another number of shards begins to hold.
     pub scale_lead: Duration,
     /// After how long without use a group's timers stop, if they do.
@@ -129,6 +132,7 @@ impl Plan {
             has_scaling: false,
             has_exits: false,
             has_alerts: false,
+            case: None,
             scale_lead: Duration::from_secs(900),
             hibernate_after: random.chance(50).then(|| random.millis(60, 400)),
         }
@@ -144,5 +148,12 @@ impl Plan {
         plan.scale_lead = random.millis(500, 3000);
         plan.has_imports = random.chance(60);
         plan
+    }
+
+    /// The plan of a seed for whole nodes of which one fails at a chosen step.
+    #[must_use]
+    pub fn of_steps(seed: u64) -> Self {
+        let case = Case::of(seed);
+        Self { stores: case.stores(), case: Some(case), faults: BTreeSet::new(), ..Self::new(seed, Duration::ZERO) }
     }
 }

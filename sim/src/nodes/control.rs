@@ -4,6 +4,7 @@ use super::agreement;
 use super::alerts::{Alerts, Phase};
 use super::requests::Requests;
 use super::rest;
+use super::steps;
 use super::store::{Inside, Store};
 use super::work;
 use crate::clock::SimClock;
@@ -233,6 +234,9 @@ pub fn run(plan: Plan, keep_trace: bool) -> Report {
         Ok(mut control) => {
             control.found();
             control.start_alerts();
+            if let Some(case) = control.stage.plan.case {
+                steps::run(&mut control, case);
+            }
             stage::run(&mut control)
         }
         Err(reason) => Report { seed, violation: Some(format!("no node could be configured: {reason}")), ..Report::default() },

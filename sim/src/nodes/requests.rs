@@ -300,6 +300,11 @@ impl Requests {
         self.send(store, Ask::Operate(method, path, String::new()), Waiting::Operation);
     }
 
+    /// Posts a request to a given store, and ignores the response.
+    pub(super) fn post(&mut self, store: StoreId, path: String, body: &str) {
+        self.send(store, Ask::Operate("POST", path, body.to_owned()), Waiting::Operation);
+    }
+
     /// Deletes some samples that were acknowledged the first time they were sent, so that no late copy of a write brings them back.
     fn delete(&mut self) {
         let series = match self.random.within(1..=DELETED_SERIES + self.history_series().min(1)) {

@@ -188,7 +188,7 @@ fn config(data: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> {
         format!("--rpc.advertise-address={}:{RPC_PORT}", host_of(id)),
         format!("--initial-nodes={}", founders.join(",")),
         format!("--cluster.hibernate-after={}", if plan.hibernate_after.is_some() { "1s" } else { "0" }),
-        format!("--cluster.initial-shards={}", if plan.stores >= 3 { 3 } else { 1 }),
+        format!("--cluster.initial-shards={}", if plan.stores >= 3 && plan.case.is_none() { 3 } else { 1 }),
         format!("--cluster.scale-lead={}ms", plan.scale_lead.as_millis()),
         "--storage.memory=64MiB".to_owned(),
         "--storage.min-free=0".to_owned(),

@@ -2,3 +2,4 @@
 #![allow(clippy::unwrap_used, reason = "clippy knows test functions, but not the helpers of a test binary")]
 
 mod seeds;
+mod steps;

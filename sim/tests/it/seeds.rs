@@ -16,7 +16,7 @@ fn line(arguments: &[&str], seed: u64) -> String {
     text.lines().find(|line| line.starts_with("seed ")).unwrap().rsplit_once(" cpu ").unwrap().0.to_owned()
 }
 
-fn hold(first: u64, seeds: u64, arguments: &[&str]) {
+pub(crate) fn hold(first: u64, seeds: u64, arguments: &[&str]) {
     let traces = tempfile::tempdir().unwrap().keep();
     let many = Many {
         program: program(),
