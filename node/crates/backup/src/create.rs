@@ -58,6 +58,7 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
         wrapped_key: key.as_ref().map(|key| hex::encode(node.keys().seal_secret(&key_purpose(&job.id), key.expose()))),
         identities: None,
         workspaces: Vec::new(),
+        left_out: Vec::new(),
     };
     let (keys, mut uploaded) = (Keys::new(key.into_iter().collect()), job.progress.bytes);
     for record in workspaces(&meta, &job) {

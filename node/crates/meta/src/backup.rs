@@ -164,6 +164,15 @@ pub struct UploadedShard {
     pub listing: String,
 }
 
+/// A workspace that a job had to leave out. Manifests embed it, so readers ignore unknown fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftOut {
+    /// Its ID.
+    pub workspace: String,
+    /// The error that it met.
+    pub reason: String,
+}
+
 /// A change of the jobs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]

@@ -3,6 +3,7 @@
 use super::envelope::{Keys, compress, decompress};
 use crate::error::{BackupError, Result};
 use alerting::alertmanager::silence::Silence;
+use meta::backup::LeftOut;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use serde::de::DeserializeOwned;
@@ -32,6 +33,9 @@ pub struct Manifest {
     pub identities: Option<String>,
     /// Its workspaces.
     pub workspaces: Vec<WorkspaceEntry>,
+    /// The workspaces that it should have, but that could not be backed up. None of them is in `workspaces`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<LeftOut>,
 }
 
 /// A workspace in a manifest.

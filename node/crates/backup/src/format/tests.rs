@@ -3,6 +3,7 @@ use super::documents::{self, DayDirectory, Extras, Listing, Manifest, Settings};
 use super::envelope::Keys;
 use super::names;
 use crate::error::{BackupError, Fault};
+use meta::backup::LeftOut;
 use model::seal::DataKey;
 use model::{FloatHistogram, Labels};
 use std::sync::Arc;
@@ -120,6 +121,16 @@ fn the_documents_of_version_1_are_read() {
         "generations":[{"generation":1,"rev":1,"from_ms":0,"shards":[3]}],"tags":{},
         "limits":{"version":1,"out_of_order_window_ms":1,"late_window_ms":1,"retention_ms":8,"exemplars_max":0}},"silences":{}}"#;
     assert_eq!(serde_json::from_str::<Settings>(settings).unwrap().record.limits.retention_ms, 8);
+}
+
+#[test]
+fn a_manifest_names_left_out_workspaces_only_if_there_are_any() {
+    let mut manifest: Manifest = documents::decode(&keys(0), "manifests/b", &hex::decode(MANIFEST).unwrap()).unwrap();
+    assert_eq!(hex::encode(documents::encode(&keys(0), "manifests/b", &manifest)), MANIFEST);
+    manifest.left_out.push(LeftOut { workspace: "w".into(), reason: "r".into() });
+    let json = serde_json::to_string(&manifest).unwrap();
+    assert!(json.ends_with(r#","left_out":[{"workspace":"w","reason":"r"}]}"#), "{json}");
+    assert_eq!(serde_json::from_str::<Manifest>(&json).unwrap(), manifest);
 }
 
 #[test]
