@@ -297,6 +297,46 @@ tests:
         summary: Notifications of workspace u are not delivered.
         runbook: docs/operate/runbooks.md#flotillanotificationfailures
 
+- name: each problem of the stored backups has its alert
+  input_series:
+  - {series: 'flotilla_backup_last_good_lost{cluster="bad"}', values: '1x2'}
+  - {series: 'flotilla_backup_last_good_lost{cluster="good"}', values: '0x2'}
+  - {series: 'flotilla_backup_damaged{cluster="bad"}', values: '1x2'}
+  - {series: 'flotilla_backup_damaged{cluster="good"}', values: '0x2'}
+  - {series: 'flotilla_backup_left_out_workspaces{cluster="bad"}', values: '1x2'}
+  - {series: 'flotilla_backup_left_out_workspaces{cluster="good"}', values: '0x2'}
+  - {series: 'flotilla_backup_last_job_failed{cluster="bad", kind="forget"}', values: '1x2'}
+  - {series: 'flotilla_backup_last_job_failed{cluster="good", kind="forget"}', values: '0x2'}
+  alert_rule_test:
+  - alertname: FlotillaBackupLost
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad}
+      exp_annotations:
+        summary: Every good backup of the cluster is forgotten or damaged.
+        runbook: docs/operate/runbooks.md#flotillabackuplost
+  - alertname: FlotillaBackupDamaged
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad}
+      exp_annotations:
+        summary: The store has damaged backups of the cluster.
+        runbook: docs/operate/runbooks.md#flotillabackupdamaged
+  - alertname: FlotillaBackupIncomplete
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad}
+      exp_annotations:
+        summary: The newest backup of the cluster lacks workspaces or their silences.
+        runbook: docs/operate/runbooks.md#flotillabackupincomplete
+  - alertname: FlotillaBackupJobFailed
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad, kind: forget}
+      exp_annotations:
+        summary: The last backup job of the kind forget failed.
+        runbook: docs/operate/runbooks.md#flotillabackupjobfailed
+
 - name: the age is compared with the schedule of each cluster
   input_series:
   - {series: 'flotilla_backup_interval_seconds{cluster="late"}', values: '3600x11'}

@@ -1,6 +1,8 @@
 //! Backups and restores, as an operator makes them.
 
+mod bucket;
 mod disaster;
+mod faults;
 mod s3;
 mod store;
 

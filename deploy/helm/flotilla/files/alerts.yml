@@ -156,6 +156,30 @@ groups:
     annotations:
       summary: Notifications of workspace {{ $labels.workspace }} are not delivered.
       runbook: docs/operate/runbooks.md#flotillanotificationfailures
+  - alert: FlotillaBackupLost
+    expr: max by (cluster, namespace, job) (flotilla_backup_last_good_lost) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: Every good backup of the cluster is forgotten or damaged.
+      runbook: docs/operate/runbooks.md#flotillabackuplost
+  - alert: FlotillaBackupDamaged
+    expr: max by (cluster, namespace, job) (flotilla_backup_damaged) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: The store has damaged backups of the cluster.
+      runbook: docs/operate/runbooks.md#flotillabackupdamaged
+  - alert: FlotillaBackupIncomplete
+    expr: max by (cluster, namespace, job) (flotilla_backup_left_out_workspaces) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: The newest backup of the cluster lacks workspaces or their silences.
+      runbook: docs/operate/runbooks.md#flotillabackupincomplete
+  - alert: FlotillaBackupJobFailed
+    expr: max by (cluster, namespace, job, kind) (flotilla_backup_last_job_failed) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: The last backup job of the kind {{ $labels.kind }} failed.
+      runbook: docs/operate/runbooks.md#flotillabackupjobfailed
   # Before the first backup, the uptime takes the place of its age. Without a schedule, a backup is expected every day.
   - alert: FlotillaBackupTooOld
     expr: |

@@ -6,11 +6,17 @@ use crate::format::envelope::Keys;
 use crate::format::{block, names};
 use crate::store::{Store, compute};
 use bytes::Bytes;
+use futures::{FutureExt, StreamExt};
 use meta::state::WorkspaceRecord;
 use model::Labels;
 use model::seal::DataKey;
+use std::collections::BTreeSet;
 use storage::StorageHandle;
 use tsdb::chunk::Samples;
+
+/// Stands for the backups of a cluster whose folder cannot be listed.
+pub const UNLISTED: &str = "-";
+const MANIFESTS_AT_ONCE: usize = 16;
 
 /// A manifest in the store.
 #[derive(Debug)]
@@ -23,13 +29,16 @@ pub struct Listed {
     pub manifest: Result<Manifest>,
 }
 
-/// The IDs of one cluster's backups, oldest first.
-pub(crate) async fn ids(of_cluster: &Store) -> Result<Vec<String>> {
-    let (mut objects, mut ids) = (of_cluster.list(names::MANIFESTS), Vec::new());
+/// The IDs that one cluster's backups may have. Only reading a manifest shows whether its backup exists.
+///
+/// A listing can omit objects, so this lists both the manifests and the folders of backups.
+pub(crate) async fn ids(of_cluster: &Store) -> Result<BTreeSet<String>> {
+    let (mut objects, mut ids) = (of_cluster.list(names::MANIFESTS), BTreeSet::new());
     while let Some((name, _)) = objects.next().await? {
-        ids.extend(name.rsplit('/').next().map(str::to_owned));
+        ids.extend(name.split_once('/').map(|(_, id)| id.to_owned()));
     }
-    ids.sort();
+    ids.extend(of_cluster.within(names::BACKUPS).folders().await?);
+    ids.retain(|id| names::is_job_id(id));
     Ok(ids)
 }
 
@@ -37,7 +46,16 @@ pub(crate) async fn manifest(of_cluster: &Store, id: &str) -> Result<Manifest> {
     of_cluster.document(&Keys::default(), &names::manifest(id)).await
 }
 
-/// The backups of all clusters, oldest first.
+/// Reads manifests, and leaves out those that do not exist.
+pub(crate) async fn manifests(of_cluster: &Store, ids: BTreeSet<String>) -> Vec<(String, Result<Manifest>)> {
+    let read = |id: String| async move { (id.clone(), manifest(of_cluster, &id).await) }.boxed();
+    let reads: Vec<_> = ids.into_iter().map(read).collect();
+    let mut found: Vec<_> = futures::stream::iter(reads).buffered(MANIFESTS_AT_ONCE).collect().await;
+    found.retain(|(_, manifest)| !manifest.as_ref().is_err_and(BackupError::is_missing));
+    found
+}
+
+/// The backups of all clusters, oldest first. A cluster whose folder cannot be listed has one entry, with the ID [`UNLISTED`].
 ///
 /// # Errors
 /// The store cannot be read.
@@ -45,12 +63,13 @@ pub async fn list(store: &Store) -> Result<Vec<Listed>> {
     let mut listed = Vec::new();
     for cluster in store.folders().await? {
         let of_cluster = store.within(&cluster);
-        for id in ids(&of_cluster).await? {
-            match manifest(&of_cluster, &id).await {
-                Err(error @ BackupError::Store { .. }) => return Err(error),
-                manifest => listed.push(Listed { cluster: cluster.clone(), id, manifest }),
-            }
-        }
+        let found = match ids(&of_cluster).await {
+            Ok(ids) => manifests(&of_cluster, ids).await,
+            Err(error) if names::is_cluster_id(&cluster) => vec![(UNLISTED.to_owned(), Err(error))],
+            // Such as `lost+found`.
+            Err(_) => continue,
+        };
+        listed.extend(found.into_iter().map(|(id, manifest)| Listed { cluster: cluster.clone(), id, manifest }));
     }
     // An ID begins with the second of the backup's start.
     let key = |one: &Listed| (one.id.split('-').next().map(str::to_owned), one.manifest.as_ref().ok().map(|manifest| manifest.started_ms));
@@ -63,12 +82,29 @@ pub async fn list(store: &Store) -> Result<Vec<Listed>> {
 /// # Errors
 /// The store cannot be read, or has no such backup.
 pub async fn cluster_of(store: &Store, id: &str) -> Result<String> {
+    let mut error = BackupError::NotFound { what: format!("backup {id}") };
     for cluster in store.folders().await? {
-        if ids(&store.within(&cluster)).await?.iter().any(|known| known == id) {
-            return Ok(cluster);
+        match exists(store, &cluster, id).await {
+            Ok(true) => return Ok(cluster),
+            Err(unreadable) if names::is_cluster_id(&cluster) => error = unreadable,
+            _ => {}
         }
     }
-    Err(BackupError::NotFound { what: format!("backup {id}") })
+    Err(error)
+}
+
+/// Whether the folder of `cluster` has the manifest of backup `id`, which may be damaged.
+///
+/// # Errors
+/// The store cannot read it.
+pub async fn exists(store: &Store, cluster: &str, id: &str) -> Result<bool> {
+    if !names::is_job_id(id) {
+        return Ok(false);
+    }
+    match store.within(cluster).get(&names::manifest(id)).await {
+        Err(error @ BackupError::Damaged { .. }) => Ok(!error.is_missing()),
+        read => read.map(|_| true),
+    }
 }
 
 /// What a backup's key is wrapped for.

@@ -1,5 +1,7 @@
 //! The meta leader's part of a backup: it waits for the shards, and writes the settings, the identities and, last, the manifest.
 
+mod shards;
+
 use crate::archive::key_purpose;
 use crate::error::{BackupError, Fault, Result};
 use crate::format::documents::{Identities, Listing, Manifest, Settings, WorkspaceEntry};
@@ -8,28 +10,35 @@ use crate::format::names;
 use crate::jobs::{Attempt, ROUND};
 use crate::silences;
 use crate::store::Store;
+use alerting::alertmanager::silence::Silence;
 use cluster::meta_client::propose;
 use meta::audit::{Entry, Filter, PAGE_MAX};
-use meta::backup::{Job, Progress, Task};
+use meta::backup::{CatalogChange, Job, LeftOut, Omissions, Progress, StoredBackup, Task};
 use meta::command::AuditCommand;
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, MetaState};
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A backup fails once no shard has made progress for this long.
-const STALL_MAX: Duration = Duration::from_secs(15 * 60);
+/// How long a backup waits for a Raft group that is unavailable, unless `--backup.timeout` is shorter.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Workspaces that are created later than this after the start are left out, so that a backup ends. It covers the skew between clocks.
 const LATE_WORKSPACE_MS: i64 = 60_000;
 
+fn unavailable_timeout(attempt: &Attempt) -> Duration {
+    UNAVAILABLE_TIMEOUT.min(attempt.node.config().backup.timeout)
+}
+
+/// The workspaces that the backup includes.
 fn workspaces<'a>(meta: &'a MetaState, job: &Job) -> Vec<&'a WorkspaceRecord> {
-    match &job.task {
+    let mut wanted: Vec<_> = match &job.task {
         Task::Create { workspace: Some(id), .. } => meta.workspaces.get(id).into_iter().collect(),
         Task::Create { .. } => meta.workspaces.values().filter(|one| one.created_ms <= job.started_ms + LATE_WORKSPACE_MS).collect(),
         _ => Vec::new(),
-    }
+    };
+    wanted.retain(|one| !job.omissions.has_workspace(&one.id));
+    wanted
 }
 
 /// The shards that `job` has yet to upload, including those of generations that were decided after its start.
@@ -42,9 +51,15 @@ pub fn pending_shards<'a>(meta: &'a MetaState, job: &Job) -> Vec<(u64, &'a Works
 
 pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: bool) -> Result<()> {
     let (node, store) = (&attempt.node, attempt.own_folder()?);
-    let (meta, job) = wait_for_shards(attempt).await?;
+    let (meta, job) = shards::wait(attempt).await?;
     if let Some(id) = only.filter(|id| !meta.workspaces.contains_key(*id)) {
         return Err(BackupError::NotFound { what: format!("workspace {id}") });
+    }
+    let left_out: Vec<LeftOut> =
+        job.omissions.workspaces.iter().filter(|one| meta.workspaces.contains_key(&one.workspace)).cloned().collect();
+    let included = workspaces(&meta, &job);
+    if let Some(first) = left_out.first().filter(|_| included.is_empty()) {
+        return Err(BackupError::refused(&first.reason));
     }
     let key = node.keys().seal.encrypts().then(storage::keys::random_key);
     let mut manifest = Manifest {
@@ -53,26 +68,30 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
         started_ms: job.started_ms,
         finished_ms: job.started_ms,
         is_scheduled,
-        bytes: 0,
-        samples: 0,
         wrapped_key: key.as_ref().map(|key| hex::encode(node.keys().seal_secret(&key_purpose(&job.id), key.expose()))),
-        identities: None,
-        workspaces: Vec::new(),
-        left_out: Vec::new(),
+        left_out,
+        ..Manifest::default()
     };
     let (keys, mut uploaded) = (Keys::new(key.into_iter().collect()), job.progress.bytes);
-    for record in workspaces(&meta, &job) {
+    let mut failed_groups = BTreeMap::new();
+    for record in included {
         let listings: Vec<String> = job.shards.iter().filter(|one| one.workspace == record.id).map(|one| one.listing.clone()).collect();
+        let mut samples = 0;
         for name in &listings {
             let listing = read_back(&store, name).await?;
             manifest.bytes += listing.bytes();
-            manifest.samples += listing.days.iter().map(|day| day.samples).sum::<u64>();
+            samples += listing.days.iter().map(|day| day.samples).sum::<u64>();
         }
+        let silences = read_silences(attempt, record, &mut failed_groups).await?.unwrap_or_else(|reason| {
+            manifest.without_silences.push(LeftOut { workspace: record.id.clone(), reason });
+            BTreeMap::new()
+        });
         let settings = names::of_backup(&job.id, &format!("settings-{}", record.id));
-        let document = Settings { record: record.clone(), silences: silences::read(node, record).await? };
+        let document = Settings { record: record.clone(), silences };
         let bytes = store.put_document(&keys, &settings, document).await?;
-        (manifest.bytes, uploaded) = (manifest.bytes + bytes, uploaded + bytes);
-        manifest.workspaces.push(WorkspaceEntry { id: record.id.clone(), alias: record.alias.clone(), settings, listings });
+        (manifest.bytes, manifest.samples, uploaded) = (manifest.bytes + bytes, manifest.samples + samples, uploaded + bytes);
+        let (id, alias) = (record.id.clone(), record.alias.clone());
+        manifest.workspaces.push(WorkspaceEntry { id, alias, samples: Some(samples), settings, listings });
     }
     if only.is_none() {
         let name = manifest.identities.insert(names::of_backup(&job.id, "identities"));
@@ -82,23 +101,42 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
     }
     manifest.finished_ms = node.time().now().map_err(BackupError::unavailable)?;
     attempt.advance(&Progress { bytes: uploaded, total_bytes: manifest.bytes, ..Progress::default() }).await?;
-    store.put_document(&Keys::default(), &names::manifest(&job.id), manifest).await.map(drop)
+    publish(attempt, &store, manifest).await
 }
 
-/// Returns a state in which all shards of the job are uploaded.
-async fn wait_for_shards(attempt: &Attempt) -> Result<(Arc<MetaState>, Job)> {
-    let (mut changes, mut updated) = (attempt.node.meta().watch(), (attempt.job.updated_ms, Instant::now()));
+/// Writes the manifest and adds it to the catalog. An incomplete backup is stored too, but its job fails.
+async fn publish(attempt: &Attempt, store: &Store, manifest: Manifest) -> Result<()> {
+    let backup = manifest.stored(StoredBackup::default());
+    let mut omissions = Omissions { workspaces: manifest.left_out.clone(), silences: manifest.without_silences.clone() };
+    omissions.truncate();
+    let completeness = manifest.ensure_complete();
+    store.put_document(&Keys::default(), &names::manifest(&attempt.job.id), manifest).await?;
+    attempt.change_catalog(CatalogChange::Add { backup, omissions }).await?;
+    completeness
+}
+
+/// Returns the silences of a workspace, or why the backup continues without them. `failed_groups` has that reason for each control
+/// group that is not asked again.
+async fn read_silences(
+    attempt: &Attempt,
+    record: &WorkspaceRecord,
+    failed_groups: &mut BTreeMap<Option<u64>, String>,
+) -> Result<std::result::Result<BTreeMap<String, Silence>, String>> {
+    let began = Instant::now();
     loop {
-        let meta = changes.newest();
-        let job = meta.backup.running().filter(|job| job.id == attempt.job.id).ok_or(BackupError::Ended)?.clone();
-        let Some(shard) = pending_shards(&meta, &job).first().map(|(shard, _)| *shard) else { return Ok((meta, job)) };
-        if job.updated_ms != updated.0 {
-            updated = (job.updated_ms, Instant::now());
-        } else if updated.1.elapsed() >= STALL_MAX {
-            let cause = job.error.unwrap_or_else(|| format!("shard {shard} has no leader"));
-            return Err(BackupError::refused(format_args!("no progress for {} minutes: {cause}", STALL_MAX.as_secs() / 60)));
+        if let Some(reason) = failed_groups.get(&record.control_group) {
+            return Ok(Err(reason.clone()));
         }
-        let _ = tokio::time::timeout(ROUND, changes.changed()).await;
+        match silences::read(&attempt.node, record).await {
+            Ok(silences) => return Ok(Ok(silences)),
+            // The next attempt does not include a workspace that was deleted.
+            Err(error) if !attempt.has_catalog() || attempt.node.meta().workspace(&record.id).is_none() => return Err(error),
+            Err(error) if began.elapsed() >= unavailable_timeout(attempt) => {
+                tracing::error!(job = attempt.job.id, workspace = record.id, %error, "the backup leaves out silences");
+                failed_groups.insert(record.control_group, format!("cannot read its silences: {error}"));
+            }
+            Err(_) => tokio::time::sleep(ROUND).await,
+        }
     }
 }
 

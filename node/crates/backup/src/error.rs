@@ -62,6 +62,16 @@ pub enum BackupError {
         /// Why.
         cause: String,
     },
+    /// A backup is stored, but lacks something.
+    #[error("the backup is stored, but is incomplete for {workspaces} workspace(s), such as {example}: {reason}")]
+    Incomplete {
+        /// How many workspaces it lacks, entirely or in part.
+        workspaces: usize,
+        /// The first of them.
+        example: String,
+        /// Why it lacks that one.
+        reason: String,
+    },
     /// There is no such backup or workspace.
     #[error("there is no {what}")]
     NotFound {
@@ -96,6 +106,11 @@ impl BackupError {
 
     pub(crate) fn damaged(object: &str, fault: Fault) -> Self {
         Self::Damaged { object: object.to_owned(), fault }
+    }
+
+    /// Whether the store says that the object does not exist.
+    pub(crate) const fn is_missing(&self) -> bool {
+        matches!(self, Self::Damaged { fault: Fault::Missing, .. })
     }
 
     pub(crate) fn malformed(object: &str, detail: impl Display) -> Self {

@@ -1,91 +1,128 @@
 //! Removes backups of this cluster, and the objects that no remaining backup refers to.
 //!
 //! A manifest goes before its objects, so no backup is ever listed with parts missing. No backup runs meanwhile, because the meta group
-//! runs one job at a time.
+//! runs one job at a time. The job writes nothing to the store, and leaves objects alone whose names are not those of the format.
+
+mod references;
 
 use crate::archive;
 use crate::error::{BackupError, Result};
-use crate::format::documents::Listing;
-use crate::format::envelope::Keys;
+use crate::expiry::Policy;
 use crate::format::names;
-use crate::jobs::{Attempt, ROUND};
+use crate::inventory::Inventory;
+use crate::jobs::{Attempt, ROUND, lacked_space};
 use crate::store::Store;
-use meta::backup::{JobState, Progress, Task};
-use std::collections::BTreeSet;
+use meta::backup::Progress;
+use references::References;
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::Instant;
 
+/// Backups that one expiry removes. A mistaken `--backup.keep` thus costs one backup in each interval, and not all at once.
+pub(crate) const EXPIRED_AT_ONCE_MAX: usize = 2;
+
+/// The names and sizes of the objects in `backups/`, by backup.
+type Folders = BTreeMap<String, Vec<(String, u64)>>;
+
 pub(crate) async fn run(attempt: &Attempt, backup: Option<&str>) -> Result<()> {
-    let (store, mut progress) = (attempt.own_folder()?, Progress::default());
-    let unwanted = match backup {
-        Some(id) => vec![id.to_owned()],
-        None => expired(attempt, &store).await?,
+    let (store, meta) = (&attempt.own_folder()?, attempt.node.meta().get());
+    let folders = folders(store).await?;
+    let ids = archive::ids(store).await?.into_iter().chain(folders.keys().cloned()).chain(backup.map(str::to_owned)).collect();
+    let mut inventory = Inventory::read(store, ids, &meta.backup.catalog.backups).await;
+    inventory.vanished.retain(|id| Some(id.as_str()) != backup);
+    let (unwanted, mut references) = loop {
+        let unwanted = backup.map_or_else(|| expired(attempt, &mut inventory), |id| vec![id.to_owned()]);
+        let mut references = References::of_vanished(&inventory.vanished);
+        let mut has_new_damage = false;
+        for (id, found) in inventory.backups.iter_mut().filter(|(id, _)| !unwanted.contains(id)) {
+            has_new_damage |= references.add(store, id, found, &folders).await;
+        }
+        // A damaged backup does not count as one to keep, so an older one may have to stay.
+        if !has_new_damage || backup.is_some() {
+            break (unwanted, references);
+        }
     };
-    attempt.advance(&progress).await?;
+    let mut removal = Removal { attempt, store, progress: Progress::default(), confirmed_at: None, failed: None, lost: Duration::ZERO };
     for id in &unwanted {
-        store.delete(&names::manifest(id)).await?;
+        if removal.delete(&names::manifest(id), 0).await? {
+            inventory.backups.remove(id);
+        } else if let Some(found) = inventory.backups.get_mut(id) {
+            references.add(store, id, found, &folders).await;
+        }
     }
-    let kept: BTreeSet<String> = archive::ids(&store).await?.into_iter().collect();
+    inventory.record(attempt).await?;
     // These hold the wrapped keys, and go first.
-    let is_kept = |name: &str| name.split('/').nth(1).is_some_and(|id| kept.contains(id));
-    sweep(attempt, &store, names::BACKUPS, &is_kept, &mut progress).await?;
-    let stems = referenced(&store, &kept).await.map_err(|error| match error {
-        BackupError::Damaged { .. } => BackupError::refused(format_args!("{error}; no day is removed until its backup is forgotten too")),
-        other => other,
-    })?;
-    sweep(attempt, &store, names::DAYS, &|name| stems.contains(names::stem_of(name)), &mut progress).await?;
-    attempt.advance(&progress).await
-}
-
-/// The scheduled backups beyond the number to keep, except one that a failed restore needs in order to resume.
-async fn expired(attempt: &Attempt, store: &Store) -> Result<Vec<String>> {
-    let mut scheduled = Vec::new();
-    for id in archive::ids(store).await? {
-        if archive::manifest(store, &id).await?.is_scheduled {
-            scheduled.push(id);
+    let orphans = folders.iter().filter(|(id, _)| !inventory.backups.contains_key(*id) && !inventory.vanished.contains(*id));
+    for (name, bytes) in orphans.flat_map(|(_, objects)| objects) {
+        removal.delete(name, *bytes).await?;
+    }
+    let mut days = store.list(names::DAYS);
+    while let Some((name, bytes)) = days.next().await? {
+        if references.is_unused(&name) {
+            removal.delete(&name, bytes).await?;
         }
     }
-    scheduled.truncate(scheduled.len().saturating_sub(attempt.node.config().backup.keep));
-    for job in &attempt.node.meta().get().backup.jobs {
-        if let (Task::Restore(restore), JobState::Failed) = (&job.task, job.state) {
-            scheduled.retain(|id| *id != restore.backup);
-        }
-    }
-    Ok(scheduled)
+    attempt.advance(&removal.progress).await?;
+    removal.failed.or_else(|| references.into_error()).map_or(Ok(()), Err)
 }
 
-/// The stems of the day objects that these backups refer to.
-async fn referenced(store: &Store, backups: &BTreeSet<String>) -> Result<BTreeSet<String>> {
-    let mut stems = BTreeSet::new();
-    for id in backups {
-        for workspace in archive::manifest(store, id).await?.workspaces {
-            for name in &workspace.listings {
-                let listing: Listing = store.document(&Keys::default(), name).await?;
-                stems.extend(listing.days.into_iter().map(|day| day.stem));
-            }
-        }
-    }
-    Ok(stems)
-}
-
-async fn sweep(
-    attempt: &Attempt,
-    store: &Store,
-    folder: &str,
-    is_kept: &(dyn Fn(&str) -> bool + Sync),
-    progress: &mut Progress,
-) -> Result<()> {
-    let (mut objects, mut confirmed_at) = (store.list(folder), None::<Instant>);
+async fn folders(store: &Store) -> Result<Folders> {
+    let (mut objects, mut folders) = (store.list(names::BACKUPS), Folders::new());
     while let Some((name, bytes)) = objects.next().await? {
-        if is_kept(&name) {
-            continue;
+        if let Some(id) = names::backup_of(&name) {
+            folders.entry(id.to_owned()).or_default().push((name, bytes));
         }
-        // A node that was paused must not delete what a later backup has uploaded.
-        if confirmed_at.is_none_or(|at| at.elapsed() >= ROUND / 2) {
-            confirmed_at = Some(Instant::now());
-            attempt.advance(progress).await?;
-        }
-        store.delete(&name).await?;
-        progress.bytes += bytes;
     }
-    Ok(())
+    Ok(folders)
+}
+
+/// Marks the expired backups, and returns those to remove now.
+fn expired(attempt: &Attempt, inventory: &mut Inventory) -> Vec<String> {
+    let meta = attempt.node.meta().get();
+    let mut policy = Policy::new(&attempt.node.config().backup, &meta.backup, attempt.job.started_ms);
+    let needs_space = meta.backup.jobs.iter().rev().find(|job| job.id != attempt.job.id).is_some_and(lacked_space);
+    // This frees the backup that the next one would replace, and no more: the store may be full for a reason that has nothing to do with them.
+    if needs_space {
+        policy.keep = policy.keep.saturating_sub(1).max(1);
+    }
+    let candidates = inventory.backups.values().filter_map(|found| Some((found.manifest.as_ref().ok()?, found.stored.damage.is_some())));
+    let mut expired = policy.plan(candidates).expired;
+    for (id, found) in &mut inventory.backups {
+        found.stored.is_expired = expired.contains(id);
+    }
+    if !needs_space {
+        expired.truncate(EXPIRED_AT_ONCE_MAX);
+    }
+    expired
+}
+
+/// Deletes objects, and continues past those that the store refuses to delete.
+struct Removal<'a> {
+    attempt: &'a Attempt,
+    store: &'a Store,
+    progress: Progress,
+    confirmed_at: Option<Instant>,
+    /// The first failure.
+    failed: Option<BackupError>,
+    /// The time that failures have taken.
+    lost: Duration,
+}
+
+impl Removal<'_> {
+    /// Returns whether the object is gone. Fails once failures have taken as long as `--backup.timeout`.
+    async fn delete(&mut self, name: &str, bytes: u64) -> Result<bool> {
+        // A node that was paused must not delete what a later backup has uploaded.
+        if self.confirmed_at.is_none_or(|at| at.elapsed() >= ROUND / 2) {
+            self.confirmed_at = Some(Instant::now());
+            self.attempt.advance(&self.progress).await?;
+        }
+        let began = Instant::now();
+        let Err(error) = self.store.delete(name).await else {
+            self.progress.bytes += bytes;
+            return Ok(true);
+        };
+        self.lost += began.elapsed();
+        let first = self.failed.get_or_insert(error);
+        if self.lost >= self.attempt.node.config().backup.timeout { Err(first.clone()) } else { Ok(false) }
+    }
 }

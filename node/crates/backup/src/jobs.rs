@@ -7,8 +7,8 @@ use crate::{create, forget, metrics, restore, upload, verify};
 use cluster::ClusterHandle;
 use cluster::meta_client::propose;
 use futures::FutureExt;
-use meta::backup::{BackupCommand, DAMAGED_MAX, Job, Progress, Task};
-use meta::{LEVEL_BACKUP, MetaCommand, MetaResponse, MetaState};
+use meta::backup::{BackupCommand, CatalogChange, DAMAGED_MAX, Job, JobState, LeftOut, Progress, Task};
+use meta::{LEVEL_BACKUP, LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
 use rules::RulesHandle;
 use std::sync::Arc;
@@ -76,6 +76,24 @@ impl Attempt {
 
     pub(crate) async fn change(&self, command: BackupCommand) -> Result<()> {
         change(&self.node, &self.job.id, command).await
+    }
+
+    pub(crate) fn has_catalog(&self) -> bool {
+        self.node.meta().get().level >= LEVEL_BACKUP_CATALOG
+    }
+
+    /// Changes the catalog, if the cluster has one.
+    pub(crate) async fn change_catalog(&self, change: CatalogChange) -> Result<()> {
+        if self.has_catalog() { self.change(BackupCommand::Catalog { change }).await } else { Ok(()) }
+    }
+
+    /// Continues a backup without `workspace`. Returns `error` during an upgrade, because older nodes would take the backup for complete.
+    pub(crate) async fn leave_out(&self, workspace: &str, error: BackupError) -> Result<()> {
+        if !self.has_catalog() {
+            return Err(error);
+        }
+        tracing::error!(job = self.job.id, workspace, %error, "the backup leaves out a workspace");
+        self.change(BackupCommand::LeaveOut { left_out: LeftOut { workspace: workspace.to_owned(), reason: error.to_string() } }).await
     }
 
     /// Records progress. Its success also shows that the job is still running.
@@ -173,11 +191,25 @@ async fn execute(node: &Arc<RulesHandle>, job: &Job) -> Result<()> {
     attempt.change(BackupCommand::Finish { error: None }).await
 }
 
+/// Cluster time, or this node's clock while there is none.
+pub fn now_ms(node: &ClusterHandle) -> i64 {
+    node.time().now().unwrap_or_else(|_| node.clock().now_ms())
+}
+
+/// Whether `job` is a scheduled backup that failed because the store is full. Stores have no common error code for that.
+pub(crate) fn lacked_space(job: &Job) -> bool {
+    const SIGNS: [&str; 6] = ["nospaceleft", "quotaexceeded", "storagefull", "insufficientstorage", "nowritablevolumes", "capexceeded"];
+    let error = job.error.as_deref().unwrap_or_default().to_lowercase().replace([' ', '_'], "");
+    matches!((&job.task, job.state), (Task::Create { is_scheduled: true, .. }, JobState::Failed))
+        && error.starts_with("backupstore:cannotwrite")
+        && SIGNS.iter().any(|sign| error.contains(sign))
+}
+
 /// Publishes the metrics, and starts the jobs of the schedule.
 async fn watch(node: &ClusterHandle) {
     while node.config().backup.location.is_some() {
         tokio::time::sleep(ROUND).await;
-        let (meta, now_ms) = (node.meta().get(), node.time().now().unwrap_or_else(|_| node.clock().now_ms()));
+        let (meta, now_ms) = (node.meta().get(), now_ms(node));
         metrics::publish(&meta.backup, now_ms);
         let task = node.config().backup.interval.filter(|_| leads(node, ShardId::META)).and_then(|interval| due(&meta, interval, now_ms));
         if let Some(task) = task
@@ -192,7 +224,7 @@ fn due(meta: &MetaState, interval: Duration, now_ms: i64) -> Option<Task> {
     if meta.level < LEVEL_BACKUP || meta.backup.running().is_some() {
         return None;
     }
-    if meta.backup.needs_expiry {
+    if meta.backup.needs_expiry || meta.backup.jobs.last().is_some_and(lacked_space) {
         return Some(Task::Forget { backup: None });
     }
     let interval_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);

@@ -10,13 +10,18 @@
 //! | [`archive`] | Finding and reading backups |
 //! | [`jobs`] | Starting and running jobs, and the schedule |
 //! | `upload`, `create` | A backup: the objects of one shard, and the manifest |
+//! | `inventory`, [`health`] | The cluster's own backups in the store, and what is wrong with them |
+//! | [`expiry`] | Which scheduled backups stay |
 //! | `verify`, `forget`, [`restore`] | The other jobs |
 
 pub mod archive;
 mod create;
 mod error;
+pub mod expiry;
 mod forget;
 mod format;
+pub mod health;
+mod inventory;
 pub mod jobs;
 pub mod metrics;
 pub mod restore;

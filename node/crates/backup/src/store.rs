@@ -1,6 +1,7 @@
 //! The backup store: a folder or an S3 bucket, with a time limit on every operation.
 
 mod s3;
+mod walk;
 
 use crate::error::{BackupError, Fault, Result};
 use crate::format::documents;
@@ -17,6 +18,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +34,8 @@ pub struct Store {
     /// Empty, or ends with a slash.
     folder: String,
     timeout: Duration,
+    /// The root of a folder store.
+    directory: Option<Arc<PathBuf>>,
 }
 
 impl Store {
@@ -47,11 +51,14 @@ impl Store {
     }
 
     fn open_at(location: &BackupLocation, config: &BackupConfig) -> Result<Self> {
-        let root = |objects: Arc<dyn ObjectStore>| Self { objects, folder: String::new(), timeout: config.timeout };
+        let root = |objects: Arc<dyn ObjectStore>| Self { objects, folder: String::new(), timeout: config.timeout, directory: None };
         match location {
             // The folder is not created: one that is absent is most likely a volume that is not mounted.
             BackupLocation::Folder(path) => match LocalFileSystem::new_with_prefix(path) {
-                Ok(folder) => Ok(root(Arc::new(folder.with_fsync(true).with_automatic_cleanup(true)))),
+                Ok(folder) => {
+                    let store = root(Arc::new(folder.with_fsync(true).with_automatic_cleanup(true)));
+                    Ok(Self { directory: Some(Arc::new(path.clone())), ..store })
+                }
                 Err(error) => Err(failed("open", &path.display().to_string(), error)),
             },
             BackupLocation::S3 { bucket, prefix } => {
@@ -106,13 +113,23 @@ impl Store {
 
     /// Starts to list all objects below `folder`, in any order.
     pub(crate) fn list<'a>(&'a self, folder: &'a str) -> Objects<'a> {
-        Objects { store: self, folder, stream: self.objects.list(Some(&self.path(folder))) }
+        let stream = match &self.directory {
+            Some(root) => walk::files(Arc::clone(root), self.path(folder)),
+            None => self.objects.list(Some(&self.path(folder))),
+        };
+        Objects { store: self, folder, stream }
     }
 
     /// The names of the folders directly in this one.
     pub(crate) async fn folders(&self) -> Result<Vec<String>> {
-        let listed = self.limited("list", "the clusters", self.objects.list_with_delimiter(Some(&self.path("")))).await?;
-        Ok(listed.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        let listing = Box::pin(async {
+            match &self.directory {
+                Some(root) => Ok(walk::entries(Arc::clone(root), self.path("")).await?.folders),
+                None => Ok(self.objects.list_with_delimiter(Some(&self.path(""))).await?.common_prefixes),
+            }
+        });
+        let folders = self.limited("list", "the folders", listing).await?;
+        Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
 
     /// Writes a document and returns its size.

@@ -27,6 +27,8 @@ use tsdb::ReadError;
 use tsdb::store::Day;
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a key provider is asked before its workspace is left out.
+const KEY_ATTEMPTS: usize = 3;
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs until dropped.
@@ -34,7 +36,8 @@ pub(crate) async fn run(node: &Arc<RulesHandle>) {
     loop {
         let (meta, job) = jobs::running(node).await;
         for (shard, workspace) in pending_shards(&meta, &job) {
-            let Some(local) = node.shards().serving(ShardId(shard)) else { continue };
+            let is_left_out = node.meta().get().backup.running().is_some_and(|job| job.omissions.has_workspace(&workspace.id));
+            let Some(local) = node.shards().serving(ShardId(shard)).filter(|_| !is_left_out) else { continue };
             if let Err(error) = jobs::while_leading(node, &job, local.id, upload_shard(node, &job, workspace, local).boxed()).await {
                 jobs::report(node, &job, error).await;
             }
@@ -60,7 +63,10 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
     let versions = compute(move || Ok(stored.day_versions())).await?;
     let versions = versions.ok_or_else(|| BackupError::unavailable(format_args!("shard {shard} is not open yet")))?;
     let attempt = Attempt::begin(node, job).await?;
-    let (store, keys) = (attempt.own_folder()?, workspace_keys(node, workspace).await?);
+    let (store, keys) = match keys_with_retries(node, workspace).await {
+        Ok(keys) => (attempt.own_folder()?, keys),
+        Err(error) => return attempt.leave_out(&workspace.id, error).await,
+    };
     let mut upload = Upload { attempt, store, keys, local, unreported_bytes: 0, reported_at: Instant::now() };
     let folder = names::days_of(&workspace.id, shard);
     let present = upload.sizes(&folder).await?;
@@ -68,16 +74,26 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
     // Newest first, so that the days that still change are read soon after the barrier.
     for (day, version) in versions.into_iter().rev() {
         let version = names::day_version(&folder, day, version);
-        listing.days.push(match upload.find(&present, day, &version).await? {
+        listing.days.push(match upload.find(&present, day, &version).await {
             Some(entry) => entry,
             None => upload.day(day, names::new_stem(&version)).await?,
         });
         upload.count(0).await?;
     }
-    let name = names::of_backup(&job.id, &format!("shard-{shard}"));
+    let name = names::listing(&job.id, shard);
     let bytes = upload.unreported_bytes + upload.store.put_document(&Keys::default(), &name, listing).await?;
     let shard = Some(UploadedShard { shard, workspace: workspace.id.clone(), listing: name });
     upload.attempt.change(BackupCommand::Uploaded { bytes, shard }).await
+}
+
+async fn keys_with_retries(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Keys> {
+    for _ in 1..KEY_ATTEMPTS {
+        match workspace_keys(node, workspace).await {
+            Err(_) => tokio::time::sleep(ROUND / 2).await,
+            keys => return keys,
+        }
+    }
+    workspace_keys(node, workspace).await
 }
 
 impl Upload {
@@ -90,25 +106,25 @@ impl Upload {
     }
 
     /// Finds a day object of this version whose segments are all present and that is not marked as damaged.
-    async fn find(&self, present: &BTreeMap<String, u64>, day: Day, version: &str) -> Result<Option<DayEntry>> {
+    async fn find(&self, present: &BTreeMap<String, u64>, day: Day, version: &str) -> Option<DayEntry> {
         for (name, bytes) in present.range(version.to_owned()..) {
             let stem = names::stem_of(name);
             if !name.starts_with(version) {
                 break;
             }
-            if *name != names::directory(stem) || present.contains_key(&names::damage_marker(stem)) {
+            if *name != names::directory(stem) || self.attempt.node.meta().get().backup.catalog.damaged_days.contains(stem) {
                 continue;
             }
-            let directory: DayDirectory = match self.store.document(&self.keys, name).await {
-                Err(BackupError::Damaged { .. }) => continue,
-                read => read?,
-            };
+            // The listing may have omitted the marker. A day that cannot be read is uploaded again, which fails if the store is down.
+            let marker = names::damage_marker(stem);
+            let (marker, directory) = futures::join!(self.store.get(&marker), self.store.document::<DayDirectory>(&self.keys, name));
+            let (true, Ok(directory)) = (marker.is_err_and(|error| error.is_missing()), directory) else { continue };
             let sizes = directory.segments.iter().map(|blocks| blocks.iter().map(|block| block.bytes).sum::<u64>());
             if sizes.enumerate().all(|(number, size)| present.get(&names::segment(stem, number)) == Some(&size)) {
-                return Ok(Some(directory.entry(day.0, stem.to_owned(), *bytes)));
+                return Some(directory.entry(day.0, stem.to_owned(), *bytes));
             }
         }
-        Ok(None)
+        None
     }
 
     /// Uploads the segments of a day, and then its directory.

@@ -1,51 +1,104 @@
 //! Reads, decrypts and decodes every object of a backup.
 
-use crate::archive::{Archive, read_block, workspace_keys};
+use crate::archive::{self, Archive, read_block, workspace_keys};
 use crate::error::{BackupError, Result};
 use crate::format::documents::{DayDirectory, DayEntry, Extras, Identities, Listing, WorkspaceEntry};
 use crate::format::envelope::Keys;
 use crate::format::names;
+use crate::inventory::Inventory;
 use crate::jobs::{Attempt, ROUND, note_damage};
 use crate::store::pace;
-use meta::backup::Progress;
+use meta::backup::{CatalogChange, Progress};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
+
+/// The damage that a verification has found so far.
+#[derive(Default)]
+struct Damage {
+    places: usize,
+    first: Option<String>,
+    /// What is wrong with each damaged day object, by stem.
+    days: BTreeMap<String, String>,
+}
 
 struct Verification<'a> {
     attempt: &'a Attempt,
     archive: &'a Archive,
     progress: Progress,
-    faults: usize,
+    damage: &'a mut Damage,
+    /// The damage that was found since the current day began.
+    recent: Option<String>,
+    /// The first workspace key that is not available.
+    missing_key: Option<BackupError>,
     reported_at: Instant,
 }
 
 pub(crate) async fn run(attempt: &Attempt, backup: &str) -> Result<()> {
+    let mut damage = Damage::default();
+    let verified = verify(attempt, backup, &mut damage).await;
+    // Damage that was found before another error is recorded too. Without any, a store that has just failed is not asked again.
+    if attempt.has_catalog() && (damage.places > 0 || !matches!(verified, Err(BackupError::Store { .. }))) {
+        record(attempt, backup, &damage, matches!(verified, Ok(()) | Err(BackupError::Incomplete { .. }))).await?;
+    }
+    verified
+}
+
+async fn verify(attempt: &Attempt, backup: &str, damage: &mut Damage) -> Result<()> {
     let archive = &Archive::open(&attempt.node, &attempt.store, backup).await?;
     let progress = Progress { total_bytes: archive.manifest.bytes, ..Progress::default() };
-    let mut verification = Verification { attempt, archive, progress, faults: 0, reported_at: Instant::now() };
+    let mut verification =
+        Verification { attempt, archive, progress, damage, recent: None, missing_key: None, reported_at: Instant::now() };
     if let Some(name) = &archive.manifest.identities {
         verification.note(archive.store.document::<Identities>(&archive.keys, name).await)?;
     }
     for entry in &archive.manifest.workspaces {
         verification.workspace(entry).await?;
     }
-    attempt.advance(&Progress { bytes: archive.manifest.bytes, ..verification.progress }).await?;
-    match verification.faults {
-        0 => Ok(()),
-        faults => Err(BackupError::refused(format_args!("backup {backup} is damaged in {faults} place(s)"))),
+    let Verification { progress, damage, missing_key, .. } = verification;
+    attempt.advance(&Progress { bytes: if missing_key.is_some() { progress.bytes } else { archive.manifest.bytes }, ..progress }).await?;
+    match damage.places {
+        0 => missing_key.map_or_else(|| archive.manifest.ensure_complete(), Err),
+        places => Err(BackupError::refused(format_args!("backup {backup} is damaged in {places} place(s)"))),
     }
+}
+
+/// Updates the catalog, for this backup and for those that share a damaged day with it.
+async fn record(attempt: &Attempt, backup: &str, damage: &Damage, is_intact: bool) -> Result<()> {
+    let (store, meta) = (attempt.own_folder()?, attempt.node.meta().get());
+    // If the listing fails, the catalog still names the backups.
+    let ids = archive::ids(&store).await.unwrap_or_default().into_iter().chain([backup.to_owned()]).collect();
+    let mut inventory = Inventory::read(&store, ids, &meta.backup.catalog.backups).await;
+    if let Some(found) = inventory.backups.get_mut(backup) {
+        if is_intact {
+            found.stored.damage = None;
+        } else if let Some(first) = &damage.first {
+            found.stored.note_damage(first);
+        }
+    }
+    inventory.note_damaged_days(&store, &damage.days).await;
+    inventory.record(attempt).await
 }
 
 impl Verification<'_> {
     fn note<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
-        let found = note_damage(&mut self.progress, read)?;
-        self.faults += usize::from(found.is_none());
-        Ok(found)
+        if let Err(error @ BackupError::Damaged { .. }) = &read {
+            self.damage.places += 1;
+            self.damage.first.get_or_insert_with(|| error.to_string());
+            self.recent.get_or_insert_with(|| error.to_string());
+        }
+        note_damage(&mut self.progress, read)
     }
 
     async fn workspace(&mut self, entry: &WorkspaceEntry) -> Result<()> {
         let archive = self.archive;
         let Some(settings) = self.note(archive.settings(entry).await)? else { return Ok(()) };
-        let keys = workspace_keys(&self.attempt.node, &settings.record).await?;
+        let keys = match workspace_keys(&self.attempt.node, &settings.record).await {
+            Ok(keys) => keys,
+            Err(error) => {
+                self.missing_key.get_or_insert(error);
+                return Ok(());
+            }
+        };
         for name in &entry.listings {
             let Some(listing) = self.note(archive.store.document::<Listing>(&Keys::default(), name).await)? else { continue };
             for (name, bytes) in &listing.extras {
@@ -53,10 +106,10 @@ impl Verification<'_> {
                 self.count(*bytes).await?;
             }
             for day in &listing.days {
-                let before = self.faults;
+                self.recent = None;
                 self.day(&keys, day).await?;
-                if self.faults > before {
-                    self.mark(day).await;
+                if let Some(damage) = self.recent.take() {
+                    self.mark(day, damage).await?;
                 }
             }
         }
@@ -79,12 +132,14 @@ impl Verification<'_> {
     }
 
     /// Makes the next backup upload a damaged day again.
-    async fn mark(&self, day: &DayEntry) {
-        if self.archive.manifest.cluster == self.attempt.node.cluster_id()
-            && let Err(error) = self.archive.store.put(&names::damage_marker(&day.stem), Vec::new()).await
-        {
-            tracing::warn!(%error, "cannot mark a day object as damaged");
+    async fn mark(&mut self, day: &DayEntry, damage: String) -> Result<()> {
+        if self.archive.manifest.cluster != self.attempt.node.cluster_id() {
+            return Ok(());
         }
+        self.damage.days.insert(day.stem.clone(), damage);
+        let Err(error) = self.archive.store.put(&names::damage_marker(&day.stem), Vec::new()).await else { return Ok(()) };
+        tracing::warn!(%error, "cannot mark a day object as damaged");
+        self.attempt.change_catalog(CatalogChange::DamagedDay { stem: day.stem.clone() }).await
     }
 
     async fn count(&mut self, bytes: u64) -> Result<()> {

@@ -2,6 +2,10 @@
 //!
 //! Nothing here is written before the cluster's level is [`LEVEL_BACKUP`](super::LEVEL_BACKUP).
 
+mod catalog;
+
+pub use catalog::{CATALOG_MAX, Catalog, CatalogChange, Failures, Omissions, StoredBackup, Verification};
+
 use crate::service::Definition;
 use crate::state::WorkspaceRecord;
 use auth::Directory;
@@ -27,6 +31,9 @@ pub struct BackupState {
     pub last_scheduled: Option<(i64, bool)>,
     /// Whether a scheduled backup has succeeded since old ones were last removed.
     pub needs_expiry: bool,
+    /// The backups in the store.
+    #[serde(skip_serializing_if = "Catalog::is_empty")]
+    pub catalog: Catalog,
 }
 
 impl BackupState {
@@ -120,6 +127,9 @@ pub struct Job {
     pub progress: Progress,
     /// The shards that a running backup has uploaded.
     pub shards: Vec<UploadedShard>,
+    /// What a backup leaves out. Empty before the cluster's level is [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    #[serde(default, skip_serializing_if = "Omissions::is_empty")]
+    pub omissions: Omissions,
     /// The workspaces that a restore has created or taken over.
     pub workspaces: BTreeSet<String>,
 }
@@ -188,6 +198,16 @@ pub enum BackupCommand {
         bytes: u64,
         /// The shard, if it is complete.
         shard: Option<UploadedShard>,
+    },
+    /// Continues a running backup without a workspace. Needs [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    LeaveOut {
+        /// The workspace and the reason.
+        left_out: LeftOut,
+    },
+    /// Changes the catalog. Needs [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    Catalog {
+        /// The change.
+        change: CatalogChange,
     },
     /// Replaces the progress.
     Advance {

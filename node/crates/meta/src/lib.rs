@@ -83,6 +83,9 @@ pub const LEVEL_OTLP: u32 = 8;
 /// The level from which the meta group runs backup and restore jobs.
 pub const LEVEL_BACKUP: u32 = 8;
 
+/// The level from which the meta group keeps a catalog of backups, and a backup can leave out workspaces.
+pub const LEVEL_BACKUP_CATALOG: u32 = 9;
+
 /// The level from which shards take `Import` entries and workspaces have retention rules.
 pub const LEVEL_IMPORT: u32 = 8;
 

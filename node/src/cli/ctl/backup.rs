@@ -204,7 +204,7 @@ fn list(backups: &Value) -> String {
         let name = |one: &Value| {
             one["alias"].as_str().map_or_else(|| text(&one["id"]).to_owned(), |alias| format!("{} ({alias})", text(&one["id"])))
         };
-        let workspaces = items(&backup["workspaces"]).map(name).collect::<Vec<_>>().join(", ");
+        let workspaces = items(&backup["workspaces"]).map(name).collect::<Vec<_>>().join(", ") + &remarks(backup);
         let scope = match (backup["isScheduled"] == true, backup["isWholeCluster"] == true) {
             (true, _) => "scheduled",
             (false, true) => "cluster",
@@ -217,6 +217,29 @@ fn list(backups: &Value) -> String {
         rows.push([text(&backup["id"]), cluster].map(str::to_owned).into_iter().chain(details).collect());
     }
     if rows.len() == 1 { "no backups".to_owned() } else { aligned(&rows) }
+}
+
+/// What is wrong with a backup, and why it is still there. Empty for most.
+fn remarks(backup: &Value) -> String {
+    let problem = match (backup["damage"].as_str(), backup["verification"]["error"].as_str()) {
+        (Some(damage), _) => Some(format!("DAMAGED: {damage}")),
+        (None, error) => error.map(|error| format!("VERIFY FAILED: {error}")),
+    };
+    let kept = backup["keptBecause"].as_str().map(|reason| format!("kept: {reason}"));
+    problem
+        .into_iter()
+        .chain(omissions(backup).map(|line| format!("INCOMPLETE: {line}")))
+        .chain(kept)
+        .map(|one| format!(" [{one}]"))
+        .collect()
+}
+
+/// One line for each workspace that a backup or a job lacks, entirely or in part.
+fn omissions(of: &Value) -> impl Iterator<Item = String> {
+    let lines = |field: &'static str, how: &'static str| {
+        items(&of[field]).map(move |one| format!("workspace {} {how}: {}", text(&one["workspace"]), text(&one["reason"])))
+    };
+    lines("leftOut", "is left out").chain(lines("withoutSilences", "has no silences"))
 }
 
 /// One line for a job, and indented lines for what the operator has to know or do.
@@ -233,6 +256,7 @@ fn describe(job: &Value) -> String {
         let _ = write!(out, "\n  {text}");
     };
     job["error"].as_str().into_iter().chain(items(&job["damaged"]).map(text)).for_each(|problem| line(problem.to_owned()));
+    omissions(job).for_each(&mut line);
     items(&job["workspaces"]).for_each(|id| line(format!("workspace {}", text(id))));
     if job["expiredSamples"].as_u64() > Some(0) {
         line(format!("{} samples are past retention and were left out", job["expiredSamples"]));

@@ -25,6 +25,19 @@ interface Backup {
   bytes?: number;
   error?: string;
   workspaces?: { id: string; alias: string | null }[];
+  leftOut?: { workspace: string }[];
+  withoutSilences?: { workspace: string }[];
+  damage: string | null;
+  verification: { error: string | null } | null;
+}
+
+function condition({ damage, error, leftOut = [], withoutSilences = [], verification }: Backup): string {
+  const lacking = [...leftOut, ...withoutSilences].map(({ workspace }) => workspace);
+  if (damage) return `Damaged: ${damage}`;
+  if (error) return "Unreadable";
+  if (lacking.length > 0) return `Incomplete: ${lacking.join(", ")}`;
+  if (verification?.error) return `Verification failed: ${verification.error}`;
+  return verification ? "Verified" : "Not verified";
 }
 
 export function Backups() {
@@ -79,6 +92,7 @@ function StoredBackups() {
             { title: "Stored backup", cell: ({ id }) => id },
             { title: "Finished", cell: ({ finished, error }) => (finished ? formatTime(finished) : error) },
             { title: "Workspaces", cell: ({ workspaces }) => workspaces?.map(({ id, alias }) => alias ?? id).join(", ") },
+            { title: "Condition", cell: condition },
             { title: "Size", isNumeric: true, cell: ({ bytes }) => bytes !== undefined && formatBytes(bytes) },
           ]}
         />

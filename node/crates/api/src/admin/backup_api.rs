@@ -1,5 +1,7 @@
 //! The routes of backups and their jobs.
 
+mod list;
+
 use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::amp::input;
@@ -10,7 +12,7 @@ use crate::http::routes::{Endpoint, Route, WorkspaceSource};
 use auth::Action;
 use axum::response::Response;
 use axum::routing::MethodFilter;
-use backup::archive::{self, Listed};
+use backup::archive::{self, Listed, UNLISTED};
 use backup::restore::{self, Request};
 use backup::store::Store;
 use backup::{BackupError, jobs};
@@ -77,7 +79,7 @@ impl From<BackupError> for ApiError {
         let error_type = match error {
             E::NotConfigured { .. } | E::Refused { .. } | E::Ended => ErrorType::BadData,
             E::NotFound { .. } => ErrorType::NotFound,
-            E::Damaged { .. } | E::UnknownFormat { .. } | E::Key { .. } => ErrorType::Execution,
+            E::Damaged { .. } | E::UnknownFormat { .. } | E::Incomplete { .. } | E::Key { .. } => ErrorType::Execution,
             E::Store { .. } | E::Unavailable { .. } => ErrorType::Unavailable,
         };
         Self::new(error_type, error)
@@ -88,7 +90,7 @@ impl From<BackupError> for ApiError {
 pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, query: &str) -> Result<Response, ApiError> {
     let params = Params::new(query, None)?;
     let data = match endpoint {
-        BackupEndpoint::List => archive::list(&Store::open(node.config()).await?).await?.iter().map(|one| listed(node, one)).collect(),
+        BackupEndpoint::List => list::shown(node, &archive::list(&Store::open(node.config()).await?).await?),
         BackupEndpoint::Jobs => {
             let meta = node.meta().get();
             meta.backup.jobs.iter().map(|job| shown(&meta, job)).collect()
@@ -126,17 +128,30 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
             Ok(Task::Restore(restore::resolve(node, &store, request).await?))
         }
         BackupEndpoint::Verify if id == NEWEST => {
-            Ok(Task::Verify { backup: archive::list(&store).await?.pop().ok_or_else(|| not_found("backup".to_owned()))?.id })
+            Ok(Task::Verify { backup: newest_to_verify(archive::list(&store).await?, &node.cluster_id())? })
         }
         BackupEndpoint::Verify => Ok(archive::cluster_of(&store, id).await.map(|_| Task::Verify { backup: id.to_owned() })?),
         // A backup that failed or whose removal failed has no manifest, but may have left objects.
         _ if node.meta().get().backup.jobs.iter().any(|job| has_left_objects(job, id)) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
-        _ => match archive::cluster_of(&store, id).await? {
-            cluster if cluster == node.cluster_id() => Ok(Task::Forget { backup: Some(id.to_owned()) }),
-            cluster => Err(ApiError::bad_data(format_args!(
+        // A manifest that cannot be read may still be deletable. If the store is down, the job says so.
+        _ if archive::exists(&store, &node.cluster_id(), id).await != Ok(false) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
+        _ => {
+            let cluster = archive::cluster_of(&store, id).await?;
+            Err(ApiError::bad_data(format_args!(
                 "backup {id} belongs to cluster {cluster}; if that cluster is gone, delete its folder {cluster}/ in the store"
-            ))),
-        },
+            )))
+        }
+    }
+}
+
+/// This cluster's newest backup, even if its manifest is damaged. A cluster without one takes the newest of another.
+fn newest_to_verify(mut listed: Vec<Listed>, own_cluster: &str) -> Result<String, BackupError> {
+    if listed.iter().any(|one| one.cluster == own_cluster) {
+        listed.retain(|one| one.cluster == own_cluster);
+    }
+    match listed.pop() {
+        Some(Listed { id, manifest: Err(error), .. }) if id == UNLISTED => Err(error),
+        newest => newest.map(|one| one.id).ok_or_else(|| BackupError::NotFound { what: "backup".to_owned() }),
     }
 }
 
@@ -194,26 +209,6 @@ async fn resume_rules(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
     }
 }
 
-fn listed(node: &ApiHandle, Listed { cluster, id, manifest }: &Listed) -> Value {
-    let is_own = *cluster == node.cluster_id();
-    match manifest {
-        Err(error) => json!({"id": id, "cluster": cluster, "isOwn": is_own, "error": error.to_string()}),
-        Ok(manifest) => json!({
-            "id": id,
-            "cluster": cluster,
-            "isOwn": is_own,
-            "started": format_time(manifest.started_ms),
-            "finished": format_time(manifest.finished_ms),
-            "isScheduled": manifest.is_scheduled,
-            "isWholeCluster": manifest.identities.is_some(),
-            "isEncrypted": manifest.wrapped_key.is_some(),
-            "bytes": manifest.bytes,
-            "samples": manifest.samples,
-            "workspaces": manifest.workspaces.iter().map(|one| json!({"id": one.id, "alias": one.alias})).collect::<Vec<_>>(),
-        }),
-    }
-}
-
 fn shown(meta: &MetaState, job: &Job) -> Value {
     let (kind, backup) = match &job.task {
         Task::Create { .. } => ("create", Some(&job.id)),
@@ -236,6 +231,8 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
         "bytes": job.progress.bytes,
         "totalBytes": job.progress.total_bytes,
         "shards": shards,
+        "leftOut": job.omissions.workspaces,
+        "withoutSilences": job.omissions.silences,
         "damaged": job.progress.damaged,
         "expiredSamples": job.progress.expired_samples,
         "workspaces": job.workspaces,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The root of a backup. It is written last, and is not encrypted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The backup's ID.
     pub id: String,
@@ -36,15 +36,21 @@ pub struct Manifest {
     /// The workspaces that it should have, but that could not be backed up. None of them is in `workspaces`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<LeftOut>,
+    /// Those of `workspaces` whose silences could not be read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without_silences: Vec<LeftOut>,
 }
 
 /// A workspace in a manifest.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkspaceEntry {
     /// Its ID.
     pub id: String,
     /// Its alias.
     pub alias: Option<String>,
+    /// The number of its samples. Older manifests do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub samples: Option<u64>,
     /// The object with its settings and wrapped keys.
     pub settings: String,
     /// One listing for each shard.

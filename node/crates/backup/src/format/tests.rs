@@ -141,3 +141,19 @@ fn names_show_the_date_and_the_version() {
     assert_eq!(names::stem_of(&names::segment(&stem, 10)), stem);
     assert!(names::job_id(61_500).starts_with("19700101T000101Z-"));
 }
+
+#[test]
+fn names_of_the_format_are_told_from_foreign_ones() {
+    let id = names::job_id(61_500);
+    let stem = names::new_stem(&names::day_version(&names::days_of("a", 3), Day(1), DayVersion { index: 12, time_ms: 99 }));
+    for name in [names::directory(&stem), names::segment(&stem, 0), names::damage_marker(&stem)] {
+        assert_eq!(names::day_of(&name), Some(("a", 99)));
+    }
+    assert_eq!(names::backup_of(&names::listing(&id, 3)), Some(id.as_str()));
+    assert!(names::is_cluster_id(&cluster::identity::random_hex()));
+    for foreign in
+        ["", ".DS_Store", "../x", &format!("{id}.bak"), &format!("backups/{id}/notes"), &format!("{stem}.0.bak"), "days/a/3/.nfs01"]
+    {
+        assert!(!names::is_job_id(foreign) && names::backup_of(foreign).is_none() && names::day_of(foreign).is_none(), "{foreign}");
+    }
+}

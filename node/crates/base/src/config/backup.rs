@@ -24,6 +24,8 @@ pub struct BackupConfig {
     pub interval: Option<Duration>,
     /// The number of scheduled backups to keep.
     pub keep: usize,
+    /// How long the last scheduled backup before a large deletion is kept in addition.
+    pub keep_deleted: Duration,
     /// Bytes per second that this node uploads or verifies. 0 is unlimited.
     pub rate: u64,
     /// The time allowed for one operation on the store.
@@ -71,6 +73,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> BackupConfig {
         credentials: credentials(reader),
         interval: reader.read(&s::BACKUP_INTERVAL, value::interval),
         keep: reader.read(&s::BACKUP_KEEP, value::count),
+        keep_deleted: reader.read(&s::BACKUP_KEEP_DELETED, value::duration),
         rate: reader.read(&s::BACKUP_RATE, value::bytes),
         timeout: reader.read(&s::BACKUP_TIMEOUT, value::positive_duration),
     };

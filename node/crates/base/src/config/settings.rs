@@ -124,6 +124,7 @@ settings! {
     BACKUP_STS_ENDPOINT = "backup.sts_endpoint", "backup.sts-endpoint", "URL", "", "URL of STS. Default: the AWS endpoint of the region.";
     BACKUP_INTERVAL = "backup.interval", "backup.interval", "DURATION", "0", "Interval between scheduled backups of the whole cluster. 0 disables the schedule.";
     BACKUP_KEEP = "backup.keep", "backup.keep", "N", "7", "Number of scheduled backups to keep. Other backups stay until they are forgotten.";
+    BACKUP_KEEP_DELETED = "backup.keep_deleted", "backup.keep-deleted", "DURATION", "3d", "How long the last scheduled backup before the deletion of a workspace, or of more than half of its samples, is kept in addition. 0 disables this.";
     BACKUP_RATE = "backup.rate", "backup.rate", "BYTES", "32MiB", "Bytes per second that this node uploads or verifies. 0 disables the limit.";
     BACKUP_TIMEOUT = "backup.timeout", "backup.timeout", "DURATION", "2m", "Maximum duration of one operation on the backup store, including retries.";
     LIMITS_LATE_WINDOW = "limits.late_window", "limits.late-window", "DURATION", "3h", "Default for new workspaces: maximum age of a sample that is the newest of its series. A longer out-of-order window takes precedence.";

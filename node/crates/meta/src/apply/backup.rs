@@ -1,6 +1,7 @@
 //! Applies the commands of backup and restore jobs.
 
-use crate::backup::{BackupCommand, DAMAGED_MAX, JOBS_MAX, Job, JobState, Progress, Task};
+use crate::LEVEL_BACKUP_CATALOG;
+use crate::backup::{BackupCommand, DAMAGED_MAX, JOBS_MAX, Job, JobState, Omissions, Progress, Task};
 use crate::command::MetaResponse;
 use crate::service::{DOCUMENT_BYTES_MAX, Definition, ServiceRecord};
 use crate::state::{MetaState, WorkspaceRecord};
@@ -74,6 +75,7 @@ impl MetaState {
             error: None,
             progress: Progress::default(),
             shards: Vec::new(),
+            omissions: Omissions::default(),
             workspaces: BTreeSet::new(),
         });
         Ok(())
@@ -84,6 +86,7 @@ impl MetaState {
         let job = job.ok_or_else(|| format!("job {id} has ended"))?;
         (job.state, job.updated_ms) = (JobState::Cancelled, now_ms);
         job.shards.clear();
+        job.omissions.truncate();
         let workspaces = job.workspaces.clone();
         self.clear_missing(&workspaces);
         Ok(())
@@ -115,6 +118,8 @@ impl MetaState {
                 let shard = shard.filter(|new| job.shards.iter().all(|known| known.shard != new.shard));
                 job.shards.extend(shard);
             }
+            BackupCommand::LeaveOut { left_out } => job.omissions.add_workspace(left_out),
+            BackupCommand::Catalog { change } => self.backup.change_catalog(job, change, now_ms),
             // A leader that was replaced may still report an earlier position.
             BackupCommand::Advance { progress, .. } if progress.cursor < job.progress.cursor => {}
             BackupCommand::Advance { progress, missing } => {
@@ -145,6 +150,9 @@ impl MetaState {
         job.shards.clear();
         if is_good {
             self.clear_missing(&job.workspaces);
+        }
+        if self.level >= LEVEL_BACKUP_CATALOG {
+            self.backup.record_result(job);
         }
         let Task::Create { workspace, is_scheduled } = &job.task else { return };
         self.backup.failures += u64::from(!is_good);

@@ -76,7 +76,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
         "groupsHere": node.groups().list().len(),
         "groupsWithoutLeaderHere": leaderless,
         "changes": meta.changes.len(),
-        "warnings": storage::conditions::warnings(node, meta),
+        "warnings": ([storage::conditions::warnings(node, meta), backup::health::warnings(node, meta)].concat()),
         "ready": crate::http::health::missing(node).map_or(json!(true), Value::from),
     })
 }

@@ -62,6 +62,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("backup.ca_file", "/ca.pem"),
     ("backup.credentials_file", "/credentials"),
     ("backup.keep", "3"),
+    ("backup.keep_deleted", "1d"),
     ("backup.rate", "1MiB"),
     ("backup.timeout", "5s"),
     ("log.level", "warn"),

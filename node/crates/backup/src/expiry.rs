@@ -1,0 +1,133 @@
+//! Decides which scheduled backups stay.
+//!
+//! Besides the newest ones, a backup stays while it holds data that the later ones lack. Only one backup is held for a workspace that is
+//! left out, and one that is held for deleted data is held for a limited time, so their number is bounded.
+
+use crate::Manifest;
+use base::config::BackupConfig;
+use meta::backup::{BackupState, JobState, Task};
+use model::Timestamp;
+use model::time::format_time;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Why a backup stays although it is not among the newest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// Newer backups are damaged.
+    Undamaged,
+    /// A failed restore needs it in order to resume.
+    Restore,
+    /// All later backups left out this workspace, or its silences.
+    LeftOut {
+        /// The workspace's ID.
+        workspace: String,
+    },
+    /// The next backup lacks this workspace, or has less than half of its samples.
+    Deleted {
+        /// The workspace's ID.
+        workspace: String,
+        /// When the hold ends.
+        until_ms: Timestamp,
+    },
+}
+
+impl fmt::Display for Hold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Undamaged => write!(f, "newer backups are damaged"),
+            Self::Restore => write!(f, "a failed restore needs it"),
+            Self::LeftOut { workspace } => write!(f, "later backups do not have all of workspace {workspace}"),
+            Self::Deleted { workspace, until_ms } => {
+                write!(f, "it has deleted data of workspace {workspace}, until {}", format_time(*until_ms))
+            }
+        }
+    }
+}
+
+/// What happens to the scheduled backups that are not among the newest.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The IDs of those to remove, oldest first.
+    pub expired: Vec<String>,
+    /// Those that stay, by ID.
+    pub held: BTreeMap<String, Hold>,
+}
+
+/// The rules of an expiry.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    /// The number of undamaged backups to keep, at least 1.
+    pub(crate) keep: usize,
+    keep_deleted_ms: i64,
+    now_ms: Timestamp,
+    /// The backup of a restore that can be resumed.
+    restoring: Option<String>,
+}
+
+/// A backup with a readable manifest, and whether it is known to be damaged.
+pub type Candidate<'a> = (&'a Manifest, bool);
+
+impl Policy {
+    /// The configured rules at the time `now_ms`.
+    #[must_use]
+    pub fn new(config: &BackupConfig, state: &BackupState, now_ms: Timestamp) -> Self {
+        let restoring = state.jobs.iter().find_map(|job| match (&job.task, job.state) {
+            (Task::Restore(restore), JobState::Failed) => Some(restore.backup.clone()),
+            _ => None,
+        });
+        Self { keep: config.keep, keep_deleted_ms: i64::try_from(config.keep_deleted.as_millis()).unwrap_or(i64::MAX), now_ms, restoring }
+    }
+
+    /// Applies the rules to the backups of one cluster.
+    pub fn plan<'a>(&self, backups: impl IntoIterator<Item = Candidate<'a>>) -> Plan {
+        let mut backups: Vec<Candidate<'_>> = backups.into_iter().filter(|(manifest, _)| manifest.is_scheduled).collect();
+        // A backup that a wrong clock dated in the future must not displace those that were made after it.
+        backups.sort_by_key(|(manifest, _)| (manifest.started_ms <= self.now_ms, manifest.started_ms));
+        let all: Vec<&Manifest> = backups.iter().map(|(manifest, _)| *manifest).collect();
+        let undamaged: Vec<&Manifest> = backups.iter().filter(|(_, is_damaged)| !is_damaged).map(|(manifest, _)| *manifest).collect();
+        // A damaged backup can still be the only one that has a workspace.
+        let mut holds = self.holds(&all);
+        holds.extend(self.holds(&undamaged));
+        holds.extend(undamaged.iter().rev().take(self.keep).map(|manifest| (manifest.id.clone(), Hold::Undamaged)));
+        holds.extend(self.restoring.clone().map(|id| (id, Hold::Restore)));
+        let mut plan = Plan::default();
+        for manifest in &all[..all.len().saturating_sub(self.keep)] {
+            match holds.remove_entry(&manifest.id) {
+                Some((id, hold)) => drop(plan.held.insert(id, hold)),
+                None => plan.expired.push(manifest.id.clone()),
+            }
+        }
+        plan
+    }
+
+    /// Finds the backups that have data which their successors lack. `backups` is ordered from oldest to newest.
+    fn holds(&self, backups: &[&Manifest]) -> BTreeMap<String, Hold> {
+        let mut holds = BTreeMap::new();
+        // For each workspace, the last backup so far that has all of it, and its samples there.
+        let mut last: BTreeMap<&str, (&str, Option<u64>)> = BTreeMap::new();
+        for manifest in backups {
+            let mut present: BTreeMap<&str, _> =
+                manifest.workspaces.iter().map(|entry| (entry.id.as_str(), (manifest.id.as_str(), entry.samples))).collect();
+            for left_out in manifest.left_out.iter().chain(&manifest.without_silences) {
+                present.remove(left_out.workspace.as_str());
+                present.extend(last.remove_entry(left_out.workspace.as_str()));
+            }
+            let until_ms = manifest.started_ms.saturating_add(self.keep_deleted_ms);
+            for (workspace, (backup, before)) in last {
+                let has_lost = present.get(workspace).is_none_or(|(_, now)| before.zip(*now).is_some_and(|(before, now)| now < before / 2));
+                if has_lost && (manifest.started_ms..until_ms).contains(&self.now_ms) {
+                    holds.insert(backup.to_owned(), Hold::Deleted { workspace: workspace.to_owned(), until_ms });
+                }
+            }
+            last = present;
+        }
+        holds.extend(
+            last.into_iter().map(|(workspace, (backup, _))| (backup.to_owned(), Hold::LeftOut { workspace: workspace.to_owned() })),
+        );
+        holds
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,50 @@
+//! What is wrong with the cluster's backups, as far as the meta group knows.
+
+use crate::forget::EXPIRED_AT_ONCE_MAX;
+use cluster::ClusterHandle;
+use meta::MetaState;
+use meta::backup::{Catalog, Failures, StoredBackup};
+use model::Timestamp;
+
+/// The newest backup of the whole cluster, if it left something out.
+pub(crate) fn incomplete(catalog: &Catalog, now_ms: Timestamp) -> Option<(&String, &StoredBackup)> {
+    catalog.newest(now_ms, |one| one.is_whole_cluster).filter(|(_, one)| one.left_out > 0)
+}
+
+pub(crate) fn damaged(catalog: &Catalog) -> impl DoubleEndedIterator<Item = &String> {
+    catalog.backups.iter().filter(|(_, one)| one.damage.is_some()).map(|(id, _)| id)
+}
+
+/// The kinds of jobs that only the catalog counts, with their failures.
+pub(crate) fn failures(catalog: &Catalog) -> [(&'static str, &Failures); 2] {
+    [("verify", &catalog.verify), ("forget", &catalog.forget)]
+}
+
+/// Returns the warnings for the cluster status. A node without a backup store has none.
+#[must_use]
+pub fn warnings(node: &ClusterHandle, meta: &MetaState) -> Vec<String> {
+    let (catalog, config, mut lines) = (&meta.backup.catalog, &node.config().backup, Vec::new());
+    if config.location.is_none() {
+        return lines;
+    }
+    if catalog.is_last_good_lost {
+        lines.push("no complete and undamaged backup of the cluster is left; run `flotilla ctl backup create`".to_owned());
+    }
+    if let Some((id, backup)) = incomplete(catalog, crate::jobs::now_ms(node)) {
+        lines.push(format!("backup {id} is incomplete for {} workspace(s); see `flotilla ctl backup list`", backup.left_out));
+    }
+    if let Some(id) = damaged(catalog).next_back() {
+        lines.push(format!("{} backup(s) are damaged, the newest is {id}; see `flotilla ctl backup list`", damaged(catalog).count()));
+    }
+    for (kind, failures) in failures(catalog) {
+        lines.extend(
+            failures.last_error.as_ref().map(|error| format!("the last {kind} job failed; see `flotilla ctl backup status`: {error}")),
+        );
+    }
+    let expired = catalog.backups.values().filter(|one| one.is_expired).count();
+    if expired > 0 && config.interval.is_some() {
+        let keep = config.keep;
+        lines.push(format!("{expired} backup(s) exceed --backup.keep={keep}; each scheduled backup removes {EXPIRED_AT_ONCE_MAX} of them"));
+    }
+    lines
+}

@@ -1,0 +1,87 @@
+//! An S3 bucket in memory whose listings can omit objects, and which can refuse requests.
+
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use tokio_util::task::AbortOnDropHandle;
+
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) objects: BTreeMap<String, Vec<u8>>,
+    /// Listings omit the names that contain this.
+    pub(super) unlisted: Option<String>,
+    /// Requests with this method fail, for the names that contain the text.
+    pub(super) refused: Option<(Method, String)>,
+    pub(super) is_full: bool,
+}
+
+pub(super) struct Bucket {
+    url: String,
+    contents: Arc<Mutex<Contents>>,
+    _server: AbortOnDropHandle<std::io::Result<()>>,
+}
+
+impl Bucket {
+    /// Needs a runtime with several threads.
+    pub(super) async fn start() -> Self {
+        let (listener, contents) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::default());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let server = axum::serve(listener, axum::Router::new().fallback(answer).with_state(Arc::clone(&contents)));
+        Self { url, contents, _server: AbortOnDropHandle::new(tokio::spawn(server.into_future())) }
+    }
+
+    pub(super) fn flags(&self, more: &[&str]) -> Vec<String> {
+        let endpoint = format!("--backup.endpoint={}", self.url);
+        let flags = ["--backup.url=s3://bucket", &endpoint, "--backup.access-key=key", "--backup.secret-key=long-secret"];
+        flags.iter().chain(more).map(|flag| (*flag).to_owned()).collect()
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Contents> {
+        self.contents.lock().unwrap()
+    }
+
+    /// The names that contain `text`.
+    pub(super) fn names(&self, text: &str) -> Vec<String> {
+        self.lock().objects.keys().filter(|name| name.contains(text)).cloned().collect()
+    }
+}
+
+async fn answer(State(contents): State<Arc<Mutex<Contents>>>, method: Method, uri: Uri, body: Bytes) -> Response {
+    let mut contents = contents.lock().unwrap();
+    let name = uri.path().trim_start_matches("/bucket").trim_start_matches('/').to_owned();
+    let error = |status, code| (status, format!("<Error><Code>{code}</Code></Error>")).into_response();
+    if contents.refused.as_ref().is_some_and(|(refused, text)| *refused == method && name.contains(text)) {
+        return error(StatusCode::FORBIDDEN, "AccessDenied");
+    }
+    let body = match method {
+        Method::GET if name.is_empty() => list(&contents, uri.query().unwrap()).into_bytes(),
+        Method::GET if contents.objects.contains_key(&name) => contents.objects[&name].clone(),
+        Method::PUT if contents.is_full => return error(StatusCode::FORBIDDEN, "QuotaExceeded"),
+        Method::PUT => {
+            contents.objects.insert(name, body.to_vec());
+            Vec::new()
+        }
+        Method::DELETE => {
+            contents.objects.remove(&name);
+            Vec::new()
+        }
+        _ => return error(StatusCode::NOT_FOUND, "NoSuchKey"),
+    };
+    ([("etag", "\"0\"")], body).into_response()
+}
+
+fn list(contents: &Contents, query: &str) -> String {
+    let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix=")).unwrap_or_default().replace("%2F", "/");
+    let is_listed = |name: &str| name.starts_with(&prefix) && contents.unlisted.as_ref().is_none_or(|text| !name.contains(text));
+    let entry = |(name, bytes): (&String, &Vec<u8>)| match name[prefix.len()..].split_once('/').filter(|_| query.contains("delimiter=")) {
+        Some((folder, _)) => format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>"),
+        None => {
+            format!("<Contents><Key>{name}</Key><Size>{}</Size><LastModified>2020-01-01T00:00:00Z</LastModified></Contents>", bytes.len())
+        }
+    };
+    let entries: BTreeSet<String> = contents.objects.iter().filter(|(name, _)| is_listed(name)).map(entry).collect();
+    format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries))
+}
