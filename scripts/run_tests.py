@@ -105,6 +105,7 @@ REQUIREMENTS: dict[str, Callable[[], bool]] = {
     CONFORMANCE: lambda: bool(os.environ.get("FLOTILLA_CONFORMANCE")) and set_up_clients(),
     "needs FLOTILLA_CLIENTS": set_up_clients,
     "needs SeaweedFS": set_up_seaweedfs,
+    "needs Azurite": lambda: bool(os.environ.get("AZURITE_PROGRAM")),
     "needs loop devices": lambda: subprocess.run([ROOT / "scripts/probe-loop-devices"], capture_output=True, check=False).returncode == 0,
 }
 

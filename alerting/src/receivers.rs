@@ -34,7 +34,7 @@ pub use message::{Content, HttpMessage, Message, Request};
 pub use render::{Notification, render};
 pub use response::{Protocol, Rejection, xml_element};
 pub use secret::{Secret, redact};
-pub use sns::{AwsCredentials, AwsRole};
+pub use sns::{AwsCredentials, AwsRole, AwsSigning};
 pub use webhook::webhook_body;
 
 use section::Section;
@@ -157,6 +157,12 @@ impl Integration {
     #[must_use]
     pub fn index(&self) -> usize {
         self.index
+    }
+
+    /// The template of the SNS topic, if the integration relies on the node's AWS credentials.
+    #[must_use]
+    pub fn node_topic(&self) -> Option<&str> {
+        if let Settings::Sns(sns) = &*self.settings { sns.node_topic() } else { None }
     }
 
     /// Whether resolved alerts are sent.

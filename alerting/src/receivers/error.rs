@@ -191,9 +191,12 @@ pub enum RenderError {
         max: usize,
     },
     /// An SNS integration cannot sign its requests.
-    #[error("sigv4.{missing} is not set; the AWS credentials and region of the server are never used")]
-    AwsSetting {
-        /// The missing key.
-        missing: &'static str,
+    #[error("sigv4.region is not set, and the destination names no region")]
+    AwsRegion,
+    /// An SNS integration without an access key has a setting that the node's credentials are never used with.
+    #[error("sigv4.access_key is not set, and the AWS credentials of the server cannot be used with {setting}")]
+    AwsAccessKey {
+        /// The setting.
+        setting: &'static str,
     },
 }

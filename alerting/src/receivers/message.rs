@@ -4,7 +4,7 @@ use super::email::Mail;
 use super::http_config::HttpConfig;
 use super::response::Protocol;
 use super::secret::Secret;
-use super::sns::AwsCredentials;
+use super::sns::AwsSigning;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub struct HttpMessage {
     /// How responses are interpreted.
     pub protocol: Protocol,
     /// The credentials with which requests to SNS are signed.
-    pub aws: Option<Box<AwsCredentials>>,
+    pub aws: Option<Box<AwsSigning>>,
 }
 
 /// An HTTP request.

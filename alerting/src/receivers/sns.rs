@@ -16,7 +16,19 @@ const DESTINATIONS: [(&str, &str); 3] = [("topic_arn", "TopicArn"), ("phone_numb
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const SMS_BYTES_MAX: usize = 1600;
 
-/// The AWS credentials of an integration. They always come from the workspace's configuration.
+/// How a request to SNS is signed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AwsSigning {
+    /// With credentials from the workspace's configuration.
+    Workspace(AwsCredentials),
+    /// With the node's credentials, if the operator allows it. The URL of the request and the client's settings must not be used.
+    Node {
+        /// The topic that the request publishes to.
+        topic_arn: String,
+    },
+}
+
+/// The AWS credentials in a workspace's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AwsCredentials {
     /// The region for which requests are signed.
@@ -44,6 +56,7 @@ pub struct AwsRole {
 pub(super) struct Sns {
     http: Arc<HttpConfig>,
     url: Secret,
+    has_api_url: bool,
     credentials: AwsCredentials,
     /// The key, the request parameter and the template.
     destination: (&'static str, &'static str, String),
@@ -67,22 +80,37 @@ impl Sns {
         let sigv4 = section.child("sigv4", &[SIGV4_KEYS], findings)?;
         let destination = section.text(key)?;
         let credentials = sigv4.map(|sigv4| credentials(&sigv4, &destination, findings)).transpose()?.unwrap_or_default();
-        if let Err(error) = credentials.check() {
-            findings.warnings.push(format!("line {}: notifications to SNS will fail: {error}", section.line_of("sigv4")));
-        }
-        Ok(Self {
+        let sns = Self {
             http: HttpConfig::parse(&section, &global.http, findings)?,
             url: section.inherited("api_url", &endpoint("sns", &credentials.region))?.into(),
+            has_api_url: section.is_set("api_url"),
             credentials,
             destination: (key, parameter, destination),
             subject: section.template("subject", "sns.default.subject")?,
             message: section.template("message", "sns.default.message")?,
             attributes: section.text_map("attributes")?,
-        })
+        };
+        if let Err(error) = sns.check() {
+            findings.warnings.push(format!("line {}: notifications to SNS will fail: {error}", section.line_of("sigv4")));
+        }
+        Ok(sns)
+    }
+
+    fn check(&self) -> Result<(), RenderError> {
+        if !self.credentials.access_key.is_empty() {
+            return if self.credentials.region.is_empty() { Err(RenderError::AwsRegion) } else { Ok(()) };
+        }
+        let key = self.destination.0;
+        let settings = [(key != "topic_arn", key), (self.has_api_url, "api_url"), (self.credentials.role.is_some(), "sigv4.role_arn")];
+        settings.into_iter().find(|(is_set, _)| *is_set).map_or(Ok(()), |(_, setting)| Err(RenderError::AwsAccessKey { setting }))
+    }
+
+    pub(super) fn node_topic(&self) -> Option<&str> {
+        (self.credentials.access_key.is_empty() && self.check().is_ok()).then_some(&self.destination.2)
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
-        self.credentials.check()?;
+        self.check()?;
         let (key, parameter, template) = &self.destination;
         let destination = expander.text(key, template)?;
         let mut attributes = BTreeMap::new();
@@ -104,6 +132,10 @@ impl Sns {
             let deduplication_id = sha256_hex(&format!("{}{}", expander.group_hash(), expander.notification().id));
             form.extend([("MessageGroupId", expander.group_hash()), ("MessageDeduplicationId", deduplication_id)]);
         }
+        let signing = match self.node_topic() {
+            Some(_) => AwsSigning::Node { topic_arn: destination.clone() },
+            None => AwsSigning::Workspace(self.credentials.clone()),
+        };
         form.push((parameter, destination));
         let mut entries = Vec::new();
         for (index, (name, value)) in attributes.iter().enumerate() {
@@ -113,15 +145,8 @@ impl Sns {
         let fields =
             form.iter().map(|(name, text)| (*name, text.as_str())).chain(entries.iter().map(|(name, text)| (name.as_str(), *text)));
         let url = expander.secret("api_url", &self.url)?;
-        let (client, aws) = (Arc::clone(&self.http), Some(Box::new(self.credentials.clone())));
+        let (client, aws) = (Arc::clone(&self.http), Some(Box::new(signing)));
         Ok(Content::Http(HttpMessage { client, requests: vec![Request::form(url, fields)], protocol: Protocol::Aws, aws }))
-    }
-}
-
-impl AwsCredentials {
-    fn check(&self) -> Result<(), RenderError> {
-        let missing = [("access_key", &self.access_key), ("region", &self.region)].into_iter().find(|(_, value)| value.is_empty());
-        missing.map_or(Ok(()), |(missing, _)| Err(RenderError::AwsSetting { missing }))
     }
 }
 
@@ -135,7 +160,11 @@ fn credentials(section: &Section<'_>, destination: &str, findings: &mut Findings
         "external_id can only be used with role_arn",
     )?;
     if section.is_set("profile") {
-        section.refuse("profile", "a workspace cannot use the AWS credentials of the server; set access_key and secret_key", findings);
+        section.refuse(
+            "profile",
+            "a workspace cannot choose among the AWS credentials of the server; set access_key and secret_key",
+            findings,
+        );
     }
     let is_region = |text: &&str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     let region = section.inherited("region", destination.split(':').nth(3).filter(is_region).unwrap_or_default())?;

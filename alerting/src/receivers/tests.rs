@@ -253,13 +253,27 @@ fn slack_edits_the_message_that_it_sent_before() {
 }
 
 #[test]
-fn sns_needs_credentials_in_the_configuration() {
+fn sns_without_a_key_asks_for_the_nodes_credentials_only_for_a_topic_at_the_default_endpoint() {
     let amp = "topic_arn: 'arn:aws:sns:eu-west-1:1:t', sigv4: {region: eu-west-1}";
-    assert!(parse("sns", amp).unwrap().1.warnings[0].starts_with("line 4: notifications to SNS will fail: sigv4.access_key is not set"));
-    assert_eq!(message("sns", amp, vec![], &KeyValues::new()).unwrap_err(), RenderError::AwsSetting { missing: "access_key" });
+    assert_eq!(parse("sns", amp).unwrap().1.warnings, [""; 0]);
+    assert_eq!(*http("sns", amp, vec![]).aws.unwrap(), AwsSigning::Node { topic_arn: "arn:aws:sns:eu-west-1:1:t".to_owned() });
+    for (settings, setting) in [
+        ("topic_arn: t, api_url: 'http://h/'", "api_url"),
+        ("topic_arn: t, sigv4: {role_arn: r}", "sigv4.role_arn"),
+        ("phone_number: '+1555'", "phone_number"),
+        ("target_arn: t", "target_arn"),
+    ] {
+        assert!(parse("sns", settings).unwrap().1.warnings[0].contains("notifications to SNS will fail: sigv4.access_key is not set"));
+        assert_eq!(message("sns", settings, vec![], &KeyValues::new()).unwrap_err(), RenderError::AwsAccessKey { setting });
+    }
+}
+
+#[test]
+fn sns_endpoints_follow_from_the_region_of_the_topic() {
     let sent = http("sns", "topic_arn: 'arn:aws-cn:sns:cn-north-1:1:t', sigv4: {access_key: a, secret_key: s, role_arn: r}", vec![]);
     assert_eq!(sent.requests[0].url.expose(), "https://sns.cn-north-1.amazonaws.com.cn/");
-    assert_eq!(sent.aws.unwrap().role.unwrap().sts_url, "https://sts.cn-north-1.amazonaws.com.cn/");
+    let AwsSigning::Workspace(credentials) = *sent.aws.unwrap() else { panic!("not the key of the workspace") };
+    assert_eq!(credentials.role.unwrap().sts_url, "https://sts.cn-north-1.amazonaws.com.cn/");
 }
 
 #[test]

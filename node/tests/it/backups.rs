@@ -1,5 +1,6 @@
 //! Backups and restores, as an operator makes them.
 
+mod clouds;
 mod disaster;
 mod s3;
 mod store;

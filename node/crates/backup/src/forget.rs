@@ -21,6 +21,7 @@ pub(crate) async fn run(attempt: &Attempt, backup: Option<&str>) -> Result<()> {
         None => expired(attempt, &store).await?,
     };
     attempt.advance(&progress).await?;
+    store.remove_temporary_files(attempt.advance(&progress)).await?;
     for id in &unwanted {
         store.delete(&names::manifest(id)).await?;
     }

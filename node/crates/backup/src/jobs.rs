@@ -65,7 +65,7 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) async fn begin(node: &Arc<RulesHandle>, job: &Job) -> Result<Self> {
-        Ok(Self { node: Arc::clone(node), store: Store::open(node.config()).await?, job: job.clone() })
+        Ok(Self { node: Arc::clone(node), store: Store::open_for_job(node.config()).await?, job: job.clone() })
     }
 
     /// This cluster's folder. No job writes or deletes outside it.

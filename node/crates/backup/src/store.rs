@@ -1,12 +1,19 @@
-//! The backup store: a folder or an S3 bucket, with a time limit on every operation.
+//! The backup store: a folder or a bucket, with a time limit on every operation.
 
+mod azure;
+mod crypto;
+mod gcs;
 mod s3;
+mod temporary;
+#[cfg(test)]
+mod tests;
+mod transport;
 
 use crate::error::{BackupError, Fault, Result};
 use crate::format::documents;
 use crate::format::envelope::Keys;
 use crate::metrics;
-use base::config::{BackupConfig, BackupLocation, Config};
+use base::config::{BackupConfig, BackupLocation, BucketService, Config};
 use base::task;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -17,13 +24,17 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use transport::Retries;
 
 /// Bytes of an object that are read. Segments and documents are far smaller.
 const OBJECT_BYTES_MAX: usize = 128 << 20;
 /// Characters of a store's error that are kept.
 const CAUSE_CHARS_MAX: usize = 1000;
+/// How long an operation is retried while a client waits for it. `flotilla ctl` waits 30 seconds, and should see the store's error.
+const REQUEST_RETRY_PERIOD: Duration = Duration::from_secs(20);
 
 /// A folder of the store. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -32,30 +43,56 @@ pub struct Store {
     /// Empty, or ends with a slash.
     folder: String,
     timeout: Duration,
+    retries: Retries,
+    /// The root of a folder store.
+    directory: Option<Arc<PathBuf>>,
 }
 
 impl Store {
-    /// Opens the configured store. It sends no request.
+    /// Opens the configured store for an API request. It sends nothing.
     ///
     /// # Errors
-    /// No store is configured, the folder does not exist, or the CA file cannot be used.
+    /// No store is configured, the folder does not exist, or a CA or key file cannot be used.
     pub async fn open(config: &Config) -> Result<Self> {
+        Self::open_with(config, Retries::new(config.backup.timeout.min(REQUEST_RETRY_PERIOD))).await
+    }
+
+    /// As [`Self::open`], but each operation is retried for the whole timeout.
+    pub(crate) async fn open_for_job(config: &Config) -> Result<Self> {
+        Self::open_with(config, Retries::new(config.backup.timeout)).await
+    }
+
+    async fn open_with(config: &Config, retries: Retries) -> Result<Self> {
         let location = config.backup.location.clone().ok_or_else(|| BackupError::NotConfigured { node: config.node.name.clone() })?;
         let (config, timeout) = (config.backup.clone(), config.backup.timeout);
-        let opened = tokio::time::timeout(timeout, task::blocking(move || Self::open_at(&location, &config))).await;
+        let opened = tokio::time::timeout(timeout, task::blocking(move || Self::open_at(&location, &config, &retries))).await;
         opened.map_err(|_| failed("open", "the store", no_answer(timeout)))?.map_err(BackupError::unavailable)?
     }
 
-    fn open_at(location: &BackupLocation, config: &BackupConfig) -> Result<Self> {
-        let root = |objects: Arc<dyn ObjectStore>| Self { objects, folder: String::new(), timeout: config.timeout };
+    fn open_at(location: &BackupLocation, config: &BackupConfig, retries: &Retries) -> Result<Self> {
+        let root = |objects: Arc<dyn ObjectStore>| Self {
+            objects,
+            folder: String::new(),
+            timeout: config.timeout,
+            retries: retries.clone(),
+            directory: None,
+        };
         match location {
             // The folder is not created: one that is absent is most likely a volume that is not mounted.
             BackupLocation::Folder(path) => match LocalFileSystem::new_with_prefix(path) {
-                Ok(folder) => Ok(root(Arc::new(folder.with_fsync(true).with_automatic_cleanup(true)))),
+                Ok(folder) => {
+                    let store = root(Arc::new(folder.with_fsync(true).with_automatic_cleanup(true)));
+                    Ok(Self { directory: Some(Arc::new(path.clone())), ..store })
+                }
                 Err(error) => Err(failed("open", &path.display().to_string(), error)),
             },
-            BackupLocation::S3 { bucket, prefix } => {
-                let store = root(Arc::new(s3::open(bucket, config).map_err(|error| failed("open", bucket, error))?));
+            BackupLocation::Bucket { service, name, prefix } => {
+                let store = match service {
+                    BucketService::S3 => s3::open(name, config, retries).map(|bucket| root(Arc::new(bucket))),
+                    BucketService::Gcs => gcs::open(name, config, retries).map(|bucket| root(Arc::new(bucket))),
+                    BucketService::Azure => azure::open(name, config, retries).map(|container| root(Arc::new(container))),
+                };
+                let store = store.map_err(|error| failed("open", name, error))?;
                 Ok(if prefix.is_empty() { store } else { store.within(prefix) })
             }
         }
@@ -76,7 +113,10 @@ impl Store {
                 Err(BackupError::damaged(name, Fault::Missing))
             }
             Ok(Err(error)) => Err(failed(operation, name, error)),
-            Err(_) => Err(failed(operation, name, no_answer(self.timeout))),
+            Err(_) => {
+                let last = self.retries.last_failure().map(|failure| format!("; last failure: {failure}")).unwrap_or_default();
+                Err(failed(operation, name, no_answer(self.timeout) + &last))
+            }
         }
     }
 

@@ -12,7 +12,12 @@ use hyper_rustls::ConfigBuilderExt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::{ClientConfig, RootCertStore};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
+
+/// An upload reports progress after this many bytes.
+const PROGRESS_BYTES: usize = 64 << 10;
 
 /// Whom to trust, and who to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +46,9 @@ pub enum ClientError {
     /// Not within the time.
     #[error("no response within {0:?}")]
     Timeout(Duration),
+    /// The transfer made no progress.
+    #[error("no data was sent or received for {0:?}")]
+    Stalled(Duration),
     /// More than was asked for.
     #[error("the response is larger than {0} bytes")]
     TooLong(usize),
@@ -143,14 +151,54 @@ impl HttpClient {
     /// # Errors
     /// See [`ClientError`].
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ClientError> {
+        self.exchange(request.map(Into::into), || {}).await
+    }
+
+    /// As [`send`](Self::send), but also fails when no data moves for `stall_timeout`. A slow transfer continues.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn send_unless_stalled(&self, mut request: Request<Bytes>, stall_timeout: Duration) -> Result<Response<Bytes>, ClientError> {
+        let (progress, length) = (Arc::new(Notify::new()), request.body().len());
+        let request = if length <= PROGRESS_BYTES {
+            request.map(Into::into)
+        } else {
+            request.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+            let progress = Arc::clone(&progress);
+            request.map(|body| {
+                reqwest::Body::wrap_stream(futures::stream::iter((0..length).step_by(PROGRESS_BYTES).map(move |start| {
+                    progress.notify_one();
+                    Ok::<_, std::convert::Infallible>(body.slice(start..length.min(start + PROGRESS_BYTES)))
+                })))
+            })
+        };
+        let stalled = async { while tokio::time::timeout(stall_timeout, progress.notified()).await.is_ok() {} };
+        tokio::select! {
+            biased;
+            result = self.exchange(request, || progress.notify_one()) => result,
+            () = stalled => Err(ClientError::Stalled(stall_timeout)),
+        }
+    }
+
+    async fn exchange(&self, request: Request<reqwest::Body>, on_progress: impl Fn() + Sync) -> Result<Response<Bytes>, ClientError> {
         let answered = async {
             let failed = |error: reqwest::Error| ClientError::NoAnswer(causes(&error.without_url()));
             let answer = self.inner.execute(request.try_into().map_err(failed)?).await.map_err(failed)?;
+            on_progress();
             let (head, body) = Response::from(answer).into_parts();
-            let body = Limited::new(body, self.answer_bytes_max).collect().await.map_err(|e| {
-                if e.is::<LengthLimitError>() { ClientError::TooLong(self.answer_bytes_max) } else { ClientError::NoAnswer(e.to_string()) }
-            })?;
-            Ok(Response::from_parts(head, body.to_bytes()))
+            let (mut body, mut bytes) = (Limited::new(body, self.answer_bytes_max), Vec::new());
+            while let Some(frame) = body.frame().await {
+                let frame = frame.map_err(|e| {
+                    if e.is::<LengthLimitError>() {
+                        ClientError::TooLong(self.answer_bytes_max)
+                    } else {
+                        ClientError::NoAnswer(e.to_string())
+                    }
+                })?;
+                bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
+                on_progress();
+            }
+            Ok(Response::from_parts(head, bytes.into()))
         };
         tokio::time::timeout(self.timeout, answered).await.map_err(|_| ClientError::Timeout(self.timeout))?
     }

@@ -8,6 +8,7 @@
 //! through Raft: of such things a setting only says what a new cluster begins with.
 
 mod address;
+mod aws;
 mod backup;
 mod cgroup;
 mod egress;
@@ -30,12 +31,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use address::{Address, AddressError};
-pub use backup::{BackupConfig, BackupCredentials, BackupLocation};
+pub use aws::{CredentialSource, SnsConfig, TopicGrant, WebIdentity, topic_region};
+pub use backup::{AzureConfig, AzureCredentials, BackupConfig, BackupLocation, BucketService, S3Config};
 pub use egress::{EgressConfig, EmergencyConfig};
 pub use error::{ConfigError, Fact, Origin, Problem};
 pub use features::{FeatureError, QueryFeatures};
 pub use issuers::{IssuerConfig, KeySource};
-pub use keys::{KeysConfig, KmsConfig, KmsCredentials, VaultConfig, VaultToken};
+pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use machine::Machine;
 pub use resolve::Effective;
 pub use rules::RulesConfig;
@@ -68,7 +70,7 @@ pub struct Config {
     pub auth: AuthConfig,
     /// The backup store and schedule.
     pub backup: BackupConfig,
-    /// What AWS's clients see.
+    /// The names that AWS clients see, and the node's own AWS credentials.
     pub aws: AwsConfig,
     /// The addresses that receivers may connect to.
     pub egress: EgressConfig,
@@ -152,13 +154,17 @@ impl std::fmt::Debug for SecretText {
     }
 }
 
-/// What AWS's clients see: the parts of names of resources.
+/// The parts of the ARNs that AWS clients see, and the node's own AWS credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AwsConfig {
     /// The region.
     pub region: String,
     /// The account: twelve digits.
     pub account_id: String,
+    /// The node's credentials, if it has any.
+    pub credentials: Option<CredentialSource>,
+    /// The topics to which workspaces may publish with them, if there are any.
+    pub sns: Option<SnsConfig>,
 }
 
 impl Config {

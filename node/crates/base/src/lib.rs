@@ -1,5 +1,6 @@
-//! What every layer of a node needs: configuration, tasks and worker pools, memory budgets, logging, sockets and TLS.
+//! What every layer of a node needs: configuration, tasks and worker pools, memory budgets, logging, sockets, TLS and AWS credentials.
 
+pub mod aws;
 pub mod client;
 pub mod compute;
 pub mod config;

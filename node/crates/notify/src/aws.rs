@@ -1,8 +1,9 @@
-//! Signs requests to SNS with the credentials in a workspace's configuration. The node's own AWS credentials are never read.
+//! Signs requests to SNS with the credentials in a workspace's configuration, or with the node's.
 
 use crate::SendError;
-use crate::http::{Response, Session, parse_url};
-use alerting::receivers::{AwsCredentials, AwsRole, Protocol, Request, Secret, xml_element};
+use crate::http::{Pools, Response, Session, parse_url};
+use crate::topics::Destination;
+use alerting::receivers::{AwsCredentials, AwsRole, HttpConfig, Protocol, Request, Secret, xml_element};
 use auth::sigv4::{Service, Signer, amz_date};
 use url::Position;
 
@@ -27,6 +28,28 @@ pub(crate) async fn publish(
         key = assumed.map_err(|cause| SendError::Credentials { service: "STS", cause: Box::new(cause) })?;
     }
     session.send(request, &signature(request, &key, region, Service::Sns, now_ms)?).await
+}
+
+/// Sends the body of a request to SNS with the node's credentials. The workspace has no say in the URL, TLS, headers or redirects.
+pub(crate) async fn publish_as_node(
+    pools: &Pools,
+    request: &Request,
+    destination: Destination,
+    now_ms: i64,
+) -> Result<Response, SendError> {
+    let credentials = destination.provider.credentials().await.map_err(|error| {
+        // The cause names the node's files and roles, which the workspace must not see.
+        tracing::warn!(%error, "no AWS credentials for a notification to SNS");
+        SendError::NodeCredentials
+    })?;
+    let key = Key {
+        id: credentials.access_key_id.clone(),
+        secret: credentials.secret_key.expose().into(),
+        session_token: credentials.session_token.as_ref().map(|token| token.expose().into()),
+    };
+    let request = Request { url: destination.url.into(), ..request.clone() };
+    let session = Session { pools, workspace: "", config: &HttpConfig { follow_redirects: false, ..HttpConfig::default() } };
+    session.send(&request, &signature(&request, &key, &destination.region, Service::Sns, now_ms)?).await
 }
 
 async fn assume_role(session: Session<'_>, role: &AwsRole, key: &Key, region: &str, now_ms: i64) -> Result<Key, SendError> {

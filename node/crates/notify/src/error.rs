@@ -55,6 +55,17 @@ pub enum SendError {
         /// What is missing.
         feature: &'static str,
     },
+    /// An SNS integration has no access key, and the operator does not allow it the node's credentials.
+    #[error("sigv4.access_key is not set, and the operator has not allowed the server's credentials with --sns.allow={workspace}={topic}")]
+    TopicNotAllowed {
+        /// The ID of the workspace.
+        workspace: String,
+        /// The ARN of the topic.
+        topic: String,
+    },
+    /// The node's source of AWS credentials failed.
+    #[error("the server cannot get its AWS credentials; its log has the cause")]
+    NodeCredentials,
     /// The request for temporary credentials failed.
     #[error("cannot get credentials from {service}: {cause}")]
     Credentials {
@@ -70,7 +81,7 @@ impl SendError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Denied(_) | Self::Invalid { .. } => false,
+            Self::Denied(_) | Self::Invalid { .. } | Self::TopicNotAllowed { .. } => false,
             Self::Rejected(rejection) => rejection.is_retriable,
             Self::Credentials { cause, .. } => matches!(**cause, Self::Rejected(_)) || cause.is_retriable(),
             _ => true,

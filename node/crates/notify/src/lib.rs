@@ -7,6 +7,7 @@
 //! | `slots` | Limits the concurrent deliveries of a workspace |
 //! | `http`, `tls` | HTTP requests, redirects, connection pools |
 //! | `oauth2`, `aws` | Tokens and signatures |
+//! | `topics` | The SNS topics to which workspaces may publish with the node's credentials |
 //! | `smtp`, `mime` | Mail |
 
 mod aws;
@@ -22,6 +23,7 @@ mod smtp;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod topics;
 
 pub use error::SendError;
 pub use notifier::{Notifier, Parts, Sent};

@@ -4,8 +4,10 @@ use crate::connector::{Connector, RpcAddresses};
 use crate::http::{Pools, Response, Session, parse_url};
 use crate::oauth2::Tokens;
 use crate::slots::Slots;
+use crate::topics::Topics;
 use crate::{Policy, SendError, aws, smtp};
-use alerting::receivers::{Authentication, Content, HttpMessage, Message, Protocol, Request};
+use alerting::receivers::{Authentication, AwsSigning, Content, HttpMessage, Message, Protocol, Receiver, Request};
+use base::config::SnsConfig;
 use model::Clock;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,6 +27,8 @@ pub struct Parts {
     pub clock: Arc<dyn Clock>,
     /// Returns the current addresses of the RPC listeners of all nodes.
     pub rpc_addresses: RpcAddresses,
+    /// The SNS topics to which workspaces may publish with the node's credentials.
+    pub sns: Option<SnsConfig>,
 }
 
 /// The result of a delivery.
@@ -41,6 +45,7 @@ pub struct Notifier {
     operator_pools: Pools,
     slots: Slots,
     tokens: Tokens,
+    topics: Topics,
     clock: Arc<dyn Clock>,
     interceptor: OnceLock<Interceptor>,
 }
@@ -48,7 +53,7 @@ pub struct Notifier {
 impl Notifier {
     /// Creates a notifier. Does no I/O.
     #[must_use]
-    pub fn new(Parts { policy, clock, rpc_addresses }: Parts) -> Self {
+    pub fn new(Parts { policy, clock, rpc_addresses, sns }: Parts) -> Self {
         let connector = Arc::new(Connector::Checked { policy, rpc_addresses });
         Self {
             pools: Pools::new(Arc::clone(&connector)),
@@ -56,6 +61,7 @@ impl Notifier {
             connector,
             slots: Slots::default(),
             tokens: Tokens::new(),
+            topics: Topics(sns),
             clock,
             interceptor: OnceLock::new(),
         }
@@ -65,6 +71,18 @@ impl Notifier {
     /// Only the first call has an effect.
     pub fn intercept(&self, deliver: impl Fn(&str, &Message) -> Result<Sent, SendError> + Send + Sync + 'static) {
         self.interceptor.get_or_init(|| Box::new(deliver));
+    }
+
+    /// Returns a warning for each integration that relies on the node's AWS credentials and may not use them.
+    #[must_use]
+    pub fn warnings(&self, workspace: &str, receivers: &[Receiver]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for receiver in receivers {
+            let errors =
+                receiver.integrations.iter().filter_map(|integration| self.topics.check(workspace, integration.node_topic()?).err());
+            warnings.extend(errors.map(|error| format!("line {}: notifications to SNS will fail: {error}", receiver.line)));
+        }
+        warnings
     }
 
     /// Makes one attempt to deliver a message. Its time limit starts when the workspace has a free slot.
@@ -113,8 +131,12 @@ impl Notifier {
     async fn send_requests(&self, session: Session<'_>, id: &str, message: &HttpMessage) -> Result<Sent, SendError> {
         let mut sent = Sent::default();
         for request in &message.requests {
-            let response = match &message.aws {
-                Some(credentials) => Box::pin(aws::publish(session, request, credentials, self.clock.now_ms())).await?,
+            let response = match message.aws.as_deref() {
+                Some(AwsSigning::Workspace(own)) => Box::pin(aws::publish(session, request, own, self.clock.now_ms())).await?,
+                Some(AwsSigning::Node { topic_arn }) => {
+                    let destination = self.topics.destination(session.workspace, topic_arn)?;
+                    Box::pin(aws::publish_as_node(&self.operator_pools, request, destination, self.clock.now_ms())).await?
+                }
                 None => Box::pin(self.send_request(session, id, request)).await?,
             };
             sent.receiver_data = response.check(message.protocol)?;

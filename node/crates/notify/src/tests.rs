@@ -4,6 +4,7 @@
 mod mail;
 mod requests;
 mod servers;
+mod sns;
 
 use crate::{Notifier, Parts, Policy};
 use alerting::receivers::{DEFAULT_TEMPLATES, Findings, Global, Message, Notification, Receiver, render};
@@ -19,7 +20,7 @@ const HOSTILE: &str = "a\r\nBcc: other@example.org\r\n\r\n.\r\n<b>ü";
 fn notifier(allow: &[&str], rpc_port: u16) -> Notifier {
     let config = EgressConfig { allow: allow.iter().map(|network| network.parse().unwrap()).collect(), deny: Vec::new() };
     let rpc_addresses = Box::new(move || vec![Address::new("127.0.0.1", rpc_port)]);
-    Notifier::new(Parts { policy: Policy::new(&config), clock: Arc::new(SystemClock::default()), rpc_addresses })
+    Notifier::new(Parts { policy: Policy::new(&config), clock: Arc::new(SystemClock::default()), rpc_addresses, sns: None })
 }
 
 fn local_notifier() -> Notifier {

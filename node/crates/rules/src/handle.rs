@@ -77,12 +77,13 @@ impl RulesHandle {
 
 fn notifier(node: Arc<ClusterHandle>) -> Notifier {
     let (policy, clock) = (notify::Policy::new(&node.config().egress), Arc::clone(node.clock()));
+    let sns = node.config().aws.sns.clone();
     let rpc_addresses = move || {
         let config = node.config();
         let configured = config.cluster.initial_nodes.iter().chain([&config.rpc.listen_address, &config.rpc.advertise_address]).cloned();
         configured.chain(node.addresses().iter().filter_map(|address| Address::parse(address).ok())).collect()
     };
-    Notifier::new(notify::Parts { policy, clock, rpc_addresses: Box::new(rpc_addresses) })
+    Notifier::new(notify::Parts { policy, clock, rpc_addresses: Box::new(rpc_addresses), sns })
 }
 
 impl Deref for RulesHandle {

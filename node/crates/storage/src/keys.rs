@@ -23,8 +23,6 @@ pub mod secrets;
 mod vault;
 pub mod wrap;
 
-pub use kms::{Credentials, profile as default_profile};
-
 use crate::metrics;
 use external::External;
 use file::{Boot, FILE, boot_purpose, malformed, open_provider, read, write};

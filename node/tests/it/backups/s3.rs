@@ -1,5 +1,6 @@
 //! Backups in a real S3 server.
 
+use super::clouds::round_trip;
 use super::disaster::drill;
 use super::{Site, has_labels, key_flag};
 use crate::local::{eventually, free_ports};
@@ -36,15 +37,17 @@ impl Seaweed {
             .spawn()
             .unwrap();
         let server = Self { child, url: format!("http://127.0.0.1:{}", port + 6), dir };
+        eventually("the bucket exists", || server.put("backups", &[]).then_some(()));
+        server
+    }
+
+    /// Returns whether a signed PUT with further arguments of curl succeeds.
+    fn put(&self, path: &str, args: &[&str]) -> bool {
         let signed =
             ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "backup-key:backup-secret", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"];
-        let put = |path: &str| {
-            let mut curl = Command::new("curl");
-            curl.args(["-sf", "--noproxy", "*", "-m", "20", "-X", "PUT"]).args(signed).arg(format!("{}/{path}", server.url));
-            curl.output().unwrap().status.success()
-        };
-        eventually("the bucket exists", || put("backups").then_some(()));
-        server
+        let mut curl = Command::new("curl");
+        curl.args(["-sf", "--noproxy", "*", "-m", "20", "-X", "PUT"]).args(signed).args(args).arg(format!("{}/{path}", self.url));
+        curl.output().unwrap().status.success()
     }
 }
 
@@ -74,4 +77,24 @@ async fn three_nodes_are_restored_from_a_bucket_into_five() {
     assert_eq!(site.operator.ctl("backup list").unwrap().as_array().unwrap().len(), 2);
     let error = Site::start(1, &with_secret("wrong-secret")).operator.ctl("backup list").unwrap_err();
     assert!(error.contains("SignatureDoesNotMatch"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs SeaweedFS"]
+async fn a_workspace_is_restored_from_a_bucket_with_object_lock() {
+    let server = Seaweed::start();
+    assert!(server.put("locked", &["-H", "x-amz-bucket-object-lock-enabled: true"]));
+    let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+                <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+    assert!(server.put("locked?object-lock=", &["-H", "content-type: application/xml", "--data-binary", lock]));
+    let file = server.dir.path().join("credentials");
+    fs::write(&file, "[profile ops]\naws_access_key_id = backup-key\naws_secret_access_key = backup-secret\n").unwrap();
+    let flags = [
+        "--backup.url=s3://locked".to_owned(),
+        format!("--backup.endpoint={}", server.url),
+        "--aws.credentials=profile".to_owned(),
+        "--aws.profile=ops".to_owned(),
+        format!("--aws.credentials-file={}", file.display()),
+    ];
+    round_trip(&Site::start(1, &flags)).await;
 }

@@ -141,11 +141,11 @@ async fn a_store_that_does_not_answer_fails_the_backup_and_not_the_writes() {
 }
 
 /// STS and a bucket that is empty and full, and that accepts only the credentials of that STS.
-async fn full_bucket(method: Method, uri: axum::http::Uri, headers: HeaderMap) -> (StatusCode, &'static str) {
+async fn full_bucket(method: Method, headers: HeaderMap, body: axum::body::Bytes) -> (StatusCode, &'static str) {
     let credentials = "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>temporary</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
         <SessionToken>session</SessionToken><Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></R>";
     match method {
-        Method::POST if uri.query().is_some_and(|query| query.contains("WebIdentityToken=the-token")) => (StatusCode::OK, credentials),
+        Method::POST if body.ends_with(b"WebIdentityToken=the-token") => (StatusCode::OK, credentials),
         _ if headers.get("x-amz-security-token").is_none_or(|token| token != "session") => (StatusCode::FORBIDDEN, "no session"),
         Method::GET => (StatusCode::OK, "<ListBucketResult></ListBucketResult>"),
         _ => (StatusCode::INSUFFICIENT_STORAGE, "<Error><Code>StorageFull</Code></Error>"),

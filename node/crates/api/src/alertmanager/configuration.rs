@@ -37,7 +37,7 @@ pub(super) async fn get(node: &ApiHandle, workspace: &str) -> Response {
 
 /// `POST`: creates or replaces the definition.
 pub(super) async fn set(node: &ApiHandle, workspace: &str, body: Bytes) -> Response {
-    let warnings = match store::validate(node, body.clone()).await {
+    let warnings = match store::validate(node, workspace, body.clone()).await {
         Ok(Ok(warnings)) => warnings,
         Ok(Err(error)) => return plain(StatusCode::BAD_REQUEST, &format!("error validating Alertmanager config: {error}")),
         Err(error) => return failure(error),

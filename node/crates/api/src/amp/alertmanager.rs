@@ -31,7 +31,7 @@ struct Body {
 pub(super) async fn set(node: &ApiHandle, input: &Input, is_new: bool) -> Result<Response, ControlError> {
     let Body { data, client_token } = input.body()?;
     let bytes = STANDARD.decode(&data).map_err(|error| ControlError::field("data", &error.to_string()))?;
-    validate(node, bytes.into()).await?.map_err(|error| ControlError::field("data", &error.to_string()))?;
+    validate(node, input.workspace(), bytes.into()).await?.map_err(|error| ControlError::field("data", &error.to_string()))?;
     write(node, input.workspace(), put_command(data, is_new), client_token).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
 }
@@ -54,9 +54,11 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
 }
 
 /// Returns the warnings of a valid definition, or why it is invalid.
-pub(crate) async fn validate(node: &ApiHandle, bytes: Bytes) -> Result<Result<Vec<String>, DefinitionError>, ControlError> {
-    let parsed = node.compute(move || definition::Definition::parse(&bytes).map(|definition| definition.warnings)).await;
-    parsed.map_err(|error| ControlError::Unavailable(error.to_string()))
+pub(crate) async fn validate(node: &ApiHandle, id: &str, bytes: Bytes) -> Result<Result<Vec<String>, DefinitionError>, ControlError> {
+    let parsed =
+        node.compute(move || definition::Definition::parse(&bytes).map(|definition| (definition.warnings, definition.config))).await;
+    let parsed = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    Ok(parsed.map(|(warnings, config)| [warnings, node.rules().notifier().warnings(id, &config.receivers)].concat()))
 }
 
 /// Returns the newest definition.

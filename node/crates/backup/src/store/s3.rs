@@ -1,146 +1,75 @@
-//! Connects `object_store` to the project's HTTP client, to `ring`, and to the configured credentials.
+//! Buckets of S3.
 
-use super::OBJECT_BYTES_MAX;
-use base::client::{ClientError, HttpClient, Trust};
-use base::config::{BackupConfig, BackupCredentials};
-use http_body_util::BodyExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
-use object_store::client::{
-    self, CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpService, Signer, SigningAlgorithm,
-};
-use object_store::{ClientOptions, CredentialProvider, Error, Result, RetryConfig};
-use ring::{digest, hmac};
-use std::path::PathBuf;
+use super::crypto::Ring;
+use super::transport::{Failure, OpenError, Retries, Transport};
+use axum::http::{HeaderValue, Method, Request};
+use base::aws::{self, Provider};
+use base::config::BackupConfig;
+use base::task;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
+use object_store::client::HttpRequestBody;
 use std::sync::Arc;
 
-const RETRIES_MAX: usize = 6;
-
 /// Reads files.
-pub(super) fn open(bucket: &str, config: &BackupConfig) -> Result<AmazonS3> {
-    // Without credentials, the builder would ask the instance metadata service for some.
-    let credentials = config.credentials.as_ref().ok_or_else(|| generic("no credentials are configured"))?;
-    let is_plain = |url: &Option<String>| url.as_ref().is_some_and(|url| url.starts_with("http://"));
-    let needs_tls = matches!(credentials, BackupCredentials::WebIdentity { sts_endpoint, .. } if !is_plain(sts_endpoint));
-    let http = if is_plain(&config.endpoint) && !needs_tls {
-        HttpClient::plain(config.timeout, OBJECT_BYTES_MAX)
-    } else {
-        HttpClient::new(&Trust { ca_file: config.ca_file.clone(), certificate: None }, config.timeout, OBJECT_BYTES_MAX)
-    };
+pub(super) fn open(bucket: &str, config: &BackupConfig, retries: &Retries) -> Result<AmazonS3, OpenError> {
+    let s3 = &config.s3;
+    let provider = Provider::of(s3.credentials.as_ref().ok_or("no credentials are configured")?);
+    let mut endpoint = config.endpoint.clone().unwrap_or_else(|| aws::endpoint("s3", &s3.region));
+    if s3.is_virtual_hosted {
+        endpoint = endpoint.replacen("://", &format!("://{bucket}."), 1);
+    }
+    let transport = Transport::new(config, &[&endpoint], retries, Some(Signer { provider, region: s3.region.clone() }))?;
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
-        .with_region(&config.region)
-        .with_http_connector(Connector(http.map_err(generic)?))
+        .with_region(&s3.region)
+        .with_endpoint(endpoint)
+        .with_virtual_hosted_style_request(s3.is_virtual_hosted)
+        .with_http_connector(transport)
+        .with_retry(retries.config())
+        // The transport signs each attempt, so the builder never looks for credentials.
+        .with_skip_signature(true)
         .with_crypto_provider(Arc::new(Ring))
-        .with_retry(RetryConfig { max_retries: RETRIES_MAX, retry_timeout: config.timeout / 2, ..RetryConfig::default() })
-        // Objects carry their own checksums, and a signed payload would be hashed on the reactor.
-        .with_unsigned_payload(true)
         .with_disable_bulk_delete(true);
-    if let Some(endpoint) = &config.endpoint {
-        builder = builder.with_endpoint(endpoint);
+    if let Some(key) = &s3.sse_kms_key {
+        builder = builder.with_sse_kms_encryption(key);
     }
-    match credentials {
-        BackupCredentials::Key(id, secret) => builder.with_access_key_id(id).with_secret_access_key(secret.expose()),
-        BackupCredentials::File(path) => builder.with_credentials(Arc::new(CredentialsFile(path.clone()))),
-        BackupCredentials::WebIdentity { token_file, role_arn, sts_endpoint } => {
-            if let Some(endpoint) = sts_endpoint {
-                builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, endpoint);
-            }
-            builder
-                .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file.to_string_lossy())
-                .with_config(AmazonS3ConfigKey::RoleArn, role_arn)
-                .with_config(AmazonS3ConfigKey::RoleSessionName, "flotilla-backup")
-        }
-    }
-    .build()
+    Ok(builder.build()?)
 }
 
-fn generic(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::Generic { store: "S3", source: source.into() }
-}
-
-#[derive(Debug)]
-struct CredentialsFile(PathBuf);
-
-#[tonic::async_trait]
-impl CredentialProvider for CredentialsFile {
-    type Credential = AwsCredential;
-
-    async fn get_credential(&self) -> Result<Arc<AwsCredential>> {
-        let unusable = |cause: String| generic(format!("credentials file {}: {cause}", self.0.display()));
-        let text = tokio::fs::read_to_string(&self.0).await.map_err(|error| unusable(error.to_string()))?;
-        let found = storage::keys::default_profile(&text).ok_or_else(|| unusable("no access key in the profile [default]".to_owned()))?;
-        let secret_key = String::from_utf8_lossy(found.secret.expose()).into_owned();
-        Ok(Arc::new(AwsCredential { key_id: found.access_key_id, secret_key, token: found.token }))
-    }
-}
-
+/// Signs each attempt with the current time and credentials. `object_store` would repeat the signature of the first one.
 #[derive(Clone, Debug)]
-struct Connector(HttpClient);
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> Result<client::HttpClient> {
-        Ok(client::HttpClient::new(self.clone()))
-    }
+pub(super) struct Signer {
+    provider: Arc<Provider>,
+    region: String,
 }
 
-#[tonic::async_trait]
-impl HttpService for Connector {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (head, body) = request.into_parts();
-        let body = body.collect().await?.to_bytes();
-        match self.0.send(axum::http::Request::from_parts(head, body)).await {
-            Ok(response) => Ok(response.map(Into::into)),
-            // Every request is idempotent, so it can be repeated as if it had never been sent.
-            Err(error @ ClientError::NoAnswer(_)) => Err(HttpError::new(HttpErrorKind::Request, error)),
-            Err(error) => Err(HttpError::new(HttpErrorKind::Unknown, error)),
+impl Signer {
+    pub(super) async fn sign(&self, request: Request<Bytes>) -> Result<Request<Bytes>, Failure> {
+        let credentials = self.provider.credentials().await?;
+        let (mut head, body) = request.into_parts();
+        if head.method == Method::PUT {
+            // Object Lock requires a checksum. Every S3 server knows this one, while some reject `x-amz-checksum-*`.
+            let body = body.clone();
+            let digest = task::evaluating(move || BASE64_STANDARD.encode(Md5::digest(&body))).await.map_err(unsigned)?;
+            head.headers.insert("content-md5", HeaderValue::try_from(digest).map_err(unsigned)?);
         }
+        let credential = AwsCredential {
+            key_id: credentials.access_key_id.clone(),
+            secret_key: credentials.secret_key.expose().to_owned(),
+            token: credentials.session_token.as_ref().map(|token| token.expose().to_owned()),
+        };
+        let mut request = Request::from_parts(head, HttpRequestBody::empty());
+        // The signed checksum covers the payload.
+        let authorizer = AwsAuthorizer::new(&credential, "s3", &self.region).with_crypto(&Ring).with_sign_payload(false);
+        authorizer.try_authorize(&mut request, None).map_err(unsigned)?;
+        Ok(request.map(|_| body))
     }
 }
 
-/// The primitives of SigV4.
-#[derive(Debug)]
-struct Ring;
-
-struct Sha256(digest::Context, Option<digest::Digest>);
-struct Hmac(hmac::Context, Option<hmac::Tag>);
-
-impl CryptoProvider for Ring {
-    fn digest(&self, algorithm: DigestAlgorithm) -> Result<Box<dyn DigestContext>> {
-        ensure_sha256(&algorithm)?;
-        Ok(Box::new(Sha256(digest::Context::new(&digest::SHA256), None)))
-    }
-
-    fn hmac(&self, algorithm: DigestAlgorithm, secret: &[u8]) -> Result<Box<dyn HmacContext>> {
-        ensure_sha256(&algorithm)?;
-        Ok(Box::new(Hmac(hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, secret)), None)))
-    }
-
-    fn sign(&self, algorithm: SigningAlgorithm, _: &[u8]) -> Result<Box<dyn Signer>> {
-        Err(generic(format!("{algorithm:?} is not supported")))
-    }
-}
-
-fn ensure_sha256(algorithm: &DigestAlgorithm) -> Result<()> {
-    if *algorithm == DigestAlgorithm::Sha256 { Ok(()) } else { Err(generic(format!("{algorithm:?} is not supported"))) }
-}
-
-impl DigestContext for Sha256 {
-    fn update(&mut self, data: &[u8]) {
-        self.0.update(data);
-    }
-
-    fn finish(&mut self) -> Result<&[u8]> {
-        Ok(digest::Digest::as_ref(self.1.insert(self.0.clone().finish())))
-    }
-}
-
-impl HmacContext for Hmac {
-    fn update(&mut self, data: &[u8]) {
-        self.0.update(data);
-    }
-
-    fn finish(&mut self) -> Result<&[u8]> {
-        Ok(hmac::Tag::as_ref(self.1.insert(self.0.clone().sign())))
-    }
+fn unsigned(error: impl Into<OpenError>) -> Failure {
+    Failure::Signature(error.into())
 }

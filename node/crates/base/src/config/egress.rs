@@ -42,7 +42,7 @@ fn networks(text: &str) -> Result<Vec<IpNet>, ValueError> {
         let parsed = text.parse::<IpNet>().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
         parsed.ok_or_else(|| ValueError::Network { text: text.to_owned() })
     };
-    text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(network).collect()
+    value::items(text).map(network).collect()
 }
 
 fn secret_url(text: &str) -> Result<Option<SecretText>, ValueError> {

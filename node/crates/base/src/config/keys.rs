@@ -2,7 +2,7 @@
 
 use super::resolve::Reader;
 use super::settings as s;
-use super::{Fact, SecretText, Setting, value};
+use super::{AwsConfig, CredentialSource, SecretText, Setting, value};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -24,17 +24,8 @@ pub struct KeysConfig {
 pub struct KmsConfig {
     /// Where it is asked, without a slash at the end; none for the endpoint of each key's region.
     pub endpoint: Option<String>,
-    /// As whom.
-    pub credentials: KmsCredentials,
-}
-
-/// As whom AWS KMS is asked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KmsCredentials {
-    /// An access key and its secret.
-    Key(String, SecretText),
-    /// The profile `default` of a credentials file, read for every request.
-    File(PathBuf),
+    /// The credentials in `kms.*`, or else the node's.
+    pub credentials: CredentialSource,
 }
 
 /// Access to the transit engine of HashiCorp's Vault.
@@ -60,39 +51,40 @@ pub enum VaultToken {
 }
 
 /// Settings that must not be shown.
-pub(super) static SECRETS: [&Setting; 5] =
-    [&s::AUTH_ROOT_SECRET_KEY, &s::BACKUP_SECRET_KEY, &s::KMS_SECRET_KEY, &s::VAULT_TOKEN, &s::EMERGENCY_WEBHOOK_URL];
+pub(super) static SECRETS: [&Setting; 7] = [
+    &s::AUTH_ROOT_SECRET_KEY,
+    &s::AWS_SECRET_KEY,
+    &s::BACKUP_SECRET_KEY,
+    &s::BACKUP_AZURE_KEY,
+    &s::KMS_SECRET_KEY,
+    &s::VAULT_TOKEN,
+    &s::EMERGENCY_WEBHOOK_URL,
+];
 
-pub(super) fn read(reader: &mut Reader<'_>) -> KeysConfig {
+pub(super) fn read(reader: &mut Reader<'_>, aws: &AwsConfig) -> KeysConfig {
     KeysConfig {
         rotation: reader.read(&s::STORAGE_KEY_ROTATION, value::interval),
         probe_interval: reader.read(&s::STORAGE_KEY_PROBE_INTERVAL, value::interval),
-        kms: read_kms(reader),
+        kms: read_kms(reader, aws),
         vault: read_vault(reader),
     }
 }
 
-fn read_kms(reader: &mut Reader<'_>) -> Option<KmsConfig> {
+fn read_kms(reader: &mut Reader<'_>, aws: &AwsConfig) -> Option<KmsConfig> {
     let endpoint = reader.read(&s::KMS_ENDPOINT, value::optional_url);
     let access_key = reader.read(&s::KMS_ACCESS_KEY, value::optional_access_key);
     let secret_key = reader.read(&s::KMS_SECRET_KEY, value::optional_secret);
     let file = reader.read(&s::KMS_CREDENTIALS_FILE, value::optional_path);
-    if access_key.is_some() != secret_key.is_some() {
-        let (given, needed) =
-            if access_key.is_some() { (&s::KMS_ACCESS_KEY, "kms.secret_key") } else { (&s::KMS_SECRET_KEY, "kms.access_key") };
-        let origin = reader.origin(given);
-        reader.problem(origin, Fact::Needs { key: given.key, needed });
+    match (&access_key, &secret_key) {
+        (Some(_), None) => reader.needs(&s::KMS_ACCESS_KEY, "kms.secret_key"),
+        (None, Some(_)) => reader.needs(&s::KMS_SECRET_KEY, "kms.access_key"),
+        _ => {}
     }
-    let credentials = match (access_key.zip(secret_key), file) {
-        (Some((access_key, secret_key)), _) => Some(KmsCredentials::Key(access_key, secret_key)),
-        (None, file) => file.map(KmsCredentials::File),
-    };
+    let key = access_key.zip(secret_key).map(|(id, secret)| CredentialSource::Keys(id, secret));
+    let profile = file.map(|file| CredentialSource::Profile { file, name: "default".to_owned() });
+    let credentials = key.or(profile).or_else(|| aws.credentials.clone());
     if credentials.is_none() && endpoint.is_some() {
-        let origin = reader.origin(&s::KMS_ENDPOINT);
-        reader.problem(
-            origin,
-            Fact::Needs { key: s::KMS_ENDPOINT.key, needed: "kms.credentials_file, or kms.access_key and kms.secret_key" },
-        );
+        reader.needs(&s::KMS_ENDPOINT, "kms.credentials_file, or kms.access_key and kms.secret_key, or aws.credentials");
     }
     Some(KmsConfig { endpoint, credentials: credentials? })
 }
@@ -107,8 +99,7 @@ fn read_vault(reader: &mut Reader<'_>) -> Option<VaultConfig> {
     match (address, token) {
         (Some(address), Some(token)) => Some(VaultConfig { address, mount, token, ca_file }),
         (Some(_), None) => {
-            let origin = reader.origin(&s::VAULT_ADDRESS);
-            reader.problem(origin, Fact::Needs { key: s::VAULT_ADDRESS.key, needed: "vault.token_file or vault.token" });
+            reader.needs(&s::VAULT_ADDRESS, "vault.token_file or vault.token");
             None
         }
         (None, _) => None,

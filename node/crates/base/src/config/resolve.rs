@@ -8,9 +8,8 @@ use super::settings as s;
 use super::tls::{read_rpc as read_rpc_tls, read_web as read_web_tls};
 use super::value::{self, CorsOrigin, ValueError};
 use super::{
-    Address, AddressError, AuthConfig, AwsConfig, ClusterConfig, Config, ConfigError, Fact, LimitsConfig, LogConfig, LogFormat, LogLevel,
-    Machine, NodeConfig, Origin, QueryConfig, QueryFeatures, RootKey, RpcConfig, SelfMetricsConfig, Setting, StorageConfig, WebConfig,
-    keys,
+    Address, AddressError, AuthConfig, ClusterConfig, Config, ConfigError, Fact, LimitsConfig, LogConfig, LogFormat, LogLevel, Machine,
+    NodeConfig, Origin, QueryConfig, QueryFeatures, RootKey, RpcConfig, SelfMetricsConfig, Setting, StorageConfig, WebConfig, keys,
 };
 
 /// What each setting came to: what `--config.check` prints.
@@ -83,6 +82,20 @@ impl Reader<'_> {
         self.layers.problem(origin, fact);
     }
 
+    /// Reports that `given` is of no use without `needed`.
+    pub(super) fn needs(&mut self, given: &'static Setting, needed: &'static str) {
+        self.problem(self.origin(given), Fact::Needs { key: given.key, needed });
+    }
+
+    /// Reports each of `settings` that has another value than its default. They must have been read.
+    pub(super) fn refuse_without(&mut self, settings: &[&'static Setting], needed: &'static str) {
+        for &setting in settings {
+            if self.choices.iter().any(|choice| choice.setting == setting && choice.text != setting.default) {
+                self.needs(setting, needed);
+            }
+        }
+    }
+
     pub(super) fn origin(&self, setting: &Setting) -> Origin {
         self.choices.iter().find(|choice| choice.setting == setting).map_or(Origin::Default, |choice| choice.origin.clone())
     }
@@ -103,7 +116,8 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
     decide_auth(&mut reader, &config);
     derive_advertise_address(&mut reader, &mut config);
     check_fit(&mut reader, &config);
-    let choices = reader.choices;
+    let mut choices = reader.choices;
+    choices.sort_by_key(|choice| s::SETTINGS.iter().position(|setting| *setting == choice.setting));
     if layers.problems.is_empty() {
         return Ok((config, Effective { choices, warnings: layers.warnings }));
     }
@@ -112,6 +126,7 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
 }
 
 fn read(reader: &mut Reader<'_>) -> Config {
+    let aws = super::aws::read(reader);
     Config {
         node: NodeConfig {
             data: reader.read(&s::NODE_DATA, value::path),
@@ -127,10 +142,6 @@ fn read(reader: &mut Reader<'_>) -> Config {
         },
         rpc: read_rpc(reader),
         auth: read_auth(reader),
-        aws: AwsConfig {
-            region: reader.read(&s::AWS_REGION, value::region),
-            account_id: reader.read(&s::AWS_ACCOUNT_ID, value::account_id),
-        },
         cluster: ClusterConfig {
             name: reader.read(&s::CLUSTER_NAME, value::cluster_name),
             initial_nodes: reader.address(&s::CLUSTER_INITIAL_NODES, Address::parse_list),
@@ -151,7 +162,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             scrub_period: reader.read(&s::STORAGE_SCRUB_PERIOD, value::interval),
             exemplars_max: reader.read(&s::STORAGE_MAX_EXEMPLARS, value::exemplars),
         },
-        keys: keys::read(reader),
+        keys: keys::read(reader, &aws),
         limits: LimitsConfig {
             late_window: reader.read(&s::LIMITS_LATE_WINDOW, value::duration),
             out_of_order_window: reader.read(&s::LIMITS_OUT_OF_ORDER_WINDOW, value::duration),
@@ -176,7 +187,8 @@ fn read(reader: &mut Reader<'_>) -> Config {
             interval: reader.read(&s::SELF_METRICS_INTERVAL, value::interval),
             has_alerts: reader.read(&s::SELF_METRICS_ALERTS, value::boolean),
         },
-        backup: super::backup::read(reader),
+        backup: super::backup::read(reader, &aws),
+        aws,
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
     }
 }

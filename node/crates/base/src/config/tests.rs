@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
+mod aws;
 mod file;
 mod given;
 
@@ -149,6 +150,8 @@ fn every_setting_can_come_from_every_layer() {
         let is_paired = ["auth.", "kms.", "vault."].iter().any(|section| key.starts_with(section)) && key != "kms.credentials_file";
         let of_backups = ["access_key", "secret_key", "web_identity_token_file", "role_arn", "sts_endpoint", "interval"];
         let is_paired = is_paired || key.strip_prefix("backup.").is_some_and(|name| of_backups.contains(&name));
+        let of_aws = key.starts_with("aws.") && !["aws.region", "aws.account_id"].contains(&key);
+        let is_paired = is_paired || of_aws || ["sns.", "backup.azure_", "backup.sse_"].iter().any(|start| key.starts_with(start));
         is_paired || ["web.tls", "web.tls_client_auth", "rpc.tls"].contains(&key)
     };
     let paired = settings::SETTINGS.iter().filter(|setting| needs_others(setting.key)).count();
@@ -300,7 +303,7 @@ fn whoever_wraps_data_keys_is_named_with_credentials_and_these_are_not_shown() {
     let default = KeysConfig { rotation: Some(minutes(30 * 24 * 60)), probe_interval: Some(minutes(1)), kms: None, vault: None };
     assert_eq!(load(&[]), default);
     let (key, secret) = ("--kms.access-key=AKIAEXAMPLE", "--kms.secret-key=hunter2hunter2");
-    let credentials = KmsCredentials::Key("AKIAEXAMPLE".to_owned(), SecretText::new("hunter2hunter2".to_owned()));
+    let credentials = CredentialSource::Keys("AKIAEXAMPLE".to_owned(), SecretText::new("hunter2hunter2".to_owned()));
     let endpoint = Some("http://127.0.0.1:1".to_owned());
     assert_eq!(load(&[key, secret, "--kms.endpoint=http://127.0.0.1:1/"]).kms, Some(KmsConfig { endpoint, credentials }));
     let (address, token) = ("--vault.address=https://vault.example:8200", "--vault.token=hunter2hunter2");

@@ -18,8 +18,19 @@ pub enum ValueError {
     #[error("{0}: expected for example 1h30m, with units y, w, d, h, m, s, ms")]
     Duration(TimeError),
     /// Not a backup store. The text is not shown because it may contain credentials.
-    #[error("expected file:///absolute/folder or s3://bucket/prefix, with only letters, digits and -_.= in the bucket and prefix")]
+    #[error(
+        "expected file:///absolute/folder or s3://bucket/prefix (or gs://, az://), with only letters, digits and -_.= in the bucket and prefix"
+    )]
     BackupUrl,
+    /// Not a storage account of Azure. The text is not shown because it may be a connection string.
+    #[error("expected the name of a storage account: at most 24 lower-case letters and digits")]
+    AzureAccount,
+    /// Not an item of `sns.allow`.
+    #[error("{text:?} is not WORKSPACE=arn:aws:sns:REGION:ACCOUNT:NAME, where WORKSPACE is an ID or *, and only NAME may end in *")]
+    TopicGrant {
+        /// The text.
+        text: String,
+    },
     /// A duration of zero where that has no meaning.
     #[error("must be longer than 0")]
     ZeroDuration,
@@ -146,6 +157,12 @@ pub enum ValueError {
     /// An empty name, a name over 128 bytes or one with white space, quotes or control characters.
     #[error("{text:?} is not a valid name: expected 1 to 128 characters without white space, quotes and control characters")]
     Name {
+        /// The text.
+        text: String,
+    },
+    /// Not an ARN or an ID.
+    #[error("{text:?} contains white space or characters other than ASCII")]
+    Identifier {
         /// The text.
         text: String,
     },
@@ -380,6 +397,20 @@ pub(super) fn account_id(text: &str) -> Result<String, ValueError> {
 /// Reads a name that may be missing.
 pub(super) fn optional_name(text: &str) -> Result<String, ValueError> {
     if text.is_empty() { Ok(String::new()) } else { name(text) }
+}
+
+/// Reads an identifier of another system, such as an ARN, that may be missing.
+pub(super) fn optional_text(text: &str) -> Result<Option<String>, ValueError> {
+    match text {
+        "" => Ok(None),
+        _ if text.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(Some(text.to_owned())),
+        _ => Err(ValueError::Identifier { text: text.to_owned() }),
+    }
+}
+
+/// Splits a comma-separated list.
+pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 /// Reads a path.

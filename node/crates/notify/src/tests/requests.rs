@@ -170,7 +170,8 @@ async fn sns_is_signed_with_the_credentials_of_the_assumed_role() {
     let mut message =
         message("sns", &format!("api_url: '{url}', topic_arn: t, sigv4: {{region: r, access_key: OWN, secret_key: s, role_arn: role}}"));
     let Content::Http(http) = &mut message.content else { panic!("not HTTP") };
-    http.aws.as_mut().unwrap().role.as_mut().unwrap().sts_url = url;
+    let Some(alerting::receivers::AwsSigning::Workspace(own)) = http.aws.as_deref_mut() else { panic!("not the key of the workspace") };
+    own.role.as_mut().unwrap().sts_url = url;
     local_notifier().send("w", &message).await.unwrap();
     let [assume, publish] = &server.log()[..] else { panic!("{:?}", server.log()) };
     assert!(assume.contains("Credential=OWN/") && assume.contains("/r/sts/") && assume.contains("RoleArn=role"), "{assume}");

@@ -7,7 +7,8 @@ use super::kms::{self, Kms};
 use super::vault::{self, Vault};
 use crate::metrics;
 use auth::Arn;
-use axum::http::{Request, Response};
+use axum::http::Request;
+use base::aws::{self, CredentialsError};
 use base::client::{ClientError, HttpClient, Trust};
 use base::config::Config;
 use base::task;
@@ -56,6 +57,9 @@ pub enum ProviderError {
         /// Why not.
         reason: String,
     },
+    /// The node has no AWS credentials now.
+    #[error("no credentials for AWS KMS: {0}")]
+    AwsCredentials(#[from] CredentialsError),
     /// The request cannot be made.
     #[error("no request to {provider}: {reason}")]
     Request {
@@ -113,6 +117,7 @@ impl ProviderError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::NoAnswer { source, .. } => matches!(source, ClientError::NoAnswer(_) | ClientError::Timeout(_)),
+            Self::AwsCredentials(cause) => cause.is_retriable(),
             // AWS refuses those who ask too often with 400. A Vault standby redirects with 307, and answers 412 while it lags.
             Self::Refused { status, reason, .. } => matches!(status, 307 | 408 | 412 | 429 | 500..) || reason.contains("Throttling"),
             _ => false,
@@ -256,7 +261,7 @@ impl Asker {
     }
 
     async fn ask_once<T: DeserializeOwned>(&self, request: Request<Bytes>) -> Result<T, ProviderError> {
-        let provider = self.name;
+        let (provider, token) = (self.name, request.headers().get("x-amz-security-token").cloned());
         let answer = {
             let _room = self.room.acquire().await;
             self.client.send(request).await
@@ -265,16 +270,12 @@ impl Asker {
         metrics::count_key_request(provider, is_done);
         let answer = answer.map_err(|source| ProviderError::NoAnswer { provider, source })?;
         if !is_done {
-            return Err(refusal(provider, &answer));
+            // An error about a signature quotes the signed headers.
+            let reason = aws::error_text(answer.body(), token.as_ref().and_then(|token| token.to_str().ok()));
+            return Err(ProviderError::Refused { provider, status: answer.status().as_u16(), reason });
         }
         serde_json::from_slice(answer.body()).map_err(|_| ProviderError::Malformed { provider })
     }
-}
-
-fn refusal(provider: &'static str, answer: &Response<Bytes>) -> ProviderError {
-    let text = String::from_utf8_lossy(answer.body());
-    let reason = text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(REASON_CHARS_MAX).collect();
-    ProviderError::Refused { provider, status: answer.status().as_u16(), reason }
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! AWS KMS: `Encrypt` and `Decrypt`, signed by SigV4. The encryption context names the workspace, so that no wrapped key opens for another.
 
-use super::external::{Asker, KeyArn, ProviderError, read_credentials};
+use super::external::{Asker, KeyArn, ProviderError};
 use auth::sigv4::{Service, Signer, amz_date};
 use auth::{Payload, Secret};
 use axum::http::{Request, Uri};
+use base::aws::{Credentials, Provider};
 use base::client::{ClientError, Trust};
-use base::config::{KmsConfig, KmsCredentials};
+use base::config::KmsConfig;
 use bytes::Bytes;
 use model::Clock;
 use serde::Deserialize;
@@ -26,11 +27,11 @@ pub(super) const KEY_ERRORS: [&str; 9] = [
     "NotFoundException",
     "ValidationException",
 ];
-const PROFILE: &str = "[default]";
 
 #[derive(Debug)]
 pub(super) struct Kms {
-    config: KmsConfig,
+    endpoint: Option<String>,
+    provider: Arc<Provider>,
     asker: Asker,
     clock: Arc<dyn Clock>,
 }
@@ -47,20 +48,14 @@ struct Decrypted {
     plaintext: String,
 }
 
-/// AWS credentials.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Credentials {
-    /// The access key ID.
-    pub access_key_id: String,
-    /// Its secret.
-    pub secret: Secret,
-    /// The session token of temporary credentials.
-    pub token: Option<String>,
-}
-
 impl Kms {
     pub(super) fn new(config: KmsConfig, clock: Arc<dyn Clock>) -> Result<Self, ClientError> {
-        Ok(Self { config, asker: Asker::new(NAME, &Trust::default())?, clock })
+        Ok(Self {
+            endpoint: config.endpoint,
+            provider: Provider::of(&config.credentials),
+            asker: Asker::new(NAME, &Trust::default())?,
+            clock,
+        })
     }
 
     /// Takes and gives base64.
@@ -76,22 +71,9 @@ impl Kms {
     }
 
     async fn ask<T: DeserializeOwned>(&self, arn: &KeyArn, action: &str, body: &Value) -> Result<T, ProviderError> {
-        let credentials = self.credentials().await?;
-        let endpoint = self.config.endpoint.clone().unwrap_or_else(|| endpoint_of(arn));
+        let credentials = self.provider.credentials().await?;
+        let endpoint = self.endpoint.clone().unwrap_or_else(|| endpoint_of(arn));
         self.asker.ask(request(&endpoint, action, body, &arn.region, &credentials, &amz_date(self.clock.now_ms()))?).await
-    }
-
-    async fn credentials(&self) -> Result<Credentials, ProviderError> {
-        match &self.config.credentials {
-            KmsCredentials::Key(access_key, secret_key) => {
-                Ok(Credentials { access_key_id: access_key.clone(), secret: Secret::from(secret_key.expose()), token: None })
-            }
-            KmsCredentials::File(path) => {
-                let missing =
-                    || ProviderError::Credentials { path: path.clone(), reason: format!("no access key in the profile {PROFILE}") };
-                profile(&read_credentials(path).await?).ok_or_else(missing)
-            }
-        }
     }
 }
 
@@ -99,20 +81,6 @@ impl Kms {
 fn endpoint_of(arn: &KeyArn) -> String {
     let country = if arn.partition == "aws-cn" { ".cn" } else { "" };
     format!("https://kms.{}.amazonaws.com{country}", arn.region)
-}
-
-/// The access key of a credentials file.
-#[must_use]
-pub fn profile(text: &str) -> Option<Credentials> {
-    let lines = text.lines().map(str::trim).skip_while(|line| *line != PROFILE).skip(1).take_while(|line| !line.starts_with('['));
-    let settings: Vec<(&str, &str)> =
-        lines.filter_map(|line| line.split_once('=')).map(|(name, value)| (name.trim(), value.trim())).collect();
-    let find = |wanted| settings.iter().find(|(name, value)| *name == wanted && !value.is_empty()).map(|(_, value)| *value);
-    Some(Credentials {
-        access_key_id: find("aws_access_key_id")?.to_owned(),
-        secret: Secret::from(find("aws_secret_access_key")?),
-        token: find("aws_session_token").map(str::to_owned),
-    })
 }
 
 fn request(
@@ -133,10 +101,11 @@ fn request(
         ("x-amz-date", date),
         ("x-amz-target", target.as_str()),
     ];
-    headers.extend(credentials.token.as_deref().map(|token| ("x-amz-security-token", token)));
+    headers.extend(credentials.session_token.as_ref().map(|token| ("x-amz-security-token", token.expose())));
     let body = body.to_string();
     let signed: Vec<(&str, &[u8])> = headers.iter().map(|(name, value)| (*name, value.as_bytes())).collect();
-    let signer = Signer { access_key_id: &credentials.access_key_id, secret: &credentials.secret, region, service: Service::Kms };
+    let secret = Secret::from(credentials.secret_key.expose());
+    let signer = Signer { access_key_id: &credentials.access_key_id, secret: &secret, region, service: Service::Kms };
     let authorization = signer
         .authorize(&auth::Request {
             method: "POST",
@@ -164,15 +133,5 @@ mod tests {
         let endpoint = |arn| endpoint_of(&KeyArn::parse(arn).unwrap());
         assert_eq!(endpoint("arn:aws:kms:eu-west-1:123456789012:key/a"), "https://kms.eu-west-1.amazonaws.com");
         assert_eq!(endpoint("arn:aws-cn:kms:cn-north-1:123456789012:key/a"), "https://kms.cn-north-1.amazonaws.com.cn");
-    }
-
-    #[test]
-    fn the_default_profile_of_a_credentials_file_counts() {
-        let text = "[other]\naws_access_key_id = X\n\n[default]\naws_access_key_id=AKIA\naws_secret_access_key = a=b/c+d \n# no token\n[last]\naws_session_token = t\n";
-        let found = Credentials { access_key_id: "AKIA".to_owned(), secret: Secret::from("a=b/c+d"), token: None };
-        assert_eq!(profile(text), Some(found));
-        assert_eq!(profile(&text.replace("# no token", "aws_session_token=t")).unwrap().token.as_deref(), Some("t"));
-        assert_eq!(profile("aws_access_key_id=AKIA\naws_secret_access_key=s"), None);
-        assert_eq!(profile("[default]\naws_access_key_id=AKIA\naws_secret_access_key="), None);
     }
 }

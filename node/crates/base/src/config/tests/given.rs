@@ -61,6 +61,8 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("backup.region", "eu-west-1"),
     ("backup.ca_file", "/ca.pem"),
     ("backup.credentials_file", "/credentials"),
+    ("backup.virtual_hosted", "true"),
+    ("backup.gcs_key_file", "/key.json"),
     ("backup.keep", "3"),
     ("backup.rate", "1MiB"),
     ("backup.timeout", "5s"),
