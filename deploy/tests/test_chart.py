@@ -65,6 +65,11 @@ class Chart(unittest.TestCase):
             ({"workspaces": {"a b": {}}}, "a b"),
             ({"ingress": {"enabled": True}}, "ingress.host is required"),
             ({"backup": {"url": "s3://a", "existingClaim": "b"}}, "only one of backup.url"),
+            ({"aws": {"credentials": "instance"}}, "/aws/credentials"),
+            ({"aws": {"credentials": "keys"}}, "aws.existingSecret is required"),
+            ({"aws": {"roleArn": "a"}}, "aws.credentials is required"),
+            ({"backup": {"url": "gs://a"}}, "backup.existingSecret is required"),
+            ({"backup": {"url": "az://a", "azure": {"account": "a"}}}, "exactly one of"),
             ({"agent": {"enabled": True}}, "collection.cluster is required"),
             (senders | {"agent": {"enabled": True, "workspace": "typo"}}, "typo, which is not listed"),
             (senders | {"collector": {"enabled": True}}, "enable only one"),
@@ -105,6 +110,45 @@ class Chart(unittest.TestCase):
             shown = run(BINARY, "serve", "--bootstrap", "--config.check", env=environment).stdout
             for expected in ["s3://bucket", "100000000", "promql-per-step-stats", "https://metrics.example"]:
                 self.assertIn(expected, shown)
+
+    def test_each_source_of_credentials_gives_valid_settings_and_mounts_its_files(self) -> None:
+        topics = ["system=arn:aws:sns:eu-west-1:123456789012:a", "*=arn:aws:sns:eu-west-1:123456789012:b*"]
+        bucket = {"url": "s3://a", "virtualHosted": True, "sseKmsKey": "alias/a"}
+        for aws, backup, expected in [
+            ({"credentials": "keys", "existingSecret": "s", "snsAllow": topics}, bucket, f'sns.allow = "{",".join(topics)}"'),
+            ({"credentials": "profile", "existingSecret": "s", "profile": "ops"}, bucket, 'aws.profile = "ops"'),
+            ({"credentials": "web-identity", "roleArn": "role"}, bucket, 'backup.sse_kms_key = "alias/a"'),
+            ({"credentials": "pod-identity"}, bucket, 'backup.virtual_hosted = "true"'),
+            ({}, {"url": "gs://a", "existingSecret": "s"}, "key.json"),
+            ({}, {"url": "az://a", "existingSecret": "s", "azure": {"account": "a"}}, 'backup.azure_key = "(not shown)"'),
+            ({}, {"url": "az://a", "azure": {"account": "a", "clientId": "c", "tenantId": "t"}}, 'backup.azure_tenant_id = "t"'),
+        ]:
+            with self.subTest(expected):
+                pod = pod_spec(render({"aws": aws, "backup": backup})["StatefulSet", "flotilla"])
+                (container,) = pod["containers"]
+                environment = {item["name"]: item.get("value", "0123456789abcdef") for item in container["env"] if "__OIDC_" not in item["name"]}
+                self.assertIn(expected, run(BINARY, "serve", "--bootstrap", "--config.check", env=environment).stdout)
+                volumes = {volume["name"] for volume in pod["volumes"]}
+                mounted = {mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] in volumes}
+                self.assertLessEqual({str(Path(value).parent) for name, value in environment.items() if name.endswith("_FILE")}, mounted)
+
+    def test_pods_and_service_accounts_take_annotations_and_labels(self) -> None:
+        def metadata(owner: str) -> dict[str, object]:
+            labels = {"owner": owner, "app.kubernetes.io/component": "ignored"}
+            account = {"annotations": {"account": owner}, "labels": labels}
+            return {"podAnnotations": {"pod": owner}, "podLabels": labels, "serviceAccount": account}
+
+        values = EVERYTHING | metadata("node") | {"jobs": metadata("jobs")}
+        values |= {name: {"enabled": True, "workspace": workspace} | metadata(name) for name, workspace in [("agent", "default"), ("collector", "otel")]}
+        objects, found = render(values), []
+        for (kind, _), item in objects.items():
+            if kind in ["ServiceAccount", "StatefulSet", "Job", "Deployment"]:
+                given, key = (item["metadata"], "account") if kind == "ServiceAccount" else (item["spec"]["template"]["metadata"], "pod")
+                found.append((given["labels"]["app.kubernetes.io/component"], given["labels"]["owner"], given["annotations"][key]))
+        owners = {"node": "node", "prepare": "jobs", "setup": "jobs", "agent": "agent", "collector": "collector"}
+        self.assertCountEqual(found, [(component, owner, owner) for component, owner in owners.items()] * 2)
+        self.assertIn("helm.sh/hook", objects["ServiceAccount", "flotilla-prepare"]["metadata"]["annotations"])
+        self.assertNotIn("account", objects["Role", "flotilla-prepare"]["metadata"]["annotations"])
 
     def test_the_alerts_and_dashboards_are_the_shipped_files(self):
         objects = render({"monitoring": {name: {"enabled": True} for name in ["dashboards", "prometheusRule", "serviceMonitor"]}})

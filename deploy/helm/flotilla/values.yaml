@@ -59,6 +59,19 @@ podSecurityContext:
 affinity: {}
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
+serviceAccount:
+  annotations: {}
+  labels: {}
+
+# These apply to the Jobs that prepare and set up the cluster. The agent and the collector take the same three values.
+jobs:
+  # For example, {sidecar.istio.io/inject: "false"}, because a sidecar keeps a Job from completing.
+  podAnnotations: {}
+  podLabels: {}
+  serviceAccount:
+    annotations: {}
+    labels: {}
 
 auth:
   # A Secret with the keys access-key and secret-key. Default: generated.
@@ -76,20 +89,43 @@ encryption:
   # A Secret with 64 hexadecimal digits in the key "key". Default: generated.
   existingSecret: ""
 
+# The nodes' credentials for S3, KMS and SNS.
+aws:
+  # keys, profile, web-identity or pod-identity. Default: none.
+  credentials: ""
+  # For keys, a Secret with the keys access-key and secret-key. For profile, one with a credentials file in the key "credentials".
+  existingSecret: ""
+  # For profile. Default: default.
+  profile: ""
+  # For web-identity, the role that the nodes assume with their service account.
+  roleArn: ""
+  # SNS topics to which workspaces may publish with these credentials, as WORKSPACE_ID=TOPIC_ARN.
+  snsAllow: []
+
 backup:
-  # s3://BUCKET/PREFIX. Set this or existingClaim to enable backups.
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Set this or existingClaim to enable backups.
   url: ""
   # A ReadWriteMany volume claim that stores the backups.
   existingClaim: ""
   interval: 6h
   keep: 28
   region: us-east-1
-  # URL of an S3 server other than AWS.
+  # URL of a server other than that of AWS, Google or Azure.
   endpoint: ""
-  # A Secret with the keys access-key and secret-key.
+  # A Secret with the keys access-key and secret-key for S3, key.json for Google, or account-key for Azure.
+  # Without it or roleArn, S3 uses the credentials under aws.
   existingSecret: ""
   # An AWS role that the nodes assume with their service account, instead of an access key.
   roleArn: ""
+  # Name the S3 bucket in the host name instead of the path.
+  virtualHosted: false
+  # The KMS key with which S3 encrypts new objects.
+  sseKmsKey: ""
+  azure:
+    account: ""
+    # A workload identity that the nodes assume with their service account, instead of an account key.
+    clientId: ""
+    tenantId: ""
 
 service:
   type: ClusterIP

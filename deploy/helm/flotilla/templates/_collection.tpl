@@ -75,10 +75,7 @@ Takes (dict "top" $ "component" NAME "config" TEXT "args" LIST "port" NUMBER "re
 {{- if $top.Values.collection.kubelet.enabled -}}
 {{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "nodes/metrics") "verbs" (list "get")) -}}
 {{- end -}}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  {{- include "flotilla.metadata" (list $top .component $suffix) | nindent 2 }}
+{{ include "flotilla.serviceAccount" (list (include "flotilla.metadata" (list $top .component $suffix) | fromYaml) $values) }}
 ---
 {{ include "flotilla.clusterRole" (dict "top" $top "component" .component "account" $name "rules" $rules) }}
 ---
@@ -102,10 +99,8 @@ spec:
       {{- include "flotilla.selector" (list $top .component) | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "flotilla.selector" (list $top .component) | nindent 8 }}
-      annotations:
-        checksum/config: {{ sha256sum .config | quote }}
+      {{- $annotations := dict "checksum/config" (sha256sum .config) }}
+      {{- include "flotilla.podMetadata" (dict "top" $top "component" .component "values" $values "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "flotilla.podSpec" $top | nindent 6 }}
       serviceAccountName: {{ $name }}

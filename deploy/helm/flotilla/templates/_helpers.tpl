@@ -35,6 +35,30 @@ labels:
   {{- include "flotilla.labels" (initial .) | nindent 2 }}
 {{- end -}}
 
+{{/*
+The metadata of a pod. The chart's own labels and annotations take precedence.
+Takes (dict "top" $ "component" NAME "values" DICT "annotations" DICT).
+*/}}
+{{- define "flotilla.podMetadata" -}}
+{{- $values := .values | default dict -}}
+labels: {{ merge (include "flotilla.selector" (list .top .component) | fromYaml) ($values.podLabels | default dict) | toJson }}
+{{- with merge dict (.annotations | default dict) ($values.podAnnotations | default dict) }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end -}}
+
+{{/* A ServiceAccount. The chart's own metadata takes precedence. Takes (list METADATA VALUES). */}}
+{{- define "flotilla.serviceAccount" -}}
+{{- $metadata := deepCopy (first .) -}}
+{{- range $field, $given := (last . | default dict).serviceAccount -}}
+{{- with $given }}{{ $_ := set $metadata $field (merge (get $metadata $field | default dict) .) }}{{ end -}}
+{{- end -}}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- toYaml $metadata | nindent 2 }}
+{{- end -}}
+
 {{- define "flotilla.rootSecret" -}}
 {{ .Values.auth.existingSecret | default (printf "%s-root" (include "flotilla.fullname" .)) }}
 {{- end -}}
@@ -124,10 +148,7 @@ resources:
 {{- define "flotilla.jobAccount" -}}
 {{- $metadata := include "flotilla.metadata" (list .top .component (printf "-%s" .component)) | fromYaml -}}
 {{- with .annotations }}{{ $_ := set $metadata "annotations" . }}{{ end -}}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  {{- toYaml $metadata | nindent 2 }}
+{{ include "flotilla.serviceAccount" (list $metadata .top.Values.jobs) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -185,9 +206,9 @@ subjects:
 {{- else if .url -}}
 {{- $_ := set $settings "backup" (merge $backup (dict "url" .url "region" .region)) -}}
 {{- with .endpoint }}{{ $_ := set $backup "endpoint" . }}{{ end -}}
-{{- with .roleArn }}{{ $_ := merge $backup (dict "role_arn" . "web_identity_token_file" "/etc/flotilla/backup/token") }}{{ end -}}
 {{- end -}}
 {{- end -}}
+{{- $settings = merge $settings (include "flotilla.cloud" . | fromJson).settings -}}
 {{- if .Values.ingress.enabled -}}
 {{- $url := printf "%s://%s" (ternary "http" "https" (empty .Values.ingress.tlsSecret)) .Values.ingress.host -}}
 {{- $_ := set $settings "web" (dict "external_url" $url) -}}

@@ -36,8 +36,7 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      labels:
-        {{- include "flotilla.selector" (list . "prepare") | nindent 8 }}
+      {{- include "flotilla.podMetadata" (dict "top" . "component" "prepare" "values" .Values.jobs) | nindent 6 }}
     spec:
       {{- include "flotilla.podSpec" . | nindent 6 }}
       serviceAccountName: {{ $name }}-prepare

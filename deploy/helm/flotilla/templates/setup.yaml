@@ -29,8 +29,7 @@ spec:
   backoffLimit: 2
   template:
     metadata:
-      labels:
-        {{- include "flotilla.selector" (list . "setup") | nindent 8 }}
+      {{- include "flotilla.podMetadata" (dict "top" . "component" "setup" "values" .Values.jobs) | nindent 6 }}
     spec:
       {{- include "flotilla.podSpec" . | nindent 6 }}
       serviceAccountName: {{ $name }}-setup

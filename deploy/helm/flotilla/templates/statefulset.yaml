@@ -1,15 +1,13 @@
 {{- $name := include "flotilla.fullname" . -}}
 {{- $domain := include "flotilla.peerDomain" . -}}
 {{- $scheme := include "flotilla.scheme" . -}}
+{{- $cloud := include "flotilla.cloud" . | fromJson -}}
 {{- /* Only the first three pods are initial members, so a change of replicas from 3 up restarts no pod. */ -}}
 {{- $initial := list -}}
 {{- range until (int (min .Values.replicas 3)) -}}
 {{- $initial = append $initial (printf "%s-%d.%s:9481" $name . $domain) -}}
 {{- end -}}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  {{- include "flotilla.metadata" (list . "node" "") | nindent 2 }}
+{{ include "flotilla.serviceAccount" (list (include "flotilla.metadata" (list . "node" "") | fromYaml) .Values) }}
 {{- if .Values.zone.label }}
 ---
 {{- $rule := dict "apiGroups" (list "") "resources" (list "nodes") "verbs" (list "get") }}
@@ -43,9 +41,8 @@ spec:
       {{- include "flotilla.selector" (list . "node") | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "flotilla.selector" (list . "node") | nindent 8 }}
-      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "flotilla") .Values.podAnnotations | toJson }}
+      {{- $annotations := dict "kubectl.kubernetes.io/default-container" "flotilla" }}
+      {{- include "flotilla.podMetadata" (dict "top" . "component" "node" "values" .Values "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "flotilla.podSpec" . | nindent 6 }}
       serviceAccountName: {{ $name }}
@@ -122,12 +119,10 @@ spec:
               {{- end }}
             {{- end }}
             {{- end }}
-            {{- if and .Values.backup.url .Values.backup.existingSecret }}
-            {{- range $variable, $key := dict "ACCESS_KEY" "access-key" "SECRET_KEY" "secret-key" }}
-            - name: FLOTILLA_BACKUP__{{ $variable }}
+            {{- range $variable, $key := $cloud.variables }}
+            - name: {{ $variable }}
               valueFrom:
-                secretKeyRef: {name: {{ quote $.Values.backup.existingSecret }}, key: {{ $key }}}
-            {{- end }}
+                secretKeyRef: {{ toJson $key }}
             {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
@@ -168,8 +163,9 @@ spec:
             {{- end }}
             {{- if .Values.backup.existingClaim }}
             - {name: backup, mountPath: /backups}
-            {{- else if .Values.backup.roleArn }}
-            - {name: backup, mountPath: /etc/flotilla/backup, readOnly: true}
+            {{- end }}
+            {{- range $volume, $_ := $cloud.volumes }}
+            - {name: {{ $volume }}, mountPath: /etc/flotilla/{{ $volume }}, readOnly: true}
             {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
@@ -187,11 +183,9 @@ spec:
         {{- if .Values.backup.existingClaim }}
         - name: backup
           persistentVolumeClaim: {claimName: {{ quote .Values.backup.existingClaim }}}
-        {{- else if .Values.backup.roleArn }}
-        - name: backup
-          projected:
-            sources:
-              - serviceAccountToken: {audience: sts.amazonaws.com, path: token}
+        {{- end }}
+        {{- range $volume, $source := $cloud.volumes }}
+        - {{ set $source "name" $volume | toJson }}
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
