@@ -359,6 +359,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("leadership", upkeep::leadership(Arc::clone(node.control())));
     tasks.spawn("replica changes", mover::run(Arc::clone(node.control())));
     tasks.spawn("loads", loads::run(Arc::clone(node.control())));
+    tasks.spawn("health monitor", api::admin::health::run(Arc::clone(node)));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
     tasks.spawn("issuers", access::issuers::run(Arc::clone(node)));
     tasks.spawn("query log", query_log::run(Arc::clone(node.query())));

@@ -51,6 +51,7 @@ mod senders;
 mod shipped;
 mod signed_bodies;
 mod single;
+mod status;
 mod succession;
 mod tls;
 mod transfer;

@@ -1,4 +1,4 @@
-//! Applies the commands that change the notification log.
+//! Applies the commands that change the notification log, and finds its failures.
 
 use super::{Attempt, AttemptResult, Begin, State};
 use crate::alertmanager::history::{Kind, Subject};
@@ -7,7 +7,28 @@ use crate::alertmanager::log::{Delivered, GroupRecord, Intent, Reason};
 use model::Timestamp;
 use std::collections::BTreeMap;
 
+/// A notification that is still being retried counts as failing from this attempt on.
+const FAILING_FROM_ATTEMPT: u32 = 3;
+
 impl State {
+    /// Whether a group that still exists has failed to notify an integration since `since_ms`, and has not succeeded afterwards.
+    /// O(events).
+    #[must_use]
+    pub fn has_failing_notification(&self, since_ms: Timestamp) -> bool {
+        let mut recent = self.history.events().iter().rev().take_while(|event| event.time_ms >= since_ms);
+        !self.groups.is_empty()
+            && recent.any(|event| {
+                let Subject::Attempt { group, integration, number, .. } = &event.subject else { return false };
+                if event.kind != Kind::Failed && (event.kind != Kind::Retrying || *number < FAILING_FROM_ATTEMPT) {
+                    return false;
+                }
+                // A group that was removed and created again has the same ID.
+                let record = self.groups.get(&group.id).filter(|record| record.first_flush_ms <= event.time_ms);
+                let log = record.and_then(|record| record.logs.get(integration));
+                log.is_some_and(|log| log.delivered.as_ref().is_none_or(|delivered| delivered.time_ms < event.time_ms))
+            })
+    }
+
     /// Commits an intent unless the log has changed since the leader read it.
     pub(super) fn begin(&mut self, now_ms: Timestamp, begin: Begin) -> bool {
         let Begin { group, first_flush_ms, integration, previous, notification, is_silent } = begin;

@@ -127,6 +127,33 @@ fn kinds(events: &Value) -> Vec<&str> {
 }
 
 #[test]
+fn a_notification_is_failing_until_it_is_delivered_or_its_group_is_gone() {
+    let mut world = World::new();
+    world.hanging.push("webhook[0]");
+    let finish_at = |world: &mut World, seconds, result| {
+        world.run_until(seconds);
+        let delivery = world.held.pop().unwrap();
+        world.finish(&delivery, result);
+        world.state.has_failing_notification(START)
+    };
+    world.fire("n=a");
+    world.run_until(30);
+    let retry = |world: &mut World, number| {
+        world.apply(Command::Record(vec![world.held[0].attempt(number, AttemptResult::Retrying("503".to_owned()))]));
+        world.state.has_failing_notification(START)
+    };
+    assert_eq!([1, 2, 3].map(|number| retry(&mut world, number)), [false, false, true]);
+    assert!(!finish_at(&mut world, 40, AttemptResult::Delivered(BTreeMap::new())));
+
+    world.fire("n=b,g=other");
+    assert!(finish_at(&mut world, 80, AttemptResult::Failed("401".to_owned())));
+    assert!(!world.state.has_failing_notification(world.now + 1), "the definition has changed since");
+    world.resolve("n=b,g=other");
+    world.run_until(300);
+    assert!(!world.state.has_failing_notification(START));
+}
+
+#[test]
 fn a_group_waits_batches_repeats_resolves_and_leaves_nothing_behind() {
     let mut world = World::new();
     world.fire("n=a");

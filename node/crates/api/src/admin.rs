@@ -5,6 +5,7 @@ pub mod audit_api;
 pub mod backup_api;
 pub mod cluster_api;
 pub mod digest_api;
+pub mod health;
 pub mod ingest_api;
 pub mod limits_api;
 pub mod retention_api;

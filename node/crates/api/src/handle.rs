@@ -1,6 +1,7 @@
 //! The handle that the functions of this crate take.
 
 use crate::access::{Gate, Recorder};
+use crate::admin::health::Monitor;
 use crate::prometheus::status::Build;
 use control::ControlHandle;
 use ingest::IngestHandle;
@@ -19,6 +20,7 @@ pub struct ApiHandle {
     rules: Arc<RulesHandle>,
     gate: Gate,
     audit: Recorder,
+    monitor: Monitor,
     build: Build,
     start_time_ms: i64,
 }
@@ -29,7 +31,17 @@ impl ApiHandle {
     pub fn new(rules: Arc<RulesHandle>, control: Arc<ControlHandle>, build: Build) -> Self {
         let (ingest, query) = (Arc::clone(rules.ingest()), Arc::clone(rules.query()));
         let start_time_ms = ingest.clock().now_ms();
-        Self { gate: Gate::new(ingest.config()), audit: Recorder::default(), ingest, query, control, rules, build, start_time_ms }
+        Self {
+            gate: Gate::new(ingest.config()),
+            audit: Recorder::default(),
+            monitor: Monitor::default(),
+            ingest,
+            query,
+            control,
+            rules,
+            build,
+            start_time_ms,
+        }
     }
 
     /// The limits layer.
@@ -84,6 +96,10 @@ impl ApiHandle {
     #[must_use]
     pub fn audit(&self) -> &Recorder {
         &self.audit
+    }
+
+    pub(crate) fn monitor(&self) -> &Monitor {
+        &self.monitor
     }
 }
 

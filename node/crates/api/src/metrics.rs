@@ -1,10 +1,11 @@
 //! This crate's metrics: their names, their help texts, and typed functions that update them.
 
-use metrics::{counter, describe_counter, describe_histogram, histogram};
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
 const FOLDED_AUDIT_RECORDS: &str = "flotilla_audit_folded_requests_total";
 const REFUSED_WRITES: &str = "flotilla_refused_writes_total";
+const VERDICT: &str = "flotilla_cluster_verdict";
 const HTTP_REQUESTS: &str = "prometheus_http_requests_total";
 const HTTP_SECONDS: &str = "prometheus_http_request_duration_seconds";
 
@@ -12,6 +13,7 @@ const HTTP_SECONDS: &str = "prometheus_http_request_duration_seconds";
 pub fn describe() {
     describe_counter!(FOLDED_AUDIT_RECORDS, "Reads and denials that were aggregated instead of getting their own audit record.");
     describe_counter!(REFUSED_WRITES, "Write requests that were not stored completely, by reason.");
+    describe_gauge!(VERDICT, "1 for the verdict of this node on the cluster, and 0 for the others: healthy, degraded or down.");
     describe_counter!(HTTP_REQUESTS, "HTTP requests, by handler and status code.");
     describe_histogram!(HTTP_SECONDS, "HTTP request duration, by handler.");
 }
@@ -24,6 +26,11 @@ pub fn count_folded_audit_records(count: u64) {
 /// Counts a write request that was refused, or stored in part.
 pub fn count_refused_write(reason: &'static str) {
     counter!(REFUSED_WRITES, "reason" => reason).increment(1);
+}
+
+/// Sets whether the cluster has this verdict.
+pub fn set_verdict(verdict: &'static str, is_current: bool) {
+    gauge!(VERDICT, "verdict" => verdict).set(f64::from(u8::from(is_current)));
 }
 
 /// Counts an answered HTTP request.

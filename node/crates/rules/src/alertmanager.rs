@@ -35,12 +35,21 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What only the current leader knows.
 #[derive(Debug, Default)]
 pub struct Volatile {
     loaded: tokio::sync::Mutex<Option<Arc<Loaded>>>,
     coalescer: Mutex<Coalescer>,
+    is_failing: AtomicBool,
+}
+
+impl Volatile {
+    /// Whether the definition was invalid or a notification was failing at the last tick of the dispatcher.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
+    }
 }
 
 /// A request to the leader. It may be delivered more than once.

@@ -6,6 +6,7 @@
 //! | [`evaluator`] | Schedules and evaluates rule groups |
 //! | [`alertmanager`] | Takes alerts and silences, and dispatches notifications |
 //! | [`builtin`] | Installs the alert rules about the cluster itself, and evaluates them locally during an outage |
+//! | [`health`] | Which workspaces fail to evaluate rules or to notify |
 //! | [`emergency`] | Calls the operator's webhook when a group has no leader |
 
 pub mod alertmanager;
@@ -14,6 +15,7 @@ pub mod emergency;
 pub mod evaluator;
 pub mod group;
 mod handle;
+pub mod health;
 pub mod metrics;
 
 pub use handle::RulesHandle;

@@ -3,7 +3,7 @@
 use crate::StorageHandle;
 use base::config::{Config, TlsMode};
 use meta::MetaState;
-use proto::node::Conditions;
+use proto::node::{Conditions, Health};
 
 const UNPROTECTED_RPC: &str =
     "the RPC port accepts connections without TLS on a non-loopback address, which bypasses access control; set --rpc.tls=required";
@@ -13,6 +13,7 @@ const UNPROTECTED_RPC: &str =
 pub fn own(node: &StorageHandle) -> Option<Conditions> {
     let conditions = Conditions {
         is_rpc_unprotected: is_rpc_unprotected(node.config()),
+        health: Some(node.health()).filter(|health| *health != Health::default()),
         missing_keys: node.keys().missing(),
         failed_key_probes: u32::try_from(node.keys().failed_probes()).unwrap_or(u32::MAX),
     };

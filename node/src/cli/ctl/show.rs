@@ -89,12 +89,18 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
     }
 }
 
-/// The summary, the fields of the status, then each warning on a line of its own.
+/// The summary, the fields of the status, then each problem and each warning on a line of its own.
 fn status(data: &Value) -> String {
     let mut fields = data.clone();
+    fields.as_object_mut().and_then(|fields| fields.remove("problems"));
     let warnings = fields.as_object_mut().and_then(|fields| fields.remove("warnings")).unwrap_or_default();
     let warnings = warnings.as_array().into_iter().flatten().map(|warning| format!("WARNING: {}", cell(warning)));
-    [health::summary(data), String::new(), lines(&fields)].into_iter().chain(warnings).collect::<Vec<_>>().join("\n")
+    [health::summary(data), String::new(), lines(&fields)]
+        .into_iter()
+        .chain(health::problem_lines(data))
+        .chain(warnings)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// One workspace: what is set, its generations, its shards.

@@ -43,7 +43,9 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
         let obstacle = match status {
             Ok(status) if status["ready"] == true => {
                 last_ready = Instant::now();
-                let Some(obstacle) = missing_redundancy(&status, wait.condition) else { return Ok(message(wait.condition).into()) };
+                let Some(obstacle) = missing_redundancy(&status, wait.condition) else {
+                    return Ok(message(&status, wait.condition).into());
+                };
                 obstacle
             }
             _ if wait.condition == Condition::SafeToStop && last_ready.elapsed() >= UNREADY_TIMEOUT => {
@@ -60,10 +62,17 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
     }
 }
 
-fn message(condition: Condition) -> &'static str {
-    match condition {
-        Condition::Redundant => "The cluster has its full redundancy.",
-        Condition::SafeToStop => "The node can be stopped.",
+fn message(status: &Value, condition: Condition) -> &'static str {
+    // The status of an older node has only the replication target.
+    let by_target = if status["replicationTarget"].as_u64() >= Some(3) { "full" } else { "none" };
+    match (condition, status["redundancy"].as_str().unwrap_or(by_target)) {
+        (Condition::Redundant, "full") => "The cluster has its full redundancy.",
+        (Condition::Redundant, "none") => "All replicas are available, but the cluster has no redundancy.",
+        (Condition::Redundant, _) => "All replicas are available, but redundancy is reduced.",
+        (Condition::SafeToStop, "reduced") if status["groupsHere"] != 0 && items(&status["unavailableReplicas"]).next().is_none() => {
+            "The node can be stopped. Groups that have only two replicas are unavailable until it is back."
+        }
+        (Condition::SafeToStop, _) => "The node can be stopped.",
     }
 }
 
@@ -73,7 +82,10 @@ fn missing_redundancy(status: &Value, condition: Condition) -> Option<String> {
     let below_target = number("groups").saturating_sub(number("groupsAtTarget"));
     let unavailable = || items(&status["unavailableReplicas"]);
     let are_all_local = unavailable().all(|replica| replica["node"] == status["node"]) && below_target <= unavailable().count() as u64;
-    let is_harmless = condition == Condition::SafeToStop && (are_all_local || status["groupsHere"] == 0);
+    let has = |kind: &str| items(&status["problems"]).any(|problem| problem["kind"] == kind);
+    // Two nodes never get a third replica, so waiting would only delay the restart.
+    let is_final = has("redundancy_reduced") && !has("under_replicated") && unavailable().next().is_none();
+    let is_harmless = condition == Condition::SafeToStop && (are_all_local || is_final || status["groupsHere"] == 0);
     (below_target > 0 && !is_harmless).then(|| format!("{below_target} of {} Raft groups are under-replicated", number("groups")))
 }
 
@@ -81,6 +93,24 @@ fn missing_redundancy(status: &Value, condition: Condition) -> Option<String> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn only_a_cluster_with_full_redundancy_is_told_so() {
+        let is_full = |status: Value| message(&status, Condition::Redundant).contains("full redundancy");
+        assert_eq!(["full", "reduced", "none"].map(|redundancy| is_full(json!({"redundancy": redundancy}))), [true, false, false]);
+        assert_eq!([3, 1].map(|target| is_full(json!({"replicationTarget": target}))), [true, false]);
+    }
+
+    #[test]
+    fn a_restart_of_one_of_two_nodes_does_not_wait_for_a_third_replica() {
+        let mut status = json!({"node": 1, "groups": 4, "groupsAtTarget": 0, "groupsHere": 4, "redundancy": "reduced"});
+        status["problems"] = json!([{"kind": "redundancy_reduced"}, {"kind": "rules_paused"}]);
+        assert!(missing_redundancy(&status, Condition::Redundant).is_some());
+        assert_eq!(missing_redundancy(&status, Condition::SafeToStop), None);
+        assert!(message(&status, Condition::SafeToStop).contains("unavailable until it is back"));
+        status["problems"][1]["kind"] = json!("under_replicated");
+        assert!(missing_redundancy(&status, Condition::SafeToStop).is_some());
+    }
 
     #[test]
     fn a_node_may_stop_only_if_the_missing_replicas_are_its_own() {

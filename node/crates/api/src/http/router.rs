@@ -165,6 +165,7 @@ async fn serve(
             Ok(params) => cluster_api::answer(node, route.endpoint, path, &params).await.unwrap_or_else(IntoResponse::into_response),
             Err(error) => error.into_response(),
         },
+        Endpoint::WorkspaceHealth => crate::admin::health::of_workspace(node, path.get("workspace").map_or("", String::as_str)),
         Endpoint::ShowUsage
         | Endpoint::ShowLimits
         | Endpoint::PutLimits

@@ -54,6 +54,7 @@ pub enum Endpoint {
     AuditRecords,
     ShowLimits,
     PutLimits,
+    WorkspaceHealth,
     ShowUsage,
     LabelNamesCardinality,
     LabelValuesCardinality,
@@ -203,8 +204,15 @@ static CARDINALITY: [[Route; 3]; 3] = [
     data_plane!(READ, "cardinality/active_series", GetSeries, ActiveSeries),
 ];
 
-/// What a workspace may take and took, beside AMP's operations on it.
-static QUOTAS: [Route; 3] = [
+/// The health, the usage and the limits of a workspace, beside AMP's operations on it.
+static QUOTAS: [Route; 4] = [
+    row(
+        MethodFilter::GET,
+        "/workspaces/{workspace}/api/v1/status/health",
+        Action::GetStatus,
+        WorkspaceSource::Path,
+        Endpoint::WorkspaceHealth,
+    ),
     row(MethodFilter::GET, "/workspaces/{workspace}/usage", Action::GetUsage, WorkspaceSource::Path, Endpoint::ShowUsage),
     row(MethodFilter::GET, "/workspaces/{workspace}/limits", Action::GetWorkspaceLimits, WorkspaceSource::Path, Endpoint::ShowLimits),
     row(MethodFilter::PUT, "/workspaces/{workspace}/limits", Action::PutWorkspaceLimits, WorkspaceSource::Path, Endpoint::PutLimits),

@@ -20,6 +20,7 @@ pub struct Loaded {
     /// Why the stored definition is invalid. Earlier versions stored definitions without validation.
     pub error: Option<String>,
     version: Option<(Timestamp, u64)>,
+    modified_ms: Option<Timestamp>,
     /// The indexes of the last read.
     muter: Mutex<Muter>,
 }
@@ -40,7 +41,7 @@ impl Loaded {
             Some(Ok(definition)) => (definition, None),
             other => (Definition::fallback(), other.and_then(Result::err)),
         };
-        Self { definition, error, version: version(stored), muter: Mutex::default() }
+        Self { definition, error, version: version(stored), modified_ms: stored.map(|stored| stored.modified_ms), muter: Mutex::default() }
     }
 
     /// Returns `valid`, `invalid` or `missing`.
@@ -50,6 +51,11 @@ impl Loaded {
             (Some(_), None) => "valid",
             (Some(_), Some(_)) => "invalid",
         }
+    }
+
+    /// Whether this definition is invalid or has a notification that fails. Takes too long for the reactor.
+    pub(super) fn is_failing(&self, state: &State) -> bool {
+        self.error.is_some() || self.modified_ms.is_some_and(|since_ms| state.has_failing_notification(since_ms))
     }
 
     /// Returns the indexes for `state`. Takes too long for the reactor.

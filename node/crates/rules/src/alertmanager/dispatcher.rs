@@ -15,6 +15,7 @@ use base::task;
 use cluster::meta_client;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -137,7 +138,10 @@ impl Loop {
         let ((state, now_ms), leader) = (snapshot(&self.leader)?, Arc::clone(&self.leader));
         let groups = self.dispatcher.lock().groups();
         let is_idle = state.alerts().is_empty() && state.silences().is_empty();
-        let work = move || (leader.alertmanager().coalescer.lock().due(&state, now_ms), metrics::census(&loaded, &state, groups, now_ms));
+        let work = move || {
+            leader.alertmanager().is_failing.store(loaded.is_failing(&state), Ordering::Relaxed);
+            (leader.alertmanager().coalescer.lock().due(&state, now_ms), metrics::census(&loaded, &state, groups, now_ms))
+        };
         let (extensions, census) = if is_idle { work() } else { task::blocking(work).await.map_err(CallError::unavailable)? };
         self.gauges.set(census);
         for batch in batches(extensions, |_| ITEM_BYTES) {

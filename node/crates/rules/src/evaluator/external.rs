@@ -13,15 +13,33 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The alerts that may wait for one Alertmanager, and their size. Beyond that the oldest are dropped.
 const QUEUE_ALERTS_MAX: usize = 10_000;
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 const BATCH_ALERTS_MAX: usize = 256;
+/// How long a failed request counts if no other follows.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(300);
 
-/// The encoded alerts that wait, by the URL of their Alertmanager. A queue exists for as long as a task drains it.
+/// The state of each Alertmanager, by its URL.
 #[derive(Debug, Default)]
-pub(super) struct Queues(Mutex<BTreeMap<String, Queue>>);
+pub(super) struct Queues {
+    /// The encoded alerts that wait. A queue exists for as long as a task drains it.
+    waiting: Mutex<BTreeMap<String, Queue>>,
+    /// When the last request failed, unless it succeeded.
+    failed_at: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl Queues {
+    /// Whether an Alertmanager has failed recently. Forgets older failures.
+    pub(super) fn is_failing(&self) -> bool {
+        let mut failed_at = self.failed_at.lock();
+        failed_at.retain(|_, at| at.elapsed() < FAILURE_LIFETIME);
+        !failed_at.is_empty()
+    }
+}
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -123,7 +141,7 @@ fn relabelled(labels: Labels, relabel: &Relabel) -> Option<Labels> {
 
 /// Appends to the queue of an Alertmanager, and starts the task that drains it. Returns how many alerts were dropped.
 fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, url: String, added: Queue) -> usize {
-    let mut queues = leader.evaluator().external.0.lock();
+    let mut queues = leader.evaluator().external.waiting.lock();
     if let Some(queue) = queues.get_mut(&url) {
         return queue.push(added.alerts);
     }
@@ -137,7 +155,7 @@ fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, url: String, added: Queue
 
 /// Returns the next batch, or removes the queue if it is empty.
 fn next_batch(leader: &Leader, url: &str) -> Option<Vec<String>> {
-    let mut queues = leader.evaluator().external.0.lock();
+    let mut queues = leader.evaluator().external.waiting.lock();
     let queue = queues.get_mut(url)?;
     let batch: Vec<String> = std::iter::from_fn(|| queue.pop()).take(BATCH_ALERTS_MAX).collect();
     if batch.is_empty() {
@@ -162,6 +180,7 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, url: String) {
         let error = match tokio::time::timeout(target.timeout, Box::pin(post)).await {
             Ok(Ok(())) => {
                 metrics::count_notifications(id, alerts, 0, 0);
+                leader.evaluator().external.failed_at.lock().remove(&url);
                 continue;
             }
             Ok(Err(error)) => error.to_string(),
@@ -169,6 +188,7 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, url: String) {
         };
         tracing::warn!(workspace = id, alertmanager = url, alerts, error, "cannot send alerts to an external Alertmanager");
         metrics::count_notifications(id, 0, alerts, alerts);
+        leader.evaluator().external.failed_at.lock().insert(url.clone(), Instant::now());
     }
 }
 

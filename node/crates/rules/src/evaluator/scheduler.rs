@@ -26,6 +26,21 @@ pub struct Volatile {
     pub(super) external: Queues,
 }
 
+impl Volatile {
+    /// Whether a group cannot complete its slot, or every rule failed in its last evaluation.
+    pub(crate) fn is_failing(&self) -> bool {
+        let groups = self.groups.lock();
+        let mut stats = groups.values().flat_map(|group| group.progress.stats.values()).peekable();
+        groups.values().any(|group| group.progress.delay_reason.is_some())
+            || (stats.peek().is_some() && stats.all(|rule| rule.error.is_some()))
+    }
+
+    /// Whether the last request to an external Alertmanager has failed.
+    pub(crate) fn is_sending_failing(&self) -> bool {
+        self.external.is_failing()
+    }
+}
+
 /// A group that has a driver.
 #[derive(Debug)]
 pub(super) struct Running {

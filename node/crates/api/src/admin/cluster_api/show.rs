@@ -1,6 +1,7 @@
 //! What `/cluster` tells, as JSON.
 
 use crate::ApiHandle;
+use crate::admin::health::{Observations, assess, current_leader};
 use cluster::availability::Overview;
 use control::loads;
 use meta::MetaState;
@@ -41,6 +42,9 @@ impl Heard {
                 heard.loads = reply.seen.into_iter().map(|load| (load.shard, load)).collect();
             }
         }
+        let meta = node.meta().get();
+        let overview = Overview::of(node, &meta);
+        heard.leaders.retain(|shard, (_, store)| current_leader(&meta, &overview, ShardId(*shard), Some(*store)).is_some());
         heard
     }
 
@@ -55,17 +59,23 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
     let unavailable = overview.unavailable(meta).map(
         |(record, replica, cause)| json!({"shard": record.shard, "replica": replica.replica, "node": replica.store, "cause": cause.name()}),
     );
+    let leader_of = |group: &raft::Group| current_leader(meta, &overview, group.shard(), group.status().leader.map(|(_, store)| store.0));
     let leaderless: Vec<u64> =
-        node.groups().list().iter().map(raft::Group::status).filter(|s| s.leader.is_none()).map(|s| s.shard.0).collect();
-    let leader = node.groups().group(ShardId::META).and_then(|group| group.status().leader).map(|(_, store)| store.0);
+        node.groups().list().iter().filter(|group| leader_of(group).is_none()).map(|group| group.shard().0).collect();
+    let leader = node.groups().group(ShardId::META).as_ref().and_then(leader_of);
+    let seen = Observations::of(node, meta, &overview);
+    let assessment = assess(meta, &seen);
     json!({
+        "verdict": assessment.verdict.name(),
+        "redundancy": assessment.redundancy,
+        "problems": assessment.problems_json(),
         "clusterId": meta.cluster_id,
         "revision": meta.revision,
         "level": meta.level,
         "node": node.store_id().0,
         "metaLeader": leader,
         "nodes": meta.stores.len(),
-        "silentNodes": meta.stores.keys().filter(|store| node.is_silent(**store)).collect::<Vec<_>>(),
+        "silentNodes": seen.unreachable,
         "workspaces": meta.workspaces.len(),
         "nodesWithOldKeys": meta.stores.keys().filter(|store| meta.may_hold_old_keys(**store)).collect::<Vec<_>>(),
         "shards": meta.shards.values().filter(|record| !record.is_control_group()).count(),
@@ -76,8 +86,8 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
         "groupsHere": node.groups().list().len(),
         "groupsWithoutLeaderHere": leaderless,
         "changes": meta.changes.len(),
-        "warnings": storage::conditions::warnings(node, meta),
-        "ready": crate::http::health::missing(node).map_or(json!(true), Value::from),
+        "warnings": seen.warnings,
+        "ready": seen.not_ready.map_or(json!(true), Value::from),
     })
 }
 

@@ -1,0 +1,37 @@
+//! The health of the cluster: one verdict with its problems, which `/cluster/status`, `flotilla ctl status` and the UI share.
+//!
+//! The verdict uses only ping replies and the last known meta state. It needs no leader, waits for no other node, and wakes no group.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `monitor` | What this node checks periodically and reports to the others |
+//! | `observe` | The inputs of the verdict, including the warnings |
+//! | `assess` | The verdict, as a pure function of these inputs |
+//! | `problem` | The kinds of problems, their runbooks, and their JSON form |
+
+mod assess;
+mod monitor;
+mod observe;
+mod problem;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use assess::assess;
+pub(crate) use monitor::Monitor;
+pub use monitor::run;
+pub(crate) use observe::{Observations, current_leader};
+
+use crate::ApiHandle;
+use crate::amp::ControlError;
+use crate::http::respond;
+use axum::response::Response;
+use serde_json::json;
+
+/// Answers `GET /workspaces/ID/api/v1/status/health`. The response names no node and no other workspace.
+pub(crate) fn of_workspace(node: &ApiHandle, id: &str) -> Response {
+    if node.meta().workspace(id).is_none() {
+        return ControlError::no_workspace(id).into_response();
+    }
+    let data = monitor::recent_assessment(node).workspace_json(id);
+    respond::json(json!({"status": "success", "data": data}).to_string().into_bytes())
+}

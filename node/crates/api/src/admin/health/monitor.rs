@@ -1,0 +1,108 @@
+//! The checks that are too expensive for every ping reply, or that must remember since when a condition holds.
+
+use super::assess::{Assessment, assess};
+use super::observe::Observations;
+use super::problem::Verdict;
+use crate::{ApiHandle, metrics};
+use cluster::availability::Overview;
+use meta::MetaState;
+use meta::placement::held;
+use meta::state::ReplicaChange;
+use model::{ShardId, Timestamp};
+use parking_lot::Mutex;
+use proto::node::Health;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const ROUND: Duration = Duration::from_secs(5);
+/// Items of each list in a ping reply.
+const REPORTED_MAX: usize = 256;
+/// How long an assessment serves the requests for single workspaces, of which there can be many.
+const ASSESSMENT_LIFETIME: Duration = Duration::from_secs(1);
+/// A drain is stalled if no replica change is in progress for this long.
+const DRAIN_IDLE_MAX: Duration = Duration::from_secs(60);
+/// A replica change is overdue after this time plus the time that its data takes at [`TRANSFER_BYTES_PER_MS_MIN`].
+const CHANGE_MS_MAX: i64 = 15 * 60_000;
+/// An eighth of the usual speed of a snapshot.
+const TRANSFER_BYTES_PER_MS_MIN: u64 = 4096;
+
+/// What the monitor remembers between rounds. Times are monotonic.
+#[derive(Debug, Default)]
+pub(crate) struct Monitor {
+    /// Since when each draining store has waited for a replica change.
+    idle_drains: Mutex<BTreeMap<u64, Duration>>,
+    assessment: Mutex<Option<(Duration, Arc<Assessment>)>>,
+}
+
+impl Monitor {
+    pub(super) fn note_drains(&self, meta: &MetaState, now: Duration) {
+        let mut idle = self.idle_drains.lock();
+        let draining = meta.stores.values().filter(|store| store.is_draining).map(|store| store.store_id);
+        let waiting = draining.filter(|store| meta.changes.is_empty() && held(meta, *store) > 0);
+        *idle = waiting.map(|store| (store, idle.get(&store).copied().unwrap_or(now))).collect();
+    }
+
+    pub(super) fn stalled_drains(&self, now: Duration) -> Vec<u64> {
+        self.idle_drains.lock().iter().filter(|(_, since)| now.saturating_sub(**since) >= DRAIN_IDLE_MAX).map(|(store, _)| *store).collect()
+    }
+}
+
+/// Updates this node's report and the metric of the verdict. Runs until dropped.
+pub async fn run(node: Arc<ApiHandle>) {
+    let mut was_leaderless = BTreeSet::new();
+    loop {
+        tokio::time::sleep(ROUND).await;
+        let (meta, leaderless) = (node.meta().get(), BTreeSet::from_iter(leaderless_groups(&node)));
+        // A report outlasts an election, so it names only the groups that had no leader in two rounds.
+        let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();
+        node.conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
+        was_leaderless = leaderless;
+        node.monitor().note_drains(&meta, node.clock().monotonic());
+        let verdict = recent_assessment(&node).verdict;
+        for candidate in Verdict::ALL {
+            metrics::set_verdict(candidate.name(), candidate == verdict);
+        }
+    }
+}
+
+/// Returns an assessment that is at most [`ASSESSMENT_LIFETIME`] old.
+pub(super) fn recent_assessment(node: &ApiHandle) -> Arc<Assessment> {
+    let (mut cached, now) = (node.monitor().assessment.lock(), node.clock().monotonic());
+    if let Some((_, assessment)) = cached.as_ref().filter(|(at, _)| now.saturating_sub(*at) < ASSESSMENT_LIFETIME) {
+        return Arc::clone(assessment);
+    }
+    let meta = node.meta().get();
+    let assessment = Arc::new(assess(&meta, &Observations::of(node, &meta, &Overview::of(node, &meta))));
+    *cached = Some((now, Arc::clone(&assessment)));
+    assessment
+}
+
+/// Returns the groups whose replica on this node knows no leader.
+pub(super) fn leaderless_groups(node: &ApiHandle) -> Vec<u64> {
+    node.groups().list().iter().map(raft::Group::status).filter(|status| status.leader.is_none()).map(|status| status.shard.0).collect()
+}
+
+fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
+    let shards = node.shards().all();
+    let damaged = shards.iter().filter(|local| local.shard.damaged_days().iter().any(|(_, has_samples)| *has_samples));
+    // Only the leader knows how much data it has to send.
+    let overdue = meta.changes.values().filter(|change| {
+        let shard = ShardId(change.shard);
+        let bytes = node.shards().get(shard).map_or(0, |local| local.shard.stored_bytes());
+        node.groups().group(shard).is_some_and(|group| group.is_leader()) && is_overdue(change, bytes, node.time().latest())
+    });
+    let failing = rules::health::failing_workspaces(node.rules());
+    Health {
+        has_database_errors: node.db().background_errors() > 0,
+        damaged_shards: damaged.map(|local| local.id.0).take(REPORTED_MAX).collect(),
+        overdue_changes: overdue.map(|change| change.shard).collect(),
+        failing_rules: failing.rules.into_iter().take(REPORTED_MAX).collect(),
+        failing_notifications: failing.notifications.into_iter().take(REPORTED_MAX).collect(),
+        ..Health::default()
+    }
+}
+
+pub(super) fn is_overdue(change: &ReplicaChange, bytes: u64, now_ms: Timestamp) -> bool {
+    now_ms.saturating_sub(change.began_ms) > CHANGE_MS_MAX.saturating_add_unsigned(bytes / TRANSFER_BYTES_PER_MS_MIN)
+}
