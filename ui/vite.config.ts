@@ -29,6 +29,7 @@ export default defineConfig(({ command }) => ({
   },
   server: {
     host: "127.0.0.1",
+    fs: { allow: [".", "../docs/operate"] },
     proxy: { "^/(?!ui/)|^/ui/settings.json": process.env.FLOTILLA_URL ?? "http://127.0.0.1:9480" },
   },
 }));

@@ -1,4 +1,4 @@
-// The files share one cluster and run in the order of their names. This one is last because it kills a node.
+// The files share one cluster and run in the order of their names. This one is last because it kills nodes.
 import { expect } from "@playwright/test";
 import { confirm, press, test } from "./fixtures";
 
@@ -17,6 +17,18 @@ test("a backup is started and listed", async ({ page, open }) => {
   ).toBeVisible();
 });
 
+test("an incomplete job and a damaged backup say so", async ({ page, open }) => {
+  const started = new Date().toISOString();
+  const leftOut = [{ workspace: "ws-1", reason: "its key is disabled" }];
+  const job = { kind: "create", backup: "b", state: "succeeded", started, error: null, bytes: 1, leftOut };
+  const backup = { id: "b", finished: started, damage: "an object is missing", verification: { started, error: "it is damaged" } };
+  await page.route("**/cluster/backup-jobs", (route) => route.fulfill({ json: { data: [job] } }));
+  await page.route("**/cluster/backups", (route) => route.fulfill({ json: { data: [backup] } }));
+  await open("cluster", { backups: "1" });
+  await expect(page.getByRole("cell", { name: "incomplete Left out ws-1: its key is disabled" })).toBeVisible();
+  await expect(page.getByRole("cell", { name: "damaged an object is missing" })).toBeVisible();
+});
+
 test("a workspace is scaled after a confirmation", async ({ page, open }) => {
   await open("cluster");
   const shards = page.getByRole("region", { name: "Shards" }).getByRole("cell", { name: "default", exact: true });
@@ -27,10 +39,48 @@ test("a workspace is scaled after a confirmation", async ({ page, open }) => {
   await expect(shards).not.toHaveCount(1);
 });
 
+test("Home and Alerts report failing receivers until the configuration is repaired", async ({ page, cluster, open }) => {
+  const configure = (integrations: object) => {
+    const config = { route: { receiver: "pager", group_wait: "0s" }, receivers: [{ name: "pager", ...integrations }] };
+    return cluster.send("mimir/api/v1/alerts", JSON.stringify({ alertmanager_config: JSON.stringify(config) }));
+  };
+  await configure({ webhook_configs: [{ url: `${cluster.url}/no-such-hook` }] });
+  await cluster.send("alertmanager/api/v2/alerts", [{ labels: { alertname: "Unheard" } }]);
+  for (const [name, verdict] of Object.entries({ "": "The cluster is degraded.", alerts: "This workspace is degraded." })) {
+    await open(name);
+    const banner = page.getByRole("status").filter({ hasText: verdict });
+    await expect(banner).toContainText("Notifications are not being delivered. Users cannot be notified");
+    await expect(banner).toContainText("Last failure in this workspace: pager / webhook[0]");
+  }
+  await page.getByRole("link", { name: "Runbook" }).click();
+  await expect(page.getByRole("region", { name: "FlotillaNotificationFailures" })).toContainText("flotilla ctl alerts history");
+  await configure({});
+  await expect(page.getByText("This workspace is degraded.")).toBeHidden();
+});
+
 test("the cluster page reports a killed node", async ({ page, cluster, open }) => {
   await open("cluster");
-  await expect(page.getByText("The cluster is healthy: 3 nodes")).toBeVisible();
+  await expect(page.getByText("The cluster is healthy: 3 nodes with full redundancy.")).toBeVisible();
   await cluster.kill(2);
-  await expect(page.getByText("node-3 is unreachable")).toBeVisible();
+  await expect(page.getByRole("status").filter({ hasText: "The cluster is degraded." })).toContainText("cannot reach node node-3");
   await expect(page.getByRole("region", { name: "Nodes" }).getByRole("row", { name: "node-3" })).toContainText("unreachable");
+});
+
+test("without two of three nodes, no page shows a leader or keeps loading", async ({ page, cluster, open }) => {
+  await cluster.kill(1);
+  await cluster.kill(2);
+  await open("cluster");
+  await expect(page.getByRole("status").filter({ hasText: "The cluster is down." })).toContainText("Users cannot write, query");
+  const shards = page.getByRole("region", { name: "Shards" });
+  await expect(shards.getByText("no leader").first()).toBeVisible();
+  await expect(shards.getByText(/^(leader|follower)$/)).toHaveCount(0);
+
+  const alertTabs = ["rules", "editor", "silences", "routing", "history", "alerts"].map((tab) => ["alerts", { tab }] as const);
+  const others = ["", "explain", "cardinality", "workspaces", "access"].map((name) => [name, {}] as const);
+  for (const [name, params] of [...others, ["query", { "g0.expr": "up" }] as const, ...alertTabs]) {
+    await open(name, params);
+    await expect(page.getByRole("status").filter({ hasText: /(cluster|workspace) is down/ })).toContainText("majority of");
+    await expect(page.getByText("Loading…")).toHaveCount(0, { timeout: 10_000 });
+  }
+  await expect(page.getByRole("alert")).toContainText("unavailable");
 });

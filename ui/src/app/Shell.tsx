@@ -2,6 +2,8 @@ import { AppShell, Burger, Button, Group, NativeSelect, NavLink, Stack, Text, Ti
 import { useDisclosure, useDocumentTitle, useMediaQuery } from "@mantine/hooks";
 import { Suspense } from "react";
 import { setAuthorization } from "../api/client";
+import { OutageContext, outageOf, useWorkspaceHealth } from "../api/health";
+import { ClusterVerdict, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
 import { Empty, Loading } from "../components/Loaded";
 import { pageHref, setParams, usePage, useParams } from "../lib/url";
@@ -18,12 +20,15 @@ export function Shell() {
   const page = PAGES.find((candidate) => candidate.id === id);
   const exists = workspaces.some((candidate) => candidate.id === workspace);
   const options = workspaces.map(({ id, alias }) => ({ value: id, label: alias ? `${alias} (${id.slice(0, 11)})` : id }));
+  const health = useWorkspaceHealth();
+  const showsCluster = may("flotilla:ReadCluster") && ["", "cluster"].includes(id);
   useParams();
   useDocumentTitle(`${page?.title ?? "Not found"} · Flotilla`);
 
   let content = <Empty>There is no such page.</Empty>;
   if (page && !page.actions.some(may)) content = <Empty>You do not have permission to use this page in this workspace.</Empty>;
-  else if (page && !exists && !["workspaces", "cluster", "access"].includes(id)) content = <Empty>Choose a workspace at the top.</Empty>;
+  else if (page && !exists && !["workspaces", "cluster", "access", "runbooks"].includes(id))
+    content = <Empty>Choose a workspace at the top.</Empty>;
   else if (page) content = <page.Page />;
 
   return (
@@ -52,7 +57,7 @@ export function Shell() {
       </AppShell.Header>
       <AppShell.Navbar p="xs" inert={!isWide && !isOpen}>
         <AppShell.Section grow onClick={menu.close}>
-          {PAGES.filter(({ actions }) => actions.some(may)).map((link) => (
+          {PAGES.filter(({ actions, isUnlisted }) => !isUnlisted && actions.some(may)).map((link) => (
             <NavLink
               key={link.id}
               href={pageHref(link.id)}
@@ -68,7 +73,10 @@ export function Shell() {
         <Stack>
           <Title>{page?.title ?? "Not found"}</Title>
           <ErrorBoundary key={`${id} ${workspace}`}>
-            <Suspense fallback={<Loading />}>{content}</Suspense>
+            {showsCluster ? <ClusterVerdict /> : <WorkspaceVerdict health={health} />}
+            <OutageContext value={outageOf(health)}>
+              <Suspense fallback={<Loading />}>{content}</Suspense>
+            </OutageContext>
           </ErrorBoundary>
         </Stack>
       </AppShell.Main>

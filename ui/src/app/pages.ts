@@ -36,4 +36,11 @@ export const PAGES = [
     actions: ["flotilla:ReadIdentities", "flotilla:ListAuditRecords"],
     Page: lazy(() => import("../pages/access/AccessPage")),
   },
+  {
+    id: "runbooks",
+    title: "Runbooks",
+    actions: ["sts:GetCallerIdentity"],
+    isUnlisted: true,
+    Page: lazy(() => import("../pages/runbooks/RunbooksPage")),
+  },
 ];

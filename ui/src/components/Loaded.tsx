@@ -1,5 +1,6 @@
 import { Alert, Group, Loader, Text } from "@mantine/core";
-import type { ReactNode } from "react";
+import { useContext, useState, type ReactNode } from "react";
+import { OutageContext } from "../api/health";
 
 export function Loading() {
   return (
@@ -29,17 +30,36 @@ export function Failure({ error }: { error: Error | null }) {
   );
 }
 
-interface Props<T> {
-  query: { data: T | undefined; error: Error | null };
-  children: (data: T) => ReactNode;
+interface Request<T> {
+  data: T | undefined;
+  error: Error | null;
+  failureReason: Error | null;
+  errorUpdateCount: number;
+}
+
+/**
+ * Returns the last error of a request. A request without data forgets its error whenever it is repeated, and each attempt can take many
+ * seconds, so the error is kept here.
+ */
+export function useLastError({ data, error, failureReason, errorUpdateCount }: Request<unknown>): Error | null {
+  const [kept, keep] = useState<Error | null>(null);
+  const last = data === undefined ? (error ?? failureReason ?? (errorUpdateCount > 0 ? kept : null)) : error;
+  if (last !== kept) keep(last);
+  return last;
+}
+
+function Waiting() {
+  const outage = useContext(OutageContext);
+  return outage ? <Empty>There is no answer yet. {outage.summary}</Empty> : <Loading />;
 }
 
 /** Shows the state of a request. If a refresh fails, the previous data stays below the error. */
-export function Loaded<T>({ query: { data, error }, children }: Props<T>) {
+export function Loaded<T>({ query, children }: { query: Request<T>; children: (data: T) => ReactNode }) {
+  const error = useLastError(query);
   return (
     <>
       <Failure error={error} />
-      {data === undefined ? !error && <Loading /> : children(data)}
+      {query.data === undefined ? !error && <Waiting /> : children(query.data)}
     </>
   );
 }

@@ -1,4 +1,4 @@
-import { Button } from "@mantine/core";
+import { Button, Text } from "@mantine/core";
 import { send } from "../../api/client";
 import { CLUSTER_REFRESH_MS } from "../../api/cluster";
 import { useData } from "../../api/hooks";
@@ -10,7 +10,19 @@ import { Section } from "../../components/Section";
 import { formatBytes, formatTime } from "../../lib/format";
 import { setParams, useParam } from "../../lib/url";
 
-interface Job {
+interface Omission {
+  workspace: string;
+  reason: string;
+}
+
+/** What a job or a backup lacks. */
+interface Omissions {
+  leftOut?: Omission[];
+  withoutSilences?: Omission[];
+  gaps?: { message: string }[];
+}
+
+interface Job extends Omissions {
   kind: string;
   backup: string | null;
   state: string;
@@ -19,12 +31,52 @@ interface Job {
   bytes: number;
 }
 
-interface Backup {
+interface Backup extends Omissions {
   id: string;
   finished?: string;
   bytes?: number;
   error?: string;
   workspaces?: { id: string; alias: string | null }[];
+  damage?: string | null;
+  verification?: { started: string; error: string | null } | null;
+}
+
+const FAULTS_MAX = 5;
+
+const faultsOf = ({ leftOut = [], withoutSilences = [], gaps = [] }: Omissions) => [
+  ...leftOut.map(({ workspace, reason }) => `Left out ${workspace}: ${reason}`),
+  ...withoutSilences.map(({ workspace, reason }) => `Left out the silences of ${workspace}: ${reason}`),
+  ...gaps.map(({ message }) => message),
+];
+
+function State({ state, faults }: { state: string; faults: string[] }) {
+  const more = faults.length > FAULTS_MAX ? [`and ${faults.length - FAULTS_MAX} more`] : [];
+  return (
+    <>
+      {state}
+      {[...faults.slice(0, FAULTS_MAX), ...more].map((fault) => (
+        <Text key={fault} size="xs" c="red">
+          {fault}
+        </Text>
+      ))}
+    </>
+  );
+}
+
+function JobState(job: Job) {
+  const faults = faultsOf(job);
+  const state = job.state === "succeeded" && faults.length > 0 ? "incomplete" : job.state;
+  return <State state={job.error ? `${state}: ${job.error}` : state} faults={faults} />;
+}
+
+function Condition(backup: Backup) {
+  const { damage, verification } = backup;
+  const failure = damage ?? verification?.error;
+  const faults = [...(failure ? [failure] : []), ...faultsOf(backup)];
+  const checked = verification
+    ? `${verification.error ? "verification failed" : "verified"} ${formatTime(verification.started)}`
+    : "not verified";
+  return <State state={damage ? "damaged" : checked} faults={faults} />;
 }
 
 export function Backups() {
@@ -56,7 +108,7 @@ export function Backups() {
               { title: "Started", cell: ({ started }) => formatTime(started) },
               { title: "Job", cell: ({ kind }) => kind },
               { title: "Backup", cell: ({ backup }) => backup },
-              { title: "State", cell: ({ state, error }) => (error ? `${state}: ${error}` : state) },
+              { title: "State", cell: (job) => <JobState {...job} /> },
               { title: "Transferred", isNumeric: true, cell: ({ bytes }) => formatBytes(bytes) },
             ]}
           />
@@ -79,6 +131,7 @@ function StoredBackups() {
             { title: "Stored backup", cell: ({ id }) => id },
             { title: "Finished", cell: ({ finished, error }) => (finished ? formatTime(finished) : error) },
             { title: "Workspaces", cell: ({ workspaces }) => workspaces?.map(({ id, alias }) => alias ?? id).join(", ") },
+            { title: "Condition", cell: (backup) => <Condition {...backup} /> },
             { title: "Size", isNumeric: true, cell: ({ bytes }) => bytes !== undefined && formatBytes(bytes) },
           ]}
         />

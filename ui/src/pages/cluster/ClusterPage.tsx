@@ -1,6 +1,5 @@
 import { useNodes } from "../../api/cluster";
 import { useSession } from "../../app/session";
-import { Health } from "../../components/Health";
 import { Backups } from "./Backups";
 import { Changes } from "./Changes";
 import { Nodes } from "./Nodes";
@@ -12,7 +11,6 @@ export default function ClusterPage() {
   const nodes = useNodes(may("flotilla:ReadCluster")).data;
   return (
     <>
-      {may("flotilla:ReadCluster") && <Health />}
       {nodes && (
         <>
           <Nodes nodes={nodes} />

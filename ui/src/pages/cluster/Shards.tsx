@@ -18,7 +18,8 @@ function Replica({ shard, node, lag }: { shard: Shard; node: Node; lag?: number 
   const replica = shard.replicas.find(({ store }) => store === node.id);
   if (!replica) return null;
   if (replica.is_lost || node.state.includes("silent")) return <Badge color="red">{replica.is_lost ? "lost" : "unreachable"}</Badge>;
-  const role = shard.leader === node.id ? "leader" : replica.role === "voter" ? "follower" : replica.role;
+  const role =
+    shard.leader === node.id ? "leader" : replica.role !== "voter" ? replica.role : shard.leader === null ? "no leader" : "follower";
   return (
     <Group gap={4} wrap="nowrap">
       <Badge color={role === "leader" ? "blue" : role === "follower" ? "gray" : "orange"}>{role}</Badge>

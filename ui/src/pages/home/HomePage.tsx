@@ -5,9 +5,8 @@ import { useData, useJson } from "../../api/hooks";
 import { useInstant } from "../../api/prometheus";
 import { useSession } from "../../app/session";
 import { useMayQuerySystem } from "../../app/system";
-import { Health } from "../../components/Health";
 import { Link } from "../../components/Link";
-import { Failure, Loading } from "../../components/Loaded";
+import { Failure, Loading, useLastError } from "../../components/Loaded";
 import { Section, Stat } from "../../components/Section";
 import { formatBytes, formatCount } from "../../lib/format";
 import { pageHref } from "../../lib/url";
@@ -28,11 +27,11 @@ export function HomePage() {
     enabled: may("aps:ListAlertManagerAlerts"),
     refreshMs: 15_000,
   });
+  const [usageError, alertsError] = [useLastError(usage), useLastError(alerts)];
   const suppressed = alerts.data?.filter(({ status }) => status.state === "suppressed").length ?? 0;
   return (
     <>
-      {may("flotilla:ReadCluster") && <Health />}
-      <Failure error={usage.error ?? alerts.error} />
+      <Failure error={usageError ?? alertsError} />
       <SimpleGrid cols={{ base: 2, md: 4 }}>
         {hasSystem && <Stat label="Ingest rate" value={rate === undefined ? null : formatCount(rate)} note="samples per second" />}
         {may("aps:GetUsage") && (
@@ -43,7 +42,7 @@ export function HomePage() {
           <Stat
             label="Firing alerts"
             value={alerts.data && <Link href={pageHref("alerts")}>{alerts.data.length}</Link>}
-            note={`${suppressed} of them suppressed`}
+            note={alerts.data && `${suppressed} of them suppressed`}
           />
         )}
       </SimpleGrid>
