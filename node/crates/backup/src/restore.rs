@@ -85,7 +85,7 @@ impl Restoration<'_> {
         let count = segments.len();
         for (number, blocks) in segments.into_iter().enumerate() {
             let (name, cursor) = (names::segment(&item.object, number), item.cursor(number as u32 + 1));
-            if cursor <= *resumed {
+            if cursor <= *resumed || number + 1 == count && model::planted::is(model::planted::Bug::RestoreSkipsSegment) {
                 continue;
             }
             let Some(segment) = self.tolerate(store.get(&name).await)? else { continue };

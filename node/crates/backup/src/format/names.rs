@@ -37,6 +37,7 @@ pub(crate) fn days_of(workspace: &str, shard: u64) -> String {
 /// What the stems of all day objects with the same samples begin with.
 pub(crate) fn day_version(folder: &str, day: Day, DayVersion { index, time_ms }: DayVersion) -> String {
     let time = format_time(day.first_ms());
+    let (index, time_ms) = if model::planted::is(model::planted::Bug::BackupKeepsStaleDay) { (0, 0) } else { (index, time_ms) };
     format!("{folder}/{}_{index}_{time_ms}_", time.split('T').next().unwrap_or_default())
 }
 
