@@ -1,6 +1,7 @@
 //! Compares what a query answered with what was issued and acknowledged.
 
 pub mod alerts;
+pub mod history;
 pub mod ledger;
 pub mod workload;
 
@@ -61,11 +62,29 @@ pub enum Breach {
     Disk,
     /// A rule evaluation, a silence or a notification was lost, doubled or wrong.
     Alerting,
+    /// A fault of a minority slowed the writes of the others more than it may.
+    Slow,
+    /// The usage of a workspace differs from its acknowledged samples.
+    Usage,
+    /// The workspace that receives imports and deletes in old days differs from its model.
+    Import,
+    /// A restore that reported success differs from what its backup had to hold, or a job failed without faults.
+    Backup,
+    /// A read of a failed restore lacks samples and does not say so.
+    FailedGap,
+    /// A read of a cancelled restore lacks samples and does not say so.
+    CancelledGap,
+    /// A backup that was never forgotten is damaged or gone.
+    Damaged,
+    /// A drain or a cancelled move left a group with one copy, or the status hides reduced redundancy.
+    Copies,
+    /// The cluster accepted no writes after all of its clocks had jumped.
+    Clock,
 }
 
 impl Breach {
     /// All kinds.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 27] = [
         Self::Missing,
         Self::Wrong,
         Self::Duplicated,
@@ -84,6 +103,15 @@ impl Breach {
         Self::Audit,
         Self::Disk,
         Self::Alerting,
+        Self::Slow,
+        Self::Usage,
+        Self::Import,
+        Self::Backup,
+        Self::FailedGap,
+        Self::CancelledGap,
+        Self::Damaged,
+        Self::Copies,
+        Self::Clock,
     ];
 }
 

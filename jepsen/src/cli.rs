@@ -1,4 +1,4 @@
-//! The command line, the choice of the binary, and exit codes: 0 OK, 1 FAILED, 2 could not run.
+//! The command line, the choice of the binary, and exit codes: 0 OK, 1 FAILED, 2 no verdict.
 
 mod operate;
 
@@ -6,6 +6,7 @@ use crate::cluster::machine::Machine;
 use crate::cluster::sandbox;
 use crate::nemesis::Asked;
 use crate::report::coverage;
+use crate::report::property::Verdict;
 use crate::run::soak::{self, Soak};
 use crate::run::{self, Options, RunError};
 use crate::workloads::load::Beside;
@@ -80,7 +81,7 @@ pub struct RunArgs {
     /// Kinds or classes of faults, comma separated: process, network, disk, clock, files, membership, power-all, ..., or all.
     #[arg(long, default_value = "process,network")]
     pub nemesis: Asked,
-    /// Workloads, comma separated: samples (always), meta, sessions, deletes, histograms, rivals, quotas, alerts, or all.
+    /// Workloads, comma separated: samples (always), meta, sessions, deletes, histograms, rivals, quotas, alerts, backups, cancels, clocks, or all.
     #[arg(long, default_value = "samples,sessions")]
     pub workload: Beside,
     /// Samples written a second.
@@ -248,19 +249,18 @@ async fn try_run(args: RunArgs, is_inside: bool) -> Result<u8, RunError> {
         }
     };
     let report = run.await.inspect_err(|_| say(&format!("logs are in {}", out.display())))?;
-    let passed = report.passed();
     let tally = serde_json::to_string_pretty(report.tally()).unwrap_or_default();
     for (name, text) in [("report.txt", report.text()), (soak::TALLY, &tally)] {
         let path = out.join(name);
         std::fs::write(&path, text).map_err(|source| RunError::File { path, source })?;
     }
-    if passed && !keep {
+    if report.verdict() == Verdict::Ok && !keep {
         let _left = std::fs::remove_dir_all(&out);
     } else {
         say(&format!("history, report, logs and data are in {}", out.display()));
     }
     say(report.text().trim_end());
-    Ok(u8::from(!passed))
+    Ok(report.verdict() as u8)
 }
 
 /// Waits for a signal to stop. The nodes end with the runtime.

@@ -1,6 +1,7 @@
 //! HTTP to one node: remote write, queries, readiness and metrics.
 
 pub mod admin;
+pub mod backups;
 pub mod sender;
 pub mod sign;
 pub mod tunnel;

@@ -15,6 +15,7 @@
 //! - [`client`], [`workloads::load`], [`check`], [`workloads::audit`]: writers, readers, the checks during the run and at its end.
 //! - [`workloads::erase`], [`workloads::histograms`], [`workloads::rivals`]: workloads of deletes,
 //!   of native histograms and exemplars, of two values for one place.
+//! - [`workloads::backups`], [`check::history`]: imports, backups and restores, and their model; [`workloads::clocks`]: all clocks jump.
 //! - [`workloads::quotas`]: the workload of a workspace that is offered more than it may be sent.
 //! - [`workloads::meta`], [`util::wgl`]: the workload of workspaces and the check of its linearizability; [`workloads::watch`]: leaders.
 //! - [`cluster`], [`nemesis`], [`client::admin`]: processes, what is done to them, and what the cluster is asked.
@@ -26,7 +27,7 @@
 //! - [`bench::neighbours`]: whether a flooded workspace slows another;
 //!   [`bench::cost`]: what access control and TLS cost, with [`client::sign`] and [`client::tunnel`].
 //! - [`workloads::digests`], [`workloads::records`], [`workloads::metering`]: what the nodes themselves tell at the end, compared;
-//!   [`report::coverage`]: whether enough happened.
+//!   [`report::coverage`]: whether enough happened; [`report::property`]: whether each property was kept, broken or not checked.
 //! - [`util::history`]: every operation as a line of JSON; [`report`], [`report::tally`], [`report::html`]: what is told at the end.
 
 //! # Which file checks which invariant
@@ -51,7 +52,12 @@
 //! | I21 damaged files | [`nemesis`] (`files`) with [`check`] and [`workloads::audit`] |
 //! | I22 full and failing disks | [`nemesis`] (`disk`, `effect`) |
 //! | I23 versions side by side | [`nemesis`] (`process`) with `run --new-binary`, and [`run::roll`] |
-//! | I24 bad input | [`cluster`] (`reap`, `panics`): no node ends or panics. Hostile input itself is tested in `node` |
+//! | I24 bad input | [`cluster`] (`reap`, `note_panics`): no node ends or panics. Hostile input itself is tested in `node` |
+//! | I25 imports | [`workloads::backups`] against [`check::history`], in every read and at the end by [`workloads::audit`] |
+//! | I26 backups and restores, I27 gaps | [`workloads::backups`] (`restore`) against [`check::history`] |
+//! | I28 forgetting | [`workloads::backups`] (`operator`): the remaining backups are verified and restored |
+//! | I29 drains and cancelled moves | [`nemesis`] (`cancel`) |
+//! | I30 all clocks jump | [`workloads::clocks`] with [`workloads::audit`] |
 
 #![allow(clippy::disallowed_methods, reason = "a client of real processes, outside of any simulation")]
 

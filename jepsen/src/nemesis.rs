@@ -1,5 +1,6 @@
 //! What is done to the cluster, by seed: faults of all classes, and their healing.
 
+mod cancel;
 mod clock;
 mod disk;
 mod effect;
@@ -76,6 +77,8 @@ pub struct FaultLog {
     pub skipped: BTreeMap<Fault, String>,
     /// How many of them hit the node that led most groups.
     pub leader_hits: u64,
+    /// How often the copies of all groups were counted during a drain or after a cancelled move.
+    pub copy_checks: u64,
     /// Per heal after which no fault came until it showed: how long that took.
     pub recoveries_ms: Vec<Recovery>,
     /// What the harness itself could not do: the run has no verdict.

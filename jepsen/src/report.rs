@@ -1,32 +1,33 @@
 //! The verdict of a run in words.
 
 pub mod availability;
+mod catalog;
 pub mod coverage;
 pub mod html;
+pub mod property;
 pub mod tally;
 
 use crate::check::Breach;
-use crate::nemesis::{Class, Fault, FaultLog};
+use crate::nemesis::FaultLog;
 use crate::report::availability::Availability;
-use crate::report::html::Promise;
-use crate::report::tally::{Tally, spread};
+use crate::report::property::Verdict;
+use crate::report::tally::{Tally, name_of, spread};
+use crate::workloads::backups::BackupFigures;
 use crate::workloads::erase::EraseFigures;
 use crate::workloads::load::Shared;
 use crate::workloads::meta::MetaFigures;
 use crate::workloads::quotas::LimitedFigures;
 use std::fmt::Write;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-
-const EVIDENCE_SHOWN: usize = 5;
 
 /// What a finished run found.
 #[derive(Debug)]
 pub struct Report {
     text: String,
-    passed: bool,
+    verdict: Verdict,
     tally: Tally,
-    promises: Vec<Promise>,
 }
 
 /// Figures that the run itself measured.
@@ -70,6 +71,8 @@ pub struct Figures {
     pub repeat: String,
     /// Points compared at the end.
     pub points_audited: u64,
+    /// Points compared after all clocks had jumped a year ahead and back.
+    pub points_after_jump: u64,
     /// NaNs and stale markers probed by writes.
     pub probed: u64,
     /// Nodes that had to be killed because SIGTERM did not end them within 30 s.
@@ -77,49 +80,43 @@ pub struct Figures {
 }
 
 impl Report {
-    /// Writes down what `shared` and `figures` say.
+    /// Writes down what `shared` and `figures` say. `lacks` names what happened too rarely, apart from checks that saw nothing.
     #[must_use]
-    pub fn new(shared: &Shared, figures: &Figures) -> Self {
-        let passed = shared.findings.is_clean();
-        let mut text = summary(shared, figures);
+    pub fn new(shared: &Shared, figures: &Figures, mut lacks: Vec<String>) -> Self {
+        let mut tally = Tally::of(shared, figures);
+        lacks.extend(property::lacking(&tally.properties));
+        let verdict = Verdict::of(shared.findings.is_clean(), lacks.is_empty());
+        if verdict == Verdict::Undecided {
+            (tally.runs, tally.passed, tally.without_verdict) = (0, 0, 1);
+        }
+        let mut text = workloads(shared, figures) + &tally.text() + &recoveries(shared, figures);
         for line in shared.findings.evidence() {
             let _infallible = writeln!(text, "{line}");
         }
         let count = |breach| shared.findings.count(breach);
         let _infallible = write!(
             text,
-            "{} seed={} acked={} missing={} wrong={} phantom={} faults={}",
-            if passed { "OK" } else { "FAILED" },
+            "{}{verdict} seed={} acked={} missing={} wrong={} phantom={} faults={} not_checked={}",
+            property::too_little(&lacks),
             shared.workload.seed,
             shared.acked(),
             count(Breach::Missing),
             count(Breach::Wrong),
             count(Breach::Phantom),
             figures.faults.total(),
+            property::unchecked(&tally.properties).count(),
         );
-        if !passed {
-            let others = [
-                ("duplicated", Breach::Duplicated),
-                ("refused", Breach::Refused),
-                ("crashed", Breach::Crash),
-                ("not_recovered", Breach::NotRecovered),
-                ("metadata", Breach::Metadata),
-                ("raft", Breach::Raft),
-                ("reappeared", Breach::Reappeared),
-                ("unavailable", Breach::Unavailable),
-                ("contested", Breach::Contested),
-                ("diverged", Breach::Diverged),
-                ("metering", Breach::Metering),
-                ("audit", Breach::Audit),
-                ("disk", Breach::Disk),
-                ("limit", Breach::Limit),
-            ];
-            for (name, breach) in others {
-                let _infallible = write!(text, " {name}={}", count(breach));
-            }
+        for breach in Breach::ALL.into_iter().filter(|_| verdict == Verdict::Failed) {
+            let name = match breach {
+                Breach::Missing | Breach::Wrong | Breach::Phantom => continue,
+                Breach::Crash => "crashed".to_string(),
+                Breach::NotRecovered => "not_recovered".to_string(),
+                other => name_of(other),
+            };
+            let _infallible = write!(text, " {name}={}", count(breach));
         }
         text.push('\n');
-        Self { text, passed, tally: Tally::of(shared, figures), promises: promises(shared, figures) }
+        Self { text, verdict, tally }
     }
 
     /// The whole report; its last line is the verdict.
@@ -128,117 +125,27 @@ impl Report {
         &self.text
     }
 
-    /// The promises and what became of each.
-    #[must_use]
-    pub fn promises(&self) -> &[Promise] {
-        &self.promises
-    }
-
-    /// The figures.
+    /// The figures, and the result of each property.
     #[must_use]
     pub fn tally(&self) -> &Tally {
         &self.tally
     }
 
-    /// Whether every promise was kept.
+    /// The result of the run.
     #[must_use]
-    pub fn passed(&self) -> bool {
-        self.passed
+    pub fn verdict(&self) -> Verdict {
+        self.verdict
     }
 }
 
-/// Each promise with the breaches that would break it.
-fn promises(shared: &Shared, figures: &Figures) -> Vec<Promise> {
-    let compared = figures.points_audited + shared.stats.points_read.load(Relaxed);
-    let (files, disk) = (figures.faults.of_class(Class::Files), figures.faults.of_class(Class::Disk) + figures.final_power_losses);
-    let recoveries = figures.faults.recoveries_ms.len() as u64 + 1;
-    let data = [Breach::Missing, Breach::Wrong, Breach::Duplicated, Breach::Phantom];
-    let (clocks, contests) = (figures.faults.of_class(Class::Clock), shared.contests.decided());
-    let counted = figures.metered + figures.limited.samples;
-    let effects = [Fault::DiskFull, Fault::DiskFullAll, Fault::DiskNoSpace, Fault::DiskReadOnly, Fault::DiskError];
-    let effects = effects.iter().filter_map(|fault| figures.faults.completed.get(fault)).sum();
-    let rows: [(&'static str, &'static str, u64, &[Breach]); 20] = [
-        ("I1, I6, I7, I8", "what is acknowledged or was seen is in every later complete answer", compared, &[Breach::Missing]),
-        ("I2, I3, I10", "every sample, histogram and exemplar is stored once, bit for bit", compared, &[Breach::Wrong, Breach::Duplicated]),
-        ("I4", "nothing is there that nobody wrote", compared, &[Breach::Phantom]),
-        ("I5", "of two values for one place one is acknowledged, and every answer shows it", contests, &[Breach::Contested]),
-        ("I9", "the answers about a workspace are linearizable", figures.meta.known, &[Breach::Metadata]),
-        (
-            "I11",
-            "what was deleted does not come back, and a delete takes no more than it names",
-            figures.erased.deleted,
-            &[Breach::Reappeared],
-        ),
-        ("I11", "clocks of a minority that jump by up to a year let nothing expire", clocks, &[Breach::Missing]),
-        ("I12", "all replicas of a shard hold the same", figures.digests, &[Breach::Diverged]),
-        ("I13", "a group has one leader in a term", shared.watch.terms(), &[Breach::Raft]),
-        ("I14", "leaders, writes and replicas come back after a heal", recoveries, &[Breach::NotRecovered]),
-        (
-            "I15",
-            "beside a minority's fault 99 % of what the others are asked succeeds, writes not ten times slower",
-            figures.availability.judged,
-            { &[Breach::Unavailable] },
-        ),
-        ("I19", "no more than twice its rate comes into a workspace", figures.limited.samples, &[Breach::Limit]),
-        ("I20", "the samples of a workspace are counted exactly, whichever nodes die", counted, &[Breach::Metering]),
-        ("I20", "the audit log tells every change that was made, once, and no other", figures.recorded, &[Breach::Audit]),
-        ("I21", "damaged files of one node give no wrong answer", files, &data),
-        ("I22", "broken disks and lost power lose nothing", disk, &data),
-        (
-            "I22",
-            "a node without room gives leadership away, refuses with 503 and reads on; one whose disk fails ends",
-            effects,
-            &[Breach::Disk],
-        ),
-        ("I23", "nodes of two versions side by side lose nothing", figures.version_changes, &data),
-        (
-            "I24",
-            "no node ends by itself, panics or counts a broken rule; no valid write is refused",
-            compared,
-            &[Breach::Crash, Breach::Refused],
-        ),
-        (
-            "I16, I17",
-            "rule slots, silences and notifications are neither lost nor doubled",
-            figures.alerts.slots as u64,
-            &[Breach::Alerting],
-        ),
-    ];
-    let promise = |(ids, what, checks, breaches): (&'static str, &'static str, u64, &[Breach])| Promise {
-        ids,
-        what,
-        checks,
-        // What became of the data tells nothing of a fault that never happened.
-        broken: if checks == 0 && breaches.iter().all(|b| data.contains(b)) {
-            0
-        } else {
-            breaches.iter().map(|b| shared.findings.count(*b)).sum()
-        },
-        evidence: breaches.iter().flat_map(|b| shared.findings.evidence_of(*b)).take(EVIDENCE_SHOWN).collect(),
-    };
-    rows.into_iter().map(promise).collect()
-}
-
-fn summary(shared: &Shared, figures: &Figures) -> String {
-    let (s, f) = (&shared.stats, &figures.faults);
-    let n = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed);
-    let ms = |us: Option<u64>| us.map_or("unknown".to_string(), |us| (us / 1000).to_string());
-    let ready: Vec<u64> = f.recoveries_ms.iter().map(|r| r.ready_ms).collect();
-    format!(
+/// What each workload did.
+fn workloads(shared: &Shared, figures: &Figures) -> String {
+    let (s, n) = (&shared.stats, |counter: &AtomicU64| counter.load(Relaxed));
+    let Figures { erased, limited, alerts, meta, availability, .. } = figures;
+    let mut text = format!(
         "data: {} series in {} lanes, one step every {} ms\n\
          writes: {} ok, {} unknown, {} not applied, {} given up, {} sent twice on purpose\n\
-         reads during faults: {} complete, {} flagged, {} failed, {} points compared\n\
-         reads at the end: {} points compared on all nodes, {} NaNs probed by writes\n\
-         deletes: {} rounds written, {} deleted, {} of them written anew; {} samples metered\n\
-         limited workspace: {} samples let in and counted, {} at most within ten seconds, {} requests kept out\n\
-         alerting: {} slots, {} notifications, {} of them repeated, {} silences honoured\n\
-         writes p99: {} ms beside faults of a minority, {} ms without faults\n\
-         workspaces: {} objects, {} answers, {} unknown outcomes, {} objects with a stale read\n\
-         {}\
-         nodes ready after an undisturbed heal: {}; {} ends of nodes over broken disks or files\n\
-         after the last heal all ready in {:.1} s; after a kill of all in {:.1} s, after a stop of all in {:.1} s\n\
-         {} nodes did not end within 30 s of SIGTERM; {} answers after recovery had to be asked for again\n\
-         repeat: {}\n",
+         reads during faults: {} complete, {} flagged, {} failed, {} points compared\n",
         shared.workload.series_count(),
         shared.workload.lanes.len(),
         shared.workload.step_ms,
@@ -251,33 +158,41 @@ fn summary(shared: &Shared, figures: &Figures) -> String {
         n(&s.reads_flagged),
         n(&s.reads_failed),
         n(&s.points_read),
-        figures.points_audited,
-        figures.probed,
-        figures.erased.written,
-        figures.erased.deleted,
-        figures.erased.again,
-        figures.metered,
-        figures.limited.samples,
-        figures.limited.busiest,
-        figures.limited.refused,
-        figures.alerts.slots,
-        figures.alerts.notifications,
-        figures.alerts.repeats,
-        figures.alerts.silences,
-        ms(figures.availability.write_p99_us),
-        ms(figures.availability.baseline_p99_us),
-        figures.meta.objects,
-        figures.meta.known,
-        figures.meta.unknown,
-        figures.meta.stale,
-        Tally::of(shared, figures).text(),
+    );
+    let mut line = |name: &str, checks: u64, told: std::fmt::Arguments<'_>| {
+        let _infallible = writeln!(text, "{name}: {}", property::figures(checks, told));
+    };
+    line("reads at the end", figures.points_audited, format_args!("{} points compared on all nodes", figures.points_audited));
+    let EraseFigures { written, deleted, again } = erased;
+    line("deletes", *deleted, format_args!("{written} rounds written, {deleted} deleted, {again} of them written again"));
+    let LimitedFigures { samples, refused, busiest } = limited;
+    line("limited workspace", *samples, format_args!("{samples} samples counted, at most {busiest} in 10 s, {refused} requests rejected"));
+    let (slots, sent, repeats, silences) = (alerts.slots, alerts.notifications, alerts.repeats, alerts.silences);
+    line("alerting", slots as u64, format_args!("{slots} slots, {sent} notifications, {repeats} repeated, {silences} silences honoured"));
+    let [with, without] = [availability.write_p99_us, availability.baseline_p99_us].map(|us| us.unwrap_or(0) / 1000);
+    line("writes p99", availability.latency_checks(), format_args!("{with} ms beside faults of a minority, {without} ms without faults"));
+    let MetaFigures { objects, known, unknown, stale } = meta;
+    line("workspaces", *known, format_args!("{objects} objects, {known} answers, {unknown} unknown, {stale} objects with a stale read"));
+    let BackupFigures { backups, reshards, forgotten, restores, .. } = shared.source.figures();
+    line("backups", backups, format_args!("{backups} made, {reshards} during a reshard, {forgotten} forgotten, {restores} restored"));
+    text
+}
+
+/// How long the cluster took to come back, and the command that repeats the run.
+fn recoveries(shared: &Shared, figures: &Figures) -> String {
+    let ready: Vec<u64> = figures.faults.recoveries_ms.iter().map(|r| r.ready_ms).collect();
+    format!(
+        "nodes ready after an undisturbed heal: {}; {} ends of nodes over broken disks or files\n\
+         after the last heal all ready in {:.1} s; after a kill of all in {:.1} s, after a stop of all in {:.1} s\n\
+         {} nodes did not end within 30 s of SIGTERM; {} answers after recovery had to be asked for again\n\
+         repeat: {}\n",
         spread(&ready),
         figures.excused_ends,
         figures.final_recovery.as_secs_f64(),
         figures.restart_killed.as_secs_f64(),
         figures.restart_stopped.as_secs_f64(),
         figures.slow_stops,
-        n(&s.asked_again),
+        shared.stats.asked_again.load(Relaxed),
         figures.repeat,
     )
 }
@@ -287,6 +202,7 @@ mod tests {
     use super::*;
     use crate::check::workload::Workload;
     use crate::client::Client;
+    use crate::nemesis::Fault;
     use crate::util::history::History;
 
     fn shared(dir: &std::path::Path) -> Shared {
@@ -300,19 +216,31 @@ mod tests {
         let shared = shared(dir.path());
         shared.ledger.ack(0, 0..4);
         shared.ledger.ack(1, 1..2);
-        let mut figures = Figures::default();
+        let mut figures = Figures { points_audited: 260, ..Figures::default() };
         figures.faults.installed.insert(Fault::Pause, 3);
-        let report = Report::new(&shared, &figures);
-        assert_eq!(report.text().lines().last(), Some("OK seed=9 acked=260 missing=0 wrong=0 phantom=0 faults=3"));
-        assert!(report.passed());
+        let report = Report::new(&shared, &figures, Vec::new());
+        assert_eq!(report.text().lines().last(), Some("OK seed=9 acked=260 missing=0 wrong=0 phantom=0 faults=3 not_checked=29"));
+        assert_eq!(report.verdict(), Verdict::Ok);
         shared.findings.note(Breach::Missing, 1, 2, || "x".into());
         shared.findings.note(Breach::Crash, 1, 2, || "y".into());
-        let report = Report::new(&shared, &figures);
-        let last = "FAILED seed=9 acked=260 missing=1 wrong=0 phantom=0 faults=3 duplicated=0 refused=0 crashed=1 not_recovered=0 metadata=0 raft=0 \
-                    reappeared=0 unavailable=0 contested=0 diverged=0 metering=0 audit=0 disk=0 limit=0";
-        assert_eq!(report.text().lines().last(), Some(last));
-        assert!(!report.passed());
-        let broken = |ids: &str| report.promises().iter().filter(|promise| promise.ids == ids).map(|promise| promise.broken).sum::<u64>();
+        let report = Report::new(&shared, &figures, vec!["no pause".to_string()]);
+        let last =
+            "FAILED seed=9 acked=260 missing=1 wrong=0 phantom=0 faults=3 not_checked=28 duplicated=0 refused=0 crashed=1 not_recovered=0 ";
+        assert!(report.text().lines().last().unwrap().starts_with(last), "{}", report.text());
+        assert_eq!(report.verdict(), Verdict::Failed);
+        let broken = |ids: &str| report.tally().properties.iter().filter(|one| one.ids == ids).map(|one| one.broken).sum::<u64>();
         assert_eq!((broken("I24"), broken("I21")), (1, 0), "a breach shows, but not at faults that never happened");
+    }
+
+    #[tokio::test]
+    async fn a_selected_workload_that_checked_nothing_gives_no_verdict() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut shared = shared(dir.path());
+        shared.beside = "deletes".parse().unwrap();
+        let report = Report::new(&shared, &Figures { points_audited: 1, ..Figures::default() }, Vec::new());
+        assert_eq!((report.verdict(), report.tally().passed, report.tally().without_verdict), (Verdict::Undecided, 0, 1));
+        let text = report.text();
+        assert!(text.contains("too little happened: I11 was not checked: deleted samples do not reappear\nNO VERDICT seed=9 "), "{text}");
+        assert!(text.contains("deletes: not checked\n") && !text.contains("0 of 0"), "{text}");
     }
 }

@@ -6,6 +6,7 @@ pub mod soak;
 use crate::check::Breach;
 use crate::check::workload::Workload;
 use crate::client::Client;
+use crate::client::admin::NotCreated;
 use crate::cluster::disk::Disk;
 use crate::cluster::machine::Machine;
 use crate::cluster::{Cluster, ClusterError, Setup};
@@ -13,11 +14,14 @@ use crate::nemesis::{Asked, Class, Fault, Nemesis, Pace};
 use crate::report::availability;
 use crate::report::coverage;
 use crate::report::html::{self, Page};
+use crate::report::tally::Tally;
 use crate::report::{Figures, Report};
 use crate::util::history::History;
 use crate::util::tool::ToolError;
 use crate::workloads::alerts::Alerts;
 use crate::workloads::audit;
+use crate::workloads::backups::{self, Operator};
+use crate::workloads::clocks;
 use crate::workloads::digests;
 use crate::workloads::load::{self, Beside, Shared};
 use crate::workloads::meta;
@@ -30,6 +34,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 const START_MAX: Duration = Duration::from_secs(90);
@@ -45,6 +50,8 @@ const SCALE_LEAD: &str = "10s";
 const WHOLE_MAX: Duration = Duration::from_secs(60);
 /// How long a write just before a power loss may take.
 const FRESH_MAX: Duration = Duration::from_secs(10);
+/// The longest time for which all clocks are a year ahead. A short run uses half of its own length.
+const AHEAD_MAX: Duration = Duration::from_secs(45);
 
 /// What to run.
 #[derive(Debug, Clone)]
@@ -78,12 +85,14 @@ impl Options {
         let disks = has(Class::Disk) && self.machine.disks.is_ok();
         let changes = has(Class::Disk) || has(Class::Files) || has(Class::Membership);
         let flag = |on: bool, name: &str, value: &str| on.then(|| [name.to_string(), value.to_string()]);
-        let scales = has(Class::Membership);
+        let beside = self.workloads();
+        let scales = has(Class::Membership) || beside.backups;
         // An earlier version of the binary does not know the flag, and starts workspaces with three shards by itself.
         let has_three_shards = self.nodes >= 3 && self.new_binary.is_none();
         let scale = [flag(scales, "--cluster.scale-lead", SCALE_LEAD), flag(has_three_shards, "--cluster.initial-shards", "3")];
-        let deletes = self.beside.deletes.then(|| "--web.enable-admin-api=true".to_string());
-        let egress = self.has_alerts().then(|| "--egress.allow=127.0.0.0/8".to_string());
+        let deletes = (beside.deletes || beside.backups).then(|| "--web.enable-admin-api=true".to_string());
+        let egress = beside.alerts.then(|| "--egress.allow=127.0.0.0/8".to_string());
+        let store = beside.backups.then(|| format!("--backup.url=file://{}", self.store().display()));
         let flags = [flag(disks, "--storage.min-free", MIN_FREE), flag(changes, "--cluster.replace-after", REPLACE_AFTER)];
         Setup {
             nodes: self.nodes,
@@ -94,14 +103,20 @@ impl Options {
             switched: self.machine.tun.is_ok(),
             direct: false,
             disks,
-            clocks: (has(Class::Clock) || self.nemesis.kinds.contains(&Fault::DiskSlow)) && self.machine.clocks.is_ok(),
-            flags: flags.into_iter().chain(scale).flatten().flatten().chain(deletes).chain(egress).collect(),
+            clocks: (has(Class::Clock) || beside.clocks || self.nemesis.kinds.contains(&Fault::DiskSlow)) && self.machine.clocks.is_ok(),
+            flags: flags.into_iter().chain(scale).flatten().flatten().chain(deletes).chain(egress).chain(store).collect(),
         }
     }
 
-    /// Whether the alerting workload runs. An earlier version of the binary may not evaluate rules.
-    pub(crate) fn has_alerts(&self) -> bool {
-        self.beside.alerts && self.new_binary.is_none()
+    /// The workloads that run. With two binaries, those are left out that the earlier one may not support.
+    fn workloads(&self) -> Beside {
+        let common = Beside { alerts: false, backups: false, cancels: false, clocks: false, ..self.beside };
+        if self.new_binary.is_some() { common } else { self.beside }
+    }
+
+    /// The folder of the backup store.
+    fn store(&self) -> PathBuf {
+        self.out.join("backups")
     }
 
     /// The line that runs this again.
@@ -140,12 +155,12 @@ pub enum RunError {
     /// The fresh cluster did not come up.
     #[error("{0}")]
     NotStarted(String),
+    /// A workspace that the run needs was not created.
+    #[error(transparent)]
+    Workspace(#[from] NotCreated),
     /// Somebody stopped the run.
     #[error("stopped by {0}")]
     Interrupted(&'static str),
-    /// The run was too easy to mean anything.
-    #[error("{0}")]
-    NotCovered(String),
     /// The harness itself failed.
     #[error("the harness failed: {0}")]
     Harness(String),
@@ -157,9 +172,10 @@ pub enum RunError {
 /// Runs, checks, and reports. The nodes are gone when this returns.
 ///
 /// # Errors
-/// When there can be no verdict: nothing to run, a cluster that never started, or too little happened.
+/// When there can be no verdict: nothing to run, a cluster that never started, or a failure of the harness.
 pub async fn run(options: Options) -> Result<Report, RunError> {
     let cluster = Arc::new(Cluster::prepare(options.setup()).await?);
+    std::fs::create_dir_all(options.store()).map_err(|source| RunError::File { path: options.store(), source })?;
     let client = Client::new(&cluster.addresses())?;
     start_all(&cluster).await?;
     first_ready(&cluster, &client).await?;
@@ -167,34 +183,25 @@ pub async fn run(options: Options) -> Result<Report, RunError> {
     let history = History::create(&path).map_err(|source| RunError::File { path: path.clone(), source })?;
     let workload = Workload::plan(options.seed, options.rate, SystemClock::default().now_ms());
     let mut shared = Shared::new(workload, client, history);
-    shared.beside = options.beside;
+    shared.beside = options.workloads();
     let shared = Arc::new(shared);
     let mut figures = drive(&options, &cluster, &shared).await?;
     shared.history.flush();
     let judged = availability::judge(&path, options.nodes);
     figures.availability = judged.map_err(|source| RunError::File { path, source })?;
-    for (place, text) in (0..).zip(figures.availability.breaches()) {
-        shared.findings.note(Breach::Unavailable, place, 0, || text);
+    for (breach, text) in figures.availability.breaches() {
+        shared.findings.note(breach, 0, 0, || text);
     }
     if let Some(broken) = figures.faults.broken.first() {
         return Err(RunError::Harness(broken.clone()));
     }
-    for (node, line) in cluster.panics() {
-        shared.findings.note(Breach::Crash, node as u64, i64::MAX, || format!("node-{}: {line}", node + 1));
-    }
-    let report = Report::new(&shared, &figures);
-    let leaders = shared.watch.samples();
-    let page =
-        Page { text: report.text(), repeat: &figures.repeat, bands: &figures.faults.bands, promises: report.promises(), leaders: &leaders };
+    cluster.note_panics(&shared.findings);
+    let report = Report::new(&shared, &figures, coverage::lacks(&options, &shared, &figures, &Tally::of(&shared, &figures)));
+    let (leaders, properties) = (shared.watch.samples(), &report.tally().properties);
+    let page = Page { text: report.text(), repeat: &figures.repeat, bands: &figures.faults.bands, properties, leaders: &leaders };
     let path = options.out.join("report.html");
     let written = html::page(&options.out.join("history.jsonl"), &page).and_then(|html| std::fs::write(&path, html));
     written.map_err(|source| RunError::File { path, source })?;
-    if report.passed() {
-        let lacks = coverage::lacks(&options, &shared, &figures, report.tally());
-        if !lacks.is_empty() {
-            return Err(RunError::NotCovered(lacks.join("; ")));
-        }
-    }
     Ok(report)
 }
 
@@ -212,7 +219,12 @@ pub async fn local(setup: Setup) -> Result<Cluster, RunError> {
 
 async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Result<Figures, RunError> {
     let (stop, stopped) = watch::channel(false);
-    let alerts = if options.has_alerts() { Some(Alerts::start(cluster, shared, &stopped).await?) } else { None };
+    let alerts = if shared.beside.alerts { Some(Alerts::start(cluster, shared, &stopped).await?) } else { None };
+    let mut operator = JoinSet::new();
+    if shared.beside.backups {
+        let id = shared.client.create_workspace(0, &format!("jepsen-backups-{}", shared.workload.run())).await?;
+        operator.spawn(backups::prepare(shared, id, options.store(), stopped.clone()).await);
+    }
     let load = load::start(shared, &stopped);
     let nemesis = Nemesis::new(Arc::clone(shared), Arc::clone(cluster), &options.nemesis);
     let end = Instant::now() + options.time;
@@ -227,6 +239,7 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     let ready = all_ready(cluster, shared, "after the last heal").await;
     figures.final_recovery = healed.elapsed();
     load.join_all().await;
+    let operator = operator.join_all().await.pop();
     figures.meta = meta::examine(shared);
     figures.erased = shared.erasures.figures();
     figures.final_whole = if ready { whole(shared, healed).await } else { None };
@@ -236,15 +249,31 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     if ready && examine(cluster, shared, &mut figures).await? {
         figures.limited = quotas::check(shared).await;
         figures.metered = metering::check(shared).await;
-        figures.recorded = records::check(shared).await;
-        figures.probed = audit::probe_nans(shared).await;
         check_invariants(shared).await;
+        if shared.beside.clocks && cluster.setup().clocks {
+            figures.points_after_jump = clocks::jump(cluster, shared, AHEAD_MAX.min(options.time / 2)).await?;
+        }
+        // A cluster that is stuck at the wrong time would only run into more timeouts.
+        if shared.findings.count(Breach::Clock) == 0 {
+            last_checks(shared, operator, &mut figures).await?;
+        }
     }
     cluster.reap(&shared.findings).await;
     cluster.stop_all().await;
     figures.version_changes = cluster.version_changes();
     figures.excused_ends = (0..options.nodes).map(|node| cluster.excused_ends(node)).sum();
     Ok(figures)
+}
+
+/// Runs the checks that also show that backups, the audit log and the samples have survived a jump of all clocks.
+async fn last_checks(shared: &Shared, operator: Option<Operator>, figures: &mut Figures) -> Result<(), RunError> {
+    if let Some(operator) = operator {
+        operator.finish().await.map_err(|error| RunError::Harness(format!("backup store: {error}")))?;
+    }
+    figures.recorded = records::check(shared).await;
+    figures.probed = audit::probe_nans(shared).await;
+    check_invariants(shared).await;
+    Ok(())
 }
 
 /// Waits until every group has all of its replicas on stores that answer; how long after the heal that was.

@@ -2,6 +2,8 @@
 
 pub mod alerts;
 pub mod audit;
+pub mod backups;
+pub mod clocks;
 pub mod digests;
 pub mod erase;
 pub mod histograms;

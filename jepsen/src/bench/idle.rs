@@ -4,14 +4,10 @@ use crate::client::Client;
 use crate::cluster::{Cluster, Setup};
 use crate::run::{self, RunError};
 use crate::util::procfs::{Usage, usage};
-use reqwest::Method;
-use serde_json::json;
 use std::fmt::Write;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const CREATE_MAX: Duration = Duration::from_secs(30);
-const RETRY: Duration = Duration::from_millis(200);
 const WHOLE_MAX: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_secs(1);
 /// From the moment that every group is led until the measurement: what the making of workspaces left to do is done by then.
@@ -42,7 +38,7 @@ pub async fn idle(plan: &Plan) -> Result<(String, bool), RunError> {
     let without = measured(&cluster).await?;
     let began = Instant::now();
     for number in 0..plan.workspaces {
-        create(&client, number as usize, &format!("jepsen-idle-{number}")).await?;
+        client.create_workspace(number as usize, &format!("jepsen-idle-{number}")).await?;
     }
     let made = began.elapsed();
     let groups = until_led(&client).await?;
@@ -101,25 +97,6 @@ pub async fn measured(cluster: &Cluster) -> Result<Vec<Usage>, RunError> {
         all.push(usage(pid).map_err(|_| gone())?);
     }
     Ok(all)
-}
-
-/// Makes a workspace, at `node` first; its id.
-///
-/// # Errors
-/// If it is refused, or no node answers in time.
-pub async fn create(client: &Client, mut node: usize, alias: &str) -> Result<String, RunError> {
-    let body = json!({"alias": alias, "clientToken": alias});
-    let deadline = Instant::now() + CREATE_MAX;
-    loop {
-        let answer = client.call(node % client.nodes(), Method::POST, "/workspaces", Some(&body)).await;
-        match answer {
-            Ok((200..=299, answer)) => return Ok(answer["workspaceId"].as_str().unwrap_or_default().to_string()),
-            Ok((code @ 400..=499, answer)) => return Err(RunError::NotStarted(format!("workspace {alias}: {code} {answer}"))),
-            other if Instant::now() >= deadline => return Err(RunError::NotStarted(format!("workspace {alias}: {other:?}"))),
-            _ => tokio::time::sleep(RETRY).await,
-        }
-        node += 1;
-    }
 }
 
 /// Waits until every node knows a leader of each of its groups and all have their replicas; how many groups there are.

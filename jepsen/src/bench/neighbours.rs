@@ -4,7 +4,6 @@
 //! samples and in queries. The two take turns, so that a machine that is slower for a while is so for both. Requests of the quiet one are due
 //! at times that are drawn before, and how long one took counts from then: what had to wait behind a slow one was slow too.
 
-use crate::bench::idle::create;
 use crate::check::Findings;
 use crate::check::workload::Workload;
 use crate::client::{Client, QueryAnswer};
@@ -114,7 +113,7 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
     let cluster = run::local(plan.setup.clone()).await?;
     let addresses = cluster.addresses();
     let client = Client::new(&addresses)?;
-    let (quiet, loud) = (create(&client, 0, "quiet").await?, create(&client, 0, "loud").await?);
+    let (quiet, loud) = (client.create_workspace(0, "quiet").await?, client.create_workspace(0, "loud").await?);
     let limits = json!({"ingestion_rate": plan.limit, "ingestion_burst_size": plan.limit, "max_query_concurrency": LOUD_QUERIES});
     limit(&client, &loud, &limits).await?;
     let of = |id: &str| addresses.iter().map(|address| format!("{address}/workspaces/{id}")).collect::<Vec<_>>();

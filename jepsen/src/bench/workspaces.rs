@@ -1,6 +1,6 @@
 //! Many small workspaces: their creation, their cost while idle and under load, the death of a node, and a rolling restart.
 
-use super::idle::{Plan, create, measured, mib, percent, until_led};
+use super::idle::{Plan, measured, mib, percent, until_led};
 use crate::check::workload::write_request;
 use crate::client::sender::Senders;
 use crate::client::{Client, QueryAnswer};
@@ -97,7 +97,7 @@ async fn create_all(client: &Client, count: usize) -> Result<(Vec<Client>, Vec<D
         async move {
             let mut created = Vec::new();
             for number in (first..count).step_by(CREATORS) {
-                let own = client.of_workspace(&create(&client, number, &format!("jepsen-{number}")).await?);
+                let own = client.of_workspace(&client.create_workspace(number, &format!("jepsen-{number}")).await?);
                 let took = write(&Senders::new(own.clone())).await?;
                 check(&own, number % own.nodes(), 1).await?;
                 created.push((own, took));

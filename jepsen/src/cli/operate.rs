@@ -7,6 +7,8 @@ use crate::bench::neighbours;
 use crate::bench::overload;
 use crate::bench::workspaces;
 use crate::cluster::Setup;
+use crate::cluster::process::panics;
+use crate::report::property::Verdict;
 use crate::run::RunError;
 use crate::run::roll::{self, scratch};
 use clap::Args;
@@ -157,18 +159,27 @@ async fn setup(args: ClusterArgs, name: &str, is_inside: bool) -> Result<(Setup,
     Ok((Setup { nodes: usize::from(args.nodes), binary, out, seed: args.seed, flags: args.flag, ..Setup::default() }, is_scratch))
 }
 
-/// Prints the report; the last line is the verdict. What is left of a success that nobody asked to keep is removed.
-async fn conclude(work: impl Future<Output = Result<(String, bool), RunError>>, setup: &Setup, is_scratch: bool) -> Result<u8, RunError> {
+/// Prints the report; the last line is the verdict, which a panic of any node overrides. What is left of a success that nobody asked to keep is removed.
+async fn conclude<V: Into<Verdict>>(
+    work: impl Future<Output = Result<(String, V), RunError>>,
+    setup: &Setup,
+    is_scratch: bool,
+) -> Result<u8, RunError> {
     let done = tokio::select! {
         done = work => done,
         signal = interrupted() => Err(signal),
     };
-    let (text, passed) = done.inspect_err(|_| say(&format!("logs are in {}", setup.out.display())))?;
-    if passed && is_scratch {
+    let (mut text, verdict) = done.inspect_err(|_| say(&format!("logs are in {}", setup.out.display())))?;
+    let (mut verdict, panics) = (verdict.into(), panics(&setup.out));
+    if verdict != Verdict::Failed && !panics.is_empty() {
+        verdict = Verdict::Failed;
+        text = format!("{}\n{}\n{verdict} panics={}", text.trim_end(), panics.join("\n"), panics.len());
+    }
+    if verdict == Verdict::Ok && is_scratch {
         let _left = std::fs::remove_dir_all(&setup.out);
     } else {
         say(&format!("logs and data are in {}", setup.out.display()));
     }
     say(text.trim_end());
-    Ok(u8::from(!passed))
+    Ok(verdict as u8)
 }

@@ -1,8 +1,21 @@
 //! What the cluster says about itself and what it is asked to do, through `/cluster` of any node that answers.
 
 use crate::client::Client;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const CREATE_MAX: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_millis(200);
+
+/// A workspace was refused, or no node answered in time.
+#[derive(Debug, thiserror::Error)]
+#[error("workspace {alias}: {answer}")]
+pub struct NotCreated {
+    alias: String,
+    answer: String,
+}
 
 /// One store that the cluster knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +35,12 @@ pub struct Store {
 pub struct Shard {
     /// Its id; 0 is the meta group.
     pub id: u64,
+    /// Counts the changes of its replicas.
+    pub version: u64,
+    /// Whether such a change is under way.
+    pub is_changing: bool,
+    /// Stores with a replica of any role.
+    pub stores: Vec<u64>,
     /// Stores with a voting replica.
     pub voters: Vec<u64>,
     /// The leader's store, as far as the node that answered knows.
@@ -52,6 +71,10 @@ pub struct Status {
     pub leaderless: Vec<u64>,
     /// Stores that do not answer.
     pub silent: Vec<u64>,
+    /// The number of replicas that a group should have, if the node reports it.
+    pub target: Option<u64>,
+    /// Whether the node reports anything that needs attention.
+    pub has_warnings: bool,
 }
 
 impl Status {
@@ -59,6 +82,12 @@ impl Status {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.groups_at_target == self.groups && self.changes == 0
+    }
+
+    /// Whether groups get fewer than three replicas, and nothing in the status calls attention to it.
+    #[must_use]
+    pub fn hides_reduced_redundancy(&self) -> bool {
+        self.target.is_some_and(|replicas| replicas < 3) && self.is_settled() && !self.has_warnings
     }
 
     /// Whether every group has all of its replicas, and none of them on a silent store, which nodes up to feature level 7 count
@@ -85,6 +114,8 @@ impl Client {
             changes: number("changes")?,
             leaderless: ids("groupsWithoutLeaderHere"),
             silent: ids("silentNodes"),
+            target: data["replicationTarget"].as_u64(),
+            has_warnings: data["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty()),
         })
     }
 
@@ -106,7 +137,14 @@ impl Client {
             for v in data.as_array()? {
                 let voters = v["replicas"].as_array()?.iter().filter(|r| r["role"] == "voter" && r["is_lost"] != true);
                 let id = v["id"].as_u64()?;
-                let shard = Shard { id, voters: voters.filter_map(|r| r["store"].as_u64()).collect(), leader: v["leader"].as_u64() };
+                let shard = Shard {
+                    id,
+                    version: v["version"].as_u64().unwrap_or(0),
+                    is_changing: !v["change"].is_null(),
+                    stores: v["replicas"].as_array()?.iter().filter_map(|r| r["store"].as_u64()).collect(),
+                    voters: voters.filter_map(|r| r["store"].as_u64()).collect(),
+                    leader: v["leader"].as_u64(),
+                };
                 let known = shards.entry(id).or_insert(shard);
                 known.leader = known.leader.or(v["leader"].as_u64());
             }
@@ -129,6 +167,25 @@ impl Client {
         Asked::Unanswered
     }
 
+    /// Creates a workspace, at `node` first, and returns its ID.
+    ///
+    /// # Errors
+    /// It is refused, or no node answers in time.
+    pub async fn create_workspace(&self, mut node: usize, alias: &str) -> Result<String, NotCreated> {
+        let body = json!({"alias": alias, "clientToken": alias});
+        let deadline = Instant::now() + CREATE_MAX;
+        let failed = |answer| Err(NotCreated { alias: alias.to_string(), answer });
+        loop {
+            match self.call(node % self.nodes(), reqwest::Method::POST, "/workspaces", Some(&body)).await {
+                Ok((200..=299, answer)) => return Ok(answer["workspaceId"].as_str().unwrap_or_default().to_string()),
+                Ok((code @ 400..=499, answer)) => return failed(format!("{code} {answer}")),
+                other if Instant::now() >= deadline => return failed(format!("{other:?}")),
+                _ => tokio::time::sleep(RETRY).await,
+            }
+            node += 1;
+        }
+    }
+
     async fn first(&self, path: &str) -> Option<Value> {
         for node in 0..self.nodes() {
             if let Ok(data) = self.data(node, path).await {
@@ -138,7 +195,7 @@ impl Client {
         None
     }
 
-    async fn data(&self, node: usize, path: &str) -> Result<Value, String> {
+    pub(super) async fn data(&self, node: usize, path: &str) -> Result<Value, String> {
         match self.call(node, reqwest::Method::GET, path, None).await? {
             (200, mut answer) => Ok(answer["data"].take()),
             (code, answer) => Err(format!("{code} {answer}")),
@@ -189,8 +246,26 @@ mod tests {
     }
 
     #[test]
+    fn i29_a_lowered_target_without_a_warning_is_found() {
+        let (leaderless, silent) = (Vec::new(), Vec::new());
+        let lowered = Status { groups: 4, groups_at_target: 4, changes: 0, leaderless, silent, target: Some(2), has_warnings: false };
+        assert!(lowered.hides_reduced_redundancy());
+        assert!(!Status { has_warnings: true, ..lowered.clone() }.hides_reduced_redundancy());
+        assert!(!Status { groups_at_target: 0, ..lowered.clone() }.hides_reduced_redundancy());
+        assert!(!Status { target: Some(3), ..lowered }.hides_reduced_redundancy());
+    }
+
+    #[test]
     fn a_cluster_is_not_whole_while_a_silent_store_holds_replicas() {
-        let status = Status { groups: 4, groups_at_target: 4, changes: 0, leaderless: Vec::new(), silent: vec![3] };
+        let status = Status {
+            groups: 4,
+            groups_at_target: 4,
+            changes: 0,
+            leaderless: Vec::new(),
+            silent: vec![3],
+            target: None,
+            has_warnings: false,
+        };
         let wiped = |replicas| [Store { id: 3, name: "node-3".to_string(), state: "silent".to_string(), replicas }];
         assert!(!status.is_whole(&wiped(1)));
         assert!(!status.is_whole(&[]), "nobody told what it holds");

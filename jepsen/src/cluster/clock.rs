@@ -10,6 +10,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+/// Milliseconds of a year.
+pub const YEAR_MS: i64 = 365 * 24 * 3600 * 1000;
+
 const SOURCE: &str = include_str!("clock/shift.c");
 
 /// Compiles the library into `directory`.

@@ -1,9 +1,11 @@
 //! The nodes' processes: start, kill, pause, stop, and what they leave behind.
 
-use super::{Cluster, ClusterError, NodeSpec, Wires};
+use super::{Cluster, ClusterError, Wires};
 use crate::check::{Breach, Findings};
 use crate::cluster::clock;
+use crate::util::tool::children;
 use rustix::process::{Pid, Signal, kill_process};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -232,20 +234,30 @@ impl Cluster {
         String::from_utf8_lossy(&text[text.len().saturating_sub(LOG_TAIL_BYTES)..]).trim().to_string()
     }
 
-    /// Lines of the nodes' logs that tell of a panic, `(node, line)`.
-    #[must_use]
-    pub fn panics(&self) -> Vec<(usize, String)> {
-        let lines = |(node, spec): (usize, &NodeSpec)| {
-            let text = std::fs::read(&spec.log).unwrap_or_default();
-            let text = String::from_utf8_lossy(&text).into_owned();
-            text.lines().filter(|l| l.contains("panicked")).map(|l| (node, l.to_string())).collect::<Vec<_>>()
-        };
-        self.specs.iter().enumerate().flat_map(lines).collect()
+    /// Notes each node whose log reports a panic.
+    pub fn note_panics(&self, findings: &Findings) {
+        for (place, line) in (0..).zip(panics(&self.setup.out)) {
+            findings.note(Breach::Crash, place, i64::MAX, || line);
+        }
     }
 
     async fn signal(&self, node: usize, signal: Signal) {
         send(&*self.processes[node].lock().await, signal);
     }
+}
+
+/// The first panic in the log of each node in `out`, or in a folder directly below it, with the log's name.
+#[must_use]
+pub fn panics(out: &Path) -> Vec<String> {
+    let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
+    // Data directories, which have logs of RocksDB, lie one level deeper.
+    let logs = children(out).flat_map(|child| children(&child).chain([child])).filter(is_log);
+    let first = |log: PathBuf| {
+        let text = std::fs::read(&log).ok()?;
+        let line = String::from_utf8_lossy(&text).lines().find(|line| line.contains("panicked"))?.to_string();
+        Some(format!("{}: {line}", log.strip_prefix(out).unwrap_or(&log).display()))
+    };
+    logs.filter_map(first).collect()
 }
 
 fn send(process: &Process, signal: Signal) -> bool {
@@ -257,7 +269,6 @@ fn send(process: &Process, signal: Signal) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::Setup;
-    use std::path::Path;
 
     /// A node that refuses to start as long as there is what it stored, unless that holds `wait`.
     const REFUSES: &str = "[ -e \"$3\" ] || exec sleep 60\n[ -e \"$3/wait\" ] && exec sleep 60\necho Corruption; exit 1";
@@ -317,6 +328,16 @@ mod tests {
         assert_eq!(cluster.replace_refused().await, Ok(vec![0]));
         assert!(!data.exists() && cluster.damaged().is_none() && findings.is_clean());
         assert!(cluster.is_running(0).await && cluster.pid(0).await != early);
+    }
+
+    #[test]
+    fn i24_a_panic_is_found_in_the_log_of_any_cluster_of_a_run() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("open")).unwrap();
+        std::fs::write(dir.path().join("node-1.log"), "started\n").unwrap();
+        assert!(panics(dir.path()).is_empty());
+        std::fs::write(dir.path().join("open/node-2.log"), "started\nthread 'main' panicked at a.rs:1\n").unwrap();
+        assert_eq!(panics(dir.path()), ["open/node-2.log: thread 'main' panicked at a.rs:1"]);
     }
 
     #[tokio::test]

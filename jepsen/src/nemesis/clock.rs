@@ -1,13 +1,12 @@
 //! Faults of wall clocks: a file per node says by how much its clock is off.
 
 use super::{Attempt, Fault, Heal, Injected, Lasts, Nemesis, NotInjected, Target};
-use crate::cluster::clock;
+use crate::cluster::clock::{self, YEAR_MS};
 use crate::util::dice::Dice;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-const YEAR_MS: u64 = 365 * 24 * 3600 * 1000;
 const STROBE: Duration = Duration::from_millis(300);
 const STROBES: u32 = 12;
 
@@ -48,7 +47,7 @@ impl Nemesis {
 /// From four milliseconds to a year, every magnitude equally often, to either side.
 fn shift_ms(dice: &mut Dice) -> i64 {
     let magnitude = 4u64 << dice.below(33);
-    let ms = (magnitude + dice.below(magnitude)).min(YEAR_MS) as i64;
+    let ms = ((magnitude + dice.below(magnitude)) as i64).min(YEAR_MS);
     if dice.percent(50) { -ms } else { ms }
 }
 
@@ -60,7 +59,7 @@ mod tests {
     fn shifts_reach_from_milliseconds_to_a_year_both_ways() {
         let mut dice = Dice::new(4, 4);
         let shifts: Vec<i64> = (0..1000).map(|_| shift_ms(&mut dice)).collect();
-        assert!(shifts.iter().all(|s| (4..=YEAR_MS as i64).contains(&s.abs())));
-        assert!(shifts.iter().any(|s| s.abs() < 100) && shifts.contains(&(YEAR_MS as i64)) && shifts.contains(&-(YEAR_MS as i64)));
+        assert!(shifts.iter().all(|s| (4..=YEAR_MS).contains(&s.abs())));
+        assert!(shifts.iter().any(|s| s.abs() < 100) && shifts.contains(&YEAR_MS) && shifts.contains(&-YEAR_MS));
     }
 }

@@ -101,11 +101,17 @@ pub enum Fault {
     Replace,
     /// A workspace gets more or fewer shards.
     Scale,
+    /// One node is drained, and the drain is cancelled.
+    DrainCancel,
+    /// One node is killed and drained. It starts again, and the drain is cancelled.
+    DrainDead,
+    /// A replica begins to move, and the move is cancelled.
+    CancelMove,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 42] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -145,6 +151,9 @@ impl Fault {
         Self::MoveLeader,
         Self::Replace,
         Self::Scale,
+        Self::DrainCancel,
+        Self::DrainDead,
+        Self::CancelMove,
     ];
 
     /// What it is done to.
@@ -157,6 +166,7 @@ impl Fault {
             Self::ClockJump | Self::ClockStrobe => Class::Clock,
             Self::BitFlip | Self::Truncate | Self::ChunkCopy | Self::LiveBitFlip => Class::Files,
             Self::DrainRejoin | Self::MoveReplica | Self::MoveLeader | Self::Replace | Self::Scale => Class::Membership,
+            Self::DrainCancel | Self::DrainDead | Self::CancelMove => Class::Membership,
             _ => Class::Network,
         }
     }
@@ -167,8 +177,8 @@ impl Fault {
         match self {
             Self::Halves | Self::Ring | Self::Bridge | Self::LeaderMinority => 3,
             Self::DiskOld | Self::DiskWiped | Self::BitFlip | Self::Truncate | Self::ChunkCopy | Self::LiveBitFlip => 3,
-            Self::ClockJump | Self::ClockStrobe | Self::MoveLeader => 3,
-            Self::DrainRejoin | Self::MoveReplica | Self::Replace => 4,
+            Self::ClockJump | Self::ClockStrobe | Self::MoveLeader | Self::DrainCancel | Self::DrainDead => 3,
+            Self::DrainRejoin | Self::MoveReplica | Self::Replace | Self::CancelMove => 4,
             Self::KillMajority | Self::KillAll | Self::Isolate | Self::OneWay | Self::PowerAll | Self::RollingRestart => 2,
             _ => 1,
         }
@@ -184,8 +194,8 @@ impl Fault {
     /// Whether it hits the leader when it is aimed at it.
     #[must_use]
     pub fn is_aimed(self) -> bool {
-        use Fault::{Bridge, Halves, MoveLeader, MoveReplica, Scale};
-        self.class() != Class::Files && !matches!(self, Halves | Bridge | MoveReplica | MoveLeader | Scale)
+        use Fault::{Bridge, CancelMove, Halves, MoveLeader, MoveReplica, Scale};
+        self.class() != Class::Files && !matches!(self, Halves | Bridge | MoveReplica | CancelMove | MoveLeader | Scale)
     }
 
     /// Whether it begins only when no other goes on, and none begins until it is healed: what it must show is waited for.
@@ -203,8 +213,8 @@ impl Fault {
     /// Whether what a node stored may be lost: it must be the only one, until the cluster has replaced it.
     #[must_use]
     pub fn is_destructive(self) -> bool {
-        use Fault::{DiskOld, DiskWiped, DrainRejoin, Replace};
-        self.class() == Class::Files || matches!(self, DiskOld | DiskWiped | DrainRejoin | Replace)
+        use Fault::{DiskOld, DiskWiped, DrainCancel, DrainDead, DrainRejoin, Replace};
+        self.class() == Class::Files || matches!(self, DiskOld | DiskWiped | DrainRejoin | DrainCancel | DrainDead | Replace)
     }
 }
 

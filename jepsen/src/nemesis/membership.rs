@@ -10,22 +10,32 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-const POLL: Duration = Duration::from_millis(300);
+pub(super) const POLL: Duration = Duration::from_millis(300);
 const DRAIN_MAX: Duration = Duration::from_secs(60);
 /// How long a store is asked to go, or to stay, until its cluster shows which.
-const DECIDED_MAX: Duration = Duration::from_secs(20);
+pub(super) const DECIDED_MAX: Duration = Duration::from_secs(20);
 /// How long a removal may take to show before it is asked for again.
 const REMOVED_MAX: Duration = Duration::from_secs(2);
-const MOVE_MAX: Duration = Duration::from_secs(30);
+pub(super) const MOVE_MAX: Duration = Duration::from_secs(30);
 const LEAD_MAX: Duration = Duration::from_secs(15);
 const REPLACE_MAX: Duration = Duration::from_secs(60);
 const WHOLE_MAX: Duration = Duration::from_secs(90);
 const SHARDS_MAX: u64 = 8;
 
+/// A move that the cluster has accepted.
+pub(super) struct Move {
+    /// The shard before the move.
+    pub(super) shard: Shard,
+    pub(super) from: u64,
+    pub(super) to: u64,
+}
+
 impl Nemesis {
     pub(super) async fn inject_membership(self: &Arc<Self>, fault: Fault, dice: &mut Dice, target: &Target) -> Attempt {
         match fault {
             Fault::DrainRejoin | Fault::Replace => self.exchange(fault, self.whose_data(target.node)).await,
+            Fault::DrainCancel | Fault::DrainDead => self.drain_and_cancel(fault, self.whose_data(target.node)).await,
+            Fault::CancelMove => self.move_and_cancel(dice).await,
             Fault::MoveReplica => self.move_replica(dice).await,
             Fault::MoveLeader => self.move_leader(dice).await,
             _ => self.scale(dice).await,
@@ -81,15 +91,8 @@ impl Nemesis {
     }
 
     /// Lets a store stay that was to go; false if it has gone after all.
-    async fn stays(&self, store: u64) -> bool {
-        let deadline = Instant::now() + DECIDED_MAX;
-        while Instant::now() < deadline {
-            match self.shared.client.ask(Method::POST, &format!("{}?cancel=true", drain(store)), None).await {
-                Asked::Unanswered => tokio::time::sleep(POLL).await,
-                answer => return !matches!(answer, Asked::Refused(404, _)),
-            }
-        }
-        true
+    pub(super) async fn stays(&self, store: u64) -> bool {
+        !matches!(self.insist(&format!("{}?cancel=true", drain(store))).await, Asked::Refused(404, _))
     }
 
     /// Waits until a store holds as many replicas as `wanted`; none if the cluster no longer knows it.
@@ -108,7 +111,7 @@ impl Nemesis {
     }
 
     /// Waits until some shard is as it should be after a fault, which completes that.
-    async fn see_shard(&self, fault: Fault, patience: Duration, is_wanted: impl Fn(Shard) -> bool) {
+    pub(super) async fn see_shard(&self, fault: Fault, patience: Duration, is_wanted: impl Fn(Shard) -> bool) {
         let deadline = Instant::now() + patience;
         while Instant::now() < deadline {
             if self.shared.client.shards().await.unwrap_or_default().into_iter().any(&is_wanted) {
@@ -153,11 +156,12 @@ impl Nemesis {
         gone && joined && status.is_settled()
     }
 
-    async fn move_replica(self: &Arc<Self>, dice: &mut Dice) -> Attempt {
+    /// Begins to move a replica of one of the shards that are `is_wanted`.
+    pub(super) async fn begin_move(&self, dice: &mut Dice, is_wanted: impl Fn(&Shard) -> bool) -> Result<Move, NotInjected> {
         let (Some(shards), Some(stores)) = (self.shared.client.shards().await, self.shared.client.stores().await) else {
             return Err(NotInjected::NotNow);
         };
-        let movable: Vec<_> = shards.iter().filter(|s| s.voters.len() < stores.len()).collect();
+        let movable: Vec<_> = shards.iter().filter(|s| is_wanted(s) && s.voters.len() < stores.len()).collect();
         if movable.is_empty() {
             return Err(NotInjected::NotNow);
         }
@@ -169,6 +173,11 @@ impl Nemesis {
         if self.shared.client.ask(Method::POST, &path, None).await != Asked::Done {
             return Err(NotInjected::NotNow);
         }
+        Ok(Move { shard: shard.clone(), from, to })
+    }
+
+    async fn move_replica(self: &Arc<Self>, dice: &mut Dice) -> Attempt {
+        let Move { shard, from, to } = self.begin_move(dice, |_| true).await?;
         let (nemesis, id) = (Arc::clone(self), shard.id);
         let heal: Heal = Box::pin(async move {
             let is_moved = |shard: Shard| shard.id == id && shard.voters.contains(&to) && !shard.voters.contains(&from);
@@ -218,6 +227,6 @@ impl Nemesis {
     }
 }
 
-fn drain(store: u64) -> String {
+pub(super) fn drain(store: u64) -> String {
     format!("/cluster/nodes/{store}/drain")
 }

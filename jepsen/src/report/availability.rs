@@ -4,6 +4,7 @@
 //! the cluster for two election timeouts before it or while it went on. At least 99 of 100 such operations must succeed, and where a fault
 //! only takes nodes away, which others then stand in for, the 99th percentile of writes must be at most ten times what it is without faults.
 
+use crate::check::Breach;
 use crate::nemesis::LEFT_ALONE;
 use crate::util::history::{NO_LEADER, NOT_READY, RECOVERED};
 use serde::Deserialize;
@@ -26,7 +27,7 @@ const SLOWER_MAX: u64 = 10;
 const LIMIT_MIN_US: u64 = 500_000;
 /// Faults beside which no write is timed. Slow links and disks take no node away: nobody stands in for a leader that answers late. Where a store goes replicas
 /// are built anew, with processors and disks that all nodes of a run share.
-const UNTIMED: [&str; 15] = [
+const UNTIMED: [&str; 17] = [
     "Delay",
     "Loss",
     "Duplicate",
@@ -41,6 +42,8 @@ const UNTIMED: [&str; 15] = [
     "ChunkCopy",
     "LiveBitFlip",
     "DrainRejoin",
+    "DrainCancel",
+    "DrainDead",
     "Replace",
 ];
 /// What is recorded and changes nothing.
@@ -63,26 +66,32 @@ pub struct Availability {
 }
 
 impl Availability {
+    /// The operations by which the success rate was checked; 0 if there were too few.
+    #[must_use]
+    pub fn success_checks(&self) -> u64 {
+        if self.judged >= OPS_MIN { self.judged } else { 0 }
+    }
+
+    /// 1 if there were enough writes, with and without faults, to compare their latencies.
+    #[must_use]
+    pub fn latency_checks(&self) -> u64 {
+        u64::from(self.write_p99_us.is_some() && self.baseline_p99_us.is_some())
+    }
+
     /// What breaks the promise, in words.
     #[must_use]
-    pub fn breaches(&self) -> Vec<String> {
+    pub fn breaches(&self) -> Vec<(Breach, String)> {
         let mut all = Vec::new();
-        if self.judged >= OPS_MIN && self.succeeded * 100 < self.judged * OK_PERCENT {
-            all.push(format!(
-                "{} of {} operations beside a minority's fault succeeded: {}",
-                self.succeeded,
-                self.judged,
-                self.failed.join("; ")
-            ));
+        if self.success_checks() > 0 && self.succeeded * 100 < self.judged * OK_PERCENT {
+            let (succeeded, judged, failed) = (self.succeeded, self.judged, self.failed.join("; "));
+            all.push((Breach::Unavailable, format!("{succeeded} of {judged} operations beside a minority's fault succeeded: {failed}")));
         }
         if let (Some(with), Some(without)) = (self.write_p99_us, self.baseline_p99_us)
             && with > (without * SLOWER_MAX).max(LIMIT_MIN_US)
         {
-            all.push(format!(
-                "beside a minority's fault the 99th percentile of writes is {} ms, without one {} ms",
-                with / 1000,
-                without / 1000
-            ));
+            let (with, without) = (with / 1000, without / 1000);
+            let text = format!("beside a minority's fault the 99th percentile of writes is {with} ms, without one {without} ms");
+            all.push((Breach::Slow, text));
         }
         all
     }
@@ -280,7 +289,7 @@ mod tests {
         assert_eq!((sum.judged, sum.succeeded), (320, 310));
         let found = sum.breaches();
         assert!(
-            found.len() == 1 && found[0].starts_with("310 of 320") && found[0].contains("write through node-2 at 30.0 s: 503"),
+            found.len() == 1 && found[0].1.starts_with("310 of 320") && found[0].1.contains("write through node-2 at 30.0 s: 503"),
             "{found:?}"
         );
         all.iter_mut().filter(|op| op.t[0] > 300 * SECOND / 10).for_each(|op| op.outcome = "ok".to_string());
@@ -291,7 +300,7 @@ mod tests {
     fn i15_writes_that_stay_slow_beside_a_minoritys_fault_are_found() {
         let slow = writes(2, |_| false, |second| if (20..40).contains(&second) { 501 } else { 10 });
         let found = judged(&cut_off(), &slow).breaches();
-        assert!(found.len() == 1 && found[0].contains("is 501 ms, without one 10 ms"), "{found:?}");
+        assert!(found.len() == 1 && found[0].1.contains("is 501 ms, without one 10 ms"), "{found:?}");
         let mut delay = cut_off();
         delay[0].f = "Delay".to_string();
         delay[1].f = "HealDelay".to_string();

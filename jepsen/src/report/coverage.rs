@@ -67,17 +67,8 @@ pub fn lacks(options: &Options, shared: &Shared, figures: &Figures, tally: &Tall
     if acked < least {
         lacks.push(format!("{acked} samples acknowledged, at least {least} needed"));
     }
-    let beside = &options.beside;
     let is_empty = [
         (shared.stats.reads_ok.load(Relaxed) == 0, "no complete read while faults went on"),
-        (beside.meta && figures.meta.known == 0, "no answer about a workspace"),
-        (beside.deletes && figures.erased.deleted == 0, "no delete was acknowledged"),
-        (beside.histograms && shared.histograms.acked() == 0, "no native histogram was acknowledged"),
-        (beside.rivals && shared.contests.decided() == 0, "of no two values for one place it is known which one is there"),
-        // Earlier versions have no limits, or do not tell what a workspace took.
-        (beside.quotas && options.new_binary.is_none() && figures.limited.samples == 0, "no sample of a limited workspace was counted"),
-        (beside.quotas && options.new_binary.is_none() && figures.limited.refused == 0, "nobody met the limit of a workspace"),
-        (options.has_alerts() && figures.alerts.notifications == 0, "no notification was received"),
         (options.new_binary.is_some() && figures.version_changes == 0, "no node was given the other binary"),
         (faults.total() == 0, "no fault happened"),
     ];
@@ -145,7 +136,7 @@ mod tests {
         let minutes = |n: u64| Duration::from_secs(60 * n);
         let all = Fault::ALL;
         assert_eq!((least(Fault::Pause, &all, minutes(1)), least(Fault::Pause, &all, minutes(5))), (0, 1));
-        assert_eq!((least(Fault::DiskWiped, &all, minutes(5)), least(Fault::DiskWiped, &all, minutes(90))), (0, 5));
+        assert_eq!((least(Fault::DiskWiped, &all, minutes(5)), least(Fault::DiskWiped, &all, minutes(90))), (0, 4));
         assert_eq!(least(Fault::DiskWiped, &[Fault::DiskWiped, Fault::Pause], minutes(5)), 3, "others take none of its time");
         let clocks = [Fault::ClockJump, Fault::ClockStrobe];
         assert_eq!((least(Fault::ClockJump, &clocks, minutes(5)), least(Fault::ClockJump, &clocks[..1], minutes(5))), (7, 15));

@@ -1,6 +1,7 @@
 //! The report of a run as one page: charts as inline SVG, promises with their evidence, and the line that repeats it.
 
 use crate::nemesis::{Band, Class};
+use crate::report::property::{Property, Status};
 use plotters::prelude::*;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -30,25 +31,10 @@ pub struct Page<'a> {
     pub repeat: &'a str,
     /// Faults on the time line.
     pub bands: &'a [Band],
-    /// Promises, how often each was broken, and the evidence.
-    pub promises: &'a [Promise],
+    /// The result of each property.
+    pub properties: &'a [Property],
     /// `(seconds, group, node that led it)`, as sampled while the run went on.
     pub leaders: &'a [(f64, u64, usize)],
-}
-
-/// One promise and what became of it.
-#[derive(Debug, Clone)]
-pub struct Promise {
-    /// Its numbers among the invariants.
-    pub ids: &'static str,
-    /// In words.
-    pub what: &'static str,
-    /// How often it was checked.
-    pub checks: u64,
-    /// How often it was broken.
-    pub broken: u64,
-    /// The first breaches.
-    pub evidence: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -86,7 +72,7 @@ pub fn page(history: &Path, page: &Page<'_>) -> std::io::Result<String> {
     let verdict = page.text.trim_end().lines().last().unwrap_or_default();
     let class = if verdict.starts_with("OK") { "ok" } else { "bad" };
     let _infallible = write!(html, "<h1 class=\"{class}\">{}</h1><p>Repeat: <code>{}</code></p>", escape(verdict), escape(page.repeat));
-    html.push_str(&promises(page.promises));
+    html.push_str(&properties(page.properties));
     for (title, chart) in charts {
         let chart = chart.map_err(std::io::Error::other)?;
         let _infallible = write!(html, "<h2>{}</h2>{chart}", escape(title));
@@ -103,18 +89,18 @@ body{font:14px/1.5 system-ui,sans-serif;max-width:1120px;margin:2em auto;color:#
 .ok{background:#dff0d8}.bad{background:#f2dede}table{border-collapse:collapse}td,th{border:1px solid #ccc;padding:.2em .6em;text-align:left;\
 vertical-align:top}pre,code{background:#f6f6f6;white-space:pre-wrap;word-break:break-word}svg{width:100%;height:auto}</style></head><body>\n";
 
-fn promises(all: &[Promise]) -> String {
-    let rows = all.iter().map(|promise| {
-        let (class, word) = match (promise.broken, promise.checks) {
-            (0, 0) => ("", "not checked".to_string()),
-            (0, n) => ("ok", format!("kept ({n} checks)")),
-            (n, _) => ("bad", format!("broken {n} times")),
+fn properties(all: &[Property]) -> String {
+    let rows = all.iter().map(|property| {
+        let class = match property.status {
+            Status::Kept => "ok",
+            Status::Broken => "bad",
+            Status::NotChecked => "",
         };
-        let evidence: Vec<String> = promise.evidence.iter().map(|e| format!("<br><code>{}</code>", escape(e))).collect();
-        let (ids, what) = (escape(promise.ids), escape(promise.what));
+        let evidence: Vec<String> = property.evidence.iter().map(|e| format!("<br><code>{}</code>", escape(e))).collect();
+        let (ids, what, word) = (escape(&property.ids), escape(&property.what), property.result());
         format!("<tr class=\"{class}\"><td>{ids}</td><td>{what}{}</td><td>{word}</td></tr>", evidence.concat())
     });
-    format!("<table><tr><th>invariants</th><th>promise</th><th></th></tr>{}</table>", rows.collect::<String>())
+    format!("<table><tr><th>invariants</th><th>property</th><th></th></tr>{}</table>", rows.collect::<String>())
 }
 
 fn bands(bands: &[Band]) -> String {
@@ -256,6 +242,7 @@ fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::{Breach, Findings};
     use crate::nemesis::Fault;
 
     #[test]
@@ -267,13 +254,14 @@ mod tests {
         };
         let lines: String = (0..50).map(|i| line(i * 100_000, if i % 7 == 0 { "info" } else { "ok" })).collect();
         std::fs::write(&history, format!("{lines}not json\n")).unwrap();
-        let promise =
-            |broken| Promise { ids: "I1", what: "kept & shown", checks: 3, broken, evidence: vec!["<lost>".to_string(); broken as usize] };
+        let findings = Findings::default();
+        findings.note(Breach::Missing, 0, 0, || "<lost>".to_string());
+        let property = |checks, breach| Property::new("I1", "kept & shown", checks, &[breach], &findings);
         let shown = Page {
             text: "figures\nFAILED seed=1",
             repeat: "jepsen run --seed 1",
             bands: &[Band { fault: Fault::PowerAll, began_us: 1_000_000, ended_us: 2_500_000 }],
-            promises: &[promise(0), promise(1)],
+            properties: &[property(3, Breach::Wrong), property(3, Breach::Missing), property(0, Breach::Metering)],
             leaders: &[(0.0, 0, 1), (1.0, 4, 2)],
         };
         let html = page(&history, &shown).unwrap();
@@ -283,6 +271,7 @@ mod tests {
         {
             assert!(html.contains(part), "{part}");
         }
+        assert_eq!(html.matches("<td>not checked</td>").count(), 1);
         assert!(!html.contains("src=") && !html.contains("href="));
     }
 }

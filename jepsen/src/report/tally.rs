@@ -2,7 +2,8 @@
 
 use crate::check::Breach;
 use crate::nemesis::{Class, Fault, GOALS_MS, Recovery};
-use crate::report::Figures;
+use crate::report::property::{self, Property};
+use crate::report::{Figures, catalog};
 use crate::workloads::load::Shared;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -70,6 +71,8 @@ pub struct Tally {
     pub succeeded: u64,
     /// Starts of a node with another binary than before.
     pub version_changes: u64,
+    /// The result of each property.
+    pub properties: Vec<Property>,
 }
 
 impl Tally {
@@ -108,6 +111,7 @@ impl Tally {
             judged: figures.availability.judged,
             succeeded: figures.availability.succeeded,
             version_changes: figures.version_changes,
+            properties: catalog::properties(shared, figures),
         }
     }
 
@@ -143,6 +147,7 @@ impl Tally {
         self.judged += other.judged;
         self.succeeded += other.succeeded;
         self.version_changes += other.version_changes;
+        property::add(&mut self.properties, &other.properties);
     }
 
     /// What heals took longer to show than they may (I14), by the 99th percentile, in words.
@@ -171,26 +176,22 @@ impl Tally {
     #[must_use]
     pub fn text(&self) -> String {
         let [lost, duplicated, phantom, wrong] = self.broken_samples();
+        let points = self.compared;
+        let compared = format_args!("{points} points compared: {lost} lost, {duplicated} duplicated, {phantom} phantom, {wrong} wrong");
+        let compared = property::figures(points, compared);
         let mut text = format!(
             "runs: {} with a verdict, {} of them passed, {} without one; {} s of load and faults\n\
-             samples: {} acknowledged, {} points compared: {lost} lost, {duplicated} duplicated, {phantom} phantom, {wrong} wrong\n\
+             samples: {} acknowledged, {compared}\n\
              broken promises: {}\n\
-             also compared: {} deletes, {} native histograms, {} places with two values, {} digests of replicas, {} changes with the audit log, \
-             {} samples of limited workspaces\n\
+             properties:\n{}\
              faults: {} in all, {} hit the leader; {} power losses of the whole cluster; {} starts with another binary\n",
             self.runs,
             self.passed,
             self.without_verdict,
             self.seconds,
             self.acked,
-            self.compared,
             list(&self.breaches),
-            self.deletes,
-            self.histograms,
-            self.contests,
-            self.digests,
-            self.records,
-            self.limited,
+            property::table(&self.properties),
             self.faults.values().sum::<u64>(),
             self.leader_hits,
             self.power_losses,
@@ -202,12 +203,11 @@ impl Tally {
         let _infallible = write!(
             text,
             "completed: {}\n\
-             beside faults of a minority: {} of {} operations succeeded\n\
+             beside faults of a minority: {}\n\
              after undisturbed heals: leaders {}; writes {}; replicas equal {}, not yet when the next fault came {}\n\
              all replicas back after the last heal: {}\n",
             list(&self.completed),
-            self.succeeded,
-            self.judged,
+            property::figures(self.judged, format_args!("{} of {} operations succeeded", self.succeeded, self.judged)),
             spread(&self.leader_ms),
             spread(&self.write_ms),
             spread(&self.equal_ms),
@@ -234,7 +234,7 @@ impl Tally {
     }
 }
 
-fn name_of(breach: Breach) -> String {
+pub(super) fn name_of(breach: Breach) -> String {
     format!("{breach:?}").to_lowercase()
 }
 
@@ -309,6 +309,7 @@ mod tests {
         assert_eq!(again, sum);
         let text = sum.text();
         assert!(text.contains("10 acknowledged, 14 points compared: 0 lost, 0 duplicated, 0 phantom, 0 wrong\n"), "{text}");
+        assert!(text.contains("beside faults of a minority: not checked\n"), "{text}");
         assert!(text.contains("faults: 4 in all, ") && text.contains("\n  process 4: Pause 4\n"), "{text}");
     }
 }

@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::client::admin::{by_group, has_caught_up, highest};
 use crate::client::sender::{Delivery, Senders};
 use crate::cluster::{Cluster, Ended, Setup};
+use crate::report::property::{self, DATA, Property, Verdict};
 use crate::report::tally::spread;
 use crate::run::soak;
 use crate::run::{self, RunError};
@@ -96,11 +97,11 @@ impl Deliveries {
     }
 }
 
-/// Does rounds of restarts under load and checks everything that was acknowledged; the report, and whether nothing failed.
+/// Does rounds of restarts under load and checks everything that was acknowledged; the report and its verdict.
 ///
 /// # Errors
 /// If there can be no verdict.
-pub async fn roll(plan: &Plan) -> Result<(String, bool), RunError> {
+pub async fn roll(plan: &Plan) -> Result<(String, Verdict), RunError> {
     let cluster = Arc::new(run::local(plan.setup.clone()).await?);
     let path = plan.setup.out.join("history.jsonl");
     let history = History::create(&path).map_err(|source| RunError::File { path, source })?;
@@ -120,11 +121,8 @@ pub async fn roll(plan: &Plan) -> Result<(String, bool), RunError> {
     watcher.abort();
     let compared = audit::read_all(&shared, "after the restarts").await;
     cluster.stop_all().await;
-    for (node, line) in cluster.panics() {
-        shared.findings.note(Breach::Crash, node as u64, i64::MAX, || format!("node-{}: {line}", node + 1));
-    }
-    let (text, passed) = report(&shared, &deliveries.lock(), &restarts, compared);
-    Ok((text, passed))
+    cluster.note_panics(&shared.findings);
+    Ok(report(&shared, &deliveries.lock(), &restarts, compared, cluster.version_changes()))
 }
 
 /// Writes one lane at the pace of its data, one request at a time.
@@ -204,8 +202,8 @@ async fn is_whole(shared: &Shared) -> bool {
     has_caught_up(&highest(&committed), &applied)
 }
 
-/// The report in words, and whether every promise was kept.
-fn report(shared: &Shared, deliveries: &Deliveries, restarts: &[Restart], compared: u64) -> (String, bool) {
+/// The report in words, and its verdict.
+fn report(shared: &Shared, deliveries: &Deliveries, restarts: &[Restart], compared: u64, version_changes: u64) -> (String, Verdict) {
     let ms = |pick: &dyn Fn(&Restart) -> Option<Duration>| {
         let all: Vec<u64> = restarts.iter().filter_map(pick).map(|d| d.as_millis() as u64).collect();
         spread(&all)
@@ -214,7 +212,15 @@ fn report(shared: &Shared, deliveries: &Deliveries, restarts: &[Restart], compar
     let findings = &shared.findings;
     let wrong = findings.count(Breach::Wrong) + findings.count(Breach::Duplicated);
     let (missing, phantom) = (findings.count(Breach::Missing), findings.count(Breach::Phantom));
-    let passed = findings.is_clean() && deliveries.failed == 0 && unclean == 0 && deliveries.acked > 0;
+    let row = |ids, what, checks, breaches: &[Breach]| Property::new(ids, what, checks, breaches, findings);
+    let properties = [
+        row("I1 to I4", "every acknowledged sample is stored once, bit for bit", compared, &DATA).required(true),
+        row("I14", "every restarted node and its replicas return", restarts.len() as u64, &[Breach::NotRecovered]).required(true),
+        row("I23", "nodes of two versions lose no data", version_changes, &DATA),
+        row("I24", "no node exits or panics", deliveries.acked, &[Breach::Crash]).required(true),
+    ];
+    let lacks = property::lacking(&properties);
+    let verdict = Verdict::of(findings.is_clean() && deliveries.failed == 0 && unclean == 0, lacks.is_empty());
     let mut text = String::new();
     for Restart { node, at, ended, ready, whole } in restarts {
         let _infallible = writeln!(text, "{at:.1?}: node-{}: {ended:.1?}, ready after {ready:.1?}, whole after {whole:.1?}", node + 1);
@@ -228,7 +234,7 @@ fn report(shared: &Shared, deliveries: &Deliveries, restarts: &[Restart], compar
          stopped within {}\nready after {}\nwhole after {}\n\
          requests: {} acknowledged, {} of all were repeated, {} failed\n\
          a request with its repetitions took {}\n\
-         samples: {} acknowledged, {compared} points compared\n",
+         samples: {} acknowledged, {compared} points compared\nproperties:\n{}",
         restarts.len(),
         ms(&|r| r.ended.map(|ended| ended.took)),
         ms(&|r| r.ready),
@@ -238,18 +244,20 @@ fn report(shared: &Shared, deliveries: &Deliveries, restarts: &[Restart], compar
         deliveries.failed,
         spread(&deliveries.took_ms),
         shared.acked(),
+        property::table(&properties),
     );
     for line in deliveries.errors.iter().chain(&findings.evidence()) {
         let _infallible = writeln!(text, "{line}");
     }
-    let verdict = if passed { "OK" } else { "FAILED" };
+    text += &property::too_little(&lacks);
     let _infallible = write!(
         text,
-        "{verdict} restarts={} failed={} unclean={unclean} missing={missing} wrong={wrong} phantom={phantom}",
+        "{verdict} restarts={} failed={} unclean={unclean} missing={missing} wrong={wrong} phantom={phantom} not_checked={}",
         restarts.len(),
-        deliveries.failed
+        deliveries.failed,
+        property::unchecked(&properties).count()
     );
-    (text, passed)
+    (text, verdict)
 }
 
 /// The directory of a plan that names none.
@@ -262,7 +270,7 @@ pub fn scratch(name: &str) -> PathBuf {
 mod tests {
     use super::*;
 
-    fn told(failed: u64, code: Option<i32>, lost: bool) -> (String, bool) {
+    fn told(failed: u64, code: Option<i32>, lost: bool, compared: u64) -> (String, Verdict) {
         let dir = tempfile::tempdir().unwrap();
         let workload = Workload { seed: 9, t0_ms: 0, step_ms: 100, lanes: vec![50, 60] };
         let history = History::create(&dir.path().join("h")).unwrap();
@@ -276,14 +284,20 @@ mod tests {
         let delivery = Delivery { is_acked: true, attempts: 2, took: second, error: Some("503 no leader".into()) };
         deliveries.note(&delivery);
         (0..failed).for_each(|_| deliveries.note(&Delivery { is_acked: false, ..delivery.clone() }));
-        report(&shared, &deliveries, &[restart], 7)
+        report(&shared, &deliveries, &[restart], compared, 0)
     }
 
     #[test]
     fn i23_a_failed_request_an_unclean_end_and_a_lost_sample_fail_a_rolling_restart() {
-        let (text, passed) = told(0, Some(0), false);
-        assert!(passed && text.ends_with("OK restarts=1 failed=0 unclean=0 missing=0 wrong=0 phantom=0"), "{text}");
+        let (text, verdict) = told(0, Some(0), false, 7);
+        assert!(
+            verdict == Verdict::Ok && text.ends_with("OK restarts=1 failed=0 unclean=0 missing=0 wrong=0 phantom=0 not_checked=1"),
+            "{text}"
+        );
         assert!(text.contains("repeated after 2 attempts: 503 no leader") && text.contains("1 of all were repeated"), "{text}");
-        assert!(!told(1, Some(0), false).1 && !told(0, Some(1), false).1 && !told(0, None, false).1 && !told(0, Some(0), true).1);
+        for (failed, code, lost) in [(1, Some(0), false), (0, Some(1), false), (0, None, false), (0, Some(0), true)] {
+            assert_eq!(told(failed, code, lost, 7).1, Verdict::Failed);
+        }
+        assert_eq!(told(0, Some(0), false, 0).1, Verdict::Undecided, "no point was compared");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A soak may come in pieces: the sum stays where the episodes go, and the next piece adds to it.
 
+use crate::report::property::{self, Verdict};
 use crate::report::tally::{Tally, percentile};
 use crate::run::RunError;
 use std::path::{Path, PathBuf};
@@ -92,25 +93,23 @@ async fn start(arguments: &[String]) -> Result<(Option<i32>, String), RunError> 
 #[must_use]
 pub fn verdict(sum: &Tally, rare: &[String]) -> (String, u8) {
     let late = sum.late();
-    let (word, code) = match (sum.passed == sum.runs && late.is_empty(), sum.runs > 0 && sum.without_verdict == 0 && rare.is_empty()) {
-        (false, _) => ("FAILED", 1),
-        (true, true) => ("OK", 0),
-        (true, false) => ("NO VERDICT", 2),
-    };
+    let lacks = [rare, &property::lacking(&sum.properties)].concat();
+    let word = Verdict::of(sum.passed == sum.runs && late.is_empty(), sum.runs > 0 && sum.without_verdict == 0 && lacks.is_empty());
     let [lost, duplicated, phantom, wrong] = sum.broken_samples();
     let [leaders, writes, equal] =
         [&sum.leader_ms, &sum.write_ms, &sum.equal_ms].map(|ms| percentile(ms, 99).map_or("unknown".to_string(), |ms| ms.to_string()));
     let line = format!(
         "{word} runs={} seconds={} acked={} compared={} lost={lost} duplicated={duplicated} phantom={phantom} wrong={wrong} faults={} \
-         leaders_p99_ms={leaders} writes_p99_ms={writes} equal_p99_ms={equal}",
+         leaders_p99_ms={leaders} writes_p99_ms={writes} equal_p99_ms={equal} not_checked={}",
         sum.runs,
         sum.seconds,
         sum.acked,
         sum.compared,
         sum.faults.values().sum::<u64>(),
+        property::unchecked(&sum.properties).count(),
     );
-    let why = rare.iter().map(|what| format!("too little happened: {what}\n")).chain(late.into_iter().map(|what| what + "\n"));
-    (why.collect::<String>() + &line, code)
+    let late: String = late.into_iter().map(|what| what + "\n").collect();
+    (property::too_little(&lacks) + &late + &line, word as u8)
 }
 
 /// A directory like this one at which nothing is yet: what an earlier run left would count as the next one's.
@@ -150,7 +149,7 @@ mod tests {
     fn the_verdict_of_a_soak_tells_its_figures_and_what_broke_it() {
         let good = Tally { runs: 2, passed: 2, seconds: 600, acked: 7, leader_ms: vec![40; 100], ..Tally::default() };
         let told = "runs=2 seconds=600 acked=7 compared=0 lost=0 duplicated=0 phantom=0 wrong=0 faults=0 \
-                    leaders_p99_ms=40 writes_p99_ms=unknown equal_p99_ms=unknown";
+                    leaders_p99_ms=40 writes_p99_ms=unknown equal_p99_ms=unknown not_checked=0";
         assert_eq!(verdict(&good, &[]), (format!("OK {told}"), 0));
         assert_eq!(verdict(&good, &["no pause".to_string()]), (format!("too little happened: no pause\nNO VERDICT {told}"), 2));
         assert_eq!(verdict(&Tally { without_verdict: 1, ..good.clone() }, &[]).1, 2);

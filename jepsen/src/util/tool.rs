@@ -1,7 +1,7 @@
 //! System programs that the harness calls (`mount`, `ip`, `mkfs.ext4`, ...), with what they print kept for errors.
 
 use std::ffi::OsStr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const OUTPUT_MAX: usize = 400;
@@ -53,6 +53,11 @@ pub fn call<A: AsRef<OsStr>>(program: &str, arguments: &[A]) -> Result<String, T
 #[must_use]
 pub fn text(path: &Path) -> String {
     path.to_string_lossy().into_owned()
+}
+
+/// The paths in a folder; none if it is not a readable folder.
+pub fn children(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 pub mod scenario;
 
-use crate::bench::idle::create;
 use crate::check::Breach;
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -53,7 +52,7 @@ impl Alerts {
         let host = if cluster.is_switched() { address(nodes, nodes) } else { Ipv4Addr::LOCALHOST };
         let listener = TcpListener::bind((host, 0)).await.map_err(failed)?;
         let url = format!("http://{}/", listener.local_addr().map_err(failed)?);
-        let workspace = create(&shared.client, 0, &format!("jepsen-alerts-{}", shared.workload.run())).await?;
+        let workspace = shared.client.create_workspace(0, &format!("jepsen-alerts-{}", shared.workload.run())).await?;
         let scenario = Arc::new(Scenario::new(&workspace, shared.now_ms(), INTERVAL_S));
         let (mut webhook, mut silencer) = (JoinSet::new(), JoinSet::new());
         webhook.spawn(accept(listener, Arc::clone(&scenario)));

@@ -74,7 +74,7 @@ async fn run(shared: Arc<Shared>, client: u64, mut stop: watch::Receiver<bool>) 
             return;
         }
         let round = Round::plan(&shared.workload, id, shared.now_ms() - AGE_MS, &mut dice);
-        let errand = Errand { shared: &shared, client: 30_000 + client, thing: ("round", id), is_contested: false };
+        let errand = Errand { shared: &shared, workspace: None, client: 30_000 + client, thing: ("round", id), is_contested: false };
         Client { errand, dice: &mut dice, round }.play().await;
     }
 }

@@ -207,7 +207,7 @@ async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
         }
         let mut round = Round { id, first_ms: shared.now_ms() - AGE_MS - STEPS * STEP_MS, is_acked: false };
         shared.histograms.0.lock().insert(id, round.clone());
-        let errand = Errand { shared: &shared, client: 40_000, thing: ("round", id), is_contested: false };
+        let errand = Errand { shared: &shared, workspace: None, client: 40_000, thing: ("round", id), is_contested: false };
         let (body, nodes) = (round.body(&shared.workload), shared.client.nodes());
         let (answer, _) = errand.insist("histograms", dice.index(nodes), Change::Write(&body)).await;
         round.is_acked = answer.outcome == Outcome::Ok;

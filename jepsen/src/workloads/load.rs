@@ -12,6 +12,7 @@ use crate::check::ledger::Ledger;
 use crate::check::workload::Workload;
 use crate::client::Client;
 use crate::util::history::History;
+use crate::workloads::backups::Source;
 use crate::workloads::erase::{self, Erasures};
 use crate::workloads::histograms::{self, Histograms};
 use crate::workloads::meta::{self, MetaLog};
@@ -70,33 +71,53 @@ pub struct Beside {
     pub quotas: bool,
     /// Rules are evaluated, and alerts are silenced and delivered.
     pub alerts: bool,
+    /// A workspace receives imports, and is backed up and restored.
+    pub backups: bool,
+    /// Some of those backups and restores are cancelled.
+    pub cancels: bool,
+    /// At the end, all clocks jump a year ahead and back.
+    pub clocks: bool,
+}
+
+impl Beside {
+    /// Each workload with its name on the command line.
+    fn named(&mut self) -> [(&'static str, &mut bool); 10] {
+        [
+            ("meta", &mut self.meta),
+            ("sessions", &mut self.sessions),
+            ("deletes", &mut self.deletes),
+            ("histograms", &mut self.histograms),
+            ("rivals", &mut self.rivals),
+            ("quotas", &mut self.quotas),
+            ("alerts", &mut self.alerts),
+            ("backups", &mut self.backups),
+            ("cancels", &mut self.cancels),
+            ("clocks", &mut self.clocks),
+        ]
+    }
 }
 
 impl std::str::FromStr for Beside {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        text.split(',').try_fold(Self::default(), |beside, word| match word.trim() {
-            "samples" => Ok(beside),
-            "meta" => Ok(Self { meta: true, ..beside }),
-            "sessions" => Ok(Self { sessions: true, ..beside }),
-            "deletes" => Ok(Self { deletes: true, ..beside }),
-            "histograms" => Ok(Self { histograms: true, ..beside }),
-            "rivals" => Ok(Self { rivals: true, ..beside }),
-            "quotas" => Ok(Self { quotas: true, ..beside }),
-            "alerts" => Ok(Self { alerts: true, ..beside }),
-            "all" => Ok(Self { meta: true, sessions: true, deletes: true, histograms: true, rivals: true, quotas: true, alerts: true }),
-            other => Err(format!("{other:?} is none of samples, meta, sessions, deletes, histograms, rivals, quotas, alerts, all")),
-        })
+        let mut beside = Self::default();
+        for word in text.split(',').map(str::trim).filter(|word| *word != "samples") {
+            let names = beside.named().map(|(name, _)| name);
+            if word != "all" && !names.contains(&word) {
+                return Err(format!("{word:?} is none of samples, {}, all", names.join(", ")));
+            }
+            beside.named().into_iter().for_each(|(name, is_on)| *is_on |= word == name || word == "all");
+        }
+        Ok(Self { backups: beside.backups || beside.cancels, ..beside })
     }
 }
 
 impl std::fmt::Display for Beside {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { meta, sessions, deletes, histograms, rivals, quotas, alerts } = *self;
-        let first = [(meta, ",meta"), (sessions, ",sessions"), (deletes, ",deletes")];
-        let more = [(histograms, ",histograms"), (rivals, ",rivals"), (quotas, ",quotas"), (alerts, ",alerts")];
-        f.write_str(&first.iter().chain(&more).filter(|(on, _)| *on).fold("samples".to_string(), |text, (_, name)| text + name))
+        f.write_str("samples")?;
+        let mut beside = *self;
+        beside.named().into_iter().filter(|(_, is_on)| **is_on).try_for_each(|(name, _)| write!(f, ",{name}"))
     }
 }
 
@@ -129,6 +150,8 @@ pub struct Shared {
     pub contests: Contests,
     /// What came into the workspace with a limit.
     pub limited: Limited,
+    /// The workspace that is backed up.
+    pub source: Source,
     /// The canary's next step.
     canary_next: AtomicU64,
 }
@@ -139,6 +162,7 @@ impl Shared {
     pub fn new(workload: Workload, client: Client, history: History) -> Self {
         let ledger = Ledger::new(workload.lanes.len());
         Self {
+            source: Source::new(&workload),
             workload,
             ledger,
             client,

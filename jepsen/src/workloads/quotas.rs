@@ -3,7 +3,6 @@
 //! Never may more than twice the rate come in, whichever nodes are cut off from each other. And whichever nodes die, the cluster must always tell
 //! how many samples it took: no fewer than were acknowledged before it was asked, no more than were sent, and exactly those in the end.
 
-use crate::bench::idle::create;
 use crate::bench::neighbours::limit;
 use crate::check::workload::{SeriesKey, Workload};
 use crate::check::{Breach, Findings};
@@ -93,7 +92,7 @@ impl Told {
     fn judge(&mut self, least: u64, counted: u64, findings: &Findings) {
         let most = self.sent * SAMPLES;
         if !(least..=most).contains(&counted) {
-            findings.note(Breach::Metering, 1, 0, || {
+            findings.note(Breach::Usage, 1, 0, || {
                 format!("the cluster counts {counted} samples of the limited workspace: {least} were acknowledged or counted before, {most} sent")
             });
         }
@@ -131,7 +130,7 @@ async fn run(shared: Arc<Shared>, stop: watch::Receiver<bool>) {
 
 /// Makes the workspace and limits it; none if that did not come about.
 async fn prepare(shared: &Shared) -> Option<Client> {
-    let id = create(&shared.client, 0, &format!("jepsen-limited-{}", shared.workload.run())).await.ok()?;
+    let id = shared.client.create_workspace(0, &format!("jepsen-limited-{}", shared.workload.run())).await.ok()?;
     limit(&shared.client, &id, &json!({"ingestion_rate": RATE, "ingestion_burst_size": BURST})).await.ok()?;
     let client = shared.client.of_workspace(&id);
     shared.limited.0.lock().workspace = Some((id, client.clone()));
@@ -234,7 +233,7 @@ fn conclude(told: &Told, counted: Option<u64>, findings: &Findings) -> LimitedFi
     // Nodes of an earlier version never tell.
     let tells = counted.is_some() || told.counted > 0;
     if tells && !counted.is_some_and(|counted| (acked..=sent).contains(&counted)) {
-        findings.note(Breach::Metering, 2, 0, || {
+        findings.note(Breach::Usage, 2, 0, || {
             format!("{acked} samples of the limited workspace were acknowledged, {sent} sent, and the cluster counts {counted:?}")
         });
     }
@@ -259,7 +258,7 @@ mod tests {
     fn found(told: &Told, counted: u64) -> [u64; 2] {
         let findings = Findings::default();
         conclude(told, Some(counted), &findings);
-        [Breach::Limit, Breach::Metering].map(|breach| findings.count(breach))
+        [Breach::Limit, Breach::Usage].map(|breach| findings.count(breach))
     }
 
     #[test]
@@ -286,7 +285,7 @@ mod tests {
         }
         assert!(findings.is_clean(), "one that was not acknowledged may count or not");
         told.judge(told.counted, all, &findings);
-        assert_eq!(findings.count(Breach::Metering), 1, "what was counted once stays so");
+        assert_eq!(findings.count(Breach::Usage), 1, "what was counted once stays so");
         assert_eq!(counted(r#"{"status":"success","data":{"ingested_samples":7,"stored_samples":7}}"#), Some(7));
     }
 

@@ -124,7 +124,7 @@ async fn run(shared: Arc<Shared>, client: u64, mut stop: watch::Receiver<bool>) 
             return;
         }
         let mut place = Place { id, at_ms: shared.now_ms() - AGE_MS, winner: None };
-        let errand = Errand { shared: &shared, client: 50_000 + client, thing: ("place", id), is_contested: true };
+        let errand = Errand { shared: &shared, workspace: None, client: 50_000 + client, thing: ("place", id), is_contested: true };
         let one = dice.index(nodes);
         let other = dice.other(one, nodes);
         let told = tokio::join!(write(&errand, &place, 0, one), write(&errand, &place, 1, other));

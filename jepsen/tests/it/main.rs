@@ -82,8 +82,10 @@ fn honest_nodes_pass_under_faults() {
     let output = fake(None, 3, "10s");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     let line = last_line(&output);
-    let expected = format!("OK seed=3 acked={} missing=0 wrong=0 phantom=0 faults={}", figure(&line, "acked"), figure(&line, "faults"));
-    assert_eq!(line, expected);
+    let expected = format!("OK seed=3 acked={} missing=0 wrong=0 phantom=0 faults={} ", figure(&line, "acked"), figure(&line, "faults"));
+    assert!(line.starts_with(&expected) && figure(&line, "not_checked") > 0, "{line}");
+    let digests = text(&output).lines().find(|line| line.trim_start().starts_with("I12 ")).map(str::to_string);
+    assert!(digests.unwrap().contains("not checked"), "fake nodes have no digests: {}", text(&output));
     assert!(figure(&line, "faults") >= 3 && figure(&line, "acked") > 500, "{line}");
 }
 

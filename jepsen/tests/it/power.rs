@@ -276,7 +276,7 @@ fn i1_acknowledged_samples_survive_power_cuts_at_file_drops_day_rewrites_and_ret
         run.cut_before_and_after_a_day_rewrite_commits().await;
         run.cut_when_retention_frees_a_day().await;
         run.power_cycle(3).await;
-        assert_eq!(run.cluster.panics(), []);
+        assert_eq!(jepsen::cluster::process::panics(&run.cluster.setup().out), [""; 0]);
         assert_eq!(run.logged("purging an incomplete log"), 0, "a file was dropped before its purge was durable");
     });
 }

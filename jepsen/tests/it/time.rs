@@ -3,7 +3,7 @@
 use crate::{REAL, flotilla};
 use jepsen::check::workload::{seconds, write_request};
 use jepsen::client::{Client, QueryAnswer};
-use jepsen::cluster::clock;
+use jepsen::cluster::clock::{self, YEAR_MS};
 use jepsen::cluster::{Cluster, Setup};
 use jepsen::run;
 use model::clock::{Clock, SystemClock};
@@ -11,7 +11,6 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 const HOUR_MS: i64 = 3_600_000;
-const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 /// Time in which anything that has to happen on a loaded machine happens.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Short: the moments in which a node could go wrong are few.

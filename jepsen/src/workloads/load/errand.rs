@@ -3,7 +3,7 @@
 
 use super::Shared;
 use crate::check::{Breach, SeriesPoints};
-use crate::client::{QueryAnswer, WriteAnswer};
+use crate::client::{Client, QueryAnswer, WriteAnswer};
 use crate::util::dice::Dice;
 use crate::util::history::{Op, Outcome};
 use serde_json::json;
@@ -28,6 +28,8 @@ pub(crate) async fn pause(dice: &mut Dice, (least, most): (u64, u64), stop: &mut
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Errand<'a> {
     pub(crate) shared: &'a Shared,
+    /// The workspace, unless it is the default one.
+    pub(crate) workspace: Option<&'a Client>,
     /// The client's number in the history.
     pub(crate) client: u64,
     /// What the history calls such a thing, and its number.
@@ -41,6 +43,8 @@ pub(crate) struct Errand<'a> {
 pub(crate) enum Change<'a> {
     /// To take a remote write 1.0 body.
     Write(&'a [u8]),
+    /// To import JSON lines.
+    Import(&'a [u8]),
     /// To delete what the series of a selector hold from one timestamp to another, both included.
     Delete(&'a str, (i64, i64)),
 }
@@ -58,13 +62,16 @@ pub(crate) struct Shown {
 impl Errand<'_> {
     /// Asks one node once. What is asked for is valid, so a refusal is a finding.
     pub(crate) async fn ask(&self, f: &str, node: usize, change: Change<'_>) -> WriteAnswer {
-        let (client, began) = (&self.shared.client, self.shared.history.now_us());
+        let (client, began) = (self.workspace.unwrap_or(&self.shared.client), self.shared.history.now_us());
         let answer = match change {
             Change::Write(body) => client.write(node, body).await,
+            Change::Import(body) => client.import(node, body).await,
             Change::Delete(selector, interval_ms) => client.delete_series(node, selector, interval_ms).await,
         };
         self.record(f, node, began, (answer.outcome, answer.code));
-        if answer.is_refusal() && !(self.is_contested && answer.is_duplicate()) {
+        // A node that came back with an old disk may not know the workspace yet.
+        let is_unknown = self.workspace.is_some() && answer.code == 404;
+        if answer.is_refusal() && !is_unknown && !(self.is_contested && answer.is_duplicate()) {
             let (what, number) = self.thing;
             self.shared.findings.note(Breach::Refused, self.client << 32 | number, 0, || {
                 format!("node-{}: {f}, {what} {number}: {} {}", node + 1, answer.code, answer.text)
