@@ -92,6 +92,19 @@ tests:
         summary: The disk of a is full, and its replicas accept no writes.
         runbook: docs/operate/runbooks.md#flotilladiskfull
 
+- name: all clocks have jumped
+  input_series:
+  - {series: 'flotilla_clock_jump_seconds{instance="a"}', values: '0 -86400x3'}
+  alert_rule_test:
+  - {alertname: FlotillaClockJump, eval_time: 1m}
+  - alertname: FlotillaClockJump
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning}
+      exp_annotations:
+        summary: The clocks of the cluster have jumped by more than an hour. Correct them, or confirm the new time.
+        runbook: docs/operate/runbooks.md#flotillaclockjump
+
 - name: a clock is behind
   input_series:
   - {series: 'flotilla_clock_offset_seconds{instance="a"}', values: '-1.5x3'}
@@ -309,6 +322,46 @@ tests:
       exp_annotations:
         summary: Notifications of workspace u are not delivered.
         runbook: docs/operate/runbooks.md#flotillanotificationfailures
+
+- name: each problem of the stored backups has its alert
+  input_series:
+  - {series: 'flotilla_backup_last_good_lost{cluster="bad"}', values: '1x2'}
+  - {series: 'flotilla_backup_last_good_lost{cluster="good"}', values: '0x2'}
+  - {series: 'flotilla_backup_damaged{cluster="bad"}', values: '1x2'}
+  - {series: 'flotilla_backup_damaged{cluster="good"}', values: '0x2'}
+  - {series: 'flotilla_backup_left_out_workspaces{cluster="bad"}', values: '1x2'}
+  - {series: 'flotilla_backup_left_out_workspaces{cluster="good"}', values: '0x2'}
+  - {series: 'flotilla_backup_last_job_failed{cluster="bad", kind="forget"}', values: '1x2'}
+  - {series: 'flotilla_backup_last_job_failed{cluster="good", kind="forget"}', values: '0x2'}
+  alert_rule_test:
+  - alertname: FlotillaBackupLost
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad}
+      exp_annotations:
+        summary: Every good backup of the cluster is forgotten or damaged.
+        runbook: docs/operate/runbooks.md#flotillabackuplost
+  - alertname: FlotillaBackupDamaged
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad}
+      exp_annotations:
+        summary: The store has damaged backups of the cluster.
+        runbook: docs/operate/runbooks.md#flotillabackupdamaged
+  - alertname: FlotillaBackupIncomplete
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad}
+      exp_annotations:
+        summary: The newest backup of the cluster lacks workspaces or their silences.
+        runbook: docs/operate/runbooks.md#flotillabackupincomplete
+  - alertname: FlotillaBackupJobFailed
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: bad, kind: forget}
+      exp_annotations:
+        summary: The last backup job of the kind forget failed.
+        runbook: docs/operate/runbooks.md#flotillabackupjobfailed
 
 - name: the age is compared with the schedule of each cluster
   input_series:

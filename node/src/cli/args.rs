@@ -143,6 +143,8 @@ pub enum CtlCommand {
         /// Node ID or name.
         node: String,
     },
+    /// Confirm that the clocks are right after a jump. Data that is past its retention at the new time is then deleted.
+    ConfirmTime,
     /// Move a replica of a shard to another node.
     Move {
         /// Shard ID. 0 is the meta group.
@@ -236,18 +238,8 @@ pub enum CtlCommand {
     Wait(super::ctl::WaitArgs),
     /// Run a step of the Helm chart inside a pod.
     Kubernetes(Box<super::ctl::KubernetesArgs>),
-    /// Recover from a stopped node's data directory after the permanent loss of a majority. Runs locally and ignores --url.
-    Recover {
-        /// The node's data directory.
-        #[arg(long, value_name = "DIR")]
-        data: PathBuf,
-        /// Key file, if the node uses encryption at rest.
-        #[arg(long = "storage.encryption-key-file", value_name = "PATH")]
-        key_file: Option<PathBuf>,
-        /// Perform the recovery. Data that only other nodes have is lost. Without this flag, only show where each log ends.
-        #[arg(long)]
-        accept_loss: bool,
-    },
+    /// Recover from the permanent loss of nodes that leaves Raft groups without a majority.
+    Recover(super::ctl::RecoverArgs),
     /// Create and inspect certificates in local files.
     Certs {
         /// Which.

@@ -11,6 +11,7 @@ mod ingest_rules;
 mod kubernetes;
 mod limits;
 mod otlp;
+mod recover;
 mod retention;
 pub mod rules;
 mod session;
@@ -23,11 +24,12 @@ pub use certs::CertsError;
 pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
+pub use recover::RecoverArgs;
 pub use retention::RetentionArgs;
 pub use wait::{Condition, WaitArgs};
 
 use crate::cli::args::{CtlArgs, CtlCommand, OperatorCommand};
-use crate::recover::{self, RecoverError};
+use crate::recover::RecoverError;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, Response};
 use base::client::{ClientError, Credentials, HttpClient, Trust, escape};
@@ -85,8 +87,8 @@ pub enum CtlError {
 /// See [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
     confirm::confirm(args)?;
-    if let CtlCommand::Recover { data, key_file, accept_loss } = &args.command {
-        return Ok(text(args, &recover::run(data, key_file.as_deref(), *accept_loss)?));
+    if let CtlCommand::Recover(command) = &args.command {
+        return recover::run(args, command);
     }
     if let CtlCommand::Certs { command } = &args.command {
         return Ok(text(args, &certs::run(command)?));
@@ -216,6 +218,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         CtlCommand::Operator { command: None } => get("operators"),
         CtlCommand::Drain { node, cancel } => (Method::POST, format!("nodes/{node}/drain"), vec![("cancel", cancel.to_string())]),
         CtlCommand::Remove { node } => (Method::DELETE, format!("nodes/{node}"), Vec::new()),
+        CtlCommand::ConfirmTime => (Method::POST, "time/confirm".to_owned(), Vec::new()),
         CtlCommand::Move { shard, from, to } => {
             (Method::POST, format!("shards/{shard}/move"), vec![("from", from.clone()), ("to", to.clone())])
         }

@@ -1,6 +1,10 @@
 //! Backups and restores, as an operator makes them.
 
+mod bucket;
+mod clouds;
 mod disaster;
+mod faults;
+mod restores;
 mod s3;
 mod store;
 

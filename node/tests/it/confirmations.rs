@@ -34,7 +34,8 @@ fn assert_declined(url: &str, args: &[&str], losses: &[&str]) {
 #[tokio::test]
 async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--limits.late-window=10d"]);
+    let store = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(1, &dir, &["--limits.late-window=10d", &format!("--backup.url=file://{}", store.path().display())]);
     up.wait_ready();
     let (url, caller, now) = (&up.urls()[0], Caller::new(&up), now_ms());
     let samples = vec![series(&[("__name__", "m"), ("job", "debug")], &[(now - 5 * 86_400_000, 1.0), (now, 2.0)])];
@@ -67,5 +68,9 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     assert_declined(url, &["alertmanager", "delete"], &["notify nobody"]);
     let drop_all = file("drop.yml", "[{source_labels: [job], regex: '.*', action: drop}]");
     assert_declined(url, &["ingest-rules", "default", "--set", &drop_all], &["dropped, for example"]);
+    let backup = ctl(url, &["backup", "create", "--wait"]).unwrap();
+    assert_declined(url, &["backup", "forget", backup["backup"].as_str().unwrap()], &["No other undamaged backup has: default"]);
+    assert_declined(url, &["recover", "--accept-loss"], &["cannot be undone"]);
+    assert_eq!(ctl(url, &["backup", "list"]).unwrap()[0]["id"], backup["backup"]);
     assert_eq!(ctl(url, &["rules", "list"]).unwrap()["groups"][0]["name"], "g");
 }

@@ -7,8 +7,8 @@ use crate::{create, forget, metrics, restore, upload, verify};
 use cluster::ClusterHandle;
 use cluster::meta_client::propose;
 use futures::FutureExt;
-use meta::backup::{BackupCommand, DAMAGED_MAX, Job, Progress, Task};
-use meta::{LEVEL_BACKUP, MetaCommand, MetaResponse, MetaState};
+use meta::backup::{BackupCommand, CatalogChange, DAMAGED_MAX, Job, JobState, LeftOut, Progress, Task};
+use meta::{LEVEL_BACKUP, LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
 use rules::RulesHandle;
 use std::sync::Arc;
@@ -27,7 +27,9 @@ const VISIBLE_WITHIN: Duration = Duration::from_secs(10);
 /// # Errors
 /// Another job is running, or the meta group cannot decide.
 pub async fn start(node: &ClusterHandle, task: Task) -> Result<String> {
-    let id = names::job_id(node.time().now().map_err(BackupError::unavailable)?);
+    let now_ms = node.time().now().map_err(BackupError::unavailable)?;
+    // IDs order the backups, so one from a wrong time would stay the newest.
+    let id = names::job_id(node.meta().clock().map_or(now_ms, |clock| clock.safe_at(now_ms)));
     change(node, &id, BackupCommand::Start { task }).await?;
     Ok(id)
 }
@@ -65,7 +67,7 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) async fn begin(node: &Arc<RulesHandle>, job: &Job) -> Result<Self> {
-        Ok(Self { node: Arc::clone(node), store: Store::open(node.config()).await?, job: job.clone() })
+        Ok(Self { node: Arc::clone(node), store: Store::open_for_job(node.config()).await?, job: job.clone() })
     }
 
     /// This cluster's folder. No job writes or deletes outside it.
@@ -76,6 +78,24 @@ impl Attempt {
 
     pub(crate) async fn change(&self, command: BackupCommand) -> Result<()> {
         change(&self.node, &self.job.id, command).await
+    }
+
+    pub(crate) fn has_catalog(&self) -> bool {
+        self.node.meta().get().level >= LEVEL_BACKUP_CATALOG
+    }
+
+    /// Changes the catalog, if the cluster has one.
+    pub(crate) async fn change_catalog(&self, change: CatalogChange) -> Result<()> {
+        if self.has_catalog() { self.change(BackupCommand::Catalog { change }).await } else { Ok(()) }
+    }
+
+    /// Continues a backup without `workspace`. Returns `error` during an upgrade, because older nodes would take the backup for complete.
+    pub(crate) async fn leave_out(&self, workspace: &str, error: BackupError) -> Result<()> {
+        if !self.has_catalog() {
+            return Err(error);
+        }
+        tracing::error!(job = self.job.id, workspace, %error, "the backup leaves out a workspace");
+        self.change(BackupCommand::LeaveOut { left_out: LeftOut { workspace: workspace.to_owned(), reason: error.to_string() } }).await
     }
 
     /// Records progress. Its success also shows that the job is still running.
@@ -173,13 +193,32 @@ async fn execute(node: &Arc<RulesHandle>, job: &Job) -> Result<()> {
     attempt.change(BackupCommand::Finish { error: None }).await
 }
 
+/// Cluster time, or this node's clock while there is none.
+pub fn now_ms(node: &ClusterHandle) -> i64 {
+    node.time().now().unwrap_or_else(|_| node.clock().now_ms())
+}
+
+/// Whether `job` is a scheduled backup that failed because the store is full. Stores have no common error code for that.
+pub(crate) fn lacked_space(job: &Job) -> bool {
+    const SIGNS: [&str; 6] = ["nospaceleft", "quotaexceeded", "storagefull", "insufficientstorage", "nowritablevolumes", "capexceeded"];
+    let error = job.error.as_deref().unwrap_or_default().to_lowercase().replace([' ', '_'], "");
+    matches!((&job.task, job.state), (Task::Create { is_scheduled: true, .. }, JobState::Failed))
+        && error.starts_with("backupstore:cannotwrite")
+        && SIGNS.iter().any(|sign| error.contains(sign))
+}
+
 /// Publishes the metrics, and starts the jobs of the schedule.
 async fn watch(node: &ClusterHandle) {
     while node.config().backup.location.is_some() {
         tokio::time::sleep(ROUND).await;
-        let (meta, now_ms) = (node.meta().get(), node.time().now().unwrap_or_else(|_| node.clock().now_ms()));
+        let (meta, now_ms) = (node.meta().get(), now_ms(node));
         metrics::publish(&meta.backup, now_ms);
-        let task = node.config().backup.interval.filter(|_| leads(node, ShardId::META)).and_then(|interval| due(&meta, interval, now_ms));
+        let task = node
+            .config()
+            .backup
+            .interval
+            .filter(|_| leads(node, ShardId::META))
+            .and_then(|interval| due(&meta, interval, now_ms, node.meta().trusts(now_ms)));
         if let Some(task) = task
             && let Err(error) = start(node, task).await
         {
@@ -188,11 +227,11 @@ async fn watch(node: &ClusterHandle) {
     }
 }
 
-fn due(meta: &MetaState, interval: Duration, now_ms: i64) -> Option<Task> {
+fn due(meta: &MetaState, interval: Duration, now_ms: i64, is_time_trusted: bool) -> Option<Task> {
     if meta.level < LEVEL_BACKUP || meta.backup.running().is_some() {
         return None;
     }
-    if meta.backup.needs_expiry {
+    if is_time_trusted && (meta.backup.needs_expiry || meta.backup.jobs.last().is_some_and(lacked_space)) {
         return Some(Task::Forget { backup: None });
     }
     let interval_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);

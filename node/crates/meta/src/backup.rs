@@ -2,11 +2,16 @@
 //!
 //! Nothing here is written before the cluster's level is [`LEVEL_BACKUP`](super::LEVEL_BACKUP).
 
+mod catalog;
+
+pub use catalog::{CATALOG_MAX, Catalog, CatalogChange, Failures, Omissions, StoredBackup, Verification};
+
+use crate::gap::Gap;
 use crate::service::Definition;
 use crate::state::WorkspaceRecord;
 use auth::Directory;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Jobs that the state keeps.
 pub const JOBS_MAX: usize = 16;
@@ -27,6 +32,9 @@ pub struct BackupState {
     pub last_scheduled: Option<(i64, bool)>,
     /// Whether a scheduled backup has succeeded since old ones were last removed.
     pub needs_expiry: bool,
+    /// The backups in the store.
+    #[serde(skip_serializing_if = "Catalog::is_empty")]
+    pub catalog: Catalog,
 }
 
 impl BackupState {
@@ -40,6 +48,18 @@ impl BackupState {
     #[must_use]
     pub fn running(&self) -> Option<&Job> {
         self.jobs.last().filter(|job| job.state == JobState::Running)
+    }
+
+    /// Whether a restore that is running or can be resumed has objects of the workspace left to read.
+    #[must_use]
+    pub fn is_restoring(&self, workspace: &str) -> bool {
+        let has_work = |progress: &Progress| {
+            progress.cursor.is_none()
+                || progress.bytes < progress.total_bytes
+                || progress.left_out.iter().any(|one| one.workspace == workspace)
+        };
+        let mut unfinished = self.jobs.iter().filter(|job| matches!(job.state, JobState::Running | JobState::Failed));
+        unfinished.any(|job| job.workspaces.contains(workspace) && has_work(&job.progress))
     }
 }
 
@@ -84,6 +104,12 @@ pub struct Restore {
     pub shards: u32,
     /// Whether to go on past damaged objects.
     pub skips_damaged: bool,
+    /// The retention of restored workspaces that had a shorter one; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_ms: Option<i64>,
+    /// Whether a workspace may come back without samples because all are past retention; from the same level on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_expired: bool,
 }
 
 /// Whether and how a job has ended.
@@ -120,6 +146,9 @@ pub struct Job {
     pub progress: Progress,
     /// The shards that a running backup has uploaded.
     pub shards: Vec<UploadedShard>,
+    /// What a backup leaves out. Empty before the cluster's level is [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    #[serde(default, skip_serializing_if = "Omissions::is_empty")]
+    pub omissions: Omissions,
     /// The workspaces that a restore has created or taken over.
     pub workspaces: BTreeSet<String>,
 }
@@ -136,6 +165,13 @@ pub struct Progress {
     pub expired_samples: u64,
     /// One message for each of the first [`DAMAGED_MAX`] damaged or missing objects.
     pub damaged: Vec<String>,
+    /// The gaps of the first [`DAMAGED_MAX`] workspaces that have any, in a backup that was created or verified; from the level
+    /// [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub gaps: BTreeMap<String, Vec<Gap>>,
+    /// The workspaces that the job has left out; from level 9 on.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<LeftOut>,
     /// Where a restore continues. `None` until its workspaces and identities are in place.
     pub cursor: Option<Cursor>,
 }
@@ -164,6 +200,15 @@ pub struct UploadedShard {
     pub listing: String,
 }
 
+/// A workspace that a job had to leave out. Manifests embed it, so readers ignore unknown fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftOut {
+    /// Its ID.
+    pub workspace: String,
+    /// The error that it met.
+    pub reason: String,
+}
+
 /// A change of the jobs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
@@ -179,6 +224,16 @@ pub enum BackupCommand {
         bytes: u64,
         /// The shard, if it is complete.
         shard: Option<UploadedShard>,
+    },
+    /// Continues a running backup without a workspace. Needs [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    LeaveOut {
+        /// The workspace and the reason.
+        left_out: LeftOut,
+    },
+    /// Changes the catalog. Needs [`LEVEL_BACKUP_CATALOG`](super::LEVEL_BACKUP_CATALOG).
+    Catalog {
+        /// The change.
+        change: CatalogChange,
     },
     /// Replaces the progress.
     Advance {
@@ -219,6 +274,13 @@ pub enum BackupCommand {
         namespace: Option<String>,
         /// The definition.
         definition: Definition,
+    },
+    /// Records samples that a restore cannot bring back; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
+    AddGap {
+        /// The workspace.
+        workspace: String,
+        /// The range and the cause.
+        gap: Gap,
     },
     /// Adds identities.
     PutIdentities {

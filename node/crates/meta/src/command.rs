@@ -9,6 +9,7 @@ use super::backup::BackupCommand;
 use super::disk::DiskReport;
 use super::keys::KeyCommand;
 use super::quotas::Quotas;
+use super::recovery::Decision;
 use super::service::ServiceCommand;
 use super::state::{ChangeReason, Limits, ScaleReason, StoreReport};
 use super::usage::{Taken, UsageCommand};
@@ -76,6 +77,10 @@ pub enum MetaCommand {
         shard: u64,
         /// Its voters now.
         voters: BTreeSet<u64>,
+        /// The record's `conf_ver` during the change, so that a delayed command cannot finish a later one. Set from the level
+        /// [`LEVEL_FINISH_VERSION`](super::LEVEL_FINISH_VERSION).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        conf_ver: Option<u64>,
     },
     /// Notes that a replica's store has lost what it had stored.
     MarkLost {
@@ -118,6 +123,16 @@ pub enum MetaCommand {
         cluster_id: String,
         /// The survivor's time.
         now_ms: i64,
+        /// Shards of which the survivor has no log. If present, the command also records the samples that workspaces lose, and raises the
+        /// cluster to [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        without_log: Option<Vec<u64>>,
+    },
+    /// Removes lost stores and continues the groups that have no majority without them. Raises the cluster to
+    /// [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY), which the binaries of all other stores must have.
+    Recover {
+        /// The stores and groups.
+        decision: Decision,
     },
     /// Lets the cluster do what all of its binaries can; none that cannot is taken back from then on.
     RaiseLevel {
@@ -133,6 +148,13 @@ pub enum MetaCommand {
         /// Batches of its log that were synced, from the level [`LEVEL_SYNCED`](super::LEVEL_SYNCED) on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         synced: Option<u64>,
+    },
+    /// Records a reading of cluster time or the confirmation of a jump, from the level [`LEVEL_CLOCK`](super::LEVEL_CLOCK) on.
+    SetClock {
+        /// The state that the proposer read. The command is refused if it has changed.
+        from: Option<super::clock::ClockState>,
+        /// The new state.
+        to: super::clock::ClockState,
     },
     /// One node's reading of its disk; from the level [`LEVEL_ROOM`](super::LEVEL_ROOM) on.
     ReportDisk {
@@ -357,7 +379,7 @@ mod tests {
                 now_ms: -1,
             },
             MetaCommand::BeginChange { shard: 0, conf_ver: 1, add: vec![2], remove: vec![1], reason: ChangeReason::Dead, now_ms: 5 },
-            MetaCommand::FinishChange { shard: 7, voters: BTreeSet::from([1024, 1025]) },
+            MetaCommand::FinishChange { shard: 7, voters: BTreeSet::from([1024, 1025]), conf_ver: None },
             MetaCommand::BeginScale {
                 id: "w".into(),
                 shards: 6,

@@ -10,19 +10,25 @@
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
+//! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
+//! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
+//! | [`gap`] | time ranges in which a workspace lacks samples |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
 
 pub mod apply;
 pub mod audit;
 pub mod backup;
+pub mod clock;
 pub mod command;
 pub mod disk;
+pub mod gap;
 pub mod ingest;
 pub mod keys;
 pub mod otlp;
 pub mod placement;
 pub mod quotas;
+pub mod recovery;
 pub mod relabel;
 pub mod retention;
 pub mod service;
@@ -41,6 +47,10 @@ pub const LEVEL: u32 = 9;
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
 
+/// The level from which the meta group records recoveries of single groups, and the samples that workspaces lost. A recovery itself raises
+/// the cluster to this level, because the lost stores would hold it back.
+pub const LEVEL_RECOVERY: u32 = 9;
+
 /// From this level on, deletes and relabel rules may hold regular expressions of more than 4 KiB, and relabel rules may exceed 64 KiB.
 pub const LEVEL_LONG_PATTERNS: u32 = 8;
 
@@ -50,6 +60,12 @@ pub const LEVEL_SERVICE: u32 = 2;
 /// The level from which on the meta group knows how much room the disks of stores have, bounds the changes of replicas that anybody asks for, and
 /// lets shards rest after one was cancelled.
 pub const LEVEL_ROOM: u32 = 3;
+
+/// The level from which a group can have two voters, so that draining one of three nodes keeps both remaining replicas.
+pub const LEVEL_TWO_VOTERS: u32 = 9;
+
+/// The level from which `FinishChange` names the change that it finishes.
+pub const LEVEL_FINISH_VERSION: u32 = 9;
 
 /// The level from which on shards know pairs of senders, and workspaces quotas and rules of ingestion.
 pub const LEVEL_QUOTAS: u32 = 3;
@@ -70,6 +86,9 @@ pub const LEVEL_SILENT: u32 = 6;
 /// The level from which on time is confirmed by the stores that vote in a group, and no longer by all that are listed.
 pub const LEVEL_VOTERS: u32 = 7;
 
+/// The level from which the meta group records jumps of cluster time, and entry time can step back.
+pub const LEVEL_CLOCK: u32 = 9;
+
 /// The level from which on shards switch to `tsdb::entry::RulesVersion::V2`, and a workspace's late window and HA failover timeout can be set.
 pub const LEVEL_WRITE_RULES_V2: u32 = 8;
 
@@ -82,6 +101,12 @@ pub const LEVEL_OTLP: u32 = 8;
 
 /// The level from which the meta group runs backup and restore jobs.
 pub const LEVEL_BACKUP: u32 = 8;
+
+/// The level from which workspaces have [gaps](gap), and a restore can leave out workspaces and lengthen their retention.
+pub const LEVEL_GAPS: u32 = 9;
+
+/// The level from which the meta group keeps a catalog of backups, and a backup can leave out workspaces.
+pub const LEVEL_BACKUP_CATALOG: u32 = 9;
 
 /// The level from which shards take `Import` entries and workspaces have retention rules.
 pub const LEVEL_IMPORT: u32 = 8;

@@ -6,8 +6,10 @@ pub use workspace::{GenerationRecord, Limits, PendingGeneration, ScaleReason, Wo
 
 use super::LEVEL_VOTERS;
 use super::backup::BackupState;
+use super::clock::ClockState;
 use super::disk::DiskRecord;
 use super::keys::Shredding;
+use super::recovery::Restart;
 use auth::Directory;
 use model::{ReplicaId, ShardId, StoreId};
 use serde::{Deserialize, Serialize};
@@ -36,6 +38,9 @@ pub struct MetaState {
     /// [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silent_since_ms: BTreeMap<u64, i64>,
+    /// The last reading of cluster time. `None` before the cluster's level is [`LEVEL_CLOCK`](super::LEVEL_CLOCK).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<ClockState>,
     /// Workspaces by id.
     pub workspaces: BTreeMap<String, WorkspaceRecord>,
     /// Shards of all workspaces, and control groups, by id.
@@ -52,6 +57,13 @@ pub struct MetaState {
     pub removed_stores: BTreeMap<u64, String>,
     /// How often the loss of a majority was accepted, and what it cost: kept for ever.
     pub recoveries: Vec<Recovery>,
+    /// The node names of the stores that a recovery of the running cluster removed. Every node refuses them. Empty before the cluster's level
+    /// is [`LEVEL_RECOVERY`](super::LEVEL_RECOVERY).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_stores: BTreeMap<u64, String>,
+    /// The replicas that must stand alone after a recovery, by shard. An entry ends with the group's next replica change.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts: BTreeMap<u64, Restart>,
     /// The next shard id; 0 is the meta group.
     pub next_shard: u64,
     /// The next replica id.
@@ -208,7 +220,7 @@ pub enum ReplicaRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recovery {
-    /// The store that was left.
+    /// The store that continued the meta group; 0 if that group kept its majority.
     pub survivor: u64,
     /// The stores that were given up.
     pub lost_stores: Vec<u64>,

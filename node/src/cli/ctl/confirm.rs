@@ -3,7 +3,7 @@
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::session::{items, text};
-use super::{Caller, CtlError, apply, ingest_rules, retention, rules};
+use super::{Caller, CtlError, apply, backup, ingest_rules, recover, retention, rules};
 use crate::cli::args::{CtlArgs, CtlCommand};
 use axum::http::Method;
 use rustix::process::{getpgrp, getpid};
@@ -37,6 +37,9 @@ fn is_typed_at_a_terminal() -> bool {
 
 /// Describes what the command would destroy, if anything. Changes nothing.
 fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
+    if let CtlCommand::Recover(command) = &args.command {
+        return recover::loss(args, command);
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let nodes = async || Caller::new(args)?.ask(Method::GET, "cluster/nodes", &[]).await;
@@ -44,6 +47,8 @@ fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
             CtlCommand::Retention(command) => retention::loss(&Caller::new(args)?, command).await,
             CtlCommand::IngestRules(command) => ingest_rules::loss(&Caller::new(args)?, command).await,
             CtlCommand::Apply(command) => apply::loss(args, command).await,
+            CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,
+            CtlCommand::ConfirmTime => Ok(jump_loss(&Caller::new(args)?.ask(Method::GET, "cluster/status", &[]).await?)),
             CtlCommand::Drain { node, cancel: false } => Ok(drain_loss(&nodes().await?, node)),
             CtlCommand::Remove { node } => Ok(removal_loss(&nodes().await?, node)),
             CtlCommand::Rules(RulesArgs { workspace, command: RulesCommand::Delete { namespace, group } }) => {
@@ -55,6 +60,11 @@ fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
             _ => Ok(None),
         }
     })
+}
+
+fn jump_loss(status: &Value) -> Option<String> {
+    let warning = items(&status["warnings"]).map(text).find(|warning| warning.contains("confirm-time"))?;
+    Some(format!("WARNING: {warning}\nIf you confirm the new time, all samples and backups that have expired by it will be deleted."))
 }
 
 fn is_named(node: &Value, name: &str) -> bool {

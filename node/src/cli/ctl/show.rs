@@ -81,6 +81,8 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
             "cancelling, unless the change has already completed".to_owned()
         }
+        CtlCommand::ConfirmTime if data["jumpMs"] == 0 => format!("nothing to confirm: cluster time is {}", cell(&data["time"])),
+        CtlCommand::ConfirmTime => format!("confirmed: cluster time is {}", cell(&data["time"])),
         CtlCommand::RotateKey { .. } => {
             format!("done: the workspace has {} data keys, and new data is encrypted with the newest", cell(&data["keys"]))
         }
@@ -89,12 +91,18 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
     }
 }
 
-/// The summary, the fields of the status, then each warning on a line of its own.
+/// The summary, the fields of the status, then each problem and each warning on a line of its own.
 fn status(data: &Value) -> String {
     let mut fields = data.clone();
+    fields.as_object_mut().and_then(|fields| fields.remove("problems"));
     let warnings = fields.as_object_mut().and_then(|fields| fields.remove("warnings")).unwrap_or_default();
     let warnings = warnings.as_array().into_iter().flatten().map(|warning| format!("WARNING: {}", cell(warning)));
-    [health::summary(data), String::new(), lines(&fields)].into_iter().chain(warnings).collect::<Vec<_>>().join("\n")
+    [health::summary(data), String::new(), lines(&fields)]
+        .into_iter()
+        .chain(health::problem_lines(data))
+        .chain(warnings)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// One workspace: what is set, its generations, its shards.
@@ -113,7 +121,8 @@ fn workspace(data: &Value) -> String {
         ["newest key created".to_owned(), time(&data["keyMadeMs"])],
         ["wrapped by".to_owned(), cell(&data["kmsKeyArn"])],
     ];
-    let head = aligned(&head.map(Vec::from));
+    let gaps = data["gaps"].as_array().into_iter().flatten().map(|gap| ["gap".to_owned(), cell(&gap["message"])]);
+    let head = aligned(&head.into_iter().chain(gaps).map(Vec::from).collect::<Vec<_>>());
     format!("{head}\n\n{}\n\n{}", table(GENERATIONS, &data["generations"]), table(SHARDS, &data["allShards"]))
 }
 

@@ -131,8 +131,10 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::CancelScale
             | E::RotateKey
             | E::RewrapKey
+            | E::ConfirmTime
             | E::DrainNode
             | E::RemoveNode
+            | E::Recovery(_)
             | E::MoveShard
             | E::LeadShard
             | E::CancelOperator

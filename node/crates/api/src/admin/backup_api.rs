@@ -1,8 +1,10 @@
 //! The routes of backups and their jobs.
 
+mod list;
+
 use super::limits_api::ensure_level;
+use super::restore_api;
 use crate::ApiHandle;
-use crate::amp::input;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -10,12 +12,12 @@ use crate::http::routes::{Endpoint, Route, WorkspaceSource};
 use auth::Action;
 use axum::response::Response;
 use axum::routing::MethodFilter;
-use backup::archive::{self, Listed};
+use backup::archive::{self, Listed, UNLISTED};
 use backup::restore::{self, Request};
 use backup::store::Store;
 use backup::{BackupError, jobs};
 use cluster::meta_client::{newest, propose};
-use meta::backup::{BackupCommand, Job, JobState, Restore, Task};
+use meta::backup::{BackupCommand, Job, JobState, Task};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_BACKUP, MetaCommand, MetaResponse, MetaState};
 use model::time::format_time;
@@ -38,6 +40,7 @@ pub enum BackupEndpoint {
     Cancel,
     Resume,
     ResumeRules,
+    AcceptGaps,
 }
 
 impl BackupEndpoint {
@@ -59,7 +62,7 @@ const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoi
     }
 }
 
-pub(crate) static ROUTES: [Route; 9] = [
+pub(crate) static ROUTES: [Route; 10] = [
     route(MethodFilter::GET, "/cluster/backups", Action::ListBackups, BackupEndpoint::List),
     route(MethodFilter::POST, "/cluster/backups", Action::CreateBackup, BackupEndpoint::Create),
     route(MethodFilter::DELETE, "/cluster/backups/{id}", Action::DeleteBackup, BackupEndpoint::Forget),
@@ -69,6 +72,7 @@ pub(crate) static ROUTES: [Route; 9] = [
     route(MethodFilter::POST, "/cluster/backup-jobs/cancel", Action::DeleteBackup, BackupEndpoint::Cancel),
     route(MethodFilter::POST, "/cluster/backup-jobs/resume", Action::RestoreBackup, BackupEndpoint::Resume),
     route(MethodFilter::POST, "/cluster/workspaces/{id}/rules/resume", Action::RestoreBackup, BackupEndpoint::ResumeRules),
+    route(MethodFilter::POST, "/cluster/workspaces/{id}/gaps/accept", Action::RestoreBackup, BackupEndpoint::AcceptGaps),
 ];
 
 impl From<BackupError> for ApiError {
@@ -77,7 +81,7 @@ impl From<BackupError> for ApiError {
         let error_type = match error {
             E::NotConfigured { .. } | E::Refused { .. } | E::Ended => ErrorType::BadData,
             E::NotFound { .. } => ErrorType::NotFound,
-            E::Damaged { .. } | E::UnknownFormat { .. } | E::Key { .. } => ErrorType::Execution,
+            E::Damaged { .. } | E::UnknownFormat { .. } | E::Incomplete { .. } | E::Key { .. } => ErrorType::Execution,
             E::Store { .. } | E::Unavailable { .. } => ErrorType::Unavailable,
         };
         Self::new(error_type, error)
@@ -88,12 +92,13 @@ impl From<BackupError> for ApiError {
 pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, query: &str) -> Result<Response, ApiError> {
     let params = Params::new(query, None)?;
     let data = match endpoint {
-        BackupEndpoint::List => archive::list(&Store::open(node.config()).await?).await?.iter().map(|one| listed(node, one)).collect(),
+        BackupEndpoint::List => list::shown(node, &archive::list(&Store::open(node.config()).await?).await?),
         BackupEndpoint::Jobs => {
             let meta = node.meta().get();
             meta.backup.jobs.iter().map(|job| shown(&meta, job)).collect()
         }
         BackupEndpoint::ResumeRules => resume_rules(node, id).await?,
+        BackupEndpoint::AcceptGaps => restore_api::accept_gaps(node, id).await?,
         _ => {
             let job = match endpoint {
                 BackupEndpoint::Cancel | BackupEndpoint::Resume => change_job(node, endpoint, &params).await?,
@@ -122,21 +127,35 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
     let store = Store::open(node.config()).await?;
     match endpoint {
         BackupEndpoint::Restore => {
-            let request = Request { restore: restore_of(node, workspace, params)?, backup: (id != NEWEST).then(|| id.to_owned()) };
+            let request =
+                Request { restore: restore_api::parameters(node, workspace, params)?, backup: (id != NEWEST).then(|| id.to_owned()) };
             Ok(Task::Restore(restore::resolve(node, &store, request).await?))
         }
         BackupEndpoint::Verify if id == NEWEST => {
-            Ok(Task::Verify { backup: archive::list(&store).await?.pop().ok_or_else(|| not_found("backup".to_owned()))?.id })
+            Ok(Task::Verify { backup: newest_to_verify(archive::list(&store).await?, &node.cluster_id())? })
         }
         BackupEndpoint::Verify => Ok(archive::cluster_of(&store, id).await.map(|_| Task::Verify { backup: id.to_owned() })?),
         // A backup that failed or whose removal failed has no manifest, but may have left objects.
         _ if node.meta().get().backup.jobs.iter().any(|job| has_left_objects(job, id)) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
-        _ => match archive::cluster_of(&store, id).await? {
-            cluster if cluster == node.cluster_id() => Ok(Task::Forget { backup: Some(id.to_owned()) }),
-            cluster => Err(ApiError::bad_data(format_args!(
+        // A manifest that cannot be read may still be deletable. If the store is down, the job says so.
+        _ if archive::exists(&store, &node.cluster_id(), id).await != Ok(false) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
+        _ => {
+            let cluster = archive::cluster_of(&store, id).await?;
+            Err(ApiError::bad_data(format_args!(
                 "backup {id} belongs to cluster {cluster}; if that cluster is gone, delete its folder {cluster}/ in the store"
-            ))),
-        },
+            )))
+        }
+    }
+}
+
+/// This cluster's newest backup, even if its manifest is damaged. A cluster without one takes the newest of another.
+fn newest_to_verify(mut listed: Vec<Listed>, own_cluster: &str) -> Result<String, BackupError> {
+    if listed.iter().any(|one| one.cluster == own_cluster) {
+        listed.retain(|one| one.cluster == own_cluster);
+    }
+    match listed.pop() {
+        Some(Listed { id, manifest: Err(error), .. }) if id == UNLISTED => Err(error),
+        newest => newest.map(|one| one.id).ok_or_else(|| BackupError::NotFound { what: "backup".to_owned() }),
     }
 }
 
@@ -148,35 +167,13 @@ fn has_left_objects(job: &Job, backup: &str) -> bool {
     }
 }
 
-fn restore_of(node: &ApiHandle, workspace: Option<String>, params: &Params) -> Result<Restore, ApiError> {
-    let alias = input::alias(Some(params.get("as").to_owned())).map_err(|_| ApiError::invalid_parameter("as", "the alias is too long"))?;
-    if alias.is_some() && workspace.is_none() {
-        return Err(ApiError::invalid_parameter("as", "it needs the parameter workspace"));
-    }
-    let range = (params.time_or("start", i64::MIN)?, params.time_or("end", i64::MAX)?);
-    if range.0 > range.1 {
-        return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
-    }
-    let rename = alias.map(|alias| (format!("ws-{}", uuid::Uuid::new_v4()), alias));
-    let shards = node.config().cluster.initial_shards;
-    Ok(Restore { backup: String::new(), workspace, rename, range, shards, skips_damaged: skips_damaged(params)? })
-}
-
-fn skips_damaged(params: &Params) -> Result<bool, ApiError> {
-    match params.get("skipDamaged") {
-        "" | "false" => Ok(false),
-        "true" => Ok(true),
-        _ => Err(ApiError::invalid_parameter("skipDamaged", "expected true or false")),
-    }
-}
-
 /// Cancels the running job or else the failed restore, or resumes the failed restore. Returns the job's ID.
 async fn change_job(node: &ApiHandle, endpoint: BackupEndpoint, params: &Params) -> Result<String, ApiError> {
     let meta = newest(node).await.map_err(unavailable)?;
     let failed = meta.backup.jobs.iter().rfind(|job| matches!(job.task, Task::Restore(_)) && job.state == JobState::Failed);
     let (job, command, what) = match endpoint {
         BackupEndpoint::Cancel => (meta.backup.running().or(failed), BackupCommand::Cancel, "running job and no failed restore"),
-        _ => (failed, BackupCommand::Resume { skips_damaged: skips_damaged(params)? }, "failed restore"),
+        _ => (failed, BackupCommand::Resume { skips_damaged: restore_api::flag(params, "skipDamaged")? }, "failed restore"),
     };
     let job = job.ok_or_else(|| BackupError::NotFound { what: what.to_owned() })?;
     jobs::change(node, &job.id, command).await?;
@@ -191,26 +188,6 @@ async fn resume_rules(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
         MetaResponse::Workspace { .. } => Ok(json!({"workspace": id})),
         MetaResponse::NotFound { .. } => Err(BackupError::NotFound { what: format!("workspace {id}") }.into()),
         other => Err(unavailable(format!("unexpected response {other:?}"))),
-    }
-}
-
-fn listed(node: &ApiHandle, Listed { cluster, id, manifest }: &Listed) -> Value {
-    let is_own = *cluster == node.cluster_id();
-    match manifest {
-        Err(error) => json!({"id": id, "cluster": cluster, "isOwn": is_own, "error": error.to_string()}),
-        Ok(manifest) => json!({
-            "id": id,
-            "cluster": cluster,
-            "isOwn": is_own,
-            "started": format_time(manifest.started_ms),
-            "finished": format_time(manifest.finished_ms),
-            "isScheduled": manifest.is_scheduled,
-            "isWholeCluster": manifest.identities.is_some(),
-            "isEncrypted": manifest.wrapped_key.is_some(),
-            "bytes": manifest.bytes,
-            "samples": manifest.samples,
-            "workspaces": manifest.workspaces.iter().map(|one| json!({"id": one.id, "alias": one.alias})).collect::<Vec<_>>(),
-        }),
     }
 }
 
@@ -236,9 +213,12 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
         "bytes": job.progress.bytes,
         "totalBytes": job.progress.total_bytes,
         "shards": shards,
+        "leftOut": job.omissions.workspaces.iter().chain(&job.progress.left_out).collect::<Vec<_>>(),
+        "withoutSilences": job.omissions.silences,
         "damaged": job.progress.damaged,
         "expiredSamples": job.progress.expired_samples,
         "workspaces": job.workspaces,
+        "gaps": restore_api::of_job(meta, job),
         "pausedRules": paused.collect::<Vec<_>>(),
     })
 }

@@ -8,7 +8,7 @@ use super::routes::{self, Endpoint, Route};
 use super::{cors, encoding, health, respond};
 use crate::ApiHandle;
 use crate::access::{self, Granted, Refusal, Trail};
-use crate::admin::{active_api, audit_api, backup_api, cluster_api, digest_api, ingest_api, limits_api, retention_api};
+use crate::admin::{active_api, audit_api, backup_api, cluster_api, digest_api, ingest_api, limits_api, recovery_api, retention_api};
 use crate::prometheus::{
     admin_api, cardinality_api, exemplars_api, family_api, features_api, import, metadata_api, query_api, remote_write, text_api, tsdb_api,
 };
@@ -157,6 +157,7 @@ async fn serve(
         | Endpoint::CancelScale
         | Endpoint::RotateKey
         | Endpoint::RewrapKey
+        | Endpoint::ConfirmTime
         | Endpoint::DrainNode
         | Endpoint::RemoveNode
         | Endpoint::MoveShard
@@ -165,6 +166,7 @@ async fn serve(
             Ok(params) => cluster_api::answer(node, route.endpoint, path, &params).await.unwrap_or_else(IntoResponse::into_response),
             Err(error) => error.into_response(),
         },
+        Endpoint::WorkspaceHealth => crate::admin::health::of_workspace(node, path.get("workspace").map_or("", String::as_str)),
         Endpoint::ShowUsage
         | Endpoint::ShowLimits
         | Endpoint::PutLimits
@@ -180,6 +182,7 @@ async fn serve(
             let query = request.uri().query().unwrap_or("").to_owned();
             Box::pin(backup_api::answer(node, endpoint, path_id(path), &query)).await.unwrap_or_else(IntoResponse::into_response)
         }
+        Endpoint::Recovery(endpoint) => Box::pin(recovery_api::answer(node, endpoint, request)).await.into_response(),
         Endpoint::ShardDigest => {
             let shard = path.get("shard").map_or("", String::as_str);
             digest_api::answer(node, shard).await.unwrap_or_else(IntoResponse::into_response)

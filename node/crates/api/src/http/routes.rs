@@ -1,6 +1,7 @@
 //! The one table of all routes. The router is built from it; only the [files of the UI](crate::ui::files) are served besides.
 
 use crate::admin::backup_api::{self, BackupEndpoint};
+use crate::admin::recovery_api::{self, RecoveryEndpoint};
 use crate::admin::retention_api::RetentionEndpoint;
 use crate::alertmanager::{self, AlertmanagerEndpoint};
 use crate::amp::operation::{self, Operation};
@@ -54,6 +55,7 @@ pub enum Endpoint {
     AuditRecords,
     ShowLimits,
     PutLimits,
+    WorkspaceHealth,
     ShowUsage,
     LabelNamesCardinality,
     LabelValuesCardinality,
@@ -75,8 +77,10 @@ pub enum Endpoint {
     CancelScale,
     RotateKey,
     RewrapKey,
+    ConfirmTime,
     DrainNode,
     RemoveNode,
+    Recovery(RecoveryEndpoint),
     MoveShard,
     LeadShard,
     CancelOperator,
@@ -203,14 +207,21 @@ static CARDINALITY: [[Route; 3]; 3] = [
     data_plane!(READ, "cardinality/active_series", GetSeries, ActiveSeries),
 ];
 
-/// What a workspace may take and took, beside AMP's operations on it.
-static QUOTAS: [Route; 3] = [
+/// The health, the usage and the limits of a workspace, beside AMP's operations on it.
+static QUOTAS: [Route; 4] = [
+    row(
+        MethodFilter::GET,
+        "/workspaces/{workspace}/api/v1/status/health",
+        Action::GetStatus,
+        WorkspaceSource::Path,
+        Endpoint::WorkspaceHealth,
+    ),
     row(MethodFilter::GET, "/workspaces/{workspace}/usage", Action::GetUsage, WorkspaceSource::Path, Endpoint::ShowUsage),
     row(MethodFilter::GET, "/workspaces/{workspace}/limits", Action::GetWorkspaceLimits, WorkspaceSource::Path, Endpoint::ShowLimits),
     row(MethodFilter::PUT, "/workspaces/{workspace}/limits", Action::PutWorkspaceLimits, WorkspaceSource::Path, Endpoint::PutLimits),
 ];
 
-static OTHERS: [Route; 29] = [
+static OTHERS: [Route; 30] = [
     row(MethodFilter::POST, "/api/v1/push", Action::RemoteWrite, WorkspaceSource::Header, Endpoint::RemoteWrite),
     row(MethodFilter::POST, "/api/v1/receive", Action::RemoteWrite, WorkspaceSource::Header, Endpoint::RemoteWrite),
     row(MethodFilter::GET, "/admin/queries", Action::ListAllQueries, WorkspaceSource::None, Endpoint::AllQueries),
@@ -226,6 +237,7 @@ static OTHERS: [Route; 29] = [
     row(MethodFilter::POST, "/cluster/workspaces/{id}/scale/cancel", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CancelScale),
     row(MethodFilter::POST, "/cluster/workspaces/{id}/key/rotate", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RotateKey),
     row(MethodFilter::POST, "/cluster/workspaces/{id}/key/rewrap", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RewrapKey),
+    row(MethodFilter::POST, "/cluster/time/confirm", Action::ChangeCluster, WorkspaceSource::None, Endpoint::ConfirmTime),
     row(MethodFilter::POST, "/cluster/nodes/{node}/drain", Action::ChangeCluster, WorkspaceSource::None, Endpoint::DrainNode),
     row(MethodFilter::DELETE, "/cluster/nodes/{node}", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RemoveNode),
     row(MethodFilter::POST, "/cluster/shards/{shard}/move", Action::ChangeCluster, WorkspaceSource::None, Endpoint::MoveShard),
@@ -265,6 +277,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
     let of_workspaces = of_workspaces.chain(IMPORT.iter().copied().flatten()).chain(&RETENTION_RULES);
     of_workspaces
         .chain(&OTHERS)
+        .chain(&recovery_api::ROUTES)
         .chain(&backup_api::ROUTES)
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::routes::all())

@@ -3,6 +3,7 @@ use super::documents::{self, DayDirectory, Extras, Listing, Manifest, Settings};
 use super::envelope::Keys;
 use super::names;
 use crate::error::{BackupError, Fault};
+use meta::backup::LeftOut;
 use model::seal::DataKey;
 use model::{FloatHistogram, Labels};
 use std::sync::Arc;
@@ -123,10 +124,36 @@ fn the_documents_of_version_1_are_read() {
 }
 
 #[test]
+fn a_manifest_names_left_out_workspaces_only_if_there_are_any() {
+    let mut manifest: Manifest = documents::decode(&keys(0), "manifests/b", &hex::decode(MANIFEST).unwrap()).unwrap();
+    assert_eq!(hex::encode(documents::encode(&keys(0), "manifests/b", &manifest)), MANIFEST);
+    manifest.left_out.push(LeftOut { workspace: "w".into(), reason: "r".into() });
+    let json = serde_json::to_string(&manifest).unwrap();
+    assert!(json.ends_with(r#","left_out":[{"workspace":"w","reason":"r"}]}"#), "{json}");
+    assert_eq!(serde_json::from_str::<Manifest>(&json).unwrap(), manifest);
+}
+
+#[test]
 fn names_show_the_date_and_the_version() {
     let version = names::day_version(&names::days_of("default", 3), Day(1), DayVersion { index: 12, time_ms: 99 });
     assert_eq!(version, "days/default/3/1970-01-02_12_99_");
     let stem = names::new_stem(&version);
     assert_eq!(names::stem_of(&names::segment(&stem, 10)), stem);
     assert!(names::job_id(61_500).starts_with("19700101T000101Z-"));
+}
+
+#[test]
+fn names_of_the_format_are_told_from_foreign_ones() {
+    let id = names::job_id(61_500);
+    let stem = names::new_stem(&names::day_version(&names::days_of("a", 3), Day(1), DayVersion { index: 12, time_ms: 99 }));
+    for name in [names::directory(&stem), names::segment(&stem, 0), names::damage_marker(&stem)] {
+        assert_eq!(names::day_of(&name), Some(("a", 99)));
+    }
+    assert_eq!(names::backup_of(&names::listing(&id, 3)), Some(id.as_str()));
+    assert!(names::is_cluster_id(&cluster::identity::random_hex()));
+    for foreign in
+        ["", ".DS_Store", "../x", &format!("{id}.bak"), &format!("backups/{id}/notes"), &format!("{stem}.0.bak"), "days/a/3/.nfs01"]
+    {
+        assert!(!names::is_job_id(foreign) && names::backup_of(foreign).is_none() && names::day_of(foreign).is_none(), "{foreign}");
+    }
 }

@@ -13,8 +13,10 @@ use alerting::alertmanager::limits::batches;
 use alerting::alertmanager::state::{Begin, Note};
 use base::task;
 use cluster::meta_client;
+use meta::LEVEL_CLOCK;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -137,7 +139,10 @@ impl Loop {
         let ((state, now_ms), leader) = (snapshot(&self.leader)?, Arc::clone(&self.leader));
         let groups = self.dispatcher.lock().groups();
         let is_idle = state.alerts().is_empty() && state.silences().is_empty();
-        let work = move || (leader.alertmanager().coalescer.lock().due(&state, now_ms), metrics::census(&loaded, &state, groups, now_ms));
+        let work = move || {
+            leader.alertmanager().is_failing.store(loaded.is_failing(&state), Ordering::Relaxed);
+            (leader.alertmanager().coalescer.lock().due(&state, now_ms), metrics::census(&loaded, &state, groups, now_ms))
+        };
         let (extensions, census) = if is_idle { work() } else { task::blocking(work).await.map_err(CallError::unavailable)? };
         self.gauges.set(census);
         for batch in batches(extensions, |_| ITEM_BYTES) {
@@ -172,6 +177,10 @@ impl Loop {
             }
         }
         result?;
+        // An entry of an older level cannot carry the safe time, and would remove silences by a provisional one.
+        let collect = collect.filter(|_| {
+            self.node.meta().get().level >= LEVEL_CLOCK || self.leader.now().is_ok_and(|now_ms| self.node.meta().trusts(now_ms))
+        });
         let note_bytes = |note: &Note| note.subject.bytes() + note.detail.len() + ITEM_BYTES;
         for command in batches(notes, note_bytes).into_iter().map(Command::Note).chain(collect) {
             self.leader.propose_alertmanager(command).await?;

@@ -58,9 +58,9 @@ pub async fn run(node: Arc<RulesHandle>) {
     }
 }
 
-/// Returns the stored group, so that edits apply here too. None if it is deleted, invalid or paused.
+/// Returns the stored group, so that edits apply here too. None if it is deleted or invalid.
 async fn health_group(node: &RulesHandle) -> Result<Option<Arc<Group>>, base::compute::ComputeError> {
-    let system = node.meta().workspace(WorkspaceId::SYSTEM).filter(|system| !system.record.service.are_rules_paused);
+    let system = node.meta().workspace(WorkspaceId::SYSTEM);
     let Some(stored) = system.as_ref().and_then(|system| system.record.service.rules.get(NAMESPACE)) else { return Ok(None) };
     let loaded = definition::load(node, WorkspaceId::SYSTEM, NAMESPACE, stored).await?;
     Ok(loaded.ok().and_then(|namespace| namespace.groups.get(GROUP).cloned()))
@@ -77,7 +77,8 @@ struct Fallback {
 
 impl Fallback {
     async fn round(&mut self, node: &Arc<RulesHandle>, group: Option<Arc<Group>>, interval: Duration) {
-        let (scrape, before, now_ms) = (node.ingest().last_scrape(), self.states.clone(), node.time().latest());
+        let (scrape, mut before, now_ms) = (node.ingest().last_scrape(), self.states.clone(), node.time().latest());
+        before.values_mut().for_each(|state| state.step_back(now_ms));
         let is_stored = scrape.is_stored;
         self.states = match group {
             Some(group) => {

@@ -26,6 +26,21 @@ pub struct Volatile {
     pub(super) external: Queues,
 }
 
+impl Volatile {
+    /// Whether a group cannot complete its slot, or every rule failed in its last evaluation.
+    pub(crate) fn is_failing(&self) -> bool {
+        let groups = self.groups.lock();
+        let mut stats = groups.values().flat_map(|group| group.progress.stats.values()).peekable();
+        groups.values().any(|group| group.progress.delay_reason.is_some())
+            || (stats.peek().is_some() && stats.all(|rule| rule.error.is_some()))
+    }
+
+    /// Whether the last request to an external Alertmanager has failed.
+    pub(crate) fn is_sending_failing(&self) -> bool {
+        self.external.is_failing()
+    }
+}
+
 /// A group that has a driver.
 #[derive(Debug)]
 pub(super) struct Running {
@@ -89,7 +104,8 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
 
 async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<BTreeMap<GroupId, Assignment>, ComputeError> {
     let mut assignments = BTreeMap::new();
-    for (namespace, stored) in workspace.service.rules.iter().filter(|_| !workspace.service.are_rules_paused) {
+    let is_paused = |namespace: &str| workspace.service.are_rules_paused && crate::builtin::is_pausable(&workspace.id, namespace);
+    for (namespace, stored) in workspace.service.rules.iter().filter(|(namespace, _)| !is_paused(namespace)) {
         let groups = match definition::load(node, &workspace.id, namespace, stored).await? {
             Ok(loaded) => loaded.groups.clone(),
             Err(error) => {

@@ -1,10 +1,11 @@
 //! What `/cluster` tells, as JSON.
 
 use crate::ApiHandle;
+use crate::admin::health::{Observations, assess, current_leader};
 use cluster::availability::Overview;
 use control::loads;
 use meta::MetaState;
-use meta::placement::{held, kept_stores, led, replication_target};
+use meta::placement::{held, led, redundancy_target};
 use meta::state::{GenerationRecord, ReplicaChange, ShardRecord, StoreRecord, WorkspaceRecord};
 use model::ShardId;
 use proto::node::SeenLoad;
@@ -41,6 +42,9 @@ impl Heard {
                 heard.loads = reply.seen.into_iter().map(|load| (load.shard, load)).collect();
             }
         }
+        let meta = node.meta().get();
+        let overview = Overview::of(node, &meta);
+        heard.leaders.retain(|shard, (_, store)| current_leader(&meta, &overview, ShardId(*shard), Some(*store)).is_some());
         heard
     }
 
@@ -55,29 +59,35 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
     let unavailable = overview.unavailable(meta).map(
         |(record, replica, cause)| json!({"shard": record.shard, "replica": replica.replica, "node": replica.store, "cause": cause.name()}),
     );
+    let leader_of = |group: &raft::Group| current_leader(meta, &overview, group.shard(), group.status().leader.map(|(_, store)| store.0));
     let leaderless: Vec<u64> =
-        node.groups().list().iter().map(raft::Group::status).filter(|s| s.leader.is_none()).map(|s| s.shard.0).collect();
-    let leader = node.groups().group(ShardId::META).and_then(|group| group.status().leader).map(|(_, store)| store.0);
+        node.groups().list().iter().filter(|group| leader_of(group).is_none()).map(|group| group.shard().0).collect();
+    let leader = node.groups().group(ShardId::META).as_ref().and_then(leader_of);
+    let seen = Observations::of(node, meta, &overview);
+    let assessment = assess(meta, &seen);
     json!({
+        "verdict": assessment.verdict.name(),
+        "redundancy": assessment.redundancy,
+        "problems": assessment.problems_json(),
         "clusterId": meta.cluster_id,
         "revision": meta.revision,
         "level": meta.level,
         "node": node.store_id().0,
         "metaLeader": leader,
         "nodes": meta.stores.len(),
-        "silentNodes": meta.stores.keys().filter(|store| node.is_silent(**store)).collect::<Vec<_>>(),
+        "silentNodes": seen.unreachable,
         "workspaces": meta.workspaces.len(),
         "nodesWithOldKeys": meta.stores.keys().filter(|store| meta.may_hold_old_keys(**store)).collect::<Vec<_>>(),
         "shards": meta.shards.values().filter(|record| !record.is_control_group()).count(),
-        "replicationTarget": replication_target(kept_stores(meta)),
+        "replicationTarget": redundancy_target(meta),
         "groups": meta.records().count(),
         "groupsAtTarget": meta.records().count() - overview.groups_below_target(meta),
         "unavailableReplicas": unavailable.collect::<Vec<_>>(),
         "groupsHere": node.groups().list().len(),
         "groupsWithoutLeaderHere": leaderless,
         "changes": meta.changes.len(),
-        "warnings": storage::conditions::warnings(node, meta),
-        "ready": crate::http::health::missing(node).map_or(json!(true), Value::from),
+        "warnings": seen.warnings,
+        "ready": seen.not_ready.map_or(json!(true), Value::from),
     })
 }
 
@@ -167,6 +177,7 @@ pub(super) fn workspace(workspace: &WorkspaceRecord) -> Value {
         "keys": workspace.key_count(),
         "keyMadeMs": Some(workspace.key_made_ms()).filter(|_| workspace.wrapped_key.is_some()),
         "kmsKeyArn": workspace.service.kms_key_arn,
+        "gaps": crate::admin::restore_api::shown(&workspace.id, workspace.service.all_gaps()),
         "decideByMs": workspace.pending.as_ref().map(|pending| pending.decide_by_ms),
     })
 }
