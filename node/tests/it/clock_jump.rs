@@ -144,6 +144,14 @@ async fn c5_a_node_that_ran_a_year_ahead_loses_nothing_and_resumes_by_itself() {
     assert_eq!(site.value("count_over_time(history[4d])", end_ms).await, "72");
     assert_eq!(site.value("count_over_time(live[2y])", ahead_ms).await, "3", "the sample from the wrong time stays");
     eventually("backups expire again", || (site.backups().len() == 1).then_some(()));
+
+    // A scheduled job may be running, and may replace the backup.
+    let restore = ["backup", "restore", "--workspace=default", "--as=copy", "--wait"];
+    let job = eventually("the backup is restored", || site.ctl(&restore).ok());
+    assert!(job["futureSamples"].as_u64() > Some(0), "{job}");
+    let path = format!("/workspaces/{}/api/v1/query", job["workspaces"][0].as_str().unwrap());
+    let copied = site.get(&path, &[("query", "count_over_time(history[4d])")]).await;
+    assert_eq!(copied["data"]["result"][0]["value"][1], "72");
 }
 
 #[tokio::test]

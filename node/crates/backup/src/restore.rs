@@ -13,13 +13,15 @@ use crate::archive::{Archive, read_block};
 use crate::error::{BackupError, Result};
 use crate::format::documents::{DayDirectory, Extras};
 use crate::format::names;
-use crate::jobs::{Attempt, note_damage};
+use crate::jobs::{Attempt, note_damage, now_ms};
 use base::scope::Scope;
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use ingest::import::{self, ImportError, Source, Summary};
+use meta::LEVEL_CLOCK;
 use meta::backup::{BackupCommand, Cursor, Progress, Restore};
 use meta::gap::{Gap, GapCause};
+use model::limits::FUTURE_MS_MAX;
 use model::{Labels, Sample, Timestamp};
 use plan::{Item, Range, Target};
 use rules::RulesHandle;
@@ -34,6 +36,15 @@ const BLOCKS_AT_ONCE: usize = 3;
 const PAST_RETENTION: &str = "greater_than_max_sample_age";
 /// The reason for which it refuses samples that a retention rule does not keep.
 const RETENTION_RULE: &str = "retention_rule";
+/// The reason for which it refuses samples that are ahead of cluster time.
+const IN_THE_FUTURE: &str = "too_far_in_future";
+
+/// The samples of a block that were left out.
+#[derive(Clone, Copy, Debug, Default)]
+struct Skipped {
+    expired: u64,
+    future: u64,
+}
 
 /// One attempt at a restore.
 struct Restoration<'a> {
@@ -117,6 +128,13 @@ impl Restoration<'_> {
         Ok(found)
     }
 
+    /// Whether samples in the future come from a wrong clock of the past. If the backup itself is in the future, this cluster's clock may be
+    /// the wrong one. A backup's ID has its safe time.
+    fn skips_future(&self) -> bool {
+        let node = &self.attempt.node;
+        node.meta().get().level >= LEVEL_CLOCK && self.archive.manifest.id < names::id_prefix(now_ms(node).saturating_add(FUTURE_MS_MAX))
+    }
+
     async fn day(&mut self, target: &Target, item: &Item, day: Range, resumed: &Cursor) -> Result<()> {
         let store = &self.archive.store;
         let directory = store.document::<DayDirectory>(&target.keys, &names::directory(&item.object)).await;
@@ -128,17 +146,19 @@ impl Restoration<'_> {
                 continue;
             }
             let Some(segment) = self.tolerate_gap(target, day, store.get(&name).await).await? else { continue };
-            let range = self.parameters.range;
+            let (range, skips_future) = (self.parameters.range, self.skips_future());
             let mut imports = Vec::new();
             for block in blocks.into_iter().filter(|block| block.range.0 <= range.1 && block.range.1 >= range.0) {
                 let read = read_block(target.keys.clone(), name.clone(), Bytes::clone(&segment), block);
-                imports.push(import_block(Arc::clone(&self.attempt.node), target.id.clone(), range, read).boxed());
+                imports.push(import_block(Arc::clone(&self.attempt.node), target.id.clone(), range, skips_future, read).boxed());
             }
             let mut imports = futures::stream::iter(imports).buffer_unordered(BLOCKS_AT_ONCE);
             let mut has_damage = false;
             while let Some(imported) = imports.next().await {
                 let imported = self.tolerate(imported)?;
-                self.progress.expired_samples += imported.unwrap_or(0);
+                let Skipped { expired, future } = imported.unwrap_or_default();
+                self.progress.expired_samples += expired;
+                self.progress.future_samples += future;
                 has_damage |= imported.is_none();
             }
             if has_damage {
@@ -169,21 +189,22 @@ impl Restoration<'_> {
     }
 }
 
-/// Imports a block, and returns the number of its samples that are past retention. Any other refusal is an error.
+/// Imports a block, and counts its samples that are past retention or, with `skips_future`, in the future. Any other refusal is an error.
 async fn import_block(
     node: Arc<RulesHandle>,
     id: String,
     range: (Timestamp, Timestamp),
+    skips_future: bool,
     read: impl Future<Output = Result<Vec<(Labels, Samples)>>>,
-) -> Result<u64> {
+) -> Result<Skipped> {
     let mut series = read.await?;
-    let Some(workspace) = node.meta().workspace(&id) else { return Ok(0) };
+    let Some(workspace) = node.meta().workspace(&id) else { return Ok(Skipped::default()) };
     series.iter_mut().for_each(|(_, samples)| trim(samples, range));
     let firsts = series.iter().flat_map(|(_, samples)| [samples.ts.first().copied(), samples.records.first().map(|one| one.timestamp_ms)]);
     let oldest_ms = firsts.flatten().min().unwrap_or(Timestamp::MAX);
     let Summary { refused, examples, .. } =
         match ingest::import(node.ingest(), &workspace, &Scope::default(), Source::Restored(series)).await {
-            Err(ImportError::NoWorkspace) => return Ok(0),
+            Err(ImportError::NoWorkspace) => return Ok(Skipped::default()),
             Err(error) if error.is_retriable() => return Err(BackupError::unavailable(error)),
             imported => imported.map_err(BackupError::refused)?,
         };
@@ -193,13 +214,15 @@ async fn import_block(
         let message = format!("workspace {id} refuses {samples} samples: {example}");
         match *reason {
             RETENTION_RULE => {}
+            IN_THE_FUTURE if skips_future => {}
             PAST_RETENTION if oldest_ms <= retained_ms => {}
             // A shard that has not applied the restored retention yet.
             PAST_RETENTION => return Err(BackupError::unavailable(message)),
             _ => return Err(BackupError::refused(message)),
         }
     }
-    Ok(refused.values().sum())
+    let future = refused.get(IN_THE_FUTURE).copied().unwrap_or(0);
+    Ok(Skipped { expired: refused.values().sum::<u64>() - future, future })
 }
 
 /// Keeps the samples within `range`. Plain floats are in time order.

@@ -163,6 +163,9 @@ pub struct Progress {
     pub total_bytes: u64,
     /// Samples that a restore left out because they are past retention.
     pub expired_samples: u64,
+    /// Samples that a restore left out because a wrong clock dated them in the future; from the level [`LEVEL_CLOCK`](super::LEVEL_CLOCK) on.
+    #[serde(default, skip_serializing_if = "crate::state::is_zero")]
+    pub future_samples: u64,
     /// One message for each of the first [`DAMAGED_MAX`] damaged or missing objects.
     pub damaged: Vec<String>,
     /// The gaps of the first [`DAMAGED_MAX`] workspaces that have any, in a backup that was created or verified; from the level

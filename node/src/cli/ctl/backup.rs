@@ -300,6 +300,9 @@ fn describe(job: &Value) -> String {
     if job["expiredSamples"].as_u64() > Some(0) {
         line(format!("{} samples are past retention and were left out", job["expiredSamples"]));
     }
+    if job["futureSamples"].as_u64() > Some(0) {
+        line(format!("{} samples that a wrong clock dated in the future were left out", job["futureSamples"]));
+    }
     items(&job["pausedRules"])
         .for_each(|id| line(format!("rules are paused; start them with: flotilla ctl backup resume-rules {}", text(id))));
     if (kind, state) == ("restore", "failed") {

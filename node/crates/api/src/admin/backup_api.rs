@@ -217,6 +217,7 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
         "withoutSilences": job.omissions.silences,
         "damaged": job.progress.damaged,
         "expiredSamples": job.progress.expired_samples,
+        "futureSamples": job.progress.future_samples,
         "workspaces": job.workspaces,
         "gaps": restore_api::of_job(meta, job),
         "pausedRules": paused.collect::<Vec<_>>(),

@@ -45,6 +45,7 @@ impl Server {
     fn config(&self, timeout_seconds: u64) -> BackupConfig {
         let credentials = Some(CredentialSource::Keys("KEY".to_owned(), SecretText::new("secret".to_owned())));
         BackupConfig {
+            keep_deleted: Duration::ZERO,
             location: None,
             endpoint: Some(self.url.clone()),
             ca_file: None,

@@ -224,6 +224,7 @@ fn a_drain_is_stuck_while_nothing_moves_and_a_move_once_it_is_overdue() {
 #[test]
 fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
     let job = |state, workspace: Option<&str>| Job {
+        omissions: meta::backup::Omissions::default(),
         id: "j".to_owned(),
         task: Task::Create { workspace: workspace.map(str::to_owned), is_scheduled: false },
         state,
