@@ -63,7 +63,7 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
     let versions = compute(move || Ok(stored.day_versions())).await?;
     let versions = versions.ok_or_else(|| BackupError::unavailable(format_args!("shard {shard} is not open yet")))?;
     let attempt = Attempt::begin(node, job).await?;
-    let (store, keys) = match keys_with_retries(node, workspace).await {
+    let (store, keys) = match keys_with_retries(node, job, workspace).await {
         Ok(keys) => (attempt.own_folder()?, keys),
         Err(error) => return attempt.leave_out(&workspace.id, error).await,
     };
@@ -86,7 +86,17 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
     upload.attempt.change(BackupCommand::Uploaded { bytes, shard }).await
 }
 
-async fn keys_with_retries(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Keys> {
+/// An outage of the key provider is waited out until `--backup.timeout` after the start of the job, once for all workspaces.
+async fn keys_with_retries(node: &RulesHandle, job: &Job, workspace: &WorkspaceRecord) -> Result<Keys> {
+    let timeout = node.config().backup.timeout;
+    let has_time = || u128::from(jobs::now_ms(node).abs_diff(job.started_ms)) < timeout.as_millis();
+    while workspace.wrapped_key.is_some() && has_time() {
+        match node.keys().open_keys(workspace).boxed().await {
+            Ok(keys) => return Ok(Keys::new(keys)),
+            Err(error) if error.is_retriable() => tokio::time::sleep(ROUND).await,
+            Err(_) => break,
+        }
+    }
     for _ in 1..KEY_ATTEMPTS {
         match workspace_keys(node, workspace).await {
             Err(_) => tokio::time::sleep(ROUND / 2).await,

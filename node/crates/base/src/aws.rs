@@ -177,6 +177,17 @@ impl Provider {
         }
     }
 
+    /// Discards the cached credentials if `error`, the text of a service's error, says that they have expired, as it does when this node's
+    /// clock is behind. Returns whether the request is worth repeating with new ones.
+    pub fn discard_if_expired(&self, error: &str) -> bool {
+        let is_issued = matches!(self.source, CredentialSource::WebIdentity(_) | CredentialSource::PodIdentity { .. });
+        let is_expired = is_issued && error.contains("ExpiredToken");
+        if is_expired {
+            *self.lease.lock() = None;
+        }
+        is_expired
+    }
+
     fn valid(&self) -> Option<Arc<Credentials>> {
         self.lease.lock().as_ref().filter(|lease| self.clock.now_ms() < lease.expires_ms).map(|lease| Arc::clone(&lease.credentials))
     }

@@ -49,7 +49,13 @@ pub(crate) async fn publish_as_node(
     };
     let request = Request { url: destination.url.into(), ..request.clone() };
     let session = Session { pools, workspace: "", config: &HttpConfig { follow_redirects: false, ..HttpConfig::default() } };
-    session.send(&request, &signature(&request, &key, &destination.region, Service::Sns, now_ms)?).await
+    let response = session.send(&request, &signature(&request, &key, &destination.region, Service::Sns, now_ms)?).await?;
+    // This error is retried, and the next attempt gets new credentials.
+    if destination.provider.discard_if_expired(&String::from_utf8_lossy(&response.body)) {
+        Err(SendError::NodeCredentials)
+    } else {
+        Ok(response)
+    }
 }
 
 async fn assume_role(session: Session<'_>, role: &AwsRole, key: &Key, region: &str, now_ms: i64) -> Result<Key, SendError> {

@@ -43,7 +43,7 @@ pub(super) fn open(bucket: &str, config: &BackupConfig, retries: &Retries) -> Re
 /// Signs each attempt with the current time and credentials. `object_store` would repeat the signature of the first one.
 #[derive(Clone, Debug)]
 pub(super) struct Signer {
-    provider: Arc<Provider>,
+    pub(super) provider: Arc<Provider>,
     region: String,
 }
 

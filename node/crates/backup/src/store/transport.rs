@@ -118,7 +118,8 @@ impl Transport {
         let token = token.as_ref().and_then(|token| token.to_str().ok()).map(|token| token.trim_start_matches("Bearer "));
         let reason = aws::error_text(response.body(), token);
         let is_transient = status == StatusCode::BAD_REQUEST && TRANSIENT_CODES.iter().any(|code| reason.starts_with(code));
-        if is_transient || matches!(status.as_u16(), 408 | 429 | 500..) {
+        let is_expired = self.signer.as_ref().is_some_and(|signer| signer.provider.discard_if_expired(&reason));
+        if is_transient || is_expired || matches!(status.as_u16(), 408 | 429 | 500..) {
             return Err(Failure::Status { status, reason });
         }
         Ok(response.map(|_| reason.into()))

@@ -98,6 +98,17 @@ async fn temporary_credentials_are_cached_and_refreshed_with_the_current_token()
 }
 
 #[tokio::test]
+async fn credentials_that_a_service_calls_expired_are_replaced() {
+    let issuer = Issuer::start().await;
+    let provider = issuer.provider(false);
+    assert_eq!(key_id(&provider).await, "KEY1");
+    assert!(!provider.discard_if_expired("AccessDenied: no"));
+    assert_eq!(key_id(&provider).await, "KEY1");
+    assert!(provider.discard_if_expired("ExpiredToken: The provided token has expired."));
+    assert_eq!(key_id(&provider).await, "KEY2");
+}
+
+#[tokio::test]
 async fn a_failed_refresh_keeps_credentials_until_they_expire() {
     for is_pod_identity in [false, true] {
         let issuer = Issuer::start().await;

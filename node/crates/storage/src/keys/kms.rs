@@ -71,6 +71,14 @@ impl Kms {
     }
 
     async fn ask<T: DeserializeOwned>(&self, arn: &KeyArn, action: &str, body: &Value) -> Result<T, ProviderError> {
+        match self.ask_signed(arn, action, body).await {
+            Err(ProviderError::Refused { reason, .. }) if self.provider.discard_if_expired(&reason) => {}
+            answer => return answer,
+        }
+        self.ask_signed(arn, action, body).await
+    }
+
+    async fn ask_signed<T: DeserializeOwned>(&self, arn: &KeyArn, action: &str, body: &Value) -> Result<T, ProviderError> {
         let credentials = self.provider.credentials().await?;
         let endpoint = self.endpoint.clone().unwrap_or_else(|| endpoint_of(arn));
         self.asker.ask(request(&endpoint, action, body, &arn.region, &credentials, &amz_date(self.clock.now_ms()))?).await
