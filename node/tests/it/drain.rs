@@ -3,6 +3,7 @@
 use crate::cluster::{now_ms, series};
 use crate::local::{Up, eventually};
 use crate::members::{Joined, caller, ctl, id_of, wait_placed};
+use crate::single::get;
 use reqwest::StatusCode;
 
 /// Drains and removes `name`, and checks that two copies are left and reported as too few.
@@ -35,6 +36,8 @@ async fn c12_draining_one_of_three_nodes_alive_or_dead_keeps_two_copies_and_a_ne
     writes_and_reads(1).await;
 
     take_out(&one, "three", &staying);
+    let is_removed = |(status, text): &(u16, String)| *status == 503 && text.contains("was removed from the cluster");
+    eventually("the removed node is not ready", || get(three.url.rsplit(':').next()?.parse().ok()?, "/-/ready").filter(is_removed));
     three.kill();
     writes_and_reads(2).await;
 

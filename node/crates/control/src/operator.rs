@@ -17,6 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Why a removed node is not ready.
+pub const REMOVED: &str = "this node was removed from the cluster; stop it, or start it with an empty data directory to join again";
 /// How often a node looks whether it has something to tell.
 const ROUND: Duration = Duration::from_millis(250);
 /// How long a leader looks on before it changes replicas.
@@ -49,6 +51,9 @@ pub async fn run(node: Arc<ControlHandle>) {
         rounds.tick().await;
         let store = node.store_id();
         refresh_peers(&node);
+        if node.meta().get().removed_stores.contains_key(&store.0) {
+            return tracing::error!("{REMOVED}");
+        }
         let leads = node.groups().group(ShardId::META).is_some_and(|g| g.status().is_leader);
         // After a pause of this process all others look silent: it counts anew.
         if last_round.elapsed() > SETTLE {

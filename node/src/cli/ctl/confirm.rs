@@ -20,6 +20,8 @@ pub(super) fn confirm(args: &CtlArgs) -> Result<(), CtlError> {
     let loss = match loss(args) {
         Ok(None) => return Ok(()),
         Ok(Some(loss)) => loss,
+        // The plan of a recovery fails for the same causes as the recovery.
+        Err(error) if matches!(args.command, CtlCommand::Recover(_)) => return Err(error),
         Err(error) => format!("Cannot tell what this command would destroy: {error}"),
     };
     write!(io::stderr().lock(), "{loss}\nContinue? [y/N] ")?;

@@ -106,7 +106,14 @@ fn store_of(meta: &MetaState, text: &str) -> Result<u64, ApiError> {
     let by_id = text.parse().ok().filter(|id| meta.stores.contains_key(id));
     let mut named = meta.stores.values().filter(|store| store.report.name == text);
     let by_name = named.next().filter(|_| named.next().is_none()).map(|store| store.store_id);
-    by_id.or(by_name).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("{text:?} does not identify exactly one node")))
+    by_id.or(by_name).ok_or_else(|| {
+        let cause = if meta.stores.values().any(|store| store.report.name == text) {
+            "several have this name, so use an ID"
+        } else {
+            "none has this ID or name"
+        };
+        ApiError::new(ErrorType::NotFound, format!("{text:?} does not identify exactly one node: {cause}"))
+    })
 }
 
 fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, params: &Params) -> Result<MetaCommand, ApiError> {

@@ -54,6 +54,9 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
     if meta.cluster_id.is_none() {
         return Some("the cluster is not bootstrapped".to_owned());
     }
+    if meta.removed_stores.contains_key(&store.0) {
+        return Some(control::operator::REMOVED.to_owned());
+    }
     // Whoever changes one binary after the other must not go on.
     if let Some(halted) = node.groups().halted().first() {
         return Some(halted.to_string());
