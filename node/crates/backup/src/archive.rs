@@ -71,8 +71,10 @@ pub async fn list(store: &Store) -> Result<Vec<Listed>> {
         };
         listed.extend(found.into_iter().map(|(id, manifest)| Listed { cluster: cluster.clone(), id, manifest }));
     }
-    // An ID begins with the second of the backup's start.
-    let key = |one: &Listed| (one.id.split('-').next().map(str::to_owned), one.manifest.as_ref().ok().map(|manifest| manifest.started_ms));
+    // An ID begins with the second of the backup's start. Within a second, an unreadable backup counts as the newest, so that it is not skipped.
+    let key = |one: &Listed| {
+        (one.id.split('-').next().map(str::to_owned), one.manifest.as_ref().map_or(i64::MAX, |manifest| manifest.started_ms))
+    };
     listed.sort_by_cached_key(key);
     Ok(listed)
 }

@@ -18,7 +18,7 @@ pub enum Hold {
     Undamaged,
     /// A failed restore needs it in order to resume.
     Restore,
-    /// All later backups left out this workspace, or its silences.
+    /// All later backups left out this workspace or its silences, or have gaps in it.
     LeftOut {
         /// The workspace's ID.
         workspace: String,
@@ -125,6 +125,10 @@ impl Policy {
         holds.extend(
             last.into_iter().map(|(workspace, (backup, _))| (backup.to_owned(), Hold::LeftOut { workspace: workspace.to_owned() })),
         );
+        for entry in backups.last().iter().flat_map(|newest| &newest.workspaces).filter(|entry| !entry.gaps.is_empty()) {
+            let is_complete = |manifest: &&&Manifest| manifest.workspaces.iter().any(|one| one.id == entry.id && one.gaps.is_empty());
+            holds.extend(backups.iter().rfind(is_complete).map(|one| (one.id.clone(), Hold::LeftOut { workspace: entry.id.clone() })));
+        }
         holds
     }
 }

@@ -63,6 +63,12 @@ pub(crate) async fn run(attempt: &Attempt, parameters: &Restore) -> Result<()> {
     let (targets, items) = restoration.plan(now_ms).boxed().await?;
     if attempt.job.workspaces.is_empty() && !parameters.skips_expired {
         retention::check(&targets, archive.manifest.started_ms, now_ms)?;
+        if parameters.range != (Timestamp::MIN, Timestamp::MAX) && items.iter().all(|item| item.range.is_none()) {
+            return Err(BackupError::refused(format_args!(
+                "the backup, made at {}, has no samples between --start and --end; to restore only settings, add --skip-expired",
+                model::time::format_time(archive.manifest.started_ms)
+            )));
+        }
     }
     restoration.leave_out_absent().boxed().await?;
     restoration.prepare(&targets).boxed().await?;

@@ -305,7 +305,9 @@ fn describe(job: &Value) -> String {
     }
     items(&job["pausedRules"])
         .for_each(|id| line(format!("rules are paused; start them with: flotilla ctl backup resume-rules {}", text(id))));
-    if (kind, state) == ("restore", "failed") {
+    let has_only_final_gaps =
+        gaps(job).next().is_some() && job["leftOut"][0].is_null() && items(&job["gaps"]).all(|gap| gap["cause"] != "restoring");
+    if (kind, state) == ("restore", "failed") && !has_only_final_gaps {
         line("continue with `flotilla ctl backup resume [--skip-damaged]`, or give up with `flotilla ctl backup cancel`".to_owned());
     }
     out

@@ -236,3 +236,29 @@ async fn groups_without_a_majority_leave_out_only_what_they_hold() {
     assert_eq!((each(&backup["workspaces"], "id").len(), each(&backup["leftOut"], "workspace")), (5 - lost.len(), lost));
     assert_eq!(backup["withoutSilences"][0]["workspace"], "system");
 }
+
+#[tokio::test]
+async fn a_needed_backup_is_not_forgotten_and_a_missing_one_is_not_skipped() {
+    let store = tempfile::tempdir().unwrap();
+    let site = Site::start(1, &[folder_flag(&store)]);
+    let operator = &site.operator;
+    let first_ms = operator.import_history("default").await;
+    let backup = id(&operator.job("create"));
+    let own = store.path().join(operator.listed(&backup)["cluster"].as_str().unwrap());
+    let restore = "restore --workspace default --as copy";
+    assert!(operator.failure(&format!("{restore} --start 1000 --end 2000")).contains("no samples between --start and --end"));
+
+    fs::remove_file(day_files(store.path(), "default", first_ms + DAY_MS).remove(0)).unwrap();
+    assert!(operator.failure(restore).contains("is missing"));
+    assert!(operator.failure(&format!("forget {backup}")).contains("a failed restore needs"));
+    operator.ctl("backup cancel").unwrap();
+
+    // Its ID has the same second as that of the intact backup.
+    let damaged = format!("{}-00000000", backup.split('-').next().unwrap());
+    fs::write(own.join("manifests").join(&damaged), "").unwrap();
+    assert!(operator.failure(restore).contains(&damaged));
+
+    fs::remove_dir_all(&own).unwrap();
+    assert!(operator.failure("verify").contains(&format!("there is no backup {backup}")));
+    assert!(operator.warnings().contains("no complete and undamaged backup"));
+}

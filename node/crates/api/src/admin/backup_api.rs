@@ -124,7 +124,8 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
             workspace => Ok(Task::Create { workspace, is_scheduled: false }),
         };
     }
-    let store = Store::open(node.config()).await?;
+    let (store, meta) = (Store::open(node.config()).await?, node.meta().get());
+    let catalog = &meta.backup.catalog;
     match endpoint {
         BackupEndpoint::Restore => {
             let request =
@@ -132,11 +133,22 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
             Ok(Task::Restore(restore::resolve(node, &store, request).await?))
         }
         BackupEndpoint::Verify if id == NEWEST => {
-            Ok(Task::Verify { backup: newest_to_verify(archive::list(&store).await?, &node.cluster_id())? })
+            let listed = archive::list(&store).await;
+            let is_listed = |id: &String| listed.as_ref().is_ok_and(|listed| listed.iter().any(|one| one.id == *id));
+            // Only a job records that the store has lost a backup, or cannot be read.
+            let backup = match catalog.newest(jobs::now_ms(node), |_| true).filter(|(id, _)| !is_listed(id)) {
+                Some((id, _)) => id.clone(),
+                None => newest_to_verify(listed?, &node.cluster_id())?,
+            };
+            Ok(Task::Verify { backup })
         }
+        BackupEndpoint::Verify if catalog.backups.contains_key(id) => Ok(Task::Verify { backup: id.to_owned() }),
         BackupEndpoint::Verify => Ok(archive::cluster_of(&store, id).await.map(|_| Task::Verify { backup: id.to_owned() })?),
+        _ if meta.backup.jobs.iter().any(|job| is_needed_to_resume(&meta, job, id)) => Err(ApiError::bad_data(format_args!(
+            "a failed restore needs backup {id}; finish it with `flotilla ctl backup resume`, or give it up with `flotilla ctl backup cancel`"
+        ))),
         // A backup that failed or whose removal failed has no manifest, but may have left objects.
-        _ if node.meta().get().backup.jobs.iter().any(|job| has_left_objects(job, id)) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
+        _ if meta.backup.jobs.iter().any(|job| has_left_objects(job, id)) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
         // A manifest that cannot be read may still be deletable. If the store is down, the job says so.
         _ if archive::exists(&store, &node.cluster_id(), id).await != Ok(false) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
         _ => {
@@ -157,6 +169,13 @@ fn newest_to_verify(mut listed: Vec<Listed>, own_cluster: &str) -> Result<String
         Some(Listed { id, manifest: Err(error), .. }) if id == UNLISTED => Err(error),
         newest => newest.map(|one| one.id).ok_or_else(|| BackupError::NotFound { what: "backup".to_owned() }),
     }
+}
+
+fn is_needed_to_resume(meta: &MetaState, job: &Job, backup: &str) -> bool {
+    let lacks_samples = |id: &String| meta.workspaces.get(id).is_some_and(|workspace| workspace.service.missing_range.is_some());
+    job.state == JobState::Failed
+        && matches!(&job.task, Task::Restore(restore) if restore.backup == backup)
+        && (job.workspaces.iter().any(lacks_samples) || !job.progress.left_out.is_empty())
 }
 
 fn has_left_objects(job: &Job, backup: &str) -> bool {

@@ -1,11 +1,12 @@
 use super::*;
 use crate::WorkspaceEntry;
 use meta::backup::LeftOut;
+use meta::gap::{Gap, GapCause};
 
 /// Plans for backups that start at the times 0, 1, 2 and so on, which are also their IDs. The time is that of the last.
 ///
 /// A backup is a list of words: `a` is a workspace with 100 samples, `a=5` one with 5, `-a` one that is left out, `~a` one without its
-/// silences. `damaged`, `manual` and `future` describe the backup.
+/// silences, `?a` one with a gap. `damaged`, `manual` and `future` describe the backup.
 fn plan(keep: usize, backups: &[&str]) -> Plan {
     let manifests: Vec<Manifest> = backups.iter().enumerate().map(|(number, words)| manifest(number, words)).collect();
     let policy = Policy { keep, keep_deleted_ms: 3, now_ms: backups.len() as i64 - 1, restoring: None };
@@ -26,11 +27,21 @@ fn manifest(number: usize, words: &str) -> Manifest {
                 manifest.workspaces.push(entry(id, 100));
                 manifest.without_silences.push(left_out(id));
             }
+            (_, ("?", id), _) => {
+                manifest.workspaces.push(WorkspaceEntry { gaps: vec![Gap::new((0, 1), GapCause::CancelledRestore)], ..entry(id, 100) })
+            }
             (_, _, Some((id, samples))) => manifest.workspaces.push(entry(id, samples.parse().unwrap())),
             (id, ..) => manifest.workspaces.push(entry(id, 100)),
         }
     }
     manifest
+}
+
+#[test]
+fn the_last_backup_without_gaps_stays_until_they_end() {
+    let held = BTreeMap::from([("1".to_owned(), Hold::LeftOut { workspace: "a".into() })]);
+    assert_eq!(plan(1, &["a", "a", "?a", "?a"]), Plan { expired: vec!["0".into(), "2".into()], held });
+    assert_eq!(plan(1, &["a", "?a", "a"]).expired, ["0", "1"]);
 }
 
 #[test]

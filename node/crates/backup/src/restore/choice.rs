@@ -33,7 +33,13 @@ pub(super) fn newest(listed: &[Listed], workspace: Option<&str>, destination: De
     };
     let what = workspace.map_or_else(|| "backup of a whole cluster".to_owned(), |id| format!("backup of workspace {id}"));
     match candidates[..] {
-        [] => Err(BackupError::NotFound { what }),
+        [] => {
+            let mut entries = listed.iter().filter_map(|one| one.manifest.as_ref().ok()).flat_map(|manifest| &manifest.workspaces);
+            let hint = entries
+                .rfind(|entry| workspace.is_some() && entry.alias.as_deref() == workspace)
+                .map(|entry| format!("; that is an alias, use the ID {}", entry.id));
+            Err(BackupError::NotFound { what: what + &hint.unwrap_or_default() })
+        }
         [only] => Ok(only.id.clone()),
         _ => {
             let list = candidates.iter().map(|one| describe(one, destination.cluster)).collect::<Vec<_>>().join("; ");
