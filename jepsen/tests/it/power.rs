@@ -133,6 +133,8 @@ impl Run {
         }
         self.cluster.start(0).await.unwrap();
         self.wait("the node is ready", async || self.client.ready(0).await.is_ok()).await;
+        let confirm = async || matches!(self.client.call(0, reqwest::Method::POST, "/cluster/time/confirm", None).await, Ok((200, _)));
+        self.wait("the time is confirmed", confirm).await;
         for (day, written) in &self.days {
             self.check(*day, *written).await;
         }
