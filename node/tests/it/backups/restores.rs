@@ -136,7 +136,7 @@ async fn the_gap_of_a_stopped_restore_is_reported_through_backups_until_it_is_ac
         assert!(status == StatusCode::OK && header.is_empty() && !body.contains("missing"), "{route}: {status} {body}");
     }
 
-    operator.failing_restore(&format!(" --workspace {copy} --as early --end {}", first_ms / 1000 + 3600));
+    operator.failing_restore(&format!(" --workspace {copy} --as early --skip-expired --end {}", first_ms / 1000 + 3600));
     let early = text(&operator.last_job()["workspaces"][0]).to_owned();
     assert!(operator.has_gaps(&early).await);
     for workspace in [&copy, &early] {
