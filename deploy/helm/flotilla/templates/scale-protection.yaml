@@ -1,6 +1,6 @@
 {{- if (.Values.scaleProtection).enabled -}}
 {{- /* kubectl scale and autoscalers use the subresource. Helm updates the StatefulSet itself, after its hook has drained the nodes. */ -}}
-{{- $name := include "flotilla.globalName" (list . "scale") -}}
+{{- $name := include "flotilla.globalName" (list . "scale") | replace ":" "." -}}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
