@@ -103,7 +103,10 @@ impl Restoration<'_> {
                 problems.push(format!("all samples of workspace {} are past its retention rules; {advice}", target.id));
             }
         }
-        problems.extend(names(&with_gaps).map(|names| format!("the backup has gaps in {names}")));
+        problems.extend(
+            names(&with_gaps)
+                .map(|names| format!("the backup has gaps in {names} (`flotilla ctl backup list` shows whether an older one has none)")),
+        );
         let is_wanted = |id: &&str| self.parameters.workspace.as_deref().is_none_or(|only| only == *id);
         let without_silences: Vec<&str> =
             self.archive.manifest.without_silences.iter().map(|one| one.workspace.as_str()).filter(is_wanted).collect();

@@ -201,9 +201,9 @@ fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<It
     let reported = |list: fn(&Health) -> &Vec<String>| {
         seen.reports.values().flat_map(list).filter(|id| meta.workspaces.contains_key(*id)).cloned().collect::<BTreeSet<String>>()
     };
-    // A lost shard has a warning of its own.
     let is_from_restore = |gap: Gap| gap.cause != GapCause::LostShard;
     let found = [
+        (Kind::SamplesLost, Query, workspaces_where(meta, |workspace| !workspace.service.all_gaps().all(is_from_restore))),
         (Kind::RestoreIncomplete, Query, workspaces_where(meta, |workspace| workspace.service.all_gaps().any(is_from_restore))),
         (Kind::RulesPaused, EvaluateRules, workspaces_where(meta, |workspace| workspace.service.are_rules_paused)),
         (Kind::RulesFailing, EvaluateRules, reported(|health| &health.failing_rules)),

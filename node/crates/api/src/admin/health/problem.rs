@@ -96,6 +96,7 @@ kinds! {
     NoClusterTime = "no_cluster_time", "flotillaclockskew", "The nodes cannot agree on the time.";
     NoDiskSpace = "no_disk_space", "flotilladiskfull", "The disks are full.";
     DataDamaged = "data_damaged", "flotilladatadamaged", "Some stored samples are damaged.";
+    SamplesLost = "samples_lost", "samples-are-lost", "A recovery has left a shard without its samples.";
     RestoreIncomplete = "restore_incomplete", "a-restore-is-incomplete", "A restore has not brought back all samples.";
     RulesPaused = "rules_paused", "rules-are-paused", "Rules are paused after a restore.";
     RulesFailing = "rules_failing", "flotillarulefailures", "Rule evaluations are failing.";

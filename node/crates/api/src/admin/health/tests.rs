@@ -4,6 +4,7 @@ use super::observe::Observations;
 use super::problem::{Kind, Verdict, WORKSPACES_LISTED_MAX};
 use cluster::availability::Cause;
 use meta::backup::{Job, JobState, Progress, Task};
+use meta::gap::{Gap, GapCause};
 use meta::state::{ChangeReason, ReplicaChange, ShardRecord};
 use meta::{MetaState, testing};
 use proto::node::Health;
@@ -80,6 +81,16 @@ fn only_three_available_copies_are_full_redundancy() {
     assert_eq!(judged(&meta, &[]), (Verdict::Degraded, "reduced"));
     assert_eq!(outcome(&meta, &Observations::default()).1, [Kind::RedundancyReduced]);
     assert_eq!(judged(&meta, &[2]), (Verdict::Down, "none"));
+}
+
+#[test]
+fn a_gap_degrades_its_workspace() {
+    for (cause, kind) in [(GapCause::LostShard, Kind::SamplesLost), (GapCause::CancelledRestore, Kind::RestoreIncomplete)] {
+        let mut meta = cluster(3);
+        meta.workspaces.get_mut("default").unwrap().service.add_gap(Gap::new((0, 1), cause));
+        assert_eq!(outcome(&meta, &Observations::default()).1, [kind]);
+        assert_eq!(assess(&meta, &Observations::default()).workspace_json("default")["verdict"], "degraded");
+    }
 }
 
 #[test]
