@@ -191,8 +191,9 @@ async fn start<H: Host>(
     let mut bound = None;
     if identity.membership.is_none() {
         let rpc = bound.insert(bind_rpc(&config, host, &tls).await?);
-        let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity) });
-        let membership = bootstrap::find_place(&config, &identity, &peers, |reason| shared.waiting(reason)).await;
+        let callers = Arc::default();
+        let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity), callers: Arc::clone(&callers) });
+        let membership = bootstrap::find_place(&config, &identity, &peers, &callers, |reason| shared.waiting(reason)).await;
         tracing::info!(store = membership.store_id, founding = !membership.founders.is_empty(), "cluster membership established");
         identity.membership = Some(membership);
         identity.store(&config.node.data)?;

@@ -266,6 +266,8 @@ pub fn probe_reply(config: &base::config::Config, identity: &cluster::identity::
 pub struct ProbeOnly {
     /// What it answers.
     pub reply: ProbeReply,
+    /// Receives the addresses of the nodes that ping it.
+    pub callers: Arc<cluster::bootstrap::Callers>,
 }
 
 const NOT_JOINED: &str = "this node has not joined a cluster";
@@ -279,7 +281,8 @@ impl NodeRpc for ProbeOnly {
         Ok(Response::new(self.reply.clone()))
     }
 
-    async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
+    async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
+        self.callers.note(request.into_inner().address);
         Err(Status::unavailable(NOT_JOINED))
     }
 

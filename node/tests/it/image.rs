@@ -34,7 +34,7 @@ pub(crate) fn replicas(url: &str, store: u64) -> BTreeSet<u64> {
 async fn ping(rpc: u16, store: u64) -> Option<PingReply> {
     let timeout = Duration::from_secs(5);
     let mut client = Peers::default().client(&format!("127.0.0.1:{rpc}")).unwrap();
-    let message = PingRequest { header: Some(header("", store, timeout)) };
+    let message = PingRequest { header: Some(header("", store, timeout)), ..PingRequest::default() };
     client.ping(request(message, timeout)).await.ok().map(tonic::Response::into_inner)
 }
 

@@ -1,7 +1,7 @@
 //! Which cluster an empty node joins, and under which ID.
 
 use crate::local::{PATIENCE, Up, eventually, free_ports};
-use crate::members::{Joined, ctl};
+use crate::members::{Joined, ctl, id_of, wait_placed};
 use crate::single::get;
 use cluster::peers::{Peers, header, request};
 use meta::command::{decode, encode};
@@ -71,4 +71,20 @@ fn c12_an_empty_node_does_not_join_a_cluster_of_another_name_but_a_member_keeps_
         wait_ready();
         assert_eq!(count_nodes(), 2);
     }
+}
+
+#[test]
+fn c12_initial_nodes_that_all_lost_their_disks_do_not_bootstrap_a_second_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start(1, &dir);
+    up.wait_ready();
+    let later = ["two", "three"].map(|name| Joined::start(name, &dir, up.port + 1));
+    let url = &up.urls()[0];
+    wait_placed(url, &[1, id_of(url, "two"), id_of(url, "three")]);
+    let cluster_id = |url: &str| eventually("the status", || Some(ctl(url, &["status"]).ok()?["clusterId"].as_str()?.to_owned()));
+    let before = cluster_id(&later[0].url);
+
+    up.kill_and(1, || std::fs::remove_dir_all(up.data.join("node-1")).unwrap());
+    up.wait_back(1..=1);
+    assert_eq!(cluster_id(url), before);
 }

@@ -226,7 +226,7 @@ async fn ping(folder: &Path, name: &str, ca: &str, port: u16, store: u64) -> Res
     };
     let files = Watched::open("rpc", Source::Rpc { files, cluster: "flotilla".to_owned() }).unwrap();
     let peers = Peers::dialling(NodeConnector::new(Arc::new(files), TlsMode::Required).dialer());
-    let message = PingRequest { header: Some(header("", store, TIMEOUT)) };
+    let message = PingRequest { header: Some(header("", store, TIMEOUT)), ..PingRequest::default() };
     let mut client = peers.client(&format!("127.0.0.1:{port}")).unwrap();
     client.ping(request(message, TIMEOUT)).await.map(|answer| answer.into_inner().store_id)
 }

@@ -14,10 +14,29 @@ use meta::{MetaCommand, MetaResponse};
 use proto::node::{ProbeReply, ProbeRequest, ProposeMetaRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tokio::time::Instant;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
+/// Before it bootstraps, a node listens for this long, so that the members of a running cluster can ping it.
+const LISTEN_FOR: Duration = crate::watch::PING.saturating_mul(2);
+const CALLERS_MAX: usize = 16;
+const ADDRESS_BYTES_MAX: usize = 300;
+
+/// The RPC addresses of the nodes that have pinged this one while it is empty.
+#[derive(Debug, Default)]
+pub struct Callers(parking_lot::Mutex<BTreeSet<String>>);
+
+impl Callers {
+    /// Remembers the address of a ping's sender.
+    pub fn note(&self, address: String) {
+        let mut callers = self.0.lock();
+        if callers.len() < CALLERS_MAX && (1..=ADDRESS_BYTES_MAX).contains(&address.len()) {
+            callers.insert(address);
+        }
+    }
+}
 
 /// What one of the initial nodes answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,17 +148,27 @@ pub fn known_nodes(config: &Config, identity: &Identity) -> BTreeSet<String> {
 }
 
 /// Asks around until this node may found or has joined; `tell` hears what it waits for.
-pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, tell: impl Fn(&str)) -> Membership {
+pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, callers: &Callers, tell: impl Fn(&str)) -> Membership {
     let own = config.rpc.advertise_address.to_string();
     let (nodes, mut logged) = (initial_nodes(config), None::<String>);
+    let began = Instant::now();
     loop {
+        let has_listened = began.elapsed() >= LISTEN_FOR;
         let mut answers = probe_all(&own, &nodes, identity, peers).await;
+        // Every initial node may have lost its disk, while nodes that joined later still hold data.
+        if !answers.values().flatten().any(|answer| answer.initialised) {
+            let heard: Vec<String> = callers.0.lock().iter().filter(|address| !nodes.contains(address)).cloned().collect();
+            let is_survivor = |answer: &Answer| answer.initialised && answer.initial_nodes == nodes;
+            let found = probe_all(&own, &heard, identity, peers).await;
+            answers.extend(found.into_iter().filter(|(_, answer)| answer.as_ref().is_some_and(is_survivor)));
+        }
         let foreign = ignore_other_clusters(&config.cluster.name, (&own, &identity.incarnation), &mut answers);
         if let Some(reason) = foreign.as_ref().filter(|reason| logged.as_ref() != Some(reason)) {
             tracing::error!("{reason}");
             logged = Some(reason.clone());
         }
         match decide(&own, &identity.incarnation, &nodes, &answers) {
+            Decision::Found { .. } if !has_listened => {}
             Decision::Found { store_id, founders } => return Membership { store_id, cluster_id: None, founders, peers: BTreeSet::new() },
             Decision::Join => match join(config, identity, &answers, peers).await {
                 Ok(membership) => return membership,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
-const PING: Duration = Duration::from_millis(500);
+pub(crate) const PING: Duration = Duration::from_millis(500);
 const PING_TIMEOUT: Duration = Duration::from_millis(450);
 const FETCH: Duration = Duration::from_millis(500);
 /// A member of the meta group fetches its state once in so many rounds.
@@ -40,7 +40,7 @@ pub async fn clocks(node: Arc<ClusterHandle>) {
 /// image of a disk must not vote with what it has forgotten.
 pub async fn synced_elsewhere(peers: &Peers, addresses: BTreeSet<String>, cluster_id: &str, store: StoreId) -> Option<u64> {
     let asked = addresses.iter().map(|address| async move {
-        let message = PingRequest { header: Some(header(cluster_id, store.0, MEMORY_TIMEOUT)) };
+        let message = PingRequest { header: Some(header(cluster_id, store.0, MEMORY_TIMEOUT)), ..PingRequest::default() };
         let mut client = peers.client(address).ok()?;
         let reply = tokio::time::timeout(MEMORY_TIMEOUT, client.ping(request(message, MEMORY_TIMEOUT))).await.ok()?.ok()?.into_inner();
         Some(reply.heard_synced).filter(|_| reply.store_id != store.0)
@@ -50,7 +50,10 @@ pub async fn synced_elsewhere(peers: &Peers, addresses: BTreeSet<String>, cluste
 
 async fn ping(node: &ClusterHandle, address: &str) {
     let Ok(mut client) = node.peers().client(address) else { return };
-    let message = PingRequest { header: Some(header(&node.cluster_id(), node.store_id().0, PING_TIMEOUT)) };
+    let message = PingRequest {
+        header: Some(header(&node.cluster_id(), node.store_id().0, PING_TIMEOUT)),
+        address: node.config().rpc.advertise_address.to_string(),
+    };
     let sent = node.clock().monotonic();
     let Ok(reply) = client.ping(request(message, PING_TIMEOUT)).await else { return };
     let reply = reply.into_inner();

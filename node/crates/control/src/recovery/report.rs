@@ -108,7 +108,10 @@ impl fmt::Display for Report {
         }
         self.workspaces.iter().try_for_each(|workspace| writeln!(f, "WARNING: {workspace}"))?;
         f.write_str(match self.is_accepted {
-            true => "recovered: the cluster is restoring its redundancy; the lost nodes can rejoin only with empty disks",
+            true => {
+                "recovered: the cluster is restoring its redundancy; the lost nodes can rejoin only with empty disks, \
+                     and with a surviving node in --initial-nodes"
+            }
             false => "nothing was changed: with --accept-loss, the lost nodes are removed permanently and this plan is carried out",
         })
     }
