@@ -239,7 +239,8 @@ async fn join(
         match client.propose_meta(request(message, JOIN_TIMEOUT)).await {
             Ok(reply) => match decode(&reply.into_inner().response) {
                 Ok(MetaResponse::Store { store }) => {
-                    let (cluster_id, founders, peers) = (Some(probe.cluster_id), BTreeMap::new(), BTreeSet::new());
+                    // This member may be the only node of the cluster that it knows.
+                    let (cluster_id, founders, peers) = (Some(probe.cluster_id), BTreeMap::new(), BTreeSet::from([address.clone()]));
                     return Ok(Membership { store_id: store.store_id, cluster_id, founders, peers });
                 }
                 other => last = format!("{address}: {other:?}"),
