@@ -5,11 +5,14 @@
 //!
 //! [`render`] turns a notification into a [`Message`], which the crate `notify` delivers.
 
+mod address;
 mod discord;
 mod email;
 mod error;
+mod explain;
 mod global;
 mod http_config;
+mod limit;
 mod message;
 mod opsgenie;
 mod pagerduty;
@@ -26,8 +29,10 @@ mod telegram;
 mod tests;
 mod webhook;
 
+pub use address::{AddressError, Mailbox};
 pub use email::{Mail, SmtpServer};
-pub use error::{Cause, ConfigError, Findings, Refusal, Refused, RenderError};
+pub use error::{Cause, ConfigError, Fault, Findings, Refusal, Refused, RenderError};
+pub use explain::{Service, without_secrets};
 pub use global::Global;
 pub use http_config::{Authentication, HttpConfig, OAuth2, TlsConfig, TlsVersion};
 pub use message::{Content, HttpMessage, Message, Request};

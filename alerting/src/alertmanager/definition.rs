@@ -2,7 +2,7 @@
 
 use super::config::{Config, ConfigError};
 use super::print;
-use crate::receivers::{DEFAULT_TEMPLATES, Findings, Refusal};
+use crate::receivers::{DEFAULT_TEMPLATES, Fault, Findings, Refusal, RenderError};
 use crate::template::{ParseError, TemplateSet};
 use std::sync::{Arc, LazyLock};
 
@@ -50,6 +50,9 @@ pub enum DefinitionError {
     /// Alertmanager would accept the configuration, but Flotilla does not support a part of it.
     #[error("alertmanager_config: {0}")]
     Unsupported(#[from] Refusal),
+    /// Alertmanager would accept the configuration, but a mail address in it cannot work.
+    #[error("alertmanager_config: {0}")]
+    Address(Fault),
     /// A template file does not parse.
     #[error("template_files: {name}: {error}")]
     Template {
@@ -69,10 +72,24 @@ pub struct Definition {
     pub templates: TemplateSet,
     /// What is accepted but probably not intended.
     pub warnings: Vec<String>,
+    /// The integrations that cannot deliver anything.
+    pub faults: Vec<Fault>,
 }
 
 impl Definition {
-    /// Parses and validates a definition.
+    /// Parses a definition that is about to be stored. It must also have no constant mail address that cannot work.
+    ///
+    /// # Errors
+    /// See [`DefinitionError`].
+    pub fn parse_new(bytes: &[u8]) -> Result<Self, DefinitionError> {
+        let definition = Self::parse(bytes)?;
+        match definition.faults.iter().find(|fault| matches!(fault.error, RenderError::Address { .. })) {
+            Some(fault) => Err(DefinitionError::Address(fault.clone())),
+            None => Ok(definition),
+        }
+    }
+
+    /// Parses and validates a stored definition. A bad mail address is only a fault, so that the other receivers keep working.
     ///
     /// # Errors
     /// See [`DefinitionError`].
@@ -89,7 +106,7 @@ impl Definition {
         };
         let mut findings = Findings::default();
         let config = Config::parse(text.as_bytes(), &mut findings)?;
-        let Findings { refusals, mut warnings } = findings;
+        let Findings { refusals, mut warnings, faults } = findings;
         if let Some(refusal) = refusals.into_iter().next() {
             return Err(refusal.into());
         }
@@ -104,7 +121,7 @@ impl Definition {
             root.as_mapping().into_iter().flatten().filter(|entry| !["template_files", "alertmanager_config"].contains(&&*entry.key));
         warnings.extend(unknown.map(|entry| format!("line {}: the key {:?} is ignored", entry.line, entry.key)));
         warnings.extend(document.warning());
-        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings })
+        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, faults })
     }
 
     /// Returns the definition of a workspace that has no valid one. Its only receiver has no integration.
@@ -114,7 +131,7 @@ impl Definition {
     #[must_use]
     pub fn fallback() -> Self {
         let config = Config::parse(FALLBACK.as_bytes(), &mut Findings::default()).expect("the fallback configuration is valid");
-        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new() }
+        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new(), faults: Vec::new() }
     }
 }
 

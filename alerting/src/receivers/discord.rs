@@ -1,18 +1,20 @@
 //! Discord: a message with one embed.
 
 use super::error::{ConfigError, Findings, RenderError};
-use super::message::{omit_empty, truncate};
+use super::limit::Limit;
+use super::message::omit_empty;
 use super::render::Expander;
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret};
+use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
 use serde_json::json;
 use std::sync::Arc;
 use yaml::Node;
 
 const KEYS: &str = "send_resolved http_config webhook_url webhook_url_file content title message username avatar_url";
-const TITLE_CHARS_MAX: usize = 256;
-const MESSAGE_CHARS_MAX: usize = 4096;
-const CONTENT_CHARS_MAX: usize = 2000;
+const TITLE: Limit = Limit::chars(256);
+const MESSAGE: Limit = Limit::chars(4096);
+const CONTENT: Limit = Limit::chars(2000);
+const USERNAME: Limit = Limit::chars(80);
 const RED: u32 = 0x0099_2D22;
 const GREEN: u32 = 0x002E_CC71;
 
@@ -39,22 +41,23 @@ impl Discord {
             content: section.text("content")?,
             title: section.template("title", "discord.default.title")?,
             message: section.template("message", "discord.default.message")?,
-            username: section.text("username")?,
+            username: USERNAME.cut(section.text("username")?),
             avatar_url: section.text("avatar_url")?,
         })
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
         let body = json!({
-            "content": truncate(expander.text("content", &self.content)?, CONTENT_CHARS_MAX),
+            "content": expander.body("content", &self.content, CONTENT)?.text,
             "embeds": [{
-                "title": truncate(expander.text("title", &self.title)?, TITLE_CHARS_MAX),
-                "description": truncate(expander.text("message", &self.message)?, MESSAGE_CHARS_MAX),
+                "title": expander.line("title", &self.title, TITLE)?,
+                "description": expander.body("message", &self.message, MESSAGE)?.text,
                 "color": if expander.is_firing() { RED } else { GREEN },
             }],
             "username": self.username,
             "avatar_url": self.avatar_url,
         });
-        Ok(Content::http(&self.http, Protocol::Plain, Request::json(self.url.clone(), omit_empty(body, "username avatar_url").to_string())))
+        let request = Request::json(self.url.clone(), omit_empty(body, "username avatar_url").to_string());
+        Ok(Content::http(&self.http, Protocol::Plain, request).answered_by(Service::Discord))
     }
 }

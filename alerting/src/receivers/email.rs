@@ -1,15 +1,21 @@
 //! Email: the SMTP server, and the headers and bodies of a mail.
 
-use super::error::{Cause, ConfigError, Findings, RenderError};
+use super::error::{Cause, ConfigError, Fault, Findings, RenderError};
+use super::limit::{Limit, Markup};
 use super::render::Expander;
 use super::section::{Section, canonical_header, is_header_name, template_call};
-use super::{Content, Global, Secret, TlsConfig};
+use super::{Content, Global, Mailbox, Secret, TlsConfig};
 use std::collections::BTreeMap;
 use yaml::Node;
 
 const KEYS: &str = "send_resolved to from hello smarthost auth_username auth_password auth_password_file auth_secret auth_secret_file \
                     auth_identity headers html text require_tls tls_config force_implicit_tls threading";
 const IMPLICIT_TLS_PORT: u16 = 465;
+/// Fits the longest line that SMTP allows, even without a space to fold it at.
+const SUBJECT: Limit = Limit::chars(988);
+/// Encoded, both parts together stay below the 10 MB that many servers allow.
+const TEXT: Limit = Limit::bytes(1 << 20);
+const HTML: Limit = Limit { markup: Markup::Html, ..Limit::bytes(2 << 20) };
 
 /// An SMTP server and the credentials for it. Empty text means that a setting is absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,10 +47,10 @@ pub struct SmtpServer {
 pub struct Mail {
     /// The server that it is submitted to.
     pub server: SmtpServer,
-    /// The sender of the envelope, as an address list that must have one item.
-    pub from: String,
-    /// The recipients of the envelope, as an address list.
-    pub to: String,
+    /// The sender of the envelope.
+    pub from: Mailbox,
+    /// The recipients of the envelope. There is at least one.
+    pub to: Vec<Mailbox>,
     /// The headers by canonical name. Names are well formed. Values are arbitrary text and must be encoded.
     pub headers: BTreeMap<String, String>,
     /// The plain text part.
@@ -89,6 +95,10 @@ impl Email {
         let server = server(&section, global, findings)?;
         let from = section.inherited("from", &global.smtp_from)?;
         section.ensure(!from.is_empty(), "from", "no global SMTP from set")?;
+        for (key, text, error) in [("from", &from, sender(&from).err()), ("to", &to, recipients(&to).err())] {
+            let fault = |error| Fault { line: section.line_of(key), destination: "email", error };
+            findings.faults.extend(error.filter(|_| !text.contains("{{")).map(fault));
+        }
         for (name, default) in [("Subject", &template_call("email.default.subject")), ("To", &to), ("From", &from)] {
             headers.entry(name.to_owned()).or_insert_with(|| default.clone());
         }
@@ -112,7 +122,8 @@ impl Email {
             ("Date".to_owned(), now.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string()),
         ]);
         for (name, template) in &self.headers {
-            headers.insert(name.clone(), expander.text("headers", template)?);
+            let value = expander.text("headers", template)?;
+            headers.insert(name.clone(), if name == "Subject" { SUBJECT.cut(value) } else { value });
         }
         let day = match self.threading {
             Threading::Off => None,
@@ -125,13 +136,21 @@ impl Email {
         }
         Ok(Content::Mail(Box::new(Mail {
             server: self.server.clone(),
-            from: expander.text("from", &self.from)?,
-            to: expander.text("to", &self.to)?,
+            from: sender(&expander.text("from", &self.from)?)?,
+            to: recipients(&expander.text("to", &self.to)?)?,
             headers,
-            text: (!self.text.is_empty()).then(|| expander.text("text", &self.text)).transpose()?,
-            html: (!self.html.is_empty()).then(|| expander.html("html", &self.html)).transpose()?,
+            text: (!self.text.is_empty()).then(|| expander.body("text", &self.text, TEXT)).transpose()?.map(|body| body.text),
+            html: (!self.html.is_empty()).then(|| expander.body("html", &self.html, HTML)).transpose()?.map(|body| body.text),
         })))
     }
+}
+
+fn sender(text: &str) -> Result<Mailbox, RenderError> {
+    Mailbox::parse_single(text).map_err(|error| RenderError::Address { field: "from", error })
+}
+
+fn recipients(text: &str) -> Result<Vec<Mailbox>, RenderError> {
+    Mailbox::parse_list(text).map_err(|error| RenderError::Address { field: "to", error })
 }
 
 /// Reads `host:port`. Alertmanager also accepts the name of a service as the port.

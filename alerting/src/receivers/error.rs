@@ -1,5 +1,7 @@
 //! Why a receiver is rejected, and why a notification cannot be rendered. No message quotes a value that may be a secret.
 
+use super::AddressError;
+
 /// A fault for which Alertmanager rejects a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {cause}")]
@@ -90,6 +92,20 @@ pub struct Findings {
     pub refusals: Vec<Refusal>,
     /// Problems that do not prevent the use of the configuration.
     pub warnings: Vec<String>,
+    /// Integrations that cannot deliver anything. The others are not affected.
+    pub faults: Vec<Fault>,
+}
+
+/// An integration whose every notification fails.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: notifications to {destination} will fail: {error}")]
+pub struct Fault {
+    /// The line of the setting, from 1.
+    pub line: u64,
+    /// What the integration sends to.
+    pub destination: &'static str,
+    /// The failure.
+    pub error: RenderError,
 }
 
 impl Findings {
@@ -177,6 +193,14 @@ pub enum RenderError {
     Empty {
         /// The setting.
         field: &'static str,
+    },
+    /// The sender or the recipients of a mail cannot be read.
+    #[error("{field} is not a valid address list: {error}")]
+    Address {
+        /// The setting.
+        field: &'static str,
+        /// What is wrong with it.
+        error: AddressError,
     },
     /// The expanded settings are too large.
     #[error("the message exceeds the limit of {} MiB", bytes_max >> 20)]

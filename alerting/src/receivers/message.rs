@@ -1,6 +1,7 @@
 //! A rendered notification, ready to be delivered.
 
 use super::email::Mail;
+use super::explain::Service;
 use super::http_config::HttpConfig;
 use super::response::Protocol;
 use super::secret::Secret;
@@ -38,6 +39,8 @@ pub struct HttpMessage {
     pub requests: Vec<Request>,
     /// How responses are interpreted.
     pub protocol: Protocol,
+    /// The service whose explanations of failures are shown.
+    pub service: Option<Service>,
     /// The credentials with which requests to SNS are signed.
     pub aws: Option<Box<AwsSigning>>,
 }
@@ -76,7 +79,7 @@ impl Content {
     /// Creates a message of one request.
     #[must_use]
     pub fn http(client: &Arc<HttpConfig>, protocol: Protocol, request: Request) -> Self {
-        Self::Http(HttpMessage { client: Arc::clone(client), requests: vec![request], protocol, aws: None })
+        Self::Http(HttpMessage { client: Arc::clone(client), requests: vec![request], protocol, service: None, aws: None })
     }
 }
 
@@ -87,14 +90,4 @@ pub(super) fn omit_empty(mut object: Value, keys: &str) -> Value {
         members.retain(|key, value| !(is_empty(value) && keys.split_whitespace().any(|optional| optional == key)));
     }
     object
-}
-
-/// Shortens text to `chars_max` characters, of which the last is an ellipsis.
-pub(super) fn truncate(mut text: String, chars_max: usize) -> String {
-    let mut starts = text.char_indices().map(|(start, _)| start).skip(chars_max - 1);
-    if let (Some(last), Some(_)) = (starts.next(), starts.next()) {
-        text.truncate(last);
-        text.push('…');
-    }
-    text
 }

@@ -1,11 +1,12 @@
 //! Opsgenie: creates, updates and closes an alert whose alias is the hash of the group key.
 
 use super::error::{ConfigError, Findings, RenderError};
-use super::message::{omit_empty, truncate};
+use super::limit::Limit;
+use super::message::omit_empty;
 use super::render::{Expander, is_valid_template};
 use super::section::{Members, Section};
-use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret};
-use serde_json::{Value, json};
+use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use yaml::Node;
@@ -13,7 +14,18 @@ use yaml::Node;
 const KEYS: &str = "send_resolved http_config api_key api_key_file api_url message description source details entity responders actions \
                     tags note priority update_alerts";
 const RESPONDER_TYPES: [&str; 5] = ["team", "teams", "user", "escalation", "schedule"];
-const MESSAGE_CHARS_MAX: usize = 130;
+const MESSAGE: Limit = Limit::chars(130);
+const DESCRIPTION: Limit = Limit::chars(15_000);
+const NOTE: Limit = Limit::chars(25_000);
+const ENTITY: Limit = Limit::chars(512);
+const SOURCE: Limit = Limit::chars(100);
+/// All names and values together.
+const DETAILS: Limit = Limit::chars(8000);
+/// A tag or an action.
+const ITEM: Limit = Limit::chars(50);
+const TAGS_MAX: usize = 20;
+const ACTIONS_MAX: usize = 10;
+const RESPONDERS_MAX: usize = 50;
 
 #[derive(Debug)]
 pub(super) struct OpsGenie {
@@ -22,7 +34,10 @@ pub(super) struct OpsGenie {
     key: Secret,
     message: String,
     source: String,
-    optional: Members,
+    description: String,
+    note: String,
+    priority: String,
+    entity: String,
     details: BTreeMap<String, String>,
     responders: Vec<Members>,
     tags: String,
@@ -38,15 +53,16 @@ impl OpsGenie {
         let responders = responders.iter().map(responder).collect::<Result<_, _>>()?;
         let key = section.given_secret("api_key")?.or_else(|| global.opsgenie_api_key.clone());
         section.ensure(key.is_some(), "api_key", "no global OpsGenie API Key set either inline or in a file")?;
-        let mut optional = section.members(&["note", "priority", "entity"])?;
-        optional.push(("description", section.template("description", "opsgenie.default.description")?));
         Ok(Self {
             http: HttpConfig::parse(&section, &global.http, findings)?,
             url: section.url("api_url")?.unwrap_or_else(|| global.opsgenie_api_url.clone()),
             key: key.unwrap_or_default(),
             message: section.template("message", "opsgenie.default.message")?,
             source: section.template("source", "opsgenie.default.source")?,
-            optional,
+            description: section.template("description", "opsgenie.default.description")?,
+            note: section.text("note")?,
+            priority: section.text("priority")?,
+            entity: section.text("entity")?,
             details: section.text_map("details")?,
             responders,
             tags: section.text("tags")?,
@@ -63,7 +79,7 @@ impl OpsGenie {
             authorization: authorization.clone(),
             ..Request::json(self.endpoint(&alias, operation), body.to_string())
         };
-        let source = expander.text("source", &self.source)?;
+        let source = expander.line("source", &self.source, SOURCE)?;
         let mut requests = Vec::new();
         if expander.is_firing() {
             let mut alert = self.render_alert(expander)?;
@@ -76,7 +92,8 @@ impl OpsGenie {
         } else {
             requests.push(request("POST", Some("close"), &json!({"source": source})));
         }
-        Ok(Content::Http(HttpMessage { client: Arc::clone(&self.http), requests, protocol: Protocol::RateLimited(429), aws: None }))
+        let (client, service) = (Arc::clone(&self.http), Some(Service::Opsgenie));
+        Ok(Content::Http(HttpMessage { client, requests, protocol: Protocol::RateLimited(429), service, aws: None }))
     }
 
     fn endpoint(&self, alias: &str, operation: Option<&str>) -> Secret {
@@ -90,12 +107,18 @@ impl OpsGenie {
     }
 
     fn render_alert(&self, expander: &Expander<'_>) -> Result<Value, RenderError> {
-        let mut alert = expander.object(&self.optional)?;
-        alert["message"] = truncate(expander.text("message", &self.message)?, MESSAGE_CHARS_MAX).into();
-        alert["details"] = expander.common_labels().collect();
+        let mut details: BTreeMap<&str, String> = expander.common_labels().map(|(name, value)| (name, value.to_owned())).collect();
         for (name, template) in &self.details {
-            alert["details"][name] = expander.text("details", template)?.into();
+            details.insert(name, expander.text("details", template)?);
         }
+        let mut alert = json!({
+            "message": expander.line("message", &self.message, MESSAGE)?,
+            "description": expander.body("description", &self.description, DESCRIPTION)?.text,
+            "note": expander.body("note", &self.note, NOTE)?.text,
+            "priority": expander.text("priority", &self.priority)?,
+            "entity": expander.line("entity", &self.entity, ENTITY)?,
+            "details": fit_details(details),
+        });
         let mut responders = Vec::new();
         for members in &self.responders {
             let responder = omit_empty(expander.object(members)?, "id name username");
@@ -105,11 +128,27 @@ impl OpsGenie {
                 responders.push(responder);
             }
         }
+        responders.truncate(RESPONDERS_MAX);
         alert["responders"] = responders.into();
-        alert["tags"] = split(&expander.text("tags", &self.tags)?).collect();
-        alert["actions"] = split(&expander.text("actions", &self.actions)?).collect();
+        for (field, template, count_max) in [("tags", &self.tags, TAGS_MAX), ("actions", &self.actions, ACTIONS_MAX)] {
+            alert[field] = split(&expander.text(field, template)?).take(count_max).map(|item| ITEM.cut(item.to_owned())).collect();
+        }
         Ok(omit_empty(alert, "description responders tags note priority entity actions"))
     }
+}
+
+/// Gives each detail an equal share of the space that the shorter ones leave. A detail whose name exceeds its share is dropped.
+fn fit_details(details: BTreeMap<&str, String>) -> Value {
+    let mut details = Vec::from_iter(details);
+    details.sort_by_cached_key(|(name, value)| DETAILS.size(name) + DETAILS.size(value));
+    let (mut room, count, mut kept) = (DETAILS.max, details.len(), Map::new());
+    for (index, (name, value)) in details.into_iter().enumerate() {
+        let Some(max) = (room / (count - index)).checked_sub(DETAILS.size(name)).filter(|max| *max > 0) else { continue };
+        let value = Limit { max, ..DETAILS }.cut(value);
+        room -= DETAILS.size(name) + DETAILS.size(&value);
+        kept.insert(name.to_owned(), value.into());
+    }
+    kept.into()
 }
 
 fn responder(section: &Section<'_>) -> Result<Members, ConfigError> {

@@ -1,10 +1,12 @@
 //! PagerDuty: the Events API v2 with a routing key, or v1 with a service key.
 
 use super::error::{ConfigError, Findings, RenderError};
-use super::message::{omit_empty, truncate};
+use super::limit::Limit;
+use super::message::omit_empty;
 use super::render::Expander;
 use super::section::{Members, Section};
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret, structured};
+use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service, structured};
+use crate::template::notification::{Data, Status};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +16,10 @@ const KEYS: &str = "send_resolved http_config service_key service_key_file routi
                     details images links source severity class component group timeout";
 /// The setting `url` applies to v2 only.
 const V1_URL: &str = "https://events.pagerduty.com/generic/2010-04-15/create_event.json";
-const SUMMARY_CHARS_MAX: usize = 1024;
+const SUMMARY: Limit = Limit::chars(1024);
 const EVENT_BYTES_MAX: usize = 512_000;
 const DETAILS_REMOVED: &str = "Custom details have been removed because the original event exceeds the maximum size of 512KB";
-const DEFAULT_DETAILS: [(&str, &str); 4] = [
-    ("firing", "{{ .Alerts.Firing | toJson }}"),
-    ("resolved", "{{ .Alerts.Resolved | toJson }}"),
-    ("num_firing", "{{ len .Alerts.Firing }}"),
-    ("num_resolved", "{{ len .Alerts.Resolved }}"),
-];
+const DEFAULT_LISTS: [(&str, &str); 2] = [("firing", "{{ .Alerts.Firing | toJson }}"), ("resolved", "{{ .Alerts.Resolved | toJson }}")];
 
 #[derive(Debug)]
 pub(super) struct PagerDuty {
@@ -75,16 +72,17 @@ impl PagerDuty {
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
-        let summary = truncate(expander.text("description", &self.description)?, SUMMARY_CHARS_MAX);
+        let summary = expander.line("description", &self.description, SUMMARY)?;
+        let key = expander.secret(if self.is_v1 { "service_key" } else { "routing_key" }, &self.key)?;
         let action = if expander.is_firing() { "trigger" } else { "resolve" };
         let mut event = if self.is_v1 && !expander.is_firing() { json!({}) } else { expander.object(&self.client)? };
         if self.is_v1 {
-            event["service_key"] = expander.secret("service_key", &self.key)?.expose().into();
+            event["service_key"] = key.expose().into();
             event["incident_key"] = expander.group_hash().into();
             event["event_type"] = action.into();
             event["description"] = summary.into();
         } else {
-            event["routing_key"] = expander.secret("routing_key", &self.key)?.expose().into();
+            event["routing_key"] = key.expose().into();
             event["dedup_key"] = expander.group_hash().into();
             event["event_action"] = action.into();
             event["payload"] = omit_empty(expander.object(&self.payload)?, "class component group");
@@ -92,26 +90,40 @@ impl PagerDuty {
             event["images"] = objects_with("src", &self.images, expander)?;
             event["links"] = objects_with("href", &self.links, expander)?;
         }
-        let mut event = omit_empty(event, "client client_url description images links");
-        let mut with_details = |details: Value| {
+        let event = omit_empty(event, "client client_url description images links");
+        let with_details = |details: Value| {
+            let mut event = event.clone();
             *(if self.is_v1 { &mut event["details"] } else { &mut event["payload"]["custom_details"] }) = details;
             event.to_string()
         };
-        let body = self.render_details(expander)?.map(&mut with_details).filter(|body| body.len() < EVENT_BYTES_MAX);
-        let body = body.unwrap_or_else(|| with_details(json!({"error": DETAILS_REMOVED})));
+        let fitting = |details| Some(with_details(details)).filter(|body| body.len() < EVENT_BYTES_MAX);
+        let group = expander.notification().data;
+        let body = match self.render_details(expander, group) {
+            Err(RenderError::TooLarge { .. } | RenderError::TemplateLimit { .. }) => None,
+            details => fitting(details?),
+        };
+        let body = body
+            .or_else(|| expander.shorten(EVENT_BYTES_MAX, |first| fitting(self.render_details(first, group).ok()?)))
+            .unwrap_or_else(|| with_details(json!({"error": DETAILS_REMOVED})));
         let protocol = Protocol::RateLimited(if self.is_v1 { 403 } else { 429 });
-        Ok(Content::http(&self.http, protocol, Request::json(self.url.clone(), body)))
+        Ok(Content::http(&self.http, protocol, Request::json(self.url.clone(), body)).answered_by(Service::PagerDuty(key)))
     }
 
-    /// Returns `None` if the details exceed the limits of templates. A group with many alerts must still page.
-    fn render_details(&self, expander: &Expander<'_>) -> Result<Option<Value>, RenderError> {
-        let defaults = DEFAULT_DETAILS.iter().filter(|(key, _)| self.details.iter().all(|entry| &*entry.key != *key));
-        let defaults = defaults.map(|(key, template)| Ok((*key, structured::expand_text("details", template, expander)?)));
-        let configured = self.details.iter().map(|entry| Ok((&*entry.key, structured::expand("details", &entry.value, expander)?)));
-        match defaults.chain(configured).collect() {
-            Err(RenderError::TooLarge { .. } | RenderError::TemplateLimit { .. }) => Ok(None),
-            details => details.map(Some),
+    /// The expander may have only the first alerts of `group`. The default counts are those of the whole group.
+    fn render_details(&self, expander: &Expander<'_>, group: &Data) -> Result<Value, RenderError> {
+        let firing = group.alerts.iter().filter(|alert| alert.status == Status::Firing).count();
+        let mut details = json!({"num_firing": firing, "num_resolved": group.alerts.len() - firing});
+        let omitted = group.alerts.len() - expander.notification().data.alerts.len();
+        if omitted > 0 {
+            details["num_omitted"] = omitted.into();
         }
+        for (key, template) in DEFAULT_LISTS.into_iter().filter(|(key, _)| self.details.iter().all(|entry| &*entry.key != *key)) {
+            details[key] = structured::expand_text("details", template, expander)?;
+        }
+        for entry in &self.details {
+            details[&*entry.key] = structured::expand("details", &entry.value, expander)?;
+        }
+        Ok(details)
     }
 }
 

@@ -1,5 +1,9 @@
 //! Expands the templates of an integration for one notification.
 
+mod shorten;
+
+pub(super) use shorten::Fitted;
+
 use super::error::RenderError;
 use super::section::Members;
 use super::{Integration, Message, Secret, Settings};
@@ -99,12 +103,16 @@ impl<'a> Expander<'a> {
         self.notification.data.common_labels.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// Expands text that a person reads. A group that is too large for a template must still page, so it is shortened.
     pub(super) fn text(&self, field: &'static str, source: &str) -> Result<String, RenderError> {
-        self.for_reader(field, source, Syntax::Text)
-    }
-
-    pub(super) fn html(&self, field: &'static str, source: &str) -> Result<String, RenderError> {
-        self.for_reader(field, source, Syntax::Html)
+        let data = self.notification.data;
+        match self.complete_text(field, source) {
+            Err(RenderError::TemplateLimit { .. }) if data.alerts.len() > FALLBACK_ALERTS => {
+                let shortened = || shorten::first_alerts(data, FALLBACK_ALERTS, usize::MAX).to_value();
+                self.execute(field, source, Syntax::Text, &self.fallback_steps_left, || self.first_alerts.get_or_init(shortened))
+            }
+            result => result,
+        }
     }
 
     /// Expands text that a program reads, so it must cover all alerts.
@@ -130,23 +138,6 @@ impl<'a> Expander<'a> {
 
     fn all_alerts(&self) -> &template::Value {
         self.all_alerts.get_or_init(|| self.notification.data.to_value())
-    }
-
-    /// Expands text that a person reads. A group that is too large for a template must still page, so it is shortened.
-    fn for_reader(&self, field: &'static str, source: &str, syntax: Syntax) -> Result<String, RenderError> {
-        let data = self.notification.data;
-        match self.execute(field, source, syntax, &self.steps_left, || self.all_alerts()) {
-            Err(RenderError::TemplateLimit { .. }) if data.alerts.len() > FALLBACK_ALERTS => {
-                let shortened = || {
-                    let mut data = data.clone();
-                    data.alerts.sort_by_key(|alert| alert.status != Status::Firing);
-                    data.alerts.truncate(FALLBACK_ALERTS);
-                    data.to_value()
-                };
-                self.execute(field, source, syntax, &self.fallback_steps_left, || self.first_alerts.get_or_init(shortened))
-            }
-            result => result,
-        }
     }
 
     fn execute<'v>(

@@ -28,13 +28,15 @@ pub enum Protocol {
 /// A response that reports a failure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} {status}{}", if *status / 100 == 2 { "error response with status code" } else { "unexpected status code" },
-        code.as_ref().map(|code| format!(": {code}")).unwrap_or_default())]
+        code.iter().chain(explanation).map(|text| format!(": {text}")).collect::<Vec<_>>().concat())]
 pub struct Rejection {
     /// The HTTP status.
     pub status: u16,
-    /// The error code of the service, such as `channel_not_found`. Nothing else of a body is kept: it may repeat a secret, or come
-    /// from a server that the workspace is not meant to read.
+    /// The error code of the service, such as `channel_not_found`.
     pub code: Option<String>,
+    /// The service's explanation, from [`HttpMessage::explain`](super::HttpMessage::explain). Nothing else of a body is kept: it may
+    /// repeat a secret, or come from a server that the workspace is not meant to read.
+    pub explanation: Option<String>,
     /// Whether another attempt can succeed.
     pub is_retriable: bool,
 }
@@ -49,7 +51,8 @@ impl Protocol {
         let reject = |code: Option<&str>, is_retriable: bool| {
             let is_code =
                 |code: &&str| (1..=48).contains(&code.len()) && code.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
-            Err(Rejection { status, code: code.filter(is_code).map(str::to_owned), is_retriable: is_retriable || is_server_error })
+            let code = code.filter(is_code).map(str::to_owned);
+            Err(Rejection { status, code, explanation: None, is_retriable: is_retriable || is_server_error })
         };
         let text = std::str::from_utf8(body).unwrap_or_default();
         let json = || serde_json::from_str::<Value>(text).ok();

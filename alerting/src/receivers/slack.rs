@@ -2,7 +2,8 @@
 
 use super::error::{ConfigError, Findings, RenderError};
 use super::global::SLACK_APP_URL;
-use super::message::{omit_empty, truncate};
+use super::limit::Limit;
+use super::message::omit_empty;
 use super::render::Expander;
 use super::response::{SLACK_CHANNEL, SLACK_TIMESTAMP};
 use super::section::{Members, Section};
@@ -15,7 +16,12 @@ use yaml::Node;
 const KEYS: &str = "send_resolved http_config api_url api_url_file app_token app_token_file app_url channel username color title \
     title_link pretext text message_text fields short_fields footer fallback callback_id icon_emoji icon_url image_url thumb_url \
     link_names mrkdwn_in actions update_message timeout";
-const TITLE_CHARS_MAX: usize = 1024;
+const TITLE: Limit = Limit::chars(1024);
+const FOOTER: Limit = Limit::chars(300);
+const ATTACHMENT_TEXT: Limit = Limit::bytes(8000);
+const MESSAGE_TEXT: Limit = Limit::chars(40_000);
+/// `chat.update` rejects a longer text.
+const UPDATED_MESSAGE_TEXT: Limit = Limit::bytes(4000);
 
 #[derive(Debug)]
 pub(super) struct Slack {
@@ -57,7 +63,11 @@ impl Slack {
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
-        let mut body = expander.object(&self.message)?;
+        let mut body = object(&self.message, |name, source| match name {
+            "text" if self.updates_message => expander.body(name, source, UPDATED_MESSAGE_TEXT).map(|body| body.text),
+            "text" => expander.body(name, source, MESSAGE_TEXT).map(|body| body.text),
+            _ => expander.text(name, source),
+        })?;
         body["link_names"] = self.link_names.into();
         body["attachments"] = vec![self.render_attachment(expander)?].into();
         let mut url = self.url.clone();
@@ -86,13 +96,21 @@ impl Slack {
             }
             Ok(action)
         };
-        let mut attachment = expander.object(&self.attachment)?;
-        attachment["title"] = truncate(attachment["title"].as_str().unwrap_or_default().to_owned(), TITLE_CHARS_MAX).into();
+        let mut attachment = object(&self.attachment, |name, source| match name {
+            "title" => expander.line(name, source, TITLE),
+            "footer" => expander.line(name, source, FOOTER),
+            "text" | "pretext" | "fallback" => expander.body(name, source, ATTACHMENT_TEXT).map(|body| body.text),
+            _ => expander.text(name, source),
+        })?;
         attachment["fields"] = self.fields.iter().map(field).collect::<Result<Value, RenderError>>()?;
         attachment["actions"] = self.actions.iter().map(action).collect::<Result<Value, RenderError>>()?;
         attachment["mrkdwn_in"] = self.mrkdwn_in.clone().into();
         Ok(omit_empty(attachment, "title title_link pretext fields actions image_url thumb_url color"))
     }
+}
+
+fn object(members: &Members, expand: impl Fn(&'static str, &str) -> Result<String, RenderError>) -> Result<Value, RenderError> {
+    members.iter().map(|(name, source)| Ok((*name, expand(name, source)?))).collect()
 }
 
 /// Returns the URL, and the token if the Web API is used with one.

@@ -1,9 +1,13 @@
 //! Amazon SNS: the action `Publish`.
 
-use super::error::{ConfigError, Findings, RenderError};
+mod repair;
+
+use super::error::{ConfigError, Fault, Findings, RenderError};
+use super::limit::Limit;
 use super::render::{Expander, sha256_hex};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret};
+use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
+use repair::Repairs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use yaml::Node;
@@ -13,8 +17,6 @@ const KEYS: &str =
 const SIGV4_KEYS: &str = "region access_key secret_key profile role_arn external_id use_fips_sts_endpoint service_name";
 /// Each setting that names a destination, and its request parameter.
 const DESTINATIONS: [(&str, &str); 3] = [("topic_arn", "TopicArn"), ("phone_number", "PhoneNumber"), ("target_arn", "TargetArn")];
-const MESSAGE_BYTES_MAX: usize = 256 << 10;
-const SMS_BYTES_MAX: usize = 1600;
 
 /// How a request to SNS is signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +93,7 @@ impl Sns {
             attributes: section.text_map("attributes")?,
         };
         if let Err(error) = sns.check() {
-            findings.warnings.push(format!("line {}: notifications to SNS will fail: {error}", section.line_of("sigv4")));
+            findings.faults.push(Fault { line: section.line_of("sigv4"), destination: "SNS", error });
         }
         Ok(sns)
     }
@@ -117,16 +119,13 @@ impl Sns {
         for (name, value) in &self.attributes {
             attributes.insert(expander.text("attributes", name)?, expander.text("attributes", value)?);
         }
-        let mut message = expander.text("message", &self.message)?;
-        let bytes_max = if *key == "phone_number" { SMS_BYTES_MAX } else { MESSAGE_BYTES_MAX };
-        if message.len() > bytes_max {
-            message.truncate(message.floor_char_boundary(bytes_max));
-            attributes.insert("truncated".to_owned(), "true".to_owned());
-        }
+        let (mut repairs, is_sms) = (Repairs::default(), *key == "phone_number");
+        // Options such as the price and the sender of an SMS are for the owner of the AWS account to set.
+        repairs.add_attributes(attributes, self.node_topic().is_none());
+        let message = expander.body("message", &self.message, Limit::bytes(repairs.message_bytes_max(is_sms)))?;
+        let message = repairs.message(message, is_sms);
         let mut form = vec![("Action", "Publish".to_owned()), ("Version", "2010-03-31".to_owned()), ("Message", message)];
-        if !self.subject.is_empty() {
-            form.push(("Subject", expander.text("subject", &self.subject)?));
-        }
+        form.extend(repairs.subject(&expander.text("subject", &self.subject)?).map(|subject| ("Subject", subject)));
         if *key == "topic_arn" && destination.ends_with(".fifo") {
             // SNS drops a message whose ID it has seen within five minutes. The group alone would hide a quick resolution.
             let deduplication_id = sha256_hex(&format!("{}{}", expander.group_hash(), expander.notification().id));
@@ -137,16 +136,16 @@ impl Sns {
             None => AwsSigning::Workspace(self.credentials.clone()),
         };
         form.push((parameter, destination));
-        let mut entries = Vec::new();
-        for (index, (name, value)) in attributes.iter().enumerate() {
-            let members = [("Name", name.as_str()), ("Value.DataType", "String"), ("Value.StringValue", value.as_str())];
+        let (attributes, mut entries) = (repairs.into_attributes(), Vec::new());
+        for (index, (name, (data_type, value))) in attributes.iter().enumerate() {
+            let members = [("Name", name.as_str()), ("Value.DataType", *data_type), ("Value.StringValue", value.as_str())];
             entries.extend(members.map(|(member, text)| (format!("MessageAttributes.entry.{}.{member}", index + 1), text)));
         }
         let fields =
             form.iter().map(|(name, text)| (*name, text.as_str())).chain(entries.iter().map(|(name, text)| (name.as_str(), *text)));
         let url = expander.secret("api_url", &self.url)?;
-        let (client, aws) = (Arc::clone(&self.http), Some(Box::new(signing)));
-        Ok(Content::Http(HttpMessage { client, requests: vec![Request::form(url, fields)], protocol: Protocol::Aws, aws }))
+        let (client, requests, aws) = (Arc::clone(&self.http), vec![Request::form(url, fields)], Some(Box::new(signing)));
+        Ok(Content::Http(HttpMessage { client, requests, protocol: Protocol::Aws, service: Some(Service::Sns), aws }))
     }
 }
 

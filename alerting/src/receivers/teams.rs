@@ -1,14 +1,18 @@
 //! Microsoft Teams through a workflow: a message with one adaptive card.
 
 use super::error::{ConfigError, Findings, RenderError};
+use super::limit::{Limit, Markup, Unit};
 use super::render::Expander;
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret};
+use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
 use serde_json::json;
 use std::sync::Arc;
 use yaml::Node;
 
 const KEYS: &str = "send_resolved http_config webhook_url webhook_url_file title text";
+/// With the card around them, these stay below 28 kB. A workflow accepts a larger message and then fails to post it.
+const TITLE: Limit = Limit { max: 2000, unit: Unit::JsonBytes, markup: Markup::None };
+const TEXT: Limit = Limit { max: 24_500, ..TITLE };
 
 #[derive(Debug)]
 pub(super) struct Teams {
@@ -34,7 +38,7 @@ impl Teams {
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
         let heading = json!({
             "type": "TextBlock",
-            "text": expander.text("title", &self.title)?,
+            "text": expander.line("title", &self.title, TITLE)?,
             "weight": "Bolder",
             "size": "Medium",
             "wrap": true,
@@ -45,13 +49,13 @@ impl Teams {
             "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
             "type": "AdaptiveCard",
             "version": "1.2",
-            "body": [heading, {"type": "TextBlock", "text": expander.text("text", &self.text)?, "wrap": true}],
+            "body": [heading, {"type": "TextBlock", "text": expander.body("text", &self.text, TEXT)?.text, "wrap": true}],
             "msteams": {"width": "full"},
         });
         let body = json!({
             "type": "message",
             "attachments": [{"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card}],
         });
-        Ok(Content::http(&self.http, Protocol::Plain, Request::json(self.url.clone(), body.to_string())))
+        Ok(Content::http(&self.http, Protocol::Plain, Request::json(self.url.clone(), body.to_string())).answered_by(Service::Teams))
     }
 }

@@ -1,25 +1,24 @@
 //! Telegram: the method `sendMessage` of the Bot API.
 
 use super::error::{ConfigError, Findings, RenderError};
-use super::message::{omit_empty, truncate};
+use super::limit::{Limit, Markup};
+use super::message::omit_empty;
 use super::render::Expander;
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret};
+use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
 use serde_json::json;
 use std::sync::Arc;
 use yaml::Node;
 
 const KEYS: &str = "send_resolved http_config api_url bot_token bot_token_file chat_id chat_id_file message_thread_id message \
                     disable_notifications parse_mode";
-const MESSAGE_CHARS_MAX: usize = 4096;
-/// Replaces an HTML message that is too long. Telegram rejects a message that is cut inside an element.
-const TOO_LONG: &str = "Alertmanager notification could not be sent: message length exceeds Telegram limits.\n\
-                        \t\t\tPlease check the template used for producing the message content.";
+const MESSAGE: Limit = Limit::chars(4096);
 
 #[derive(Debug)]
 pub(super) struct Telegram {
     http: Arc<HttpConfig>,
     url: Secret,
+    token: Secret,
     chat_id: i64,
     thread_id: i64,
     message: String,
@@ -39,9 +38,11 @@ impl Telegram {
         let token = section.given_secret("bot_token")?.or_else(|| global.telegram_bot_token.clone());
         section.ensure(token.is_some(), "bot_token", "missing bot_token or bot_token_file on telegram_config")?;
         let api_url = section.url("api_url")?.unwrap_or_else(|| global.telegram_api_url.clone());
+        let token = token.unwrap_or_default();
         Ok(Self {
             http: HttpConfig::parse(&section, &global.http, findings)?,
-            url: format!("{}/bot{}/sendMessage", api_url.expose().trim_end_matches('/'), token.unwrap_or_default().expose()).into(),
+            url: format!("{}/bot{}/sendMessage", api_url.expose().trim_end_matches('/'), token.expose()).into(),
+            token,
             chat_id,
             thread_id: section.integer("message_thread_id", "a whole number")?,
             message: section.template("message", "telegram.default.message")?,
@@ -51,21 +52,22 @@ impl Telegram {
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
-        let text = if self.parse_mode == "HTML" {
-            let html = expander.html("message", &self.message)?;
-            if html.chars().count() > MESSAGE_CHARS_MAX { TOO_LONG.to_owned() } else { html }
-        } else {
-            truncate(expander.text("message", &self.message)?, MESSAGE_CHARS_MAX)
+        let markup = match self.parse_mode.as_str() {
+            "HTML" => Markup::Html,
+            "Markdown" => Markup::Markdown,
+            "MarkdownV2" => Markup::MarkdownV2,
+            _ => Markup::None,
         };
         let body = json!({
             "chat_id": self.chat_id.to_string(),
-            "text": text,
+            "text": expander.body("message", &self.message, Limit { markup, ..MESSAGE })?.text,
             "parse_mode": self.parse_mode,
             "disable_web_page_preview": "true",
             "disable_notification": self.is_silent.then_some("true"),
             "message_thread_id": (self.thread_id != 0).then(|| self.thread_id.to_string()),
         });
         let body = omit_empty(body, "parse_mode disable_notification message_thread_id");
-        Ok(Content::http(&self.http, Protocol::Telegram, Request::json(self.url.clone(), body.to_string())))
+        let request = Request::json(self.url.clone(), body.to_string());
+        Ok(Content::http(&self.http, Protocol::Telegram, request).answered_by(Service::Telegram(self.token.clone())))
     }
 }

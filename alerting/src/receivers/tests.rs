@@ -1,5 +1,9 @@
 //! Payloads are compared with those of the real Alertmanager in `node/tests/clients/receivers.py`. These tests cover the rest.
 
+mod addresses;
+mod explanations;
+mod limits;
+
 use super::*;
 use crate::template::TemplateSet;
 use crate::template::notification::{Alert, Data, KeyValues, Status};
@@ -231,7 +235,7 @@ fn pagerduty_v1_has_its_own_endpoint_and_fields() {
 fn a_group_that_exceeds_the_limits_of_templates_still_pages() {
     let alerts = vec![alert(&[("a", &"x".repeat(20_000))]); 1000];
     let event = body(&http("pagerduty", "routing_key: k", alerts.clone()));
-    assert!(event["payload"]["custom_details"]["error"].as_str().unwrap().starts_with("Custom details have been removed"));
+    assert_eq!(event["payload"]["custom_details"]["num_omitted"], 975);
     let embed = &body(&http("discord", "webhook_url: 'http://h/'", alerts.clone()))["embeds"][0];
     assert!(embed["title"].as_str().unwrap().starts_with("[FIRING:1000]"));
     assert_eq!(embed["description"].as_str().unwrap().chars().count(), 4096);
@@ -266,7 +270,7 @@ fn slack_edits_the_message_that_it_sent_before() {
 #[test]
 fn sns_without_a_key_asks_for_the_nodes_credentials_only_for_a_topic_at_the_default_endpoint() {
     let amp = "topic_arn: 'arn:aws:sns:eu-west-1:1:t', sigv4: {region: eu-west-1}";
-    assert_eq!(parse("sns", amp).unwrap().1.warnings, [""; 0]);
+    assert_eq!(parse("sns", amp).unwrap().1, Findings::default());
     assert_eq!(*http("sns", amp, vec![]).aws.unwrap(), AwsSigning::Node { topic_arn: "arn:aws:sns:eu-west-1:1:t".to_owned() });
     for (settings, setting) in [
         ("topic_arn: t, api_url: 'http://h/'", "api_url"),
@@ -274,7 +278,9 @@ fn sns_without_a_key_asks_for_the_nodes_credentials_only_for_a_topic_at_the_defa
         ("phone_number: '+1555'", "phone_number"),
         ("target_arn: t", "target_arn"),
     ] {
-        assert!(parse("sns", settings).unwrap().1.warnings[0].contains("notifications to SNS will fail: sigv4.access_key is not set"));
+        assert!(
+            parse("sns", settings).unwrap().1.faults[0].to_string().contains("notifications to SNS will fail: sigv4.access_key is not set")
+        );
         assert_eq!(message("sns", settings, vec![], &KeyValues::new()).unwrap_err(), RenderError::AwsAccessKey { setting });
     }
 }

@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 import urllib.parse
+from typing import Any
 
 import common
 import sinks
@@ -196,17 +197,49 @@ def check_signature(request):
     assert headers["authorization"].endswith(f"Signature={signature}") and signer.scope(again) in headers["authorization"], headers
 
 
+def start_if_long(text: str) -> str:
+    """Keeps the start of a text with the long label or annotation. Flotilla and Alertmanager end such a text differently."""
+    return text[:900] if "y" * 100 in text or "ü" * 100 in text else text
+
+
+def comparable_form(form: dict[str, str]) -> dict[str, str]:
+    """Alertmanager sends subjects that SNS rejects. Flotilla repairs them, and lists its repairs in the attribute `modified`."""
+    comparable = {name: value for name, value in form.items() if not name.startswith("MessageAttributes.")}
+    for entry, name in ((key.removesuffix(".Name"), name) for key, name in form.items() if key.endswith(".Name") and name != "modified"):
+        comparable[f"attribute {name}"] = form[f"{entry}.Value.DataType"] + " " + form[f"{entry}.Value.StringValue"]
+    if "Subject" in form:
+        comparable["Subject"] = "".join(c if " " <= c <= "~" else " " if c.isspace() else "?" for c in form["Subject"])[:100]
+    if "attribute truncated" in comparable:
+        comparable["Message"] = start_if_long(form["Message"])
+    return comparable
+
+
+def hide_shortening(path: str, body: Any) -> None:
+    """Removes what differs because Flotilla keeps more of a message that is too long. Unit tests cover that part."""
+    if "/telegram" in path and any(part in body["text"] for part in ["y" * 100, "exceeds Telegram limits"]):
+        assert len(body.pop("text")) <= 4096
+    elif "/discord" in path:
+        embed = body["embeds"][0]
+        body["content"], embed["description"] = start_if_long(body["content"]), start_if_long(embed["description"])
+    elif "/teams" in path:
+        heading = body["attachments"][0]["content"]["body"][0]
+        heading["text"] = start_if_long(heading["text"])
+    elif "/custom/pagerduty" in path and "ü" * 100 in body["payload"]["summary"]:
+        assert len(json.dumps(body["payload"].pop("custom_details"), ensure_ascii=False, separators=(",", ":"))) < 512_000
+
+
 def comparable_request(request):
     headers = {name: value for name, value in request["headers"].items() if name not in VARYING_HEADERS}
     if "/sns" in request["path"]:
         check_signature(request)
         headers = {"content-type": headers["content-type"]}
-        body = dict(urllib.parse.parse_qsl(request["body"].decode(), keep_blank_values=True))
+        body = comparable_form(dict(urllib.parse.parse_qsl(request["body"].decode(), keep_blank_values=True)))
         if "MessageGroupId" in body:
             # Flotilla derives it from the notification, so that SNS does not drop a quick resolution.
             assert len(body.pop("MessageDeduplicationId")) == 64
     else:
         body = json.loads(request["body"])
+        hide_shortening(request["path"], body)
     return {**request, "headers": headers, "body": body}
 
 
@@ -215,6 +248,7 @@ def comparable_mail(received):
     assert mail["Message-Id"] and mail["Date"].datetime and not mail.defects
     varying = {"message-id", "date", "content-type", "x-notification-id"}
     headers = sorted((name.lower(), str(value)) for name, value in mail.items() if name.lower() not in varying)
+    headers = [(name, start_if_long(value) if name == "subject" else value) for name, value in headers]
     parts = [[part.get_content_type(), part.get_content().replace("\r\n", "\n")] for part in mail.iter_parts()]
     if "first@" not in mail["To"]:
         # The default HTML has Flotilla's own layout.

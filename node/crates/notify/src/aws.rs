@@ -3,7 +3,7 @@
 use crate::SendError;
 use crate::http::{Pools, Response, Session, parse_url};
 use crate::topics::Destination;
-use alerting::receivers::{AwsCredentials, AwsRole, HttpConfig, Protocol, Request, Secret, xml_element};
+use alerting::receivers::{AwsCredentials, AwsRole, HttpConfig, Protocol, Request, Secret, without_secrets, xml_element};
 use auth::sigv4::{Service, Signer, amz_date};
 use url::Position;
 
@@ -50,12 +50,14 @@ pub(crate) async fn publish_as_node(
     let request = Request { url: destination.url.into(), ..request.clone() };
     let session = Session { pools, workspace: "", config: &HttpConfig { follow_redirects: false, ..HttpConfig::default() } };
     let response = session.send(&request, &signature(&request, &key, &destination.region, Service::Sns, now_ms)?).await?;
-    // This error is retried, and the next attempt gets new credentials.
-    if destination.provider.discard_if_expired(&String::from_utf8_lossy(&response.body)) {
-        Err(SendError::NodeCredentials)
-    } else {
-        Ok(response)
+    let xml = String::from_utf8_lossy(&response.body);
+    if let Some(message) = xml_element(&xml, "Message") {
+        // The workspace gets only the error code, because the message names the node's role.
+        let reason = without_secrets(message, &[key.secret.expose().to_owned()]);
+        tracing::warn!(reason, "SNS rejected a notification with the node's credentials");
     }
+    // This error is retried, and the next attempt gets new credentials.
+    if destination.provider.discard_if_expired(&xml) { Err(SendError::NodeCredentials) } else { Ok(response) }
 }
 
 async fn assume_role(session: Session<'_>, role: &AwsRole, key: &Key, region: &str, now_ms: i64) -> Result<Key, SendError> {

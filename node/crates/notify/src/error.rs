@@ -5,7 +5,7 @@ use alerting::receivers::Rejection;
 use std::io;
 use std::time::Duration;
 
-/// The failure of one attempt. Workspaces read these messages, so none contains a URL, a credential, or text that a server sent.
+/// The failure of one attempt. Workspaces read these messages, so none contains a URL, a credential, or more of a response than its error field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// The egress policy allows no address of the host.
@@ -42,12 +42,14 @@ pub enum SendError {
     #[error(transparent)]
     Rejected(#[from] Rejection),
     /// The SMTP server reported a failure.
-    #[error("the SMTP server answered {step} with code {code}")]
+    #[error("the SMTP server answered {step} with code {code}{}{text}", if text.is_empty() { "" } else { " " })]
     Smtp {
         /// What the client sent.
         step: &'static str,
         /// The reply code.
         code: u16,
+        /// The text of the reply, which starts with the enhanced status code if there is one.
+        text: String,
     },
     /// The SMTP server does not offer what the configuration needs.
     #[error("the SMTP server does not offer {feature}")]

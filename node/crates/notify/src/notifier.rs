@@ -139,7 +139,7 @@ impl Notifier {
                 }
                 None => Box::pin(self.send_request(session, id, request)).await?,
             };
-            sent.receiver_data = response.check(message.protocol)?;
+            sent.receiver_data = response.check(message.protocol).map_err(|rejection| message.explain(rejection, &response.body))?;
         }
         Ok(sent)
     }

@@ -2,7 +2,7 @@
 
 use crate::connector::Connector;
 use crate::{SendError, mime, tls};
-use alerting::receivers::{Mail, SmtpServer};
+use alerting::receivers::{Mail, SmtpServer, without_secrets};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
@@ -11,12 +11,31 @@ use lettre::transport::smtp::commands::Ehlo;
 use lettre::transport::smtp::extension::ClientId;
 use lettre::transport::smtp::response::Response;
 use md5::{Digest, Md5};
+use std::error::Error as _;
 use std::time::Duration;
 
 /// The mail is accepted before `QUIT`, so its reply is not worth a long wait.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn send(connector: &Connector, mail: &Mail) -> Result<(), SendError> {
+    submit(connector, mail).await.map_err(|error| match error {
+        SendError::Smtp { step, code, text } => SendError::Smtp { step, code, text: without_secrets(&text, &secrets(&mail.server)) },
+        other => other,
+    })
+}
+
+/// Returns the credentials in each form in which a server can repeat them.
+fn secrets(server: &SmtpServer) -> [String; 4] {
+    let password = server.password.expose();
+    [password.to_owned(), server.secret.expose().to_owned(), BASE64_STANDARD.encode(password), plain_response(server)]
+}
+
+fn plain_response(server: &SmtpServer) -> String {
+    BASE64_STANDARD.encode(format!("{}\0{}\0{}", server.identity, server.username, server.password.expose()))
+}
+
+/// The text of a reply in the error may contain secrets.
+async fn submit(connector: &Connector, mail: &Mail) -> Result<(), SendError> {
     let server = &mail.server;
     let owned = mail.clone();
     let prepare = move || {
@@ -95,21 +114,17 @@ async fn authenticate(
             let digest = hex::encode(hmac_md5(server.secret.expose().as_bytes(), &challenge));
             connection.command(format!("{}\r\n", BASE64_STANDARD.encode(format!("{user} {digest}")))).await
         }
-        Some("PLAIN") => {
-            connection
-                .command(format!("AUTH PLAIN {}\r\n", BASE64_STANDARD.encode(format!("{}\0{user}\0{password}", server.identity))))
-                .await
-        }
+        Some("PLAIN") => connection.command(format!("AUTH PLAIN {}\r\n", plain_response(server))).await,
         Some(_) => connection.auth(&[Mechanism::Login], &Credentials::new(user.clone(), password.to_owned())).await,
         None => return Err(SendError::SmtpFeature { feature: "an authentication mechanism that fits the credentials and the connection" }),
     };
     let reply: Response = reply.map_err(failed("AUTH"))?;
-    if reply.has_code(235) { Ok(()) } else { Err(SendError::Smtp { step: "AUTH", code: reply.code().into() }) }
+    if reply.has_code(235) { Ok(()) } else { Err(SendError::Smtp { step: "AUTH", code: reply.code().into(), text: String::new() }) }
 }
 
 fn failed(step: &'static str) -> impl Fn(lettre::transport::smtp::Error) -> SendError {
     move |error| match error.status() {
-        Some(code) => SendError::Smtp { step, code: code.into() },
+        Some(code) => SendError::Smtp { step, code: code.into(), text: error.source().map(ToString::to_string).unwrap_or_default() },
         None if error.is_client() && step == "the mail" => SendError::SmtpFeature { feature: "SMTPUTF8, which a non-ASCII address needs" },
         None => SendError::from_chain(&error),
     }

@@ -5,7 +5,7 @@ use super::input::{Input, change, described};
 use super::shapes::{ResourceType, active, time};
 use crate::ApiHandle;
 use crate::http::respond;
-use alerting::alertmanager::definition::{self, DefinitionError};
+use alerting::alertmanager::definition::{self, Definition, DefinitionError};
 use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine;
@@ -16,11 +16,12 @@ use cluster::propagation;
 use meta::service::ServiceCommand;
 use rules::alertmanager::Loaded;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const KIND: ResourceType = ResourceType::AlertManagerDefinition;
 const HIDDEN_REASON: &str = "the definition is invalid; the reason is hidden because it can quote a secret";
+const FAULTS_SHOWN_MAX: usize = 10;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,20 +34,22 @@ struct Body {
 pub(super) async fn set(node: &ApiHandle, input: &Input, is_new: bool) -> Result<Response, ControlError> {
     let Body { data, client_token } = input.body()?;
     let bytes = STANDARD.decode(&data).map_err(|error| ControlError::field("data", &error.to_string()))?;
-    validate(node, input.workspace(), bytes.into()).await?.map_err(|error| ControlError::field("data", &error.to_string()))?;
+    let definition = parse_new(node, bytes.into()).await?.map_err(|error| ControlError::field("data", &error.to_string()))?;
     write(node, input.workspace(), put_command(data, is_new), client_token).await?;
-    Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
+    let status = in_effect(&faults(node, input.workspace(), &definition));
+    Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": status}).to_string().into_bytes()))
 }
 
 /// `GET /workspaces/{id}/alertmanager/definition`. A definition that an earlier version stored may be invalid.
 pub(super) async fn describe(node: &ApiHandle, input: &Input, hides_secrets: bool) -> Result<Response, ControlError> {
     let stored = stored(node, input.workspace()).await?;
-    let parsed = node.compute(move || (Loaded::parse(Some(&stored)).error, stored)).await;
-    let (error, stored) = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
-    let error = error.map(|reason| if hides_secrets { HIDDEN_REASON.to_owned() } else { reason });
+    let parsed = node.compute(move || (Loaded::parse(Some(&stored)), stored)).await;
+    let (loaded, stored) = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    let faults = faults(node, input.workspace(), &loaded.definition);
+    let error = loaded.error.map(|reason| if hides_secrets { HIDDEN_REASON.to_owned() } else { reason });
     let data = if hides_secrets { STANDARD.encode(redacted(node, stored.data).await?) } else { stored.data };
     let failed = if stored.version == 1 { "CREATION_FAILED" } else { "UPDATE_FAILED" };
-    let status = error.map_or_else(active, |reason| json!({"statusCode": failed, "statusReason": reason}));
+    let status = error.map_or_else(|| in_effect(&faults), |reason| json!({"statusCode": failed, "statusReason": reason}));
     let body = json!({"status": status, "data": data, "createdAt": time(stored.created_ms), "modifiedAt": time(stored.modified_ms)});
     Ok(respond::json(json!({ "alertManagerDefinition": body }).to_string().into_bytes()))
 }
@@ -59,10 +62,31 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
 
 /// Returns the warnings of a valid definition, or why it is invalid.
 pub(crate) async fn validate(node: &ApiHandle, id: &str, bytes: Bytes) -> Result<Result<Vec<String>, DefinitionError>, ControlError> {
-    let parsed =
-        node.compute(move || definition::Definition::parse(&bytes).map(|definition| (definition.warnings, definition.config))).await;
-    let parsed = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
-    Ok(parsed.map(|(warnings, config)| [warnings, node.rules().notifier().warnings(id, &config.receivers)].concat()))
+    Ok(parse_new(node, bytes).await?.map(|definition| {
+        let faults = faults(node, id, &definition);
+        [definition.warnings, faults].concat()
+    }))
+}
+
+async fn parse_new(node: &ApiHandle, bytes: Bytes) -> Result<Result<Definition, DefinitionError>, ControlError> {
+    node.compute(move || Definition::parse_new(&bytes)).await.map_err(|error| ControlError::Unavailable(error.to_string()))
+}
+
+/// Returns why integrations of a valid definition cannot deliver anything. No reason quotes a secret.
+fn faults(node: &ApiHandle, id: &str, definition: &Definition) -> Vec<String> {
+    let denied = node.rules().notifier().warnings(id, &definition.config.receivers);
+    definition.faults.iter().map(ToString::to_string).chain(denied).collect()
+}
+
+/// Returns the status of a valid definition. It stays active with faults, because its other integrations deliver.
+fn in_effect(faults: &[String]) -> Value {
+    let mut status = active();
+    if !faults.is_empty() {
+        let (shown, others) = faults.split_at(faults.len().min(FAULTS_SHOWN_MAX));
+        let others = if others.is_empty() { String::new() } else { format!("; and {} more", others.len()) };
+        status["statusReason"] = (shown.join("; ") + &others).into();
+    }
+    status
 }
 
 /// Returns the newest definition.

@@ -21,8 +21,20 @@ async fn a_label_value_adds_no_header_and_no_recipient() {
     names.sort_unstable();
     assert_eq!(names, ["Content-Type", "Date", "From", "MIME-Version", "Message-Id", "Subject", "To", "X-Notification-Id"], "{head}");
     assert!(head.contains("Message-Id: <n1@flotilla>") && head.contains("?= <from@a.test>") && log[5].is_ascii(), "{head}");
-    let injected = send(&server, "to: 'a@b.test{{ .CommonLabels.text }}', require_tls: false").await;
-    assert!(matches!(injected, Err(SendError::Invalid { .. })) && server.connections() == 1);
+}
+
+#[tokio::test]
+async fn comments_groups_and_unusual_addresses_reach_the_envelope() {
+    let server = Server::smtp(None, None, "PLAIN").await;
+    let addresses = r#"from: 'Alerts (prod) <a@a.test>', to: 'Team: b@b.test (B), "c d"@[192.0.2.1];, , Ü <e@bücher.test>'"#;
+    let settings = format!("smarthost: '{}', require_tls: false, {addresses}", server.address);
+    local_notifier().send("w", &message("email", &settings)).await.unwrap();
+    let log = server.log();
+    assert_eq!(
+        log[1..5],
+        ["MAIL FROM:<a@a.test>", "RCPT TO:<b@b.test>", "RCPT TO:<\"c d\"@[192.0.2.1]>", "RCPT TO:<e@xn--bcher-kva.test>"]
+    );
+    assert!(log[6].contains("From: Alerts (prod) <a@a.test>\r\n") && log[6].contains("<e@xn--bcher-kva.test>"), "{}", log[6]);
 }
 
 #[tokio::test]
@@ -55,5 +67,6 @@ async fn the_first_mechanism_with_credentials_is_used() {
     }
     let server = Server::smtp(None, None, "PLAIN").await;
     let error = send(&server, "to: a@b.test, require_tls: false, auth_username: wrong, auth_password: hunter2").await.unwrap_err();
-    assert_eq!((error.to_string().as_str(), error.reason()), ("the SMTP server answered AUTH with code 535", "authError"));
+    let want = "the SMTP server answered AUTH with code 535 5.7.139 <secret> is not the password";
+    assert_eq!((error.to_string().as_str(), error.reason()), (want, "authError"));
 }

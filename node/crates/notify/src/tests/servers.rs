@@ -118,7 +118,7 @@ async fn serve_smtp(mut connection: Connection, log: Log, mut starttls: Option<T
             "AUTH LOGIN" => ("334 VXNlcm5hbWU6", &["235 welcome", "334 UGFzc3dvcmQ6"]),
             // The challenge in the example of RFC 2195.
             "AUTH CRAM-MD5" => ("334 PDE4OTYuNjk3MTcwOTUyQHBvc3RvZmZpY2UucmVzdG9uLm1jaS5uZXQ+", &["235 welcome"]),
-            line if line.starts_with("AUTH PLAIN AHdyb25n") => ("535 hunter2 is not the password", &[]),
+            line if line.starts_with("AUTH PLAIN AHdyb25n") => ("535 5.7.139 hunter2 is not the password", &[]),
             line if line.starts_with("AUTH PLAIN") => ("235 welcome", &[]),
             line if line.starts_with("EHLO") => (&extensions, &[]),
             _ => ("250 ok", &[]),
