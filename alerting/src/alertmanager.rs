@@ -3,6 +3,7 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | [`definition`], [`config`] | The stored definition and the `alertmanager.yml` in it |
+//! | [`files`] | Replaces the `*_file` settings with the contents of their files, for clients |
 //! | [`matchers`] | Both matcher parsers of Alertmanager |
 //! | [`route`], [`interval`], [`inhibit`], [`silence`], [`mute`] | Where an alert goes, and what mutes it |
 //! | [`alert`], [`log`], [`history`], [`state`] | The replicated state and its commands |
@@ -15,6 +16,7 @@ pub mod coalesce;
 pub mod config;
 pub mod definition;
 pub mod dispatch;
+pub mod files;
 pub mod history;
 pub mod inhibit;
 pub mod interval;

@@ -2,7 +2,7 @@
 
 use super::config::{Config, ConfigError};
 use super::print;
-use crate::receivers::{DEFAULT_TEMPLATES, Findings, Refusal};
+use crate::receivers::{DEFAULT_TEMPLATES, Findings, Refusal, Refused};
 use crate::template::{ParseError, TemplateSet};
 use std::sync::{Arc, LazyLock};
 
@@ -69,6 +69,8 @@ pub struct Definition {
     pub templates: TemplateSet,
     /// What is accepted but probably not intended.
     pub warnings: Vec<String>,
+    /// Each `proxy_url`. Only a server can tell whether it names its proxy, and checks that before it stores the definition.
+    pub proxies: Vec<Refusal>,
 }
 
 impl Definition {
@@ -90,6 +92,8 @@ impl Definition {
         let mut findings = Findings::default();
         let config = Config::parse(text.as_bytes(), &mut findings)?;
         let Findings { refusals, mut warnings } = findings;
+        let (proxies, refusals): (Vec<_>, Vec<_>) =
+            refusals.into_iter().partition(|refusal| matches!(refusal.setting, Refused::Proxy { .. }));
         if let Some(refusal) = refusals.into_iter().next() {
             return Err(refusal.into());
         }
@@ -104,7 +108,7 @@ impl Definition {
             root.as_mapping().into_iter().flatten().filter(|entry| !["template_files", "alertmanager_config"].contains(&&*entry.key));
         warnings.extend(unknown.map(|entry| format!("line {}: the key {:?} is ignored", entry.line, entry.key)));
         warnings.extend(document.warning());
-        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings })
+        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, proxies })
     }
 
     /// Returns the definition of a workspace that has no valid one. Its only receiver has no integration.
@@ -114,7 +118,7 @@ impl Definition {
     #[must_use]
     pub fn fallback() -> Self {
         let config = Config::parse(FALLBACK.as_bytes(), &mut Findings::default()).expect("the fallback configuration is valid");
-        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new() }
+        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new(), proxies: Vec::new() }
     }
 }
 

@@ -7,7 +7,7 @@ mod delivery;
 mod group;
 
 pub use delivery::Delivery;
-pub(super) use delivery::name as integration_name;
+pub use delivery::name as integration_name;
 
 use super::alert::Fingerprint;
 use super::config::Config;

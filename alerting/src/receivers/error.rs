@@ -1,5 +1,7 @@
 //! Why a receiver is rejected, and why a notification cannot be rendered. No message quotes a value that may be a secret.
 
+use super::secret::Secret;
+
 /// A fault for which Alertmanager rejects a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {cause}")]
@@ -112,10 +114,19 @@ pub struct Refusal {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// A setting that reads a file or a secret store of the node.
-    #[error("{key} is not supported: a workspace cannot read files or secrets of the server; put the value in the configuration")]
+    #[error("{key} is not supported: a workspace cannot read files or secrets of the server; put the value in the configuration{}",
+            if key.ends_with("_ref") { "" } else { ", or use `flotilla ctl alertmanager load`, which reads the file on the client" })]
     File {
         /// The key.
         key: String,
+    },
+    /// A `proxy_url`. A server accepts it if it names the server's own proxy.
+    #[error(
+        "proxy_url is not supported: the egress policy cannot check the addresses that a proxy connects to; only the proxy in the server's --egress.proxy is accepted"
+    )]
+    Proxy {
+        /// The value.
+        url: Secret,
     },
     /// A kind of integration that is not implemented.
     #[error(

@@ -1,6 +1,6 @@
 //! The sections `http_config` and `tls_config`.
 
-use super::error::{Cause, ConfigError, Findings};
+use super::error::{Cause, ConfigError, Findings, Refused};
 use super::secret::Secret;
 use super::section::{Section, canonical_header, is_header_name, is_http_url};
 use base64::Engine;
@@ -134,9 +134,14 @@ fn refuse_proxy(section: &Section<'_>, findings: &mut Findings) -> Result<(), Co
     let rule = "if proxy_from_environment is configured, proxy_url must not be configured";
     section.ensure(!(has_url && uses_environment), "proxy_url", rule)?;
     section.ensure(!section.is_set("no_proxy") || has_url, "no_proxy", "if no_proxy is configured, proxy_url must also be configured")?;
-    if has_url || uses_environment {
-        let key = if has_url { "proxy_url" } else { "proxy_from_environment" };
-        section.refuse(key, "the egress policy cannot check the addresses that a proxy connects to", findings);
+    if uses_environment {
+        section.refuse("proxy_from_environment", "the egress policy cannot check the addresses that a proxy connects to", findings);
+    }
+    if has_url {
+        findings.refuse(section.line_of("proxy_url"), Refused::Proxy { url: section.secret("proxy_url")? });
+    }
+    for key in ["no_proxy", "proxy_connect_header"].into_iter().filter(|key| section.is_set(key)) {
+        findings.warnings.push(format!("line {}: {key} has no effect: the server's settings for its proxy apply", section.line_of(key)));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod api;
 mod clients;
 mod failover;
+mod transport;
 
 use crate::cluster::{eventually_async, now_ms};
 use crate::local::Up;

@@ -32,7 +32,8 @@ pub struct Delivery {
 }
 
 /// Returns the name of an integration in logs and events.
-pub(in crate::alertmanager) fn name(integration: &Integration) -> String {
+#[must_use]
+pub fn name(integration: &Integration) -> String {
     format!("{}[{}]", integration.kind(), integration.index())
 }
 

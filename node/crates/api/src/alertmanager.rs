@@ -5,6 +5,7 @@
 //! | [`routes`] | The endpoints, their paths and their actions |
 //! | `alerts`, `silences`, `status` | API v2 |
 //! | `history` | The history and explanations |
+//! | `test_notification` | The test of a receiver |
 //! | `configuration` | Mimir's API |
 //! | `error`, `input` | Errors and parameters in Alertmanager's forms |
 
@@ -16,6 +17,7 @@ mod input;
 pub mod routes;
 mod silences;
 mod status;
+mod test_notification;
 
 pub use routes::AlertmanagerEndpoint;
 
@@ -77,6 +79,7 @@ async fn serve(
         E::DeleteSilence => silences::delete(node, workspace, id).await,
         E::History => history::history(node, workspace, &params).await,
         E::Explain => history::explain(node, workspace, &params).await,
+        E::TestReceiver => test_notification::post(node, workspace, &params).await,
         E::GetConfiguration => Ok(configuration::get(node, workspace, granted.hides_secrets).await),
         E::SetConfiguration => Ok(configuration::set(node, workspace, body).await),
         E::DeleteConfiguration => Ok(configuration::delete(node, workspace).await),

@@ -7,6 +7,7 @@
 //! | [`error`] | refusals as AWS clients parse them |
 //! | `input` | bodies, parameters and their limits |
 //! | `page` | pagination tokens |
+//! | `proxy_url` | the check of `proxy_url` in an Alertmanager definition |
 //! | `shapes` | what answers are made of |
 //! | `workspaces`, `tags`, `configuration`, `policy`, `definitions`, `alertmanager`, `logging`, `scrapers` | the operations |
 
@@ -19,6 +20,7 @@ mod logging;
 pub mod operation;
 mod page;
 mod policy;
+mod proxy_url;
 pub(crate) mod rules;
 mod scrapers;
 mod shapes;

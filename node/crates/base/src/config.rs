@@ -33,7 +33,7 @@ use std::time::Duration;
 pub use address::{Address, AddressError};
 pub use aws::{CredentialSource, SnsConfig, TopicGrant, WebIdentity, topic_region};
 pub use backup::{AzureConfig, AzureCredentials, BackupConfig, BackupLocation, BucketService, S3Config};
-pub use egress::{EgressConfig, EmergencyConfig};
+pub use egress::{EgressConfig, EmergencyConfig, HostPattern, ProxyConfig};
 pub use error::{ConfigError, Fact, Origin, Problem};
 pub use features::{FeatureError, QueryFeatures};
 pub use issuers::{IssuerConfig, KeySource};

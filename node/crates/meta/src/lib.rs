@@ -98,6 +98,9 @@ pub const LEVEL_QUERY_RATE: u32 = 5;
 /// The level from which a workspace can have blocked queries.
 pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
 
+/// The level from which an Alertmanager definition can have a `proxy_url`. An older node would deliver nothing for such a definition.
+pub const LEVEL_PROXY_URL: u32 = 9;
+
 /// The level from which the operator can set [ceilings].
 pub const LEVEL_CEILINGS: u32 = 9;
 

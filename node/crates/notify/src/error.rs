@@ -2,8 +2,12 @@
 
 use crate::policy::Denial;
 use alerting::receivers::Rejection;
+use rustls::{AlertDescription, CertificateError};
 use std::io;
 use std::time::Duration;
+
+const CIPHERS: &str = "the server may require a client certificate, or offer no supported version and cipher suite: TLS 1.2 or 1.3 with \
+                       ECDHE and AES-GCM or ChaCha20-Poly1305";
 
 /// The failure of one attempt. Workspaces read these messages, so none contains a URL, a credential, or text that a server sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +27,25 @@ pub enum SendError {
     /// No address of the host accepted a connection.
     #[error("cannot connect: {0}")]
     Connect(io::ErrorKind),
+    /// The proxy cannot be reached, or does not speak HTTP.
+    #[error("cannot use the proxy in --egress.proxy: {cause}")]
+    Proxy {
+        /// The failure of the connection to the proxy.
+        cause: Box<SendError>,
+    },
+    /// The proxy did not open the tunnel.
+    #[error("the proxy answered CONNECT with status code {status}{}", match status {
+        403 => "; if it allows hosts by name, the operator must list this one in --egress.proxy-hosts",
+        407 => "; check the credentials in --egress.proxy",
+        _ => "",
+    })]
+    ProxyRefused {
+        /// The HTTP status.
+        status: u16,
+    },
+    /// The host has no address that the policy could check, and the proxy may not resolve it.
+    #[error("cannot resolve the host name, and --egress.proxy-hosts does not allow the proxy to resolve it")]
+    ProxyResolve,
     /// The TLS handshake failed.
     #[error("TLS handshake failed: {reason}")]
     Tls {
@@ -38,6 +61,22 @@ pub enum SendError {
     /// The server keeps redirecting.
     #[error("stopped after {0} redirects")]
     Redirects(usize),
+    /// The server redirects with a status that turns the request into a `GET` without a body.
+    #[error("the server redirects with status code {status}, which would drop the notification; configure {target}")]
+    Moved {
+        /// The HTTP status.
+        status: u16,
+        /// A description of the target that does not quote it.
+        target: &'static str,
+    },
+    /// The HTTP server reported a temporary failure and named a time to wait.
+    #[error("{cause}; the server asks to wait {wait:?}")]
+    RetryAfter {
+        /// The failure.
+        cause: Box<SendError>,
+        /// At most [`crate::RETRY_AFTER_MAX`].
+        wait: Duration,
+    },
     /// The HTTP server reported a failure.
     #[error(transparent)]
     Rejected(#[from] Rejection),
@@ -81,10 +120,21 @@ impl SendError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Denied(_) | Self::Invalid { .. } | Self::TopicNotAllowed { .. } => false,
-            Self::Rejected(rejection) => rejection.is_retriable,
+            Self::Denied(_) | Self::Moved { .. } | Self::Invalid { .. } | Self::TopicNotAllowed { .. } => false,
+            Self::Rejected(rejection) => rejection.is_retriable || matches!(rejection.status, 408 | 429),
             Self::Credentials { cause, .. } => matches!(**cause, Self::Rejected(_)) || cause.is_retriable(),
             _ => true,
+        }
+    }
+
+    /// Returns how long the server should get no request, if it limits the rate or asks to wait. Zero if it names no time.
+    #[must_use]
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::RetryAfter { wait, .. } => Some(*wait),
+            Self::Rejected(Rejection { status: 429, .. }) => Some(Duration::ZERO),
+            Self::Credentials { cause, .. } => cause.retry_after(),
+            _ => None,
         }
     }
 
@@ -97,7 +147,7 @@ impl SendError {
             Self::Rejected(Rejection { status: 200..300 | 400..500, .. }) => "clientError",
             Self::Rejected(Rejection { status: 500..600, .. }) => "serverError",
             Self::Timeout(_) => "contextDeadlineExceeded",
-            Self::Credentials { cause, .. } => cause.reason(),
+            Self::Credentials { cause, .. } | Self::RetryAfter { cause, .. } => cause.reason(),
             _ => "other",
         }
     }
@@ -110,13 +160,7 @@ impl SendError {
                 return own.clone();
             }
             if let Some(tls) = error.downcast_ref::<rustls::Error>() {
-                let reason = match tls {
-                    rustls::Error::InvalidCertificate(rustls::CertificateError::NotValidForNameContext { .. }) => {
-                        "the certificate is not valid for the server name".to_owned()
-                    }
-                    _ => tls.to_string(),
-                };
-                return Self::Tls { reason };
+                return Self::Tls { reason: describe(tls) };
             }
             // `io::Error::source` skips the error that it wraps.
             next = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
@@ -126,4 +170,35 @@ impl SendError {
         }
         Self::Interrupted
     }
+
+    /// Like [`Self::from_chain`], for an error during a TLS handshake. Some servers close the connection instead of sending an alert.
+    pub(crate) fn from_handshake(error: &(dyn std::error::Error + 'static)) -> Self {
+        match Self::from_chain(error) {
+            Self::Interrupted => Self::Tls { reason: format!("the server closed the connection; {CIPHERS}") },
+            cause => cause,
+        }
+    }
+}
+
+/// Adds the likely cause to the library's message.
+fn describe(error: &rustls::Error) -> String {
+    use rustls::Error as E;
+    let text = error.to_string();
+    let hint = match error {
+        E::InvalidCertificate(CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName) => {
+            return "the certificate is not valid for the server name".to_owned();
+        }
+        E::AlertReceived(
+            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity,
+        )
+        | E::PeerIncompatible(_) => CIPHERS,
+        // rustls passes these two errors of webpki on without a variant of its own.
+        E::InvalidCertificate(_) if text.contains("CaUsedAsEndEntity") || text.contains("UnsupportedCertVersion") => {
+            "the server's certificate is marked as a CA or has version 1, so it must itself be in tls_config.ca"
+        }
+        E::InvalidCertificate(CertificateError::UnknownIssuer) => "put the certificate of the server or of its CA in tls_config.ca",
+        E::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => "the server does not speak TLS on this port",
+        _ => return text,
+    };
+    format!("{text}; {hint}")
 }

@@ -1,17 +1,19 @@
 //! Sends HTTP requests through the connector, and follows redirects.
 
 use crate::connector::Connector;
-use crate::{SendError, tls};
+use crate::{SendError, proxy, retry_after, tls};
 use alerting::receivers::{HttpConfig, Protocol, Rejection, Request, Secret, TlsConfig};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
 use axum::http::{self, HeaderMap, HeaderName, HeaderValue, Uri};
 use base::client::Credentials;
+use base::config::ProxyConfig;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use model::Clock;
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
@@ -48,7 +50,8 @@ struct PoolKey {
 
 /// The connection pools of one connector.
 pub(crate) struct Pools {
-    connector: Arc<Connector>,
+    dial: Dial,
+    clock: Arc<dyn Clock>,
     pools: Mutex<ByteLru<PoolKey, Pool>>,
 }
 
@@ -64,11 +67,21 @@ pub(crate) struct Response {
     pub(crate) status: u16,
     headers: HeaderMap,
     pub(crate) body: Vec<u8>,
+    received_ms: i64,
 }
 
 impl Response {
     pub(crate) fn check(&self, protocol: Protocol) -> Result<BTreeMap<String, String>, Rejection> {
         protocol.check(self.status, self.header(&CONTENT_TYPE).unwrap_or_default(), &self.body)
+    }
+
+    /// Adds to a rejection the wait that the response asks for.
+    pub(crate) fn error(&self, rejection: Rejection) -> SendError {
+        let error = SendError::from(rejection);
+        match retry_after::parse(&self.headers, &self.body, self.received_ms) {
+            Some(wait) if error.is_retriable() => SendError::RetryAfter { cause: Box::new(error), wait },
+            _ => error,
+        }
     }
 
     fn header(&self, name: &HeaderName) -> Option<&str> {
@@ -77,8 +90,8 @@ impl Response {
 }
 
 impl Pools {
-    pub(crate) fn new(connector: Arc<Connector>) -> Self {
-        Self { connector, pools: Mutex::new(ByteLru::new(POOLS_BYTES_MAX)) }
+    pub(crate) fn new(connector: Arc<Connector>, proxy: Option<Arc<ProxyConfig>>, clock: Arc<dyn Clock>) -> Self {
+        Self { dial: Dial { connector, proxy }, clock, pools: Mutex::new(ByteLru::new(POOLS_BYTES_MAX)) }
     }
 
     async fn get(&self, key: PoolKey) -> Result<Pool, SendError> {
@@ -86,13 +99,13 @@ impl Pools {
             return Ok(pool.clone());
         }
         let config = key.tls.clone();
-        let config = base::task::blocking(move || tls::for_http(config.as_ref())).await.map_err(|_| SendError::Interrupted)??;
+        let config = base::task::blocking(move || tls::client(config.as_ref())).await.map_err(|_| SendError::Interrupted)??;
         let mut builder = HttpsConnectorBuilder::new().with_tls_config(config).https_or_http();
         if let Some(name) = key.tls.as_ref().map(|tls| tls.server_name.clone()).filter(|name| !name.is_empty()) {
             let name = ServerName::try_from(name).map_err(|_| SendError::Invalid { setting: "tls_config.server_name" })?;
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
         }
-        let (builder, dial) = (builder.enable_http1(), Dial(Arc::clone(&self.connector)));
+        let (builder, dial) = (builder.enable_http1(), self.dial.clone());
         let connector = if key.offers_http2 { builder.enable_http2().wrap_connector(dial) } else { builder.wrap_connector(dial) };
         let pool = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
@@ -108,18 +121,16 @@ impl Pools {
 impl Session<'_> {
     /// Sends a request with additional headers and returns the last response, whatever its status.
     ///
-    /// Credentials and configured headers go only to the origin of the request's URL.
+    /// Only redirects that keep the method and the body are followed. Credentials and configured headers go only to the origin of the
+    /// request's URL.
     pub(crate) async fn send(&self, request: &Request, headers: &[(&str, Secret)]) -> Result<Response, SendError> {
         let mut url = parse_url(request.url.expose())?;
         let (origin, private) = (url.origin(), self.private_headers(request, &url, headers)?);
-        let (mut method, mut body) = (request.method, Bytes::copy_from_slice(request.body.expose().as_bytes()));
+        let body = Bytes::copy_from_slice(request.body.expose().as_bytes());
         for _ in 0..=REDIRECTS_MAX {
             let target = format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterQuery]);
-            let mut builder = http::Request::builder().method(method).uri(target).header(USER_AGENT, AGENT);
-            if method != "GET" {
-                builder = builder.header(CONTENT_TYPE, request.content_type);
-            }
-            let mut hop = builder.body(Full::new(body.clone())).map_err(|_| BAD_URL)?;
+            let builder = http::Request::builder().method(request.method).uri(target).header(USER_AGENT, AGENT);
+            let mut hop = builder.header(CONTENT_TYPE, request.content_type).body(Full::new(body.clone())).map_err(|_| BAD_URL)?;
             if url.origin() == origin {
                 hop.headers_mut().extend(private.clone());
             }
@@ -128,10 +139,11 @@ impl Session<'_> {
             let Some(next) = response.header(&LOCATION).filter(|_| is_redirect).and_then(|location| url.join(location).ok()) else {
                 return Ok(response);
             };
-            url = parse_url(next.as_str()).map_err(|_| SendError::Invalid { setting: "the target of a redirect" })?;
+            let next = parse_url(next.as_str()).map_err(|_| SendError::Invalid { setting: "the target of a redirect" })?;
             if response.status <= 303 {
-                (method, body) = ("GET", Bytes::new());
+                return Err(SendError::Moved { status: response.status, target: describe_target(&url, &next) });
             }
+            url = next;
         }
         Err(SendError::Redirects(REDIRECTS_MAX))
     }
@@ -157,7 +169,10 @@ impl Session<'_> {
     async fn exchange(&self, url: &Url, request: http::Request<Full<Bytes>>) -> Result<Response, SendError> {
         let tls = (url.scheme() == "https").then(|| self.config.tls.clone());
         let pool = self.pools.get(PoolKey { workspace: self.workspace.to_owned(), tls, offers_http2: self.config.enable_http2 }).await?;
-        let (head, mut frames) = pool.request(request).await.map_err(|error| SendError::from_chain(&error))?.into_parts();
+        let failed = |error: hyper_util::client::legacy::Error| {
+            if error.is_connect() && url.scheme() == "https" { SendError::from_handshake(&error) } else { SendError::from_chain(&error) }
+        };
+        let (head, mut frames) = pool.request(request).await.map_err(failed)?.into_parts();
         let mut body = Vec::new();
         // The status has arrived, so a body that breaks off does not undo the delivery.
         while body.len() < RESPONSE_BYTES_MAX
@@ -165,7 +180,16 @@ impl Session<'_> {
         {
             body.extend(frame.data_ref().into_iter().flatten().take(RESPONSE_BYTES_MAX - body.len()));
         }
-        Ok(Response { status: head.status.as_u16(), headers: head.headers, body })
+        Ok(Response { status: head.status.as_u16(), headers: head.headers, body, received_ms: self.pools.clock.now_ms() })
+    }
+}
+
+/// Says where a redirect leads without quoting a URL, which may contain a token.
+fn describe_target(from: &Url, to: &Url) -> &'static str {
+    match from.host() == to.host() {
+        true if (from.scheme(), to.scheme()) == ("http", "https") => "the URL with https",
+        true if to.path().strip_suffix('/') == Some(from.path()) => "the URL with a trailing slash",
+        _ => "the URL that it redirects to, or the credentials if that is a login page",
     }
 }
 
@@ -175,7 +199,10 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, SendError> {
 
 /// Adapts the connector to hyper.
 #[derive(Clone)]
-struct Dial(Arc<Connector>);
+struct Dial {
+    connector: Arc<Connector>,
+    proxy: Option<Arc<ProxyConfig>>,
+}
 
 impl tower::Service<Uri> for Dial {
     type Response = TokioIo<TcpStream>;
@@ -187,10 +214,10 @@ impl tower::Service<Uri> for Dial {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connector = Arc::clone(&self.0);
+        let dial = self.clone();
         Box::pin(async move {
             let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-            connector.connect(uri.host().ok_or(BAD_URL)?, port).await.map(TokioIo::new)
+            proxy::connect(&dial.connector, dial.proxy.as_deref(), uri.host().ok_or(BAD_URL)?, port).await.map(TokioIo::new)
         })
     }
 }

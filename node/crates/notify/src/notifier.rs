@@ -7,12 +7,14 @@ use crate::slots::Slots;
 use crate::topics::Topics;
 use crate::{Policy, SendError, aws, smtp};
 use alerting::receivers::{Authentication, AwsSigning, Content, HttpMessage, Message, Protocol, Receiver, Request};
-use base::config::SnsConfig;
+use base::config::{ProxyConfig, SnsConfig};
 use model::Clock;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The time limit of an attempt, unless the integration sets one.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,6 +25,8 @@ type Interceptor = Box<dyn Fn(&str, &Message) -> Result<Sent, SendError> + Send 
 pub struct Parts {
     /// The egress policy.
     pub policy: Policy,
+    /// The proxy for HTTP requests.
+    pub proxy: Option<ProxyConfig>,
     /// The clock for signatures.
     pub clock: Arc<dyn Clock>,
     /// Returns the current addresses of the RPC listeners of all nodes.
@@ -43,6 +47,8 @@ pub struct Notifier {
     connector: Arc<Connector>,
     pools: Pools,
     operator_pools: Pools,
+    /// The last failure of the operator's webhook that named a wait, and the end of that wait.
+    operator_pause: Mutex<Option<(Instant, SendError)>>,
     slots: Slots,
     tokens: Tokens,
     topics: Topics,
@@ -53,11 +59,13 @@ pub struct Notifier {
 impl Notifier {
     /// Creates a notifier. Does no I/O.
     #[must_use]
-    pub fn new(Parts { policy, clock, rpc_addresses, sns }: Parts) -> Self {
+    pub fn new(Parts { policy, proxy, clock, rpc_addresses, sns }: Parts) -> Self {
         let connector = Arc::new(Connector::Checked { policy, rpc_addresses });
+        let proxy = proxy.map(Arc::new);
         Self {
-            pools: Pools::new(Arc::clone(&connector)),
-            operator_pools: Pools::new(Arc::new(Connector::Unchecked)),
+            pools: Pools::new(Arc::clone(&connector), proxy.clone(), Arc::clone(&clock)),
+            operator_pools: Pools::new(Arc::new(Connector::Unchecked), proxy, Arc::clone(&clock)),
+            operator_pause: Mutex::default(),
             connector,
             slots: Slots::default(),
             tokens: Tokens::new(),
@@ -106,10 +114,17 @@ impl Notifier {
 
     /// Posts JSON to a URL from the node's own configuration. The egress policy does not apply, and the workspace is empty.
     ///
+    /// During a wait that the server has asked for, this returns the same error without a request.
+    ///
     /// # Errors
     /// See [`SendError`].
     pub async fn post_json_for_operator(&self, url: &str, body: String) -> Result<(), SendError> {
-        self.attempt(&self.operator_pools, "", &json_message(url, body)).await.map(drop)
+        if let Some((_, error)) = self.operator_pause.lock().clone().filter(|(end, _)| Instant::now() < *end) {
+            return Err(error);
+        }
+        let result = self.attempt(&self.operator_pools, "", &json_message(url, body)).await;
+        *self.operator_pause.lock() = result.as_ref().err().and_then(|error| Some((Instant::now() + error.retry_after()?, error.clone())));
+        result.map(drop)
     }
 
     async fn attempt(&self, pools: &Pools, workspace: &str, message: &Message) -> Result<Sent, SendError> {
@@ -139,7 +154,7 @@ impl Notifier {
                 }
                 None => Box::pin(self.send_request(session, id, request)).await?,
             };
-            sent.receiver_data = response.check(message.protocol)?;
+            sent.receiver_data = response.check(message.protocol).map_err(|rejection| response.error(rejection))?;
         }
         Ok(sent)
     }

@@ -68,7 +68,7 @@ async fn fetch(session: Session<'_>, client: &OAuth2) -> Result<(Secret, Duratio
         form.extend([("client_id", client.client_id.as_str()), ("client_secret", client.client_secret.expose())]);
         response = session.send(&Request::form(client.token_url.clone(), form), &[]).await?;
     }
-    response.check(Protocol::Plain)?;
+    response.check(Protocol::Plain).map_err(|rejection| response.error(rejection))?;
     let reply: Value =
         serde_json::from_slice(&response.body).unwrap_or_else(|_| url::form_urlencoded::parse(&response.body).into_owned().collect());
     let token = reply["access_token"].as_str().filter(|token| !token.is_empty()).ok_or(SendError::Interrupted)?;

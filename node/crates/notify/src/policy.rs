@@ -118,7 +118,8 @@ mod tests {
     fn check(allow: &str, deny: &str, ip: &str, port: u16) -> Result<(), Denial> {
         let networks = |text: &str| text.split_whitespace().map(|network| network.parse().unwrap()).collect();
         let rpc = ["10.0.0.1:9481".parse().unwrap(), "203.0.113.1:9481".parse().unwrap()];
-        Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny) }).check(SocketAddr::new(ip.parse().unwrap(), port), &rpc)
+        Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), proxy: None })
+            .check(SocketAddr::new(ip.parse().unwrap(), port), &rpc)
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! Submits a mail to an SMTP server over a connection from the connector.
 
 use crate::connector::Connector;
+use crate::smtp_tls::{self, Encrypted};
 use crate::{SendError, mime, tls};
 use alerting::receivers::{Mail, SmtpServer};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
-use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream, TlsParameters};
-use lettre::transport::smtp::commands::Ehlo;
+use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream};
+use lettre::transport::smtp::commands::{Ehlo, Starttls};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::transport::smtp::response::Response;
 use md5::{Digest, Md5};
@@ -40,32 +41,29 @@ async fn open(
     connector: &Connector,
     server: &SmtpServer,
     hello: &ClientId,
-    tls: Option<TlsParameters>,
+    tls: Option<tls::Handshake>,
 ) -> Result<(AsyncSmtpConnection, bool), SendError> {
-    let is_encrypted = tls.is_some();
-    if server.is_tls_implicit {
-        // lettre starts with a handshake only on a connection that it opens itself, so it gets the checked address.
-        let open = |address| AsyncSmtpConnection::connect_tokio1(address, None, hello, tls.clone(), None);
-        let mut failure = SendError::Resolve;
-        for address in connector.addresses(&server.host, server.port).await? {
-            match open(address).await {
-                Ok(connection) => return Ok((connection, true)),
-                Err(error) => failure = failed("the connection")(error),
-            }
-        }
-        return Err(failure);
-    }
+    let greet = async |stream: Box<dyn AsyncTokioStream>| {
+        AsyncSmtpConnection::connect_with_transport(stream, hello).await.map_err(failed("the connection"))
+    };
     let stream = connector.connect(&server.host, server.port).await?;
-    let is_local = stream.peer_addr().is_ok_and(|peer| peer.ip().is_loopback());
-    let stream: Box<dyn AsyncTokioStream> = Box::new(stream);
-    let mut connection = AsyncSmtpConnection::connect_with_transport(stream, hello).await.map_err(failed("the connection"))?;
-    if let Some(tls) = tls {
+    let Some(tls) = tls else {
+        let is_local = stream.peer_addr().is_ok_and(|peer| peer.ip().is_loopback());
+        return Ok((greet(Box::new(stream)).await?, is_local));
+    };
+    let encrypted = if server.is_tls_implicit {
+        Encrypted::implicit(stream, tls).await?
+    } else {
+        let (plain, stream) = smtp_tls::duplicate(stream)?;
+        let mut connection = greet(Box::new(plain)).await?;
         if !connection.can_starttls() {
             return Err(SendError::SmtpFeature { feature: "STARTTLS, and require_tls is true (the default)" });
         }
-        connection.starttls(tls, hello).await.map_err(failed("STARTTLS"))?;
-    }
-    Ok((connection, is_encrypted || is_local))
+        connection.command(Starttls).await.map_err(failed("STARTTLS"))?;
+        drop(connection);
+        Encrypted::upgraded(stream, tls).await?
+    };
+    Ok((greet(Box::new(encrypted)).await?, true))
 }
 
 /// Uses the first of the server's mechanisms for which there are credentials. Does nothing if the server offers no authentication.

@@ -2,15 +2,17 @@
 #![allow(clippy::disallowed_methods, reason = "tests have real sockets")]
 
 mod mail;
+mod proxy;
 mod requests;
 mod servers;
 mod sns;
+mod tls;
 
 use crate::{Notifier, Parts, Policy};
 use alerting::receivers::{DEFAULT_TEMPLATES, Findings, Global, Message, Notification, Receiver, render};
 use alerting::template::TemplateSet;
 use alerting::template::notification::{Alert, Data, KeyValues};
-use base::config::{Address, EgressConfig};
+use base::config::{Address, EgressConfig, ProxyConfig};
 use model::clock::SystemClock;
 use std::sync::Arc;
 
@@ -18,9 +20,13 @@ use std::sync::Arc;
 const HOSTILE: &str = "a\r\nBcc: other@example.org\r\n\r\n.\r\n<b>ü";
 
 fn notifier(allow: &[&str], rpc_port: u16) -> Notifier {
-    let config = EgressConfig { allow: allow.iter().map(|network| network.parse().unwrap()).collect(), deny: Vec::new() };
+    notifier_with(allow, rpc_port, None)
+}
+
+fn notifier_with(allow: &[&str], rpc_port: u16, proxy: Option<ProxyConfig>) -> Notifier {
+    let config = EgressConfig { allow: allow.iter().map(|network| network.parse().unwrap()).collect(), ..EgressConfig::default() };
     let rpc_addresses = Box::new(move || vec![Address::new("127.0.0.1", rpc_port)]);
-    Notifier::new(Parts { policy: Policy::new(&config), clock: Arc::new(SystemClock::default()), rpc_addresses, sns: None })
+    Notifier::new(Parts { policy: Policy::new(&config), proxy, clock: Arc::new(SystemClock::default()), rpc_addresses, sns: None })
 }
 
 fn local_notifier() -> Notifier {

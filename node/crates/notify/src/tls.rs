@@ -2,13 +2,14 @@
 
 use crate::SendError;
 use alerting::receivers::{TlsConfig, TlsVersion};
-use lettre::transport::smtp::client as smtp;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use std::sync::{Arc, LazyLock};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 const BAD_CA: SendError = SendError::Invalid { setting: "tls_config.ca" };
 const BAD_CERTIFICATE: SendError = SendError::Invalid { setting: "tls_config.cert or tls_config.key" };
@@ -22,9 +23,9 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
 });
 
 /// Without a `config`, the client trusts no server. That suffices for `http` URLs.
-pub(crate) fn for_http(config: Option<&TlsConfig>) -> Result<ClientConfig, SendError> {
+pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, SendError> {
     let provider = base::tls::provider();
-    let algorithms = provider.signature_verification_algorithms;
+    let schemes = provider.signature_verification_algorithms.supported_schemes();
     let is_wanted = |version| {
         config.is_none_or(|tls| tls.min_version.is_none_or(|min| min <= version) && tls.max_version.is_none_or(|max| version <= max))
     };
@@ -33,7 +34,7 @@ pub(crate) fn for_http(config: Option<&TlsConfig>) -> Result<ClientConfig, SendE
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions).map_err(|_| BAD_SETTINGS)?;
     let Some(config) = config else { return Ok(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth()) };
     let builder = if config.insecure_skip_verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(algorithms)))
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(schemes)))
     } else if config.ca.is_empty() {
         builder.with_root_certificates(Arc::clone(&SYSTEM_ROOTS))
     } else {
@@ -47,23 +48,22 @@ pub(crate) fn for_http(config: Option<&TlsConfig>) -> Result<ClientConfig, SendE
     builder.with_client_auth_cert(certificates(&config.cert).ok_or(BAD_CERTIFICATE)?, key).map_err(|_| BAD_CERTIFICATE)
 }
 
-/// lettre has no upper bound for the version, so `max_version` has no effect.
-pub(crate) fn for_smtp(config: &TlsConfig, host: &str) -> Result<smtp::TlsParameters, SendError> {
-    let name = if config.server_name.is_empty() { host } else { &config.server_name };
-    let mut builder = smtp::TlsParameters::builder(name.to_owned()).dangerous_accept_invalid_certs(config.insecure_skip_verify);
-    if config.min_version == Some(TlsVersion::V1_3) {
-        builder = builder.set_min_tls_version(smtp::TlsVersion::Tlsv13);
+/// A handshake with one server, ready to run.
+pub(crate) struct Handshake {
+    connector: TlsConnector,
+    name: ServerName<'static>,
+}
+
+impl Handshake {
+    pub(crate) async fn run(self, stream: TcpStream) -> Result<TlsStream<TcpStream>, SendError> {
+        self.connector.connect(self.name, stream).await.map_err(|error| SendError::from_handshake(&error))
     }
-    if !config.ca.is_empty() {
-        let ca = smtp::Certificate::from_pem(config.ca.as_bytes()).map_err(|_| BAD_CA)?;
-        builder = builder.certificate_store(smtp::CertificateStore::None).add_root_certificate(ca);
-    }
-    if !config.cert.is_empty() {
-        // With rustls, lettre takes this argument as one DER certificate, despite the name of the function.
-        let leaf = certificates(&config.cert).ok_or(BAD_CERTIFICATE)?.remove(0);
-        builder = builder.identify_with(smtp::Identity::from_pem(&leaf, config.key.expose().as_bytes()).map_err(|_| BAD_CERTIFICATE)?);
-    }
-    builder.build_rustls().map_err(|_| BAD_SETTINGS)
+}
+
+pub(crate) fn for_smtp(config: &TlsConfig, host: &str) -> Result<Handshake, SendError> {
+    let name = if config.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &config.server_name };
+    let name = ServerName::try_from(name.to_owned()).map_err(|_| SendError::Invalid { setting: "smarthost or tls_config.server_name" })?;
+    Ok(Handshake { connector: Arc::new(client(Some(config))?).into(), name })
 }
 
 fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
@@ -71,8 +71,11 @@ fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
 }
 
 /// The verifier of `insecure_skip_verify`.
+///
+/// It does not check the signature of the handshake either. That would prove only that the server has the key of a certificate that anyone
+/// can make, and would fail for certificates of version 1 and for keys that rustls does not implement.
 #[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
+struct AnyCertificate(Vec<SignatureScheme>);
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
@@ -88,23 +91,23 @@ impl ServerCertVerifier for AnyCertificate {
 
     fn verify_tls12_signature(
         &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13_signature(
         &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        [&self.0[..], &[SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448]].concat()
     }
 }

@@ -7,6 +7,8 @@
 //! | `definition` | The parsed definition |
 //! | `dispatcher` | The leader's loop: plan, commit, start deliveries |
 //! | `sender`, `recorder` | Delivery attempts, and the commit of their results |
+//! | `throttle` | Pauses the deliveries to a server that limits their rate |
+//! | [`test_notification`] | A notification that a user asks for, to check a receiver |
 //! | `rule_alerts` | The alerts of the workspace's own rules |
 
 pub mod client;
@@ -17,6 +19,8 @@ mod recorder;
 mod rule_alerts;
 mod sender;
 mod serve;
+pub mod test_notification;
+mod throttle;
 
 pub use alerting::alertmanager::state::{Command, Outcome, State};
 pub use definition::Loaded;

@@ -1,5 +1,6 @@
 //! The handle that the functions of this crate take.
 
+use crate::alertmanager::test_notification;
 use crate::builtin::fallback::Reported;
 use crate::evaluator::Cache;
 use crate::fair_share::FairShare;
@@ -24,6 +25,7 @@ pub struct RulesHandle {
     notifier: Notifier,
     rule_templates: FairShare,
     notification_templates: FairShare,
+    test_notifications: test_notification::Limiter,
     fallback_alerts: Reported,
 }
 
@@ -41,6 +43,7 @@ impl RulesHandle {
             notifier,
             rule_templates: FairShare::for_cores(),
             notification_templates: FairShare::for_cores(),
+            test_notifications: test_notification::Limiter::default(),
             fallback_alerts: Reported::default(),
         }
     }
@@ -76,6 +79,10 @@ impl RulesHandle {
         &self.notification_templates
     }
 
+    pub(crate) fn test_notifications(&self) -> &test_notification::Limiter {
+        &self.test_notifications
+    }
+
     pub(crate) fn machines(&self) -> &Machines {
         &self.machines
     }
@@ -91,13 +98,14 @@ impl RulesHandle {
 
 fn notifier(node: Arc<ClusterHandle>) -> Notifier {
     let (policy, clock) = (notify::Policy::new(&node.config().egress), Arc::clone(node.clock()));
+    let proxy = node.config().egress.proxy.clone();
     let sns = node.config().aws.sns.clone();
     let rpc_addresses = move || {
         let config = node.config();
         let configured = config.cluster.initial_nodes.iter().chain([&config.rpc.listen_address, &config.rpc.advertise_address]).cloned();
         configured.chain(node.addresses().iter().filter_map(|address| Address::parse(address).ok())).collect()
     };
-    Notifier::new(notify::Parts { policy, clock, rpc_addresses: Box::new(rpc_addresses), sns })
+    Notifier::new(notify::Parts { policy, proxy, clock, rpc_addresses: Box::new(rpc_addresses), sns })
 }
 
 impl Deref for RulesHandle {

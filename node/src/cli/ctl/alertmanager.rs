@@ -1,13 +1,15 @@
-//! `flotilla ctl alertmanager`: loads, shows and deletes the Alertmanager configuration of a workspace.
+//! `flotilla ctl alertmanager`: loads, shows and deletes the Alertmanager configuration of a workspace, and tests its receivers.
 
 use super::{Caller, CtlError, read};
 use crate::cli::args::CtlArgs;
 use alerting::alertmanager::definition::{BYTES_MAX, wrap};
+use alerting::alertmanager::files;
 use axum::http::{Method, Request, header};
 use base::client::{ClientError, escape};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -26,7 +28,8 @@ pub struct AlertmanagerArgs {
 /// Subcommands of `flotilla ctl alertmanager`.
 #[derive(Debug, Subcommand)]
 pub enum AlertmanagerCommand {
-    /// Validate and store an alertmanager.yml with the template files that it lists.
+    /// Validate and store an alertmanager.yml with the template files that it lists. Settings such as `auth_password_file` are read on this
+    /// machine.
     Load {
         /// An alertmanager.yml, or a definition with `alertmanager_config`.
         file: PathBuf,
@@ -38,6 +41,14 @@ pub enum AlertmanagerCommand {
         /// Show the stored definition with its templates and secrets, in a form that `load` accepts.
         #[arg(long)]
         definition: bool,
+    },
+    /// Send a test notification through each integration of a receiver. Fails unless all deliver it.
+    Test {
+        /// The name of the receiver.
+        receiver: String,
+        /// Labels of the test alert, for templates that need them.
+        #[arg(value_name = "NAME=VALUE")]
+        labels: Vec<String>,
     },
     /// Delete the configuration. Alerts and silences stay, and nothing is delivered.
     Delete,
@@ -67,12 +78,29 @@ pub(super) async fn run(args: &CtlArgs, command: &AlertmanagerArgs) -> Result<St
             let status = super::alerts::get(&caller, workspace, "status", &[]).await?;
             ("config", status["config"]["original"].as_str().unwrap_or_default().to_owned())
         }
+        AlertmanagerCommand::Test { receiver, labels } => return test(&caller, workspace, receiver, labels, args.json).await,
         AlertmanagerCommand::Delete => {
             send(Method::DELETE, String::new()).await?;
             ("result", format!("workspace {workspace} has no Alertmanager configuration now"))
         }
     };
     Ok(if args.json { json!({ key: text }).to_string() } else { text.strip_suffix('\n').unwrap_or(&text).to_owned() })
+}
+
+/// Returns the report if every integration has delivered the notification. Otherwise prints it and fails.
+async fn test(caller: &Caller, workspace: &str, receiver: &str, labels: &[String], is_json: bool) -> Result<String, CtlError> {
+    let mut query = super::alerts::parameters("labels", labels)?;
+    query.push(("receiver", receiver.to_owned()));
+    let body = super::alerts::call(caller, Method::POST, workspace, "receivers/test", &query).await?;
+    let results = body["integrations"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let line = |result: &Value| ["name", "status", "error"].iter().filter_map(|key| result[key].as_str()).collect::<Vec<_>>().join(": ");
+    let report = if is_json { body.to_string() } else { results.iter().map(line).collect::<Vec<_>>().join("\n") };
+    let failed = results.iter().filter(|result| result["status"] != "delivered").count();
+    if failed == 0 && !results.is_empty() {
+        return Ok(report);
+    }
+    writeln!(std::io::stdout().lock(), "{report}")?;
+    Err(CtlError::Refused(format!("{failed} of {} integrations failed", results.len())))
 }
 
 fn in_file(path: &Path, error: impl Display) -> CtlError {
@@ -89,12 +117,38 @@ fn read_text(path: &Path) -> Result<String, CtlError> {
     Ok(yaml::decode(&bytes).map_err(|error| in_file(path, error))?.into_owned())
 }
 
+/// Returns the configuration `text` from the file `config` with the files that its settings name, or `None` if they name none.
+fn inline_files(config: &Path, text: &str) -> Result<Option<String>, CtlError> {
+    let mut paths = BTreeSet::new();
+    let mut read = |name: &str| {
+        let path = config.parent().unwrap_or(Path::new("")).join(name);
+        let text = read_text(&path).map_err(|error| error.to_string());
+        paths.insert(path);
+        text
+    };
+    let inlined = files::inline(text, &mut read).map_err(|error| in_file(config, error))?;
+    for path in paths {
+        writeln!(std::io::stderr().lock(), "note: the stored configuration includes the content of {}", path.display())?;
+    }
+    Ok(inlined)
+}
+
+/// Like [`inline_files`] for a definition. The server reports what is wrong with its outer document.
+fn inline_files_of_definition(config: &Path, root: &yaml::Node) -> Result<Option<String>, CtlError> {
+    let file = |entry: &yaml::Entry| Some((entry.key.to_string(), entry.value.as_text()?.to_owned()));
+    let entries = root.get("template_files").map_or(Some(&[][..]), yaml::Node::as_mapping);
+    let templates: Option<Vec<_>> = entries.and_then(|entries| entries.iter().map(file).collect());
+    let Some((text, templates)) = root.get("alertmanager_config").and_then(yaml::Node::as_text).zip(templates) else { return Ok(None) };
+    Ok(inline_files(config, text)?.map(|text| wrap(&text, &templates)))
+}
+
 /// Reads an `alertmanager.yml`, the template files that it lists, and `templates`, and wraps them into a definition.
 ///
-/// Patterns are relative to the file's directory. A file that is a definition already is returned as it is.
+/// Settings that name files are replaced by their inline forms. Paths and patterns are relative to the file's directory. A file that is a
+/// definition already is not wrapped again.
 ///
 /// # Errors
-/// A file cannot be read, or the configuration is not YAML.
+/// A file cannot be read, or the configuration is not YAML, or it names files and is invalid.
 pub fn read_definition(config: &Path, templates: &[PathBuf]) -> Result<String, CtlError> {
     let text = read_text(config)?;
     let root = yaml::parse(text.as_bytes(), yaml::Dialect::Configuration).map_err(|error| in_file(config, error))?.root;
@@ -103,7 +157,7 @@ pub fn read_definition(config: &Path, templates: &[PathBuf]) -> Result<String, C
     }
     if root.get("alertmanager_config").is_some() {
         return if templates.is_empty() {
-            Ok(text)
+            Ok(inline_files_of_definition(config, &root)?.unwrap_or(text))
         } else {
             Err(in_file(config, "put the templates into template_files of this definition"))
         };
@@ -125,7 +179,7 @@ pub fn read_definition(config: &Path, templates: &[PathBuf]) -> Result<String, C
         let name = if files.iter().any(|(known, _)| *known == base) { format!("{}-{base}", files.len()) } else { base };
         files.push((name, read_text(path)?));
     }
-    Ok(wrap(&text, &files))
+    Ok(wrap(&inline_files(config, &text)?.unwrap_or(text), &files))
 }
 
 #[cfg(test)]

@@ -82,8 +82,19 @@ pub(super) async fn run(args: &CtlArgs, command: &AlertsArgs) -> Result<String, 
 
 /// Reads an endpoint of API v2, whose responses have no envelope.
 pub(super) async fn get(caller: &Caller, workspace: &str, path: &str, query: &[(&str, String)]) -> Result<Value, CtlError> {
+    call(caller, Method::GET, workspace, path, query).await
+}
+
+/// Like [`get`], with any method.
+pub(super) async fn call(
+    caller: &Caller,
+    method: Method,
+    workspace: &str,
+    path: &str,
+    query: &[(&str, String)],
+) -> Result<Value, CtlError> {
     let url = format!("{}/workspaces/{}/alertmanager/api/v2/{path}", caller.url, escape(workspace));
-    let response = caller.client.ask(Method::GET, &url, query, &caller.credentials).await?;
+    let response = caller.client.ask(method, &url, query, &caller.credentials).await?;
     match serde_json::from_slice(response.body()) {
         Ok(body) if response.status().is_success() => Ok(body),
         Ok(Value::String(message)) => Err(CtlError::Refused(message)),
@@ -92,7 +103,7 @@ pub(super) async fn get(caller: &Caller, workspace: &str, path: &str, query: &[(
 }
 
 /// Returns one parameter for each matcher. An argument is an alert name, a matcher, or a list of matchers in braces.
-fn parameters(name: &'static str, arguments: &[String]) -> Result<Vec<(&'static str, String)>, CtlError> {
+pub(super) fn parameters(name: &'static str, arguments: &[String]) -> Result<Vec<(&'static str, String)>, CtlError> {
     let mut specs = Vec::new();
     for argument in arguments {
         if argument.contains(['=', '~', '{']) {

@@ -7,6 +7,7 @@ import { Empty, Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import type { Labels } from "../../lib/format";
 import { formatMatcher } from "./matchers";
+import { TestReceivers } from "./TestReceivers";
 
 const SETTINGS = ["group_by", "group_wait", "group_interval", "repeat_interval", "mute_time_intervals", "active_time_intervals"] as const;
 
@@ -20,7 +21,7 @@ interface Route extends Partial<Record<(typeof SETTINGS)[number], string | strin
 }
 
 export default function Routing() {
-  const { base } = useSession();
+  const { base, may } = useSession();
   const status = useJson<{ config: { original: string } }>(`${base}/alertmanager/api/v2/status`);
   return (
     <Loaded query={status}>
@@ -34,6 +35,7 @@ export default function Routing() {
             >
               {route ? <RouteNode route={route} inherited="" /> : <Empty>This workspace has no Alertmanager configuration.</Empty>}
             </Section>
+            {may("aps:PutAlertManagerDefinition") && may("aps:ListAlertManagerReceivers") && <TestReceivers />}
             <Section title="Configuration" note="Secrets are hidden.">
               <Code block>{config.original}</Code>
             </Section>

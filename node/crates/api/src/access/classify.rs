@@ -73,7 +73,7 @@ fn of_alertmanager(endpoint: AlertmanagerEndpoint) -> Effect {
     match endpoint {
         E::PostAlerts => Effect::WritesInScope,
         E::ListAlerts | E::ListGroups | E::History | E::Explain | E::ListSilences | E::GetSilence => Effect::ReadsAll,
-        E::PostSilence | E::DeleteSilence | E::SetConfiguration | E::DeleteConfiguration => Effect::ChangesAll,
+        E::PostSilence | E::DeleteSilence | E::SetConfiguration | E::DeleteConfiguration | E::TestReceiver => Effect::ChangesAll,
         E::Status | E::Receivers | E::GetConfiguration => Effect::None,
     }
 }

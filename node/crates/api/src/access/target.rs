@@ -85,6 +85,7 @@ fn parameters(endpoint: Endpoint) -> &'static [&'static str] {
         Endpoint::Backup(BackupEndpoint::Create | BackupEndpoint::Restore) => &["workspace", "as", "start", "end"],
         Endpoint::DeleteSeries => &["match[]", "start", "end"],
         Endpoint::Ruler(RulerEndpoint::Backfill) => &["start", "end"],
+        Endpoint::Alertmanager(AlertmanagerEndpoint::TestReceiver) => &["receiver"],
         Endpoint::Control(Operation::UntagResource) => &["tagKeys"],
         _ => &[],
     }

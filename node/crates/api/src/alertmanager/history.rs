@@ -52,6 +52,15 @@ pub(super) async fn history(node: &ApiHandle, workspace: &str, params: &Params) 
 
 /// `GET explain`.
 pub(super) async fn explain(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
+    let labels = labels(params)?;
+    if labels.is_empty() || labels_bytes(&labels) > ALERT_BYTES_MAX {
+        return Err(Error::bad_request(format_args!("labels must have at least one name=value and at most {ALERT_BYTES_MAX} bytes")));
+    }
+    answer(node, workspace, Query::Explain(labels.into())).await
+}
+
+/// Reads the parameter `labels`. Labels with empty values are left out.
+pub(super) fn labels(params: &Params) -> Result<BTreeMap<String, String>, Error> {
     let mut labels = BTreeMap::new();
     for list in params.all("labels") {
         for spec in parse_list(list).map_err(Error::bad_request)? {
@@ -62,8 +71,5 @@ pub(super) async fn explain(node: &ApiHandle, workspace: &str, params: &Params) 
         }
     }
     labels.retain(|_, value| !value.is_empty());
-    if labels.is_empty() || labels_bytes(&labels) > ALERT_BYTES_MAX {
-        return Err(Error::bad_request(format_args!("labels must have at least one name=value and at most {ALERT_BYTES_MAX} bytes")));
-    }
-    answer(node, workspace, Query::Explain(labels.into())).await
+    Ok(labels)
 }

@@ -22,6 +22,7 @@ pub enum AlertmanagerEndpoint {
     DeleteSilence,
     History,
     Explain,
+    TestReceiver,
     GetConfiguration,
     SetConfiguration,
     DeleteConfiguration,
@@ -33,7 +34,12 @@ impl AlertmanagerEndpoint {
     pub fn is_audited(self) -> bool {
         matches!(
             self,
-            Self::PostSilence | Self::DeleteSilence | Self::GetConfiguration | Self::SetConfiguration | Self::DeleteConfiguration
+            Self::PostSilence
+                | Self::TestReceiver
+                | Self::DeleteSilence
+                | Self::GetConfiguration
+                | Self::SetConfiguration
+                | Self::DeleteConfiguration
         )
     }
 }
@@ -74,9 +80,10 @@ macro_rules! alertmanager {
 
 static API_V2: [[[Route; 2]; 9]; 2] = [alertmanager!("/alertmanager"), alertmanager!("/mimir/alertmanager")];
 
-static OTHERS: [[Route; 2]; 8] = [
+static OTHERS: [[Route; 2]; 9] = [
     route!(GET, "/alertmanager", "/api/v2/history", ListAlertManagerAlerts, History),
     route!(GET, "/alertmanager", "/api/v2/explain", ListAlertManagerAlerts, Explain),
+    route!(POST, "/alertmanager", "/api/v2/receivers/test", PutAlertManagerDefinition, TestReceiver),
     pair(MethodFilter::GET, paths!("/alertmanager/-/healthy"), None, Endpoint::Healthy),
     pair(MethodFilter::GET, paths!("/alertmanager/-/ready"), None, Endpoint::Ready),
     route!(GET, "/mimir", "/api/v1/alerts", DescribeAlertManagerDefinition, GetConfiguration),

@@ -23,7 +23,7 @@ const COMPATIBLE_VERSION: &str = "0.33.1";
 const META_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// amtool reads the status before every command, so silences would not work without the meta group if this needed it.
-async fn load(node: &ApiHandle, workspace: &str) -> Result<(Loaded, Option<i64>), Error> {
+pub(super) async fn load(node: &ApiHandle, workspace: &str) -> Result<(Loaded, Option<i64>), Error> {
     let meta = tokio::time::timeout(META_TIMEOUT, newest(node)).await.ok().and_then(Result::ok).unwrap_or_else(|| node.meta().get());
     let stored = meta.workspaces.get(workspace).and_then(|record| record.service.alert_manager.as_ref());
     let stored = contents::fetch_optional(node, stored).await.map_err(|error| Error::new(StatusCode::SERVICE_UNAVAILABLE, error))?;

@@ -59,9 +59,10 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
 
 /// Returns the warnings of a valid definition, or why it is invalid.
 pub(crate) async fn validate(node: &ApiHandle, id: &str, bytes: Bytes) -> Result<Result<Vec<String>, DefinitionError>, ControlError> {
-    let parsed =
-        node.compute(move || definition::Definition::parse(&bytes).map(|definition| (definition.warnings, definition.config))).await;
+    let parsed = node.compute(move || definition::Definition::parse(&bytes)).await;
     let parsed = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    let parsed =
+        parsed.and_then(|definition| super::proxy_url::check(node, definition)).map(|definition| (definition.warnings, definition.config));
     Ok(parsed.map(|(warnings, config)| [warnings, node.rules().notifier().warnings(id, &config.receivers)].concat()))
 }
 

@@ -51,13 +51,14 @@ pub enum VaultToken {
 }
 
 /// Settings that must not be shown.
-pub(super) static SECRETS: [&Setting; 7] = [
+pub(super) static SECRETS: [&Setting; 8] = [
     &s::AUTH_ROOT_SECRET_KEY,
     &s::AWS_SECRET_KEY,
     &s::BACKUP_SECRET_KEY,
     &s::BACKUP_AZURE_KEY,
     &s::KMS_SECRET_KEY,
     &s::VAULT_TOKEN,
+    &s::EGRESS_PROXY,
     &s::EMERGENCY_WEBHOOK_URL,
 ];
 

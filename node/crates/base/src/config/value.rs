@@ -105,6 +105,15 @@ pub enum ValueError {
     /// Not a URL. The text is not shown because it may contain a token.
     #[error("the value is not an http:// or https:// URL")]
     SecretUrl,
+    /// Not the URL of a proxy. The text is not shown because it may contain a password.
+    #[error("the value is not a URL of the form http://[USER:PASSWORD@]HOST:PORT")]
+    ProxyUrl,
+    /// Not a pattern for hosts.
+    #[error("{text:?} is not a host name, *.DOMAIN or *")]
+    HostPattern {
+        /// The text.
+        text: String,
+    },
     /// Not an IP network.
     #[error("{text:?} is not an IP address or a network such as 10.0.0.0/8")]
     Network {

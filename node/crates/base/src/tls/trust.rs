@@ -4,11 +4,12 @@ use super::pem::root_store;
 use super::provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 /// Returns a verifier that accepts what `trusted` have issued, and also these certificates themselves.
 ///
@@ -44,7 +45,15 @@ fn verify_trusted(leaf: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTim
     {
         return Ok(());
     }
+    if parsed.version() == X509Version::V1 {
+        return Err(CertificateError::NotValidForName.into());
+    }
     verify_server_name(&ParsedCertificate::try_from(leaf)?, name)
+}
+
+/// Parses a certificate of version 1, which LibreSSL writes and rustls cannot read. Only one that is itself trusted passes verification.
+fn version_1<'a>(leaf: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    X509Certificate::from_der(leaf).ok().map(|(_, parsed)| parsed).filter(|parsed| parsed.version() == X509Version::V1)
 }
 
 impl ServerCertVerifier for CaFile {
@@ -68,7 +77,11 @@ impl ServerCertVerifier for CaFile {
         leaf: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.issued.verify_tls12_signature(message, leaf, dss)
+        let Some(parsed) = version_1(leaf) else { return self.issued.verify_tls12_signature(message, leaf, dss) };
+        let (key, mapping) = (&parsed.public_key().subject_public_key.data, provider().signature_verification_algorithms.mapping);
+        let mut algorithms = mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme).flat_map(|(_, algorithms)| *algorithms);
+        let is_valid = algorithms.any(|algorithm| algorithm.verify_signature(key, message, dss.signature()).is_ok());
+        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
     }
 
     fn verify_tls13_signature(
@@ -77,7 +90,8 @@ impl ServerCertVerifier for CaFile {
         leaf: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.issued.verify_tls13_signature(message, leaf, dss)
+        let Some(parsed) = version_1(leaf) else { return self.issued.verify_tls13_signature(message, leaf, dss) };
+        verify_tls13_signature_with_raw_key(message, &parsed.public_key().raw.into(), dss, &provider().signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -26,6 +26,15 @@ async fn a_label_value_adds_no_header_and_no_recipient() {
 }
 
 #[tokio::test]
+async fn a_temporary_refusal_of_a_mail_server_is_retried() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mail = message("email", &format!("to: a@b.test, from: a@b.test, smarthost: '{}'", listener.local_addr().unwrap()));
+    tokio::spawn(async move { tokio::io::AsyncWriteExt::write_all(&mut listener.accept().await.unwrap().0, b"421 busy\r\n").await });
+    let error = local_notifier().send("w", &mail).await.unwrap_err();
+    assert!(error.is_retriable() && error.to_string().contains("421"), "{error}");
+}
+
+#[tokio::test]
 async fn tls_starts_at_once_or_with_starttls_and_is_required_by_default() {
     let Certificate { acceptor, identity, ca } = Certificate::new();
     let tls = format!("to: a@b.test, tls_config: {{{identity}, {ca}, server_name: receiver.test}}");

@@ -49,7 +49,7 @@ async fn redirects_and_token_requests_pass_the_policy_and_take_no_credentials_al
     let first = Server::http("127.0.0.1", None, move |request| match request.split(' ').nth(1).unwrap() {
         "/away" => response(307, &elsewhere, ""),
         "/loop" => response(308, "location: /loop\r\n", ""),
-        "/moved" => response(302, "location: /here\r\n", ""),
+        "/moved" => response(307, "location: /here\r\n", ""),
         "/file" => response(302, "location: file:///nothing\r\n", ""),
         _ => ok(request),
     })
@@ -67,11 +67,63 @@ async fn redirects_and_token_requests_pass_the_policy_and_take_no_credentials_al
     assert_eq!((header(&forwarded, "authorization"), header(&forwarded, "x-key")), (None, None));
     narrow.send("w", &webhook(&first, "/moved", credentials)).await.unwrap();
     let moved = first.log().pop().unwrap();
-    assert!(moved.starts_with("GET /here ") && header(&moved, "authorization") == Some("Bearer t"), "{moved}");
+    assert!(moved.starts_with("POST /here ") && header(&moved, "authorization") == Some("Bearer t"), "{moved}");
     assert_eq!(narrow.send("w", &webhook(&first, "/loop", "")).await, Err(SendError::Redirects(10)));
     assert!(matches!(narrow.send("w", &webhook(&first, "/file", "")).await, Err(SendError::Invalid { .. })));
     let unfollowed = narrow.send("w", &webhook(&first, "/moved", "follow_redirects: false")).await;
-    assert_eq!(unfollowed.unwrap_err().to_string(), "unexpected status code 302");
+    assert_eq!(unfollowed.unwrap_err().to_string(), "unexpected status code 307");
+}
+
+#[tokio::test]
+async fn a_redirect_that_would_drop_the_body_is_a_failure() {
+    let server = Server::http("127.0.0.1", None, |request| match request.split(' ').nth(1).unwrap() {
+        "/301" => response(301, "location: https://127.0.0.1/hunter2\r\n", ""),
+        "/302" => response(302, "location: /302/\r\n", ""),
+        "/303" => response(303, "location: /hunter2\r\n", ""),
+        _ => ok(request),
+    })
+    .await;
+    for (status, hint) in [(301, "with https"), (302, "with a trailing slash"), (303, "login page")] {
+        let error = local_notifier().send("w", &webhook(&server, &format!("/{status}"), "")).await.unwrap_err();
+        let text = error.to_string();
+        assert!(text.starts_with(&format!("the server redirects with status code {status}")) && text.ends_with(hint), "{text}");
+        assert!(!error.is_retriable() && !text.contains("hunter2"));
+    }
+    assert_eq!(server.log().len(), 3);
+}
+
+#[tokio::test]
+async fn every_service_can_ask_to_wait() {
+    let server = Server::http("127.0.0.1", None, |request| match request.split(['/', ' ']).nth(2).unwrap() {
+        "body" => response(429, "content-type: application/json\r\n", r#"{"ok":false,"parameters":{"retry_after":60}}"#),
+        status => response(status.parse().unwrap(), "retry-after: 60\r\n", "rate_limited"),
+    })
+    .await;
+    let table = [
+        ("webhook", "url", "429"),
+        ("webhook", "url", "503"),
+        ("slack", "api_url", "429"),
+        ("discord", "webhook_url", "429"),
+        ("msteamsv2", "webhook_url", "429"),
+        ("pagerduty", "routing_key: k, url", "429"),
+        ("opsgenie", "api_key: k, api_url", "429"),
+        ("telegram", "bot_token: t, chat_id: 1, api_url", "body"),
+        ("sns", "topic_arn: t, sigv4: {region: r, access_key: a, secret_key: s}, api_url", "429"),
+    ];
+    let (notifier, url) = (local_notifier(), |path| format!("http://{}/{path}", server.address));
+    for (kind, key, path) in table {
+        let error = notifier.send("w", &message(kind, &format!("{key}: '{}'", url(path)))).await.unwrap_err();
+        let want = (true, Some(Duration::from_secs(60)), if path == "503" { "serverError" } else { "rateLimited" });
+        assert_eq!((error.is_retriable(), error.retry_after(), error.reason()), want, "{kind}: {error}");
+    }
+    let permanent = notifier.post_json("w", &url("400"), Vec::new()).await.unwrap_err();
+    assert_eq!((permanent.is_retriable(), permanent.retry_after()), (false, None));
+    let before = server.log().len();
+    for _ in 0..2 {
+        let error = notifier.post_json_for_operator(&url("429"), String::new()).await.unwrap_err();
+        assert_eq!(error.to_string(), "unexpected status code 429; the server asks to wait 60s");
+    }
+    assert_eq!(server.log().len(), before + 1);
 }
 
 #[tokio::test]
@@ -87,7 +139,8 @@ async fn failures_are_classified_and_quote_neither_url_nor_body() {
     let table = [
         ("webhook", "url", "500", "unexpected status code 500", true, "serverError"),
         ("webhook", "url", "401", "unexpected status code 401", false, "authError"),
-        ("webhook", "url", "429", "unexpected status code 429", false, "rateLimited"),
+        ("webhook", "url", "429", "unexpected status code 429", true, "rateLimited"),
+        ("webhook", "url", "408", "unexpected status code 408", true, "clientError"),
         ("pagerduty", "routing_key: hunter2, url", "429", "unexpected status code 429", true, "rateLimited"),
         ("slack", "api_url", "slack", "error response with status code 200: is_archived", false, "clientError"),
         ("webhook", "url", "endless", "unexpected status code 400", false, "clientError"),

@@ -94,6 +94,26 @@ impl Server {
         Self::start("127.0.0.1", implicit, move |connection, log| serve_smtp(connection, log, starttls.clone(), mechanisms)).await
     }
 
+    /// A proxy that logs the head of each request, and answers with `status`. After 200 it tunnels to `upstream`, whatever the target.
+    pub(super) async fn proxy(status: u16, upstream: SocketAddr) -> Self {
+        Self::start("127.0.0.1", None, move |mut connection, log| async move {
+            let head = read_until(&mut connection, "\r\n\r\n").await?;
+            log.lock().push(head);
+            write(&mut connection, &format!("HTTP/1.1 {status} hunter2\r\nVia: test\r\n\r\n")).await.filter(|()| status == 200)?;
+            tokio::io::copy_bidirectional(&mut connection, &mut tokio::net::TcpStream::connect(upstream).await.ok()?).await.ok().map(drop)
+        })
+        .await
+    }
+
+    /// Reads once from each connection, answers with `reply`, and closes it.
+    pub(super) async fn raw(reply: &'static [u8]) -> Self {
+        Self::start("127.0.0.1", None, move |mut connection, _| async move {
+            connection.fill_buf().await.ok()?;
+            connection.write_all(reply).await.ok()
+        })
+        .await
+    }
+
     pub(super) fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }

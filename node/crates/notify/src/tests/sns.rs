@@ -14,7 +14,7 @@ fn notifier(server: &Server, credentials: CredentialSource) -> Notifier {
     let allow = vec![TopicGrant::parse(&format!("w={TOPICS}:team-*")).unwrap()];
     let sns = Some(SnsConfig { allow, endpoint: Some(format!("http://{}", server.address)), credentials });
     let (policy, clock) = (Policy::new(&EgressConfig::default()), Arc::new(SystemClock::default()));
-    Notifier::new(Parts { policy, clock, rpc_addresses: Box::new(Vec::new), sns })
+    Notifier::new(Parts { policy, proxy: None, clock, rpc_addresses: Box::new(Vec::new), sns })
 }
 
 fn keys() -> CredentialSource {

@@ -4,6 +4,7 @@
 //! the successor. A request that has started is completed and recorded.
 
 use super::recorder::{RESULT_BYTES_MAX, Recorder};
+use super::throttle::{Destination, Throttles, Turn};
 use super::{Loaded, metrics};
 use crate::RulesHandle;
 use crate::group::Leader;
@@ -14,6 +15,7 @@ use alerting::alertmanager::state::AttemptResult;
 use alerting::receivers::{self, Message, Notification};
 use base::task;
 use model::planted::{self, Bug};
+use notify::RETRY_AFTER_MAX;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -24,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 /// Concurrent requests to one integration.
-const REQUESTS_MAX: usize = 32;
+pub(super) const REQUESTS_MAX: usize = 32;
 /// Attempts continue for `group_interval`, but at least for this long.
 const RETRY_PERIOD_MIN: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
@@ -54,6 +56,28 @@ impl Failure {
     }
 }
 
+/// When the attempts of a delivery end.
+#[derive(Debug)]
+struct Deadline {
+    regular: Instant,
+    /// A delivery that a server has delayed gets more time, so that even the longest wait is followed by an attempt.
+    is_throttled: bool,
+}
+
+impl Deadline {
+    fn at(&self) -> Instant {
+        if self.is_throttled { self.regular + RETRY_AFTER_MAX } else { self.regular }
+    }
+}
+
+/// A message that may be sent now.
+struct Prepared {
+    message: Message,
+    destination: Destination,
+    _permit: Option<OwnedSemaphorePermit>,
+    _turn: Option<Turn>,
+}
+
 /// Sends the notifications of one definition during one term.
 #[derive(Debug)]
 pub(super) struct Sender {
@@ -65,6 +89,7 @@ pub(super) struct Sender {
     stop: CancellationToken,
     /// By the indexes of receiver and integration.
     requests: Mutex<BTreeMap<(usize, usize), Arc<Semaphore>>>,
+    throttles: Throttles,
     /// When the last successful confirmation of the leadership started.
     confirmed: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -78,7 +103,17 @@ impl Sender {
         finished: mpsc::Sender<Finished>,
     ) -> Self {
         let (stop, requests) = (leader.ended().child_token(), Mutex::default());
-        Self { node, leader, loaded, recorder, finished, stop, requests, confirmed: tokio::sync::Mutex::default() }
+        Self {
+            node,
+            leader,
+            loaded,
+            recorder,
+            finished,
+            stop,
+            requests,
+            throttles: Throttles::default(),
+            confirmed: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(super) fn loaded(&self) -> &Arc<Loaded> {
@@ -116,16 +151,19 @@ impl Sender {
         let (config, workspace) = (&self.loaded.definition.config, self.leader.workspace());
         let kind = delivery.integration(config).kind();
         let interval = Duration::from_millis(config.routes[delivery.route].settings.group_interval_ms.unsigned_abs());
-        let (deadline, mut backoff) = (Instant::now() + interval.max(RETRY_PERIOD_MIN), BACKOFF_MIN);
+        let mut deadline = Deadline { regular: Instant::now() + interval.max(RETRY_PERIOD_MIN), is_throttled: false };
+        let mut backoff = BACKOFF_MIN;
         for number in delivery.attempts + 1.. {
-            let Some(attempted) = self.attempt(delivery, deadline).await else { return };
+            let Some(attempted) = self.attempt(delivery, &mut deadline).await else { return };
             let result = match attempted {
                 Ok(_) if planted::is(Bug::NotificationNotRecorded) => AttemptResult::Failed(String::new()),
                 Ok(receiver_data) => {
                     metrics::count_notification(workspace, kind, None);
                     AttemptResult::Delivered(receiver_data)
                 }
-                Err(failure) if failure.is_retriable && Instant::now() + backoff < deadline => AttemptResult::Retrying(failure.message),
+                Err(failure) if failure.is_retriable && Instant::now() + backoff < deadline.at() => {
+                    AttemptResult::Retrying(failure.message)
+                }
                 Err(Failure { message, reason, .. }) => {
                     metrics::count_notification(workspace, kind, Some(reason));
                     let (receiver, integration) = (&delivery.group.receiver, &delivery.integration_name);
@@ -144,18 +182,20 @@ impl Sender {
     }
 
     /// Makes one attempt and returns the receiver's data. Returns `None` if the notification is no longer this sender's to deliver.
-    async fn attempt(&self, delivery: &Arc<Delivery>, deadline: Instant) -> Option<Result<BTreeMap<String, String>, Failure>> {
-        let waited = || Failure::new("timed out behind other notifications to this integration", "contextDeadlineExceeded", false);
-        let prepared = self.stop.run_until_cancelled(timeout_at(deadline, self.prepare(delivery))).await?;
+    async fn attempt(&self, delivery: &Arc<Delivery>, deadline: &mut Deadline) -> Option<Result<BTreeMap<String, String>, Failure>> {
+        let prepared = self.stop.run_until_cancelled(self.prepare(delivery, deadline)).await?;
         if self.stop.is_cancelled() || !self.leader.read(|state| delivery.is_pending(&state.alertmanager)) {
             return None;
         }
-        let (message, _permit) = match prepared.unwrap_or_else(|_| Err(waited())) {
+        let prepared = match prepared {
             Ok(prepared) => prepared,
             Err(failure) => return Some(Err(failure)),
         };
         let (workspace, began) = (self.leader.workspace(), Instant::now());
-        let result = Box::pin(self.node.notifier().send(workspace, &message)).await;
+        let result = Box::pin(self.node.notifier().send(workspace, &prepared.message)).await;
+        let retry_after = result.as_ref().err().and_then(notify::SendError::retry_after);
+        self.throttles.report(prepared.destination, retry_after);
+        deadline.is_throttled |= retry_after.is_some();
         metrics::observe_request(workspace, delivery.integration(&self.loaded.definition.config).kind(), began.elapsed(), result.is_ok());
         Some(match result {
             Ok(sent) if labels_bytes(&sent.receiver_data) <= RESULT_BYTES_MAX => Ok(sent.receiver_data),
@@ -164,20 +204,36 @@ impl Sender {
         })
     }
 
-    /// Waits for a turn, renders the message, and confirms the leadership. Only the messages that have a turn take memory.
-    async fn prepare(&self, delivery: &Arc<Delivery>) -> Result<(Message, Option<OwnedSemaphorePermit>), Failure> {
+    /// Waits for a permit, renders the message, and confirms the leadership. Only the messages that have a permit take memory.
+    ///
+    /// The message tells where it goes. If that destination is throttled, the delivery waits for its turn without permit or message.
+    async fn prepare(&self, delivery: &Arc<Delivery>, deadline: &mut Deadline) -> Result<Prepared, Failure> {
         let key = (self.loaded.definition.config.routes[delivery.route].settings.receiver, delivery.integration);
         let requests = Arc::clone(self.requests.lock().entry(key).or_insert_with(|| Arc::new(Semaphore::new(REQUESTS_MAX))));
-        let permit = requests.acquire_owned().await.ok();
-        let message = self.render(delivery).await?;
-        self.confirm().await;
-        Ok((message, permit))
+        let mut turn = None;
+        loop {
+            let render = async {
+                let permit = Arc::clone(&requests).acquire_owned().await.ok();
+                let message = self.render(delivery).await?;
+                self.confirm().await;
+                Ok((message, permit))
+            };
+            let waited = |_| Failure::new("timed out behind other notifications to this integration", "contextDeadlineExceeded", false);
+            let (message, permit) = timeout_at(deadline.at(), render).await.map_err(waited).flatten()?;
+            let destination = Destination::of(key, &message);
+            let Some(throttle) = self.throttles.find(destination).filter(|_| turn.is_none()) else {
+                return Ok(Prepared { message, destination, _permit: permit, _turn: turn });
+            };
+            drop((message, permit));
+            deadline.is_throttled = true;
+            let limited = |_| Failure::new("timed out while the server limits the rate of notifications", "rateLimited", false);
+            turn = Some(timeout_at(deadline.at(), throttle.wait()).await.map_err(limited)?);
+        }
     }
 
     async fn render(&self, delivery: &Arc<Delivery>) -> Result<Message, Failure> {
         let slot = self.node.notification_templates().acquire(self.leader.workspace()).await;
-        let base_url = self.node.config().external_url();
-        let external_url = format!("{}/workspaces/{}/alertmanager", base_url.trim_end_matches('/'), self.leader.workspace());
+        let external_url = external_url(&self.node, self.leader.workspace());
         let (loaded, delivery) = (Arc::clone(&self.loaded), Arc::clone(delivery));
         let now_ms = self.leader.now().unwrap_or(delivery.notification.mark.time_ms);
         let rendered = task::blocking(move || {
@@ -209,4 +265,9 @@ impl Sender {
             sleep(CONFIRMATION_LIFETIME).await;
         }
     }
+}
+
+/// Returns the address of a workspace's Alertmanager, for links in notifications.
+pub(super) fn external_url(node: &RulesHandle, workspace: &str) -> String {
+    format!("{}/workspaces/{workspace}/alertmanager", node.config().external_url().trim_end_matches('/'))
 }

@@ -1,0 +1,70 @@
+//! SMTP over this crate's TLS client. lettre's own client takes neither a certificate verifier nor an open connection.
+
+use crate::SendError;
+use crate::tls::Handshake;
+use lettre::transport::smtp::client::AsyncTokioStream;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+
+/// An encrypted connection as a transport for lettre.
+#[derive(Debug)]
+pub(crate) struct Encrypted {
+    /// What lettre reads before the server's first byte.
+    prefix: &'static [u8],
+    stream: TlsStream<TcpStream>,
+}
+
+impl Encrypted {
+    /// Starts TLS on a new connection.
+    pub(crate) async fn implicit(stream: TcpStream, tls: Handshake) -> Result<Self, SendError> {
+        Ok(Self { prefix: b"", stream: tls.run(stream).await? })
+    }
+
+    /// Starts TLS after the reply to `STARTTLS`. lettre expects a greeting on every transport, which the server does not repeat.
+    pub(crate) async fn upgraded(stream: std::net::TcpStream, tls: Handshake) -> Result<Self, SendError> {
+        let stream = TcpStream::from_std(stream).map_err(|error| SendError::Connect(error.kind()))?;
+        Ok(Self { prefix: b"220 ready\r\n", stream: tls.run(stream).await? })
+    }
+}
+
+/// Returns two handles of a connection, because lettre does not give its transport back. What it has buffered is dropped with the first,
+/// so no plain text can pass as encrypted.
+pub(crate) fn duplicate(stream: TcpStream) -> Result<(TcpStream, std::net::TcpStream), SendError> {
+    let both = stream.into_std().and_then(|stream| Ok((TcpStream::from_std(stream.try_clone()?)?, stream)));
+    both.map_err(|error| SendError::Connect(error.kind()))
+}
+
+impl AsyncTokioStream for Encrypted {
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.stream.get_ref().0.peer_addr()
+    }
+}
+
+impl AsyncRead for Encrypted {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.prefix.is_empty() {
+            Pin::new(&mut self.stream).poll_read(context, buffer)
+        } else {
+            Pin::new(&mut self.prefix).poll_read(context, buffer)
+        }
+    }
+}
+
+impl AsyncWrite for Encrypted {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
