@@ -2,7 +2,7 @@
 
 use super::config::{Config, ConfigError};
 use super::print;
-use crate::receivers::{DEFAULT_TEMPLATES, Fault, Findings, Refusal, RenderError};
+use crate::receivers::{DEFAULT_TEMPLATES, Fault, Findings, Refusal, Refused, RenderError};
 use crate::template::{ParseError, TemplateSet};
 use std::sync::{Arc, LazyLock};
 
@@ -74,6 +74,8 @@ pub struct Definition {
     pub warnings: Vec<String>,
     /// The integrations that cannot deliver anything.
     pub faults: Vec<Fault>,
+    /// Each `proxy_url`. Only a server can tell whether it names its proxy, and checks that before it stores the definition.
+    pub proxies: Vec<Refusal>,
 }
 
 impl Definition {
@@ -107,6 +109,8 @@ impl Definition {
         let mut findings = Findings::default();
         let config = Config::parse(text.as_bytes(), &mut findings)?;
         let Findings { refusals, mut warnings, faults } = findings;
+        let (proxies, refusals): (Vec<_>, Vec<_>) =
+            refusals.into_iter().partition(|refusal| matches!(refusal.setting, Refused::Proxy { .. }));
         if let Some(refusal) = refusals.into_iter().next() {
             return Err(refusal.into());
         }
@@ -121,7 +125,7 @@ impl Definition {
             root.as_mapping().into_iter().flatten().filter(|entry| !["template_files", "alertmanager_config"].contains(&&*entry.key));
         warnings.extend(unknown.map(|entry| format!("line {}: the key {:?} is ignored", entry.line, entry.key)));
         warnings.extend(document.warning());
-        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, faults })
+        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, faults, proxies })
     }
 
     /// Returns the definition of a workspace that has no valid one. Its only receiver has no integration.
@@ -131,7 +135,7 @@ impl Definition {
     #[must_use]
     pub fn fallback() -> Self {
         let config = Config::parse(FALLBACK.as_bytes(), &mut Findings::default()).expect("the fallback configuration is valid");
-        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new(), faults: Vec::new() }
+        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new(), faults: Vec::new(), proxies: Vec::new() }
     }
 }
 

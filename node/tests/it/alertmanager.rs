@@ -4,6 +4,7 @@ mod api;
 mod clients;
 mod failover;
 mod payloads;
+mod transport;
 
 use crate::cluster::{eventually_async, now_ms};
 use crate::local::Up;

@@ -69,7 +69,8 @@ pub(crate) async fn validate(node: &ApiHandle, id: &str, bytes: Bytes) -> Result
 }
 
 async fn parse_new(node: &ApiHandle, bytes: Bytes) -> Result<Result<Definition, DefinitionError>, ControlError> {
-    node.compute(move || Definition::parse_new(&bytes)).await.map_err(|error| ControlError::Unavailable(error.to_string()))
+    let parsed = node.compute(move || Definition::parse_new(&bytes)).await.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    Ok(parsed.and_then(|definition| super::proxy_url::check(node, definition)))
 }
 
 /// Returns why integrations of a valid definition cannot deliver anything. No reason quotes a secret.
