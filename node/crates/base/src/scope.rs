@@ -8,6 +8,13 @@ use std::sync::Arc;
 /// The label that tells the workspaces of a request apart. No sample is taken that has it.
 pub const WORKSPACE_LABEL: &str = "__workspace__";
 
+/// Whether no stored series may have a label of this name, because it would say whose series it is.
+#[inline]
+#[must_use]
+pub fn is_reserved_label(name: &[u8]) -> bool {
+    matches!(name, b"__tenant__" | b"__tenant_id__") || name == WORKSPACE_LABEL.as_bytes() || name.starts_with(b"__flotilla_")
+}
+
 /// Series that may be read, or written: all, or those for which all matchers of at least one set hold.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Scope {

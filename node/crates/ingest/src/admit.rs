@@ -6,15 +6,13 @@
 //! `__workspace__` and everything that begins with `__flotilla_`.
 
 use crate::decode::LabelBytes;
+use base::scope::is_reserved_label;
 use meta::quotas::{LABELS_KEPT_MAX, Quotas};
 use model::labels::{METRIC_NAME, is_plain_label_name, quote};
 use model::limits::{LABEL_NAME_BYTES_MAX, LABEL_VALUE_BYTES_MAX, LABELS_BYTES_MAX, LABELS_PER_SERIES_MAX};
 use model::{Sample, Timestamp};
 use std::borrow::Cow;
 use std::fmt::Write;
-
-const RESERVED: [&str; 3] = ["__tenant__", "__tenant_id__", "__workspace__"];
-const RESERVED_PREFIX: &str = "__flotilla_";
 
 /// Bytes of a series' text in an error.
 const SERIES_TEXT_BYTES_MAX: usize = 1024;
@@ -206,7 +204,7 @@ pub fn admit_labels(labels: &mut Vec<LabelBytes<'_>>, label_count: usize, limits
         labels.retain(|(_, value)| !value.is_empty());
     }
     for (index, &(name, value)) in labels.iter().enumerate() {
-        if name.starts_with(b"__") && is_reserved(name) {
+        if name.starts_with(b"__") && is_reserved_label(name) {
             return Err(Refusal::Reserved { index });
         }
         if name.len() > limits.label_name_bytes {
@@ -238,10 +236,6 @@ pub(super) fn is_label_text(bytes: &[u8]) -> bool {
     // Nearly all label text is ASCII; without an early exit the compiler makes this one pass of vectors.
     let plain = bytes.iter().fold(true, |plain, byte| plain & (*byte < 0x80));
     plain || (std::str::from_utf8(bytes).is_ok())
-}
-
-fn is_reserved(name: &[u8]) -> bool {
-    RESERVED.iter().any(|reserved| name == reserved.as_bytes()) || name.starts_with(RESERVED_PREFIX.as_bytes())
 }
 
 fn clipped(bytes: &[u8]) -> Cow<'_, str> {

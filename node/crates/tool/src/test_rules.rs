@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `file` | the format of test files |
 //! | `store` | the series of a test, and queries over them |
+//! | `refusal` | the results of rules that are not stored |
 //! | `scenario` | one test: evaluations at each interval |
 //! | `expect` | the comparison with expected alerts and samples |
 //! | `failure` | why a test fails |
@@ -11,6 +12,7 @@
 mod expect;
 mod failure;
 mod file;
+mod refusal;
 mod scenario;
 mod store;
 #[cfg(test)]
@@ -35,6 +37,9 @@ pub(crate) struct TestRulesArgs {
     /// Run only the tests whose name contains a match of this regular expression. Can be repeated.
     #[arg(long, value_name = "REGEX", value_parser = Search::new)]
     run: Vec<Search>,
+    /// Accept results of rules that exceed the default limits of a workspace, for workspaces that have higher ones.
+    #[arg(long)]
+    ignore_limits: bool,
     #[command(flatten)]
     features: Features,
 }
@@ -78,7 +83,7 @@ fn run_file(path: &Path, args: &TestRulesArgs, warnings: &mut Vec<String>) -> Re
     groups.sort_by_key(|group| order.get(&group.name).copied().unwrap_or(0));
     let mut reports = Vec::new();
     for (test, number) in tests {
-        let failures = scenario::run(&file, test, &groups, features).unwrap_or_else(|failure| vec![failure]);
+        let failures = scenario::run(&file, test, &groups, features, args.ignore_limits).unwrap_or_else(|failure| vec![failure]);
         let name = if test.name.is_empty() { format!("test {number}") } else { format!("name: {}", test.name) };
         reports.extend(failures.iter().map(|failure| format!("    {name},\n    {failure}")));
     }

@@ -1,7 +1,9 @@
 //! Why a test fails.
 
+use super::refusal::Refusal;
 use crate::check_rules::LoadError;
 use alerting::rules::EvalError;
+use model::Labels;
 use model::time::DisplayDuration;
 use std::path::PathBuf;
 
@@ -46,6 +48,8 @@ pub(super) enum QueryError {
     ResultType,
     #[error(transparent)]
     Rule(#[from] EvalError),
+    #[error("{refusal} for series {series}")]
+    Refused { series: Labels, refusal: Refusal },
     #[error("exp_samples: {text:?} is not {expected}")]
     Expectation { text: String, expected: &'static str },
 }

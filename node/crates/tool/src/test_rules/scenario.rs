@@ -3,6 +3,7 @@
 use super::expect;
 use super::failure::{Failure, QueryError};
 use super::file::{Test, TestFile};
+use super::refusal;
 use super::store::Store;
 use alerting::rules::{AlertState, Evaluation, Rule, RuleGroup, RuleKind, RuleState, Sample, SampleValue};
 use base::config::QueryFeatures;
@@ -21,10 +22,17 @@ struct Running<'a> {
     expr: Expr,
     alerts: RuleState,
     recorded: BTreeSet<Labels>,
+    ignores_limits: bool,
 }
 
 /// Returns the expectations that are not met, or the fault that ended the test.
-pub(super) fn run(file: &TestFile, test: &Test, groups: &[RuleGroup], features: QueryFeatures) -> Result<Vec<Failure>, Failure> {
+pub(super) fn run(
+    file: &TestFile,
+    test: &Test,
+    groups: &[RuleGroup],
+    features: QueryFeatures,
+    ignores_limits: bool,
+) -> Result<Vec<Failure>, Failure> {
     let interval_ms = file.evaluation_interval_ms;
     let mut store = Store::new(test, interval_ms, features)?;
     if let Some(case) = test.alert_rule_test.iter().find(|case| case.alertname.is_empty()) {
@@ -39,7 +47,7 @@ pub(super) fn run(file: &TestFile, test: &Test, groups: &[RuleGroup], features: 
     let mut rules = Vec::new();
     for (group, rule) in groups.iter().flat_map(|group| group.rules.iter().map(move |rule| (group, rule))) {
         let expr = store.parse(&rule.expr).map_err(|error| failed(rule, 0, error))?;
-        rules.push(Running { group, rule, expr, alerts: RuleState::default(), recorded: BTreeSet::new() });
+        rules.push(Running { group, rule, expr, alerts: RuleState::default(), recorded: BTreeSet::new(), ignores_limits });
     }
     let external_labels = Labels::from_pairs(test.external_labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let mut failures = Vec::new();
@@ -84,8 +92,16 @@ impl Running<'_> {
                 (outcome.samples, outcome.stale)
             }
         };
-        let markers = stale.into_iter().map(|labels| Sample { labels, value: SampleValue::Float(model::sample::stale_nan()) });
-        samples.into_iter().chain(markers).for_each(|sample| store.append(query_time_ms, sample));
+        for sample in samples {
+            let series = sample.labels.clone();
+            let stored =
+                refusal::check(&sample, time_ms - query_time_ms, self.ignores_limits).and_then(|()| store.append(query_time_ms, sample));
+            stored.map_err(|refusal| QueryError::Refused { series, refusal })?;
+        }
+        for labels in stale {
+            // A stale marker is refused if another rule has continued the series, which is no failure.
+            let _ = store.append(query_time_ms, Sample { labels, value: SampleValue::Float(model::sample::stale_nan()) });
+        }
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::failure::{Failure, QueryError};
 use super::file::Test;
+use super::refusal::Refusal;
 use alerting::rules::{Sample, SampleValue};
 use base::config::QueryFeatures;
 use model::Labels;
@@ -57,14 +58,16 @@ impl<'a> Store<'a> {
                     SequenceValue::Float(value) => SampleValue::Float(value),
                     SequenceValue::Histogram { histogram, .. } => SampleValue::Histogram(histogram),
                 };
-                self.series.append(self.test.start_ms + index as i64 * self.test.interval_ms, Sample { labels: labels.clone(), value });
+                // Rules have written only earlier times.
+                let _ =
+                    self.series.append(self.test.start_ms + index as i64 * self.test.interval_ms, Sample { labels: labels.clone(), value });
             }
         }
         self.loaded = due;
     }
 
-    pub(super) fn append(&mut self, time_ms: i64, sample: Sample) {
-        self.series.append(time_ms, sample);
+    pub(super) fn append(&mut self, time_ms: i64, sample: Sample) -> Result<(), Refusal> {
+        self.series.append(time_ms, sample)
     }
 
     pub(super) fn parse(&self, text: &str) -> Result<Expr, QueryError> {
@@ -95,12 +98,24 @@ impl<'a> Store<'a> {
 }
 
 impl Series {
-    /// Drops a sample that is not newer than the last one of its series, and sets counter reset hints, as Prometheus's storage does.
-    fn append(&mut self, time_ms: i64, Sample { labels, value }: Sample) {
+    /// Refuses a sample unless it is the newest of its series or repeats that, and sets counter reset hints, as Prometheus's storage does.
+    fn append(&mut self, time_ms: i64, Sample { labels, value }: Sample) -> Result<(), Refusal> {
         let series = self.0.entry(labels).or_insert_with_key(|labels| RawSeries { labels: labels.clone(), ..RawSeries::default() });
         let (last_float_ms, last_histogram) = (series.timestamps.last().copied(), series.histograms.last());
-        if last_float_ms.max(last_histogram.map(|last| last.timestamp_ms)) >= Some(time_ms) {
-            return;
+        let newest_ms = last_float_ms.max(last_histogram.map(|last| last.timestamp_ms));
+        if newest_ms > Some(time_ms) {
+            return Err(Refusal::OutOfOrder);
+        }
+        if newest_ms == Some(time_ms) {
+            let is_same = match &value {
+                SampleValue::Float(value) => {
+                    last_float_ms == newest_ms && series.values.last().is_some_and(|last| last.to_bits() == value.to_bits())
+                }
+                SampleValue::Histogram(value) => {
+                    last_histogram.is_some_and(|last| last.timestamp_ms == time_ms && last.histogram.equals(value))
+                }
+            };
+            return if is_same { Ok(()) } else { Err(Refusal::Duplicate) };
         }
         match value {
             SampleValue::Float(value) => {
@@ -117,6 +132,7 @@ impl Series {
                 series.histograms.push(HistogramSample { timestamp_ms: time_ms, start_ms: 0, histogram });
             }
         }
+        Ok(())
     }
 }
 

@@ -212,6 +212,52 @@ const TESTS: &[(&[&str], &str, &str, u8)] = &[
     (&["--run=^pass", "--run=ail"], "", "name: fails, promql_expr_test: [{expr: 1}]", 1),
 ];
 
+/// Groups that run in the order `a`, `b` over [`INPUT`], and the error of `test-rules`, if any.
+const WRITES: &[(&str, &str)] = &[
+    ("{name: a, rules: [{record: a, expr: vector(1)}, {record: a, expr: vector(2)}]}", "duplicate sample for timestamp"),
+    ("{name: a, rules: [{record: a, expr: vector(1)}]}, {name: b, rules: [{record: a, expr: vector(1)}]}", ""),
+    ("{name: a, rules: [{record: up, expr: up + 1}]}", "duplicate sample for timestamp"),
+    ("{name: a, rules: [{record: a, expr: h}, {record: a, expr: h}]}", ""),
+    ("{name: a, rules: [{record: a, expr: h}, {record: a, expr: h * 2}]}", "duplicate sample for timestamp"),
+    ("{name: a, rules: [{record: a, expr: h}, {record: a, expr: vector(1)}]}", "duplicate sample for timestamp"),
+    ("{name: a, rules: [{record: a, expr: h * -1}]}", "negative"),
+    ("{name: a, rules: [{alert: A, expr: vector(1)}, {alert: A, expr: vector(time()) > 0}]}", "duplicate sample for timestamp"),
+    (
+        "{name: a, rules: [{record: a, expr: vector(1)}]}, {name: b, query_offset: 1m, rules: [{record: a, expr: vector(1)}]}",
+        "out of order",
+    ),
+    ("{name: a, rules: [{record: a, expr: vector(time()) > 0}, {record: a, expr: vector(time()) == 0}]}", ""),
+    ("{name: a, rules: [{record: a, expr: vector(time()) == 0}, {record: a, expr: vector(time()) > 0}]}", "duplicate sample for timestamp"),
+];
+
+/// Writes a test of `groups` into `directory`, and returns its path.
+fn test_of_writes(directory: &Path, groups: &str) -> PathBuf {
+    std::fs::write(directory.join("writes.yml"), format!("groups: [{groups}]")).unwrap();
+    let test = format!(
+        "rule_files: [writes.yml]\ngroup_eval_order: [a, b]\ntests: [{{{INPUT}, promql_expr_test: [{{expr: none, eval_time: 2m}}]}}]"
+    );
+    std::fs::write(directory.join("test.yml"), test).unwrap();
+    directory.join("test.yml")
+}
+
+#[test]
+fn results_that_only_a_node_refuses_fail_too() {
+    let directory = tempfile::tempdir().unwrap();
+    let many: String = (0..150).map(|n| format!("l{n}: a, ")).collect();
+    for (fields, error, code_without_limits) in [
+        ("labels: {__tenant_id__: a}".to_owned(), "reserved label __tenant_id__", 1),
+        (format!("labels: {{a: {}}}", "x".repeat(2049)), "label value too long", 0),
+        (format!("labels: {{a: {}}}", "x".repeat(40_000)), "labels size bytes exceeded", 1),
+        (format!("labels: {{{many}}}"), "too many labels", 0),
+        ("query_offset: 4h".to_owned(), "too old sample", 0),
+    ] {
+        let file = test_of_writes(directory.path(), &format!("{{name: a, {fields}, rules: [{{alert: A, expr: vector(1)}}]}}"));
+        let (code, output) = tool("test-rules", &[], &file);
+        assert!(code == 1 && output.contains(error), "{error}: {output}");
+        assert_eq!(tool("test-rules", &["--ignore-limits"], &file).0, code_without_limits, "{error}");
+    }
+}
+
 /// Checks the exit codes that `run` returns for a verb (`check` or `test`), options and a file.
 fn check_exit_codes(run: impl Fn(&str, &[&str], &Path) -> (u8, String)) {
     let directory = tempfile::tempdir().unwrap();
@@ -226,6 +272,12 @@ fn check_exit_codes(run: impl Fn(&str, &[&str], &Path) -> (u8, String)) {
         let (code, output) = run(verb, options, &file);
         if code != *expected {
             wrong += &format!("{text}\nexit code {code}: {output}\n");
+        }
+    }
+    for (groups, error) in WRITES {
+        let (code, output) = run("test", &[], &test_of_writes(directory.path(), groups));
+        if code != u8::from(!error.is_empty()) || !output.contains(error) {
+            wrong += &format!("{groups}\nexit code {code}: {output}\n");
         }
     }
     assert!(wrong.is_empty(), "{wrong}");
