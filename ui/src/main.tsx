@@ -5,6 +5,7 @@ import { QueryClient, QueryClientProvider } from "@tanstack/react-query";
 import { createRoot } from "react-dom/client";
 import { ApiError } from "./api/client";
 import { App } from "./app/App";
+import { translateFragment } from "./lib/fragment";
 import { styleNonce } from "./lib/nonce";
 
 const retry = (failures: number, error: Error) => failures < 3 && error instanceof ApiError && error.isTemporary;
@@ -18,6 +19,9 @@ const theme = createTheme({
     Badge: { defaultProps: { variant: "light", tt: "none" }, styles: { root: { overflow: "visible" }, label: { overflow: "visible" } } },
   },
 });
+
+const translated = translateFragment(location.href);
+if (translated) history.replaceState(null, "", translated);
 
 const root = document.getElementById("root");
 if (root) {

@@ -44,6 +44,14 @@ test("a silence that is created from an alert is seen by amtool", async ({ page,
   expect(silences()).not.toContain("replacing the disk");
 });
 
+test("a link in a notification opens the form of a silence", async ({ page, cluster, open }) => {
+  await open("query");
+  await page.goto(`${cluster.url}/workspaces/default/alertmanager/#/silences/new?filter=${encodeURIComponent('{alertname="A",b="c d"}')}`);
+  await expect(page.getByRole("dialog").getByLabel("Matchers")).toHaveValue('{alertname="A",b="c d"}');
+  await press(page, "Back");
+  await expect(page).toHaveURL(/tab=silences$/);
+});
+
 test("a rule is validated, previewed and saved", async ({ page, cluster, open }) => {
   await cluster.write({ __name__: "queue_length" });
   await open("alerts", { tab: "editor" });

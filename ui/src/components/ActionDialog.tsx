@@ -14,13 +14,18 @@ interface Props {
   confirm?: string;
   isDangerous?: boolean;
   isPrimary?: boolean;
+  startsOpen?: boolean;
+  onClose?: () => void;
   children: ReactNode;
 }
 
 /** A button that asks for confirmation and input before it runs an action. */
-export function ActionDialog({ label, title, isPrimary, ...props }: Props) {
-  const [isOpen, setOpen] = useState(false);
-  const close = () => setOpen(false);
+export function ActionDialog({ label, title, isPrimary, startsOpen = false, onClose, ...props }: Props) {
+  const [isOpen, setOpen] = useState(startsOpen);
+  const close = () => {
+    setOpen(false);
+    onClose?.();
+  };
   return (
     <>
       <Button

@@ -187,11 +187,14 @@ pub struct AwsConfig {
 }
 
 impl Config {
-    /// Where users reach the cluster, without a slash at the end.
+    /// Where users reach the cluster, without a slash at the end. By default that is this node's HTTP address, with the advertised
+    /// host in place of a wildcard.
     #[must_use]
     pub fn external_url(&self) -> String {
         let scheme = if self.web.tls.mode == TlsMode::Required { "https" } else { "http" };
-        self.web.external_url.clone().unwrap_or_else(|| format!("{scheme}://{}", self.web.listen_address))
+        let listen = &self.web.listen_address;
+        let host = if listen.is_wildcard() { self.rpc.advertise_address.host() } else { listen.host() };
+        self.web.external_url.clone().unwrap_or_else(|| format!("{scheme}://{}", Address::new(host, listen.port())))
     }
 }
 

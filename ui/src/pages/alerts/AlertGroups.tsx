@@ -7,7 +7,7 @@ import { Link, TextOrLink } from "../../components/Link";
 import { Empty, Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatTime, plural, type Labels } from "../../lib/format";
-import { isWebUrl, pageHref } from "../../lib/url";
+import { isWebUrl, pageHref, setParams, useParam } from "../../lib/url";
 import { MatcherFilter, useFilter } from "./MatcherFilter";
 import { matchersOf } from "./matchers";
 import { NewSilence } from "./NewSilence";
@@ -35,13 +35,23 @@ function usePaged<T>(items: T[]) {
 export function AlertGroups() {
   const { base } = useSession();
   const filter = useFilter();
-  const groups = useJson<AlertGroup[]>(`${base}/alertmanager/api/v2/alerts/groups`, { params: { filter }, refreshMs: REFRESH_MS });
+  const receiver = useParam("receiver") || undefined;
+  const params = { filter, receiver };
+  const groups = useJson<AlertGroup[]>(`${base}/alertmanager/api/v2/alerts/groups`, { params, refreshMs: REFRESH_MS });
   const [shown, more] = usePaged(groups.data ?? []);
   return (
     <>
       <MatcherFilter />
+      {receiver && (
+        <Group gap="xs" fz="sm">
+          Only for the receiver {receiver}
+          <Button size="compact-xs" variant="subtle" onClick={() => setParams({ receiver: "" })}>
+            Show all receivers
+          </Button>
+        </Group>
+      )}
       <Loaded query={groups}>
-        {({ length }) => length === 0 && <Empty>{filter ? "No firing alert matches." : "No alert is firing."}</Empty>}
+        {({ length }) => length === 0 && <Empty>{filter || receiver ? "No firing alert matches." : "No alert is firing."}</Empty>}
       </Loaded>
       {shown.map((group, index) => (
         <GroupSection key={`${index} ${matchersOf(group.labels)}`} {...group} />

@@ -13,7 +13,16 @@ import type { Alert } from "./types";
 
 const PREVIEW_MAX = 10;
 
-export function NewSilence({ label, matchers = "" }: { label: string; matchers?: string }) {
+interface Props {
+  label: string;
+  matchers?: string;
+  comment?: string;
+  isPrimary?: boolean;
+  startsOpen?: boolean;
+  onClose?: () => void;
+}
+
+export function NewSilence({ matchers = "", comment, ...dialog }: Props) {
   const { base, may, principal } = useSession();
   if (!may("aps:PutAlertManagerSilences")) return null;
   const create = async (field: Fields) => {
@@ -25,13 +34,13 @@ export function NewSilence({ label, matchers = "" }: { label: string; matchers?:
     await send(`${base}/alertmanager/api/v2/silences`, { json });
   };
   return (
-    <ActionDialog label={label} isPrimary={!matchers} title="New silence" confirm="Create silence" action={create}>
+    <ActionDialog {...dialog} title="New silence" confirm="Create silence" action={create}>
       <MatchersInput initial={matchers} />
       <SimpleGrid cols={2}>
         <TextInput name="duration" label="Duration" required defaultValue="2h" />
         <TextInput name="author" label="Author" required defaultValue={principal?.split(/[:/]/).at(-1)} />
       </SimpleGrid>
-      <TextInput name="comment" label="Comment" required />
+      <TextInput name="comment" label="Comment" required defaultValue={comment} />
     </ActionDialog>
   );
 }

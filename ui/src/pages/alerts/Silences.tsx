@@ -8,6 +8,7 @@ import { Chips } from "../../components/LabelList";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatTime } from "../../lib/format";
+import { setParams, useParam } from "../../lib/url";
 import { formatMatcher } from "./matchers";
 import { NewSilence } from "./NewSilence";
 import { REFRESH_MS, stateColor, type Matcher } from "./types";
@@ -36,8 +37,12 @@ export function Silences() {
         <Chips texts={matchers.map(formatMatcher)} />
       </ActionDialog>
     );
+  // A link in a notification opens the form through these parameters.
+  const [isLinked, filter, comment] = [useParam("new") !== "", useParam("filter"), useParam("comment")];
+  const forget = () => setParams({ new: "", filter: "", comment: "" }, true);
+  const create = <NewSilence label="New silence" isPrimary matchers={filter} comment={comment} startsOpen={isLinked} onClose={forget} />;
   return (
-    <Section title="Silences" actions={<NewSilence label="New silence" />}>
+    <Section title="Silences" actions={create}>
       <Loaded query={silences}>
         {(rows) => (
           <DataTable

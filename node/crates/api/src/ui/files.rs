@@ -29,7 +29,8 @@ pub fn router(assets: Assets, has_access_control: bool) -> Router {
     let to_workspace_query = |Path(workspace): Path<String>, RawQuery(query): RawQuery| async move {
         redirect_in("../../ui/query", &workspace, &query.unwrap_or_default())
     };
-    let to_alerts = |Path(workspace): Path<String>| async move { redirect_in("../../../ui/alerts", &workspace, "tab=alerts") };
+    // A browser keeps the fragment, such as `#/silences/new?filter=`, and the page reads it.
+    let to_alerts = |page: &'static str| move |Path(workspace): Path<String>| async move { redirect_in(page, &workspace, "tab=alerts") };
     Router::new()
         .route("/ui", get(|| async { Redirect::temporary("ui/") }))
         .route("/ui/", get(move || async move { page(assets) }))
@@ -39,7 +40,8 @@ pub fn router(assets: Assets, has_access_control: bool) -> Router {
         .route("/graph", get(to_query))
         .route("/query", get(to_query))
         .route("/workspaces/{workspace}/graph", get(to_workspace_query))
-        .route("/workspaces/{workspace}/alertmanager/", get(to_alerts))
+        .route("/workspaces/{workspace}/alertmanager", get(to_alerts("../../ui/alerts")))
+        .route("/workspaces/{workspace}/alertmanager/", get(to_alerts("../../../ui/alerts")))
 }
 
 fn redirect_in(page: &str, workspace: &str, query: &str) -> Redirect {

@@ -111,8 +111,12 @@ impl Address {
 
     /// Whether another process can dial it: it names a host and a port.
     pub fn is_dialable(&self) -> bool {
-        let unspecified = self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
-        !unspecified && self.port != 0
+        !self.is_wildcard() && self.port != 0
+    }
+
+    /// Whether it stands for every interface.
+    pub(super) fn is_wildcard(&self) -> bool {
+        self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 }
 

@@ -59,7 +59,7 @@ settings! {
     WEB_LISTEN_ADDRESS = "web.listen_address", "web.listen-address", "HOST:PORT", ":9480", "Address of the HTTP listener, which serves the API, health checks and /metrics. Without a host, it listens on all IPv4 and IPv6 interfaces.";
     WEB_CORS_ORIGIN = "web.cors_origin", "web.cors.origin", "REGEX", "read-only", "Regular expression for the origins that may call all routes from a browser. It must match the whole origin. The value `read-only` allows any origin to call the read API only.";
     WEB_ALLOWED_HOSTS = "web.allowed_hosts", "web.allowed-hosts", "A,B,C", "", "Further host names under which browsers may reach a node without access control, or `*` for any. A node on a loopback address always checks the name; other nodes do if this is set.";
-    WEB_EXTERNAL_URL = "web.external_url", "web.external-url", "URL", "", "Base URL of the cluster in API responses. Default: the host of each request.";
+    WEB_EXTERNAL_URL = "web.external_url", "web.external-url", "URL", "", "Base URL of the cluster in API responses and in the links of alerts. Default: the host of each request; in links, the listen address, with the advertised host in place of a wildcard.";
     WEB_TLS = "web.tls", "web.tls", "MODE", "off", "HTTPS mode: off, optional (HTTP and HTTPS on the same port) or required.";
     WEB_TLS_CERT_FILE = "web.tls_cert_file", "web.tls-cert-file", "PATH", "", "PEM file with the HTTPS certificate and its intermediates. TLS files are reloaded when they change.";
     WEB_TLS_KEY_FILE = "web.tls_key_file", "web.tls-key-file", "PATH", "", "PEM file with the private key of the HTTPS certificate.";

@@ -120,6 +120,15 @@ fn defaults_are_a_whole_configuration() {
 }
 
 #[test]
+fn links_name_the_advertised_host_in_place_of_a_wildcard() {
+    let url = |flags: &[&str]| Given { flags, ..Given::default() }.config().external_url();
+    assert_eq!(url(&["--web.listen-address=0.0.0.0:80", "--rpc.advertise-address=a.example:81"]), "http://a.example:80");
+    assert_eq!(url(&["--web.listen-address=:80", "--rpc.advertise-address=[::1]:81"]), "http://[::1]:80");
+    assert_eq!(url(&["--web.listen-address=127.0.0.2:80", "--rpc.advertise-address=a.example:81"]), "http://127.0.0.2:80");
+    assert_eq!(url(&["--web.listen-address=:80", "--web.external-url=https://b.example/x"]), "https://b.example/x");
+}
+
+#[test]
 fn query_memory_follows_storage_memory_and_fits_the_machine() {
     let query_mib = |flags: &[&str]| Given { yaml: "", env: &[], flags }.config().query.memory_bytes >> 20;
     assert_eq!(query_mib(&["--storage.memory=512MiB"]), 1152);
