@@ -10,7 +10,7 @@
 //! | `parse` | parsing, and the checks that Go makes while it parses |
 //! | `execute`, `budget` | the interpreter and its limits |
 //! | `value`, `format`, `json` | values, `printf`, `toJson` |
-//! | `call`, `builtin`, `functions`, `humanize`, `pattern`, `methods` | functions and methods |
+//! | `call`, `builtin`, `functions`, `humanize`, `pattern`, `queries`, `methods` | functions and methods |
 //! | `time`, `layout` | times, durations and Go's time layouts |
 //! | `html` | contextual escaping |
 
@@ -29,6 +29,7 @@ mod methods;
 pub mod notification;
 mod parse;
 mod pattern;
+mod queries;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -37,9 +38,11 @@ mod value;
 pub use budget::Limits;
 pub use error::{Error, ExecuteCause, ParseCause, ParseError};
 pub use functions::table_link;
+pub use queries::QUERIES_MAX;
 pub use value::Value;
 
 pub(crate) use execute::Environment;
+pub(crate) use queries::Queries;
 
 use gotmpl::parse::ListNode;
 use std::collections::BTreeMap;

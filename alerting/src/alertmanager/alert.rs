@@ -66,12 +66,17 @@ pub fn format_labels(labels: &BTreeMap<String, String>) -> String {
 #[must_use]
 pub fn notification_order(a: &BTreeMap<String, String>, b: &BTreeMap<String, String>) -> Ordering {
     let by = |name: &str| (!a.contains_key(name), a.get(name)).cmp(&(!b.contains_key(name), b.get(name)));
-    let by_labels = || {
+    by("job").then_with(|| by("instance")).then_with(|| labels_order(a, b))
+}
+
+/// Orders label sets as Alertmanager does: by the number of labels, and then by the labels.
+#[must_use]
+pub fn labels_order(a: &BTreeMap<String, String>, b: &BTreeMap<String, String>) -> Ordering {
+    a.len().cmp(&b.len()).then_with(|| {
         // A label that only one of the two has sorts that one last.
         let first_difference = a.iter().zip(b).find(|(a, b)| a != b);
         first_difference.map_or(Ordering::Equal, |(a, b)| b.0.cmp(a.0).then_with(|| a.1.cmp(b.1)))
-    };
-    by("job").then_with(|| by("instance")).then_with(|| a.len().cmp(&b.len())).then_with(by_labels)
+    })
 }
 
 /// What decides when an alert ends.

@@ -1,6 +1,6 @@
 //! Inhibition: a firing alert mutes others.
 
-use super::alert::{Alert, Fingerprint};
+use super::alert::{Alert, Fingerprint, LabelSet};
 use super::matchers::all_match;
 use model::{Matcher, Timestamp};
 use std::collections::BTreeMap;
@@ -42,22 +42,32 @@ struct Sources {
 #[derive(Debug, Default)]
 pub struct Inhibitor {
     sources: Vec<BTreeMap<u128, Sources>>,
+    aliases: BTreeMap<Fingerprint, LabelSet>,
 }
 
 impl Inhibitor {
     /// Indexes the alerts. Takes time proportional to the number of alerts times the number of rules.
-    pub fn new<'a>(rules: &[InhibitRule], alerts: impl Iterator<Item = (Fingerprint, &'a Alert)>) -> Self {
+    ///
+    /// An alert in `aliases` also inhibits, and is inhibited, as if it had those labels. Alerts with and without the external labels
+    /// then inhibit each other, even if `equal` names one of them.
+    pub fn new<'a>(
+        rules: &[InhibitRule],
+        alerts: impl Iterator<Item = (Fingerprint, &'a Alert)>,
+        aliases: BTreeMap<Fingerprint, LabelSet>,
+    ) -> Self {
         let mut sources = vec![BTreeMap::<u128, Sources>::new(); rules.len()];
         for (fingerprint, alert) in alerts {
-            for (rule, by_key) in rules.iter().zip(&mut sources).filter(|(rule, _)| all_match(&rule.source, &alert.labels)) {
-                let (known, source) = (by_key.entry(rule.key(&alert.labels)).or_default(), Some((alert.ends_at_ms, fingerprint)));
-                known.any = known.any.max(source);
-                if !all_match(&rule.target, &alert.labels) {
-                    known.not_target = known.not_target.max(source);
+            for labels in std::iter::once(&alert.labels).chain(aliases.get(&fingerprint)) {
+                for (rule, by_key) in rules.iter().zip(&mut sources).filter(|(rule, _)| all_match(&rule.source, labels)) {
+                    let (known, source) = (by_key.entry(rule.key(labels)).or_default(), Some((alert.ends_at_ms, fingerprint)));
+                    known.any = known.any.max(source);
+                    if !all_match(&rule.target, labels) {
+                        known.not_target = known.not_target.max(source);
+                    }
                 }
             }
         }
-        Self { sources }
+        Self { sources, aliases }
     }
 
     /// Returns the first rule that inhibits an alert with these labels, and a source alert. `rules` are those of [`Inhibitor::new`].
@@ -68,11 +78,16 @@ impl Inhibitor {
         labels: &BTreeMap<String, String>,
         now_ms: Timestamp,
     ) -> Option<(&'a InhibitRule, Fingerprint)> {
-        let mut targeting = rules.iter().zip(&self.sources).filter(|(rule, by_key)| !by_key.is_empty() && all_match(&rule.target, labels));
-        targeting.find_map(|(rule, by_key)| {
-            let sources = by_key.get(&rule.key(labels))?;
-            let (ends_at_ms, source) = if all_match(&rule.source, labels) { sources.not_target } else { sources.any }?;
-            (ends_at_ms > now_ms).then_some((rule, source))
-        })
+        let own = (!self.aliases.is_empty()).then(|| Fingerprint::of(labels));
+        let find = |labels: &BTreeMap<String, String>| {
+            let is_target =
+                |(rule, by_key): &(&InhibitRule, &BTreeMap<u128, Sources>)| !by_key.is_empty() && all_match(&rule.target, labels);
+            rules.iter().zip(&self.sources).filter(is_target).find_map(|(rule, by_key)| {
+                let sources = by_key.get(&rule.key(labels))?;
+                let (ends_at_ms, source) = if all_match(&rule.source, labels) { sources.not_target } else { sources.any }?;
+                (ends_at_ms > now_ms && Some(source) != own).then_some((rule, source))
+            })
+        };
+        find(labels).or_else(|| self.aliases.get(&own?).and_then(|alias| find(alias)))
     }
 }

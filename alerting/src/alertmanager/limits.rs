@@ -21,9 +21,17 @@ pub const SUBSCRIPTIONS_MAX: usize = 1_000_000;
 /// Silences, including expired ones. The oldest expired silence is removed to store a new one.
 pub const SILENCES_MAX: usize = 5_000;
 /// Size of one silence.
-pub const SILENCE_BYTES_MAX: usize = 16 << 10;
-/// Memory of the compiled regular expressions of one silence.
+pub const SILENCE_BYTES_MAX: usize = 64 << 10;
+/// Memory of the compiled regular expressions of one silence, and how much more they may take for each byte of their text.
 pub const SILENCE_REGEX_BYTES_MAX: usize = 128 << 10;
+/// See [`SILENCE_REGEX_BYTES_MAX`]. A list of names, such as `a.example|b.example`, always fits.
+pub const SILENCE_REGEX_BYTES_PER_BYTE: usize = 128;
+/// Memory of a silence, with its compiled regular expressions, above which [`SILENCES_MEMORY_BYTES_MAX`] applies to it.
+pub const LARGE_SILENCE_MEMORY_BYTES: usize = 144 << 10;
+/// Size above which a silence is large as well.
+pub const LARGE_SILENCE_BYTES: usize = 16 << 10;
+/// Memory of all silences at which large ones are refused.
+pub const SILENCES_MEMORY_BYTES_MAX: usize = 128 << 20;
 /// How long an expired silence is kept.
 pub const SILENCE_RETENTION_MS: i64 = 120 * HOUR_MS;
 

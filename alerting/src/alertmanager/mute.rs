@@ -23,7 +23,8 @@ impl Muter {
     pub fn refresh(&mut self, config: &Config, state: &State, now_ms: Timestamp) {
         if self.alerts_revision != state.alerts_revision() && !config.inhibit_rules.is_empty() {
             let alerts = state.alerts().iter().map(|(fingerprint, stored)| (*fingerprint, &stored.alert));
-            (self.inhibitor, self.alerts_revision) = (Arc::new(Inhibitor::new(&config.inhibit_rules, alerts)), state.alerts_revision());
+            self.inhibitor = Arc::new(Inhibitor::new(&config.inhibit_rules, alerts, state.aliases()));
+            self.alerts_revision = state.alerts_revision();
         }
         if self.silences_revision != state.silences_revision() {
             self.silencer = Arc::new(Silencer::new(state.silences(), now_ms, &self.silencer));

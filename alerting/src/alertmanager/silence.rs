@@ -2,7 +2,10 @@
 
 use super::Shared;
 use super::alert::labels_bytes;
-use super::limits::{SILENCE_BYTES_MAX, SILENCE_REGEX_BYTES_MAX, SILENCES_MAX};
+use super::limits::{
+    LARGE_SILENCE_BYTES, LARGE_SILENCE_MEMORY_BYTES, SILENCE_BYTES_MAX, SILENCE_REGEX_BYTES_MAX, SILENCE_REGEX_BYTES_PER_BYTE,
+    SILENCES_MAX, SILENCES_MEMORY_BYTES_MAX,
+};
 use super::matchers::{self, MatcherSpec, all_match};
 use model::{MatchOp, Matcher, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -79,6 +82,9 @@ pub enum SilenceError {
     /// The workspace has too many silences that have not expired.
     #[error("exceeded maximum number of silences (limit: {SILENCES_MAX})")]
     TooMany,
+    /// It is large, and the silences of the workspace take too much memory.
+    #[error("the silences of the workspace would exceed {SILENCES_MEMORY_BYTES_MAX} bytes of memory; expire some, or write a shorter one")]
+    NoMemory,
 }
 
 impl Silence {
@@ -113,6 +119,7 @@ impl Silence {
             return Err(SilenceError::TooLarge { bytes: self.bytes() });
         }
         let (mut is_selective, mut regex_bytes) = (false, 0);
+        let text_bytes: usize = self.matchers.iter().filter(|spec| spec.is_regex).map(|spec| spec.value.len()).sum();
         for (index, spec) in self.matchers.iter().enumerate() {
             if spec.name.is_empty() {
                 return Err(SilenceError::Matcher { index, reason: "invalid label name \"\"".to_owned() });
@@ -120,12 +127,19 @@ impl Silence {
             let matcher = spec.compile().map_err(|error| SilenceError::Matcher { index, reason: error.to_string() })?;
             // As in Alertmanager, a negative matcher always counts as selective.
             is_selective |= !spec.is_equal || !matcher.matches_empty();
-            regex_bytes += matcher.regex().map_or(0, model::regex::Regex::cost);
-            if regex_bytes > SILENCE_REGEX_BYTES_MAX {
+            regex_bytes += regex_cost(&matcher);
+            if regex_bytes > SILENCE_REGEX_BYTES_MAX + SILENCE_REGEX_BYTES_PER_BYTE * text_bytes {
                 return Err(SilenceError::RegexTooLarge);
             }
         }
         if is_selective { Ok(()) } else { Err(SilenceError::MatchesEverything) }
+    }
+
+    /// Returns the memory that a valid silence takes, if it is a large one. Compiles its regular expressions.
+    #[must_use]
+    pub fn memory_if_large(&self) -> Option<usize> {
+        let memory = self.bytes() + matchers::compile(&self.matchers).unwrap_or_default().iter().map(regex_cost).sum::<usize>();
+        (self.bytes() > LARGE_SILENCE_BYTES || memory > LARGE_SILENCE_MEMORY_BYTES).then_some(memory)
     }
 
     /// Whether `new` can replace it without changing which alerts were muted in the past.
@@ -138,6 +152,10 @@ impl Silence {
                 SilenceState::Expired => false,
             }
     }
+}
+
+fn regex_cost(matcher: &Matcher) -> usize {
+    matcher.regex().map_or(0, model::regex::Regex::cost)
 }
 
 #[derive(Debug)]
@@ -180,6 +198,17 @@ impl Silencer {
             index.compiled.push(Compiled { id: id.clone(), silence: silence.clone(), matchers });
         }
         index
+    }
+
+    /// Checks that a large silence that takes `memory` bytes fits beside the indexed `silences`, apart from the one that it replaces.
+    ///
+    /// # Errors
+    /// [`SilenceError::NoMemory`].
+    pub fn check_room(&self, silences: &Silences, replaced: Option<&str>, memory: usize, now_ms: Timestamp) -> Result<(), SilenceError> {
+        let stays = |known: &&Compiled| known.silence.state(now_ms) != SilenceState::Expired && Some(known.id.as_str()) != replaced;
+        let compiled: usize = self.compiled.iter().filter(stays).flat_map(|known| known.matchers.iter()).map(regex_cost).sum();
+        let stored: usize = silences.values().map(|silence| silence.bytes()).sum();
+        if compiled + stored + memory > SILENCES_MEMORY_BYTES_MAX { Err(SilenceError::NoMemory) } else { Ok(()) }
     }
 
     /// Returns the IDs of the active silences that match the labels.

@@ -3,12 +3,13 @@
 //! The state does not contain the configuration. The leader routes alerts and proposes the results.
 
 mod alerts;
+mod external_labels;
 mod notifications;
 mod silences;
 mod step_back;
 
 use super::Shared;
-use super::alert::{Alert, Fingerprint};
+use super::alert::{Alert, Fingerprint, LabelSet};
 use super::history::{GroupName, History, Kind, Subject};
 use super::limits::{SILENCE_RETENTION_MS, TOMBSTONE_RETENTION_MS};
 use super::log::{GroupRecord, Mark, Notification};
@@ -57,6 +58,9 @@ pub struct State {
     silence_requests: Shared<VecDeque<(String, String)>>,
     groups: Shared<BTreeMap<GroupId, Shared<GroupRecord>>>,
     history: History,
+    /// What is added to the alerts of the workspace's rules. `None` until a leader sets it, from feature level 9 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    external_labels: Option<LabelSet>,
 }
 
 /// A later end time for an alert that has not changed since `revision`.

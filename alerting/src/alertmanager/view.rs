@@ -30,7 +30,7 @@ pub struct AlertView {
     pub alert: Alert,
     /// When it was last posted or changed.
     pub updated_ms: Timestamp,
-    /// The IDs of its active silences.
+    /// The IDs of its active silences, the oldest first.
     pub silenced_by: Vec<String>,
     /// An alert that inhibits it.
     pub inhibited_by: Option<Fingerprint>,
@@ -102,11 +102,13 @@ impl View<'_> {
                 config.muting_intervals(route, now_ms),
             )
         };
+        let mut silenced_by: Vec<String> = muter.silencer.silences_of(&stored.alert.labels, now_ms).map(str::to_owned).collect();
+        silenced_by.sort_by_key(|id| self.state.silences().get(id).map(|silence| silence.updated_at_ms));
         AlertView {
             fingerprint,
             revision: stored.revision,
             updated_ms: stored.updated_ms,
-            silenced_by: muter.silencer.silences_of(&stored.alert.labels, now_ms).map(str::to_owned).collect(),
+            silenced_by,
             inhibited_by: muter.inhibitor.inhibitor_of(&config.inhibit_rules, &alert.labels, now_ms).map(|(_, source)| source),
             groups: route::matching(&config.routes, &alert.labels).into_iter().map(group).collect(),
             alert,

@@ -1,7 +1,7 @@
 //! The labels and annotations of alerts.
 
 use super::{ALERT_NAME, EvalError, Evaluation, Rule, RuleKind, Sample, SampleValue};
-use crate::template::{Environment, Error, Functions, Limits, ParseError, Template, Value};
+use crate::template::{Environment, Error, Functions, Limits, ParseError, Queries, Template, Value};
 use model::Labels;
 use model::labels::METRIC_NAME;
 use std::cell::LazyCell;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(super) const ADDED_BYTES_MAX: usize = 128 << 20;
 /// Bytes that a label or annotation takes besides its name and value.
 const ENTRY_BYTES: usize = 64;
-/// Steps that the templates of one evaluation share, and what each alert adds to them.
+/// Steps that the labels of one evaluation share, and what each alert adds to them. The annotations share as many again.
 const EVALUATION_STEPS: u64 = 5_000_000;
 const STEPS_PER_ALERT: u64 = 1_000;
 
@@ -52,6 +52,12 @@ impl Rule {
         let mut texts = self.group_labels.texts().chain(self.labels.texts()).chain(self.annotations.texts());
         self.kind == RuleKind::Alerting && texts.any(|(_, text)| matches!(&text.template, Some(Ok(template)) if template.calls_query()))
     }
+
+    /// Returns the rule without its annotations. Its alerts have the same labels.
+    #[must_use]
+    pub fn without_annotations(&self) -> Self {
+        Self { annotations: Templates::default(), ..self.clone() }
+    }
 }
 
 /// A sample with the templates of its rule expanded.
@@ -65,32 +71,40 @@ pub(super) struct Expanded {
 pub(super) struct Expander<'a> {
     rule: &'a Rule,
     evaluation: &'a Evaluation<'a>,
+    queries: Queries<'a>,
     steps_left: u64,
     bytes: usize,
     pub(super) failures: u64,
 }
 
 impl<'a> Expander<'a> {
-    pub(super) fn new(rule: &'a Rule, evaluation: &'a Evaluation<'a>, samples: usize) -> Self {
-        Self { rule, evaluation, steps_left: EVALUATION_STEPS + STEPS_PER_ALERT * samples as u64, bytes: 0, failures: 0 }
+    pub(super) fn new(rule: &'a Rule, evaluation: &'a Evaluation<'a>) -> Self {
+        Self { rule, evaluation, queries: Queries::new(evaluation.query), steps_left: 0, bytes: 0, failures: 0 }
     }
 
     /// Returns the alerts of a query's result by key.
+    ///
+    /// Labels identify an alert and decide its route. They are expanded first and have their own limits, so that no annotation can
+    /// make them fail.
     pub(super) fn expand_all(&mut self, result: &[Sample]) -> Result<BTreeMap<u64, Expanded>, EvalError> {
         let (rule, evaluation) = (self.rule, self.evaluation);
         let label_texts: BTreeMap<_, _> = rule.group_labels.texts().chain(rule.labels.texts()).collect();
         let external_labels = LazyCell::new(|| Value::labels(evaluation.external_labels));
-        let mut alerts = BTreeMap::new();
+        let data_of = |sample: &Sample| Value::alert_data(sample, &external_labels, evaluation.external_url);
+        self.renew_limits(result.len());
+        let mut label_sets = Vec::with_capacity(result.len());
         for sample in result {
-            let data = LazyCell::new(|| Value::alert_data(sample, &external_labels, evaluation.external_url));
-            let mut expand = |name: &'a str, text: &Text| self.expand(name, text, &|| Value::clone(&data)).map(|value| (name, value));
-            let added = label_texts.iter().map(|(name, text)| expand(name, text)).collect::<Result<Vec<_>, _>>()?;
-            let annotations = rule.annotations.texts().map(|(name, text)| expand(name, text).map(|(name, value)| (name.to_owned(), value)));
-            let annotations = annotations.collect::<Result<_, _>>()?;
+            let added = self.expand_each(label_texts.iter().map(|(name, text)| (*name, *text)), || data_of(sample))?;
             let kept = sample.labels.iter().filter(|(name, _)| *name != METRIC_NAME);
             let added = added.iter().map(|(name, value)| (*name, value.as_str()));
-            let labels = super::merge_labels(kept.chain(added).chain([(ALERT_NAME, rule.name.as_str())]));
+            label_sets.push(super::merge_labels(kept.chain(added).chain([(ALERT_NAME, rule.name.as_str())])));
             self.count(rule.name.len())?;
+        }
+        self.renew_limits(result.len());
+        let mut alerts = BTreeMap::new();
+        for (sample, labels) in result.iter().zip(label_sets) {
+            let annotations = self.expand_each(rule.annotations.texts(), || data_of(sample))?;
+            let annotations = annotations.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
             let value_bits = if let SampleValue::Float(value) = sample.value { value.to_bits() } else { 0 };
             if alerts.insert(super::group::hash(&labels), Expanded { labels, annotations, value_bits }).is_some() {
                 return Err(EvalError::DuplicateAlerts);
@@ -99,14 +113,28 @@ impl<'a> Expander<'a> {
         Ok(alerts)
     }
 
+    fn renew_limits(&mut self, alerts: usize) {
+        self.steps_left = EVALUATION_STEPS + STEPS_PER_ALERT * alerts as u64;
+        self.queries.renew_limit();
+    }
+
+    fn expand_each(
+        &mut self,
+        texts: impl Iterator<Item = (&'a str, &'a Text)>,
+        data: impl FnOnce() -> Value,
+    ) -> Result<Vec<(&'a str, String)>, EvalError> {
+        let data = LazyCell::new(data);
+        texts.map(|(name, text)| self.expand(name, text, &|| Value::clone(&data)).map(|value| (name, value))).collect()
+    }
+
     fn expand(&mut self, name: &str, text: &Text, data: &dyn Fn() -> Value) -> Result<String, EvalError> {
         let result = match &text.template {
             None => Ok(text.source.clone()),
             Some(Err(error)) => Err(Error::Parse(error.clone())),
             Some(Ok(template)) => {
-                let Evaluation { time_ms, external_url, query, .. } = *self.evaluation;
+                let Evaluation { time_ms, external_url, .. } = *self.evaluation;
                 let limits = Limits { steps_max: Limits::RULE.steps_max.min(self.steps_left), ..Limits::RULE };
-                let environment = Environment { shared: None, limits, now_ms: time_ms, external_url, query: Some(query) };
+                let environment = Environment { shared: None, limits, now_ms: time_ms, external_url, query: Some(&self.queries) };
                 let (result, steps) = template.execute(&data(), &environment);
                 self.steps_left = self.steps_left.saturating_sub(steps);
                 result

@@ -21,7 +21,7 @@ pub struct Evaluation<'a> {
     pub external_labels: &'a Labels,
     /// `$externalURL` in templates.
     pub external_url: &'a str,
-    /// The function `query` in templates. It is only called if [`Rule::may_query`] is true.
+    /// The function `query` in templates. It is called once for each distinct query, and only if [`Rule::may_query`] is true.
     pub query: Query<'a>,
 }
 
@@ -50,7 +50,7 @@ impl RuleState {
     /// Computes what the `result` of the rule's query changes. Takes time linear in the result and the state.
     #[must_use]
     pub fn evaluate(&self, rule: &Rule, result: &[Sample], evaluation: &Evaluation<'_>) -> Outcome {
-        let mut expander = Expander::new(rule, evaluation, result.len());
+        let mut expander = Expander::new(rule, evaluation);
         let mut present = match expander.expand_all(result) {
             Ok(present) => present,
             Err(error) => return Outcome { error: Some(error), ..Outcome::default() },

@@ -5,8 +5,7 @@ use super::call::{self, Call};
 use super::html::Document;
 use super::pattern::Patterns;
 use super::value::Kind;
-use super::{CALL_DEPTH_MAX, Definitions, Error, ExecuteCause, Functions, Limits, Parsed, Value, format, methods};
-use crate::rules::Query;
+use super::{CALL_DEPTH_MAX, Definitions, Error, ExecuteCause, Functions, Limits, Parsed, Queries, Value, format, methods};
 use gotmpl::parse::{BranchNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, SmolStr, TemplateNode};
 
 /// The variables of a rule's templates, and the fields of the data that they stand for.
@@ -21,7 +20,7 @@ pub(crate) struct Environment<'a> {
     pub(crate) limits: Limits,
     pub(crate) now_ms: i64,
     pub(crate) external_url: &'a str,
-    pub(crate) query: Option<Query<'a>>,
+    pub(crate) query: Option<&'a Queries<'a>>,
 }
 
 pub(super) fn text(parsed: &Parsed, data: &Value, environment: &Environment<'_>) -> (std::result::Result<String, Error>, u64) {

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What a query costs besides its result. A template can run at most 20.
-const QUERY_STEPS: usize = 9_500;
+/// What looking up the result of a query costs. The number of distinct queries has a limit of its own.
+const QUERY_STEPS: usize = 20;
 /// What looking up a time zone costs.
 const ZONE_STEPS: usize = 20;
 /// The characters that Go's `url.QueryEscape` replaces by `%` and their code.
@@ -130,10 +130,7 @@ fn dictionary<'a>(call: &Call<'_>, entries: impl Iterator<Item = Result<(Arc<str
 
 fn query(call: &Call<'_>) -> Result<Value> {
     call.budget.steps(QUERY_STEPS)?;
-    let query = call.environment.query.ok_or_else(|| ExecuteCause::argument("queries are not available"))?;
-    let samples = query(call.text(0)?).map_err(ExecuteCause::argument)?;
-    samples.iter().try_for_each(|sample| call.budget.bytes(sample.labels.heap_bytes()))?;
-    call.collect(ListKind::Samples, samples.iter().map(Value::sample))
+    call.environment.query.ok_or_else(|| ExecuteCause::argument("queries are not available"))?.get(call.text(0)?)
 }
 
 fn sample<'a>(call: &Call<'a>, index: usize) -> Result<&'a Value> {

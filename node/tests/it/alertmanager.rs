@@ -3,6 +3,8 @@
 mod api;
 mod clients;
 mod failover;
+mod own_rules;
+mod reference;
 
 use crate::cluster::{eventually_async, now_ms};
 use crate::local::Up;

@@ -36,7 +36,7 @@ impl State {
             return (!alert.is_resolved(now_ms) || !self.tombstones.contains_key(&fingerprint)).then_some(alert);
         };
         // A rule does not repeat its alerts, so a post must not end one.
-        let belongs_to_rule = stored.is_open && stored.alert.expiry == Expiry::Rule && alert.expiry != Expiry::Rule;
+        let belongs_to_rule = stored.is_fired_by_rule() && alert.expiry != Expiry::Rule;
         if belongs_to_rule || !stored.is_open && alert.is_resolved(now_ms) {
             return None;
         }

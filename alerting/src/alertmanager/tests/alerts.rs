@@ -99,7 +99,7 @@ proptest! {
             (Fingerprint::of(&alert.labels), alert)
         };
         let alerts: BTreeMap<Fingerprint, Alert> = specs.iter().enumerate().map(make).collect();
-        let index = Inhibitor::new(&rules, alerts.iter().map(|(fingerprint, alert)| (*fingerprint, alert)));
+        let index = Inhibitor::new(&rules, alerts.iter().map(|(fingerprint, alert)| (*fingerprint, alert)), Default::default());
         let is = |alert: &Alert| (all_match(&rules[0].source, &alert.labels), all_match(&rules[0].target, &alert.labels));
         for target in alerts.values() {
             let inhibits = |source: &Alert| {

@@ -1,5 +1,5 @@
 use super::{MINUTE, START, labels, silence};
-use crate::alertmanager::limits::{SILENCE_RETENTION_MS, SILENCES_MAX};
+use crate::alertmanager::limits::{SILENCE_RETENTION_MS, SILENCES_MAX, SILENCES_MEMORY_BYTES_MAX};
 use crate::alertmanager::log::Mark;
 use crate::alertmanager::matchers::{all_match, compile};
 use crate::alertmanager::silence::{Silence, SilenceError, SilenceState, Silencer, Silences};
@@ -30,6 +30,24 @@ fn invalid_silences_are_refused() {
     assert_eq!(silence(r#"a!=1,b=~"db-[0-9]+\\..*|web-.{1,63}""#, START, END).validate(), Ok(()));
     assert_eq!(put(&mut State::default(), END + 1, "x", None, silence("a=1", START, END)), Err(SilenceError::EndsInThePast));
     assert_eq!(put(&mut State::default(), START, "x", Some("y"), silence("a=1", START, END)), Err(SilenceError::NotFound));
+}
+
+#[test]
+fn a_silence_may_list_hundreds_of_hosts_while_the_workspace_has_memory_for_it() {
+    for dot in [".", r"\."] {
+        let hosts: Vec<_> = (0..800).map(|n| format!("ip-10-0-{n}-23.eu-west-1.compute.internal:9100").replace('.', dot)).collect();
+        let large = silence(&format!(r#"instance=~"{}""#, hosts.join("|")), START, END);
+        assert_eq!(large.validate(), Ok(()));
+        let memory = large.memory_if_large().unwrap();
+        let silences = Silences::from([("1".to_owned(), large.into())]);
+        let index = Silencer::new(&silences, START, &Silencer::default());
+        assert_eq!(index.silences_of(&labels("instance=ip-10-0-799-23.eu-west-1.compute.internal:9100"), START).count(), 1);
+        let left = SILENCES_MEMORY_BYTES_MAX - memory;
+        assert_eq!(index.check_room(&silences, None, left, START), Ok(()));
+        assert_eq!(index.check_room(&silences, None, left + 1, START), Err(SilenceError::NoMemory));
+        assert_eq!(index.check_room(&silences, Some("1"), left + 1, START), Ok(()));
+    }
+    assert_eq!(silence("a=~b.*", START, END).memory_if_large(), None);
 }
 
 #[test]

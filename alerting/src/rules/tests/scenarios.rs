@@ -167,3 +167,31 @@ fn the_alerts_of_an_evaluation_share_a_budget() {
     let mut run = Run::new(&format!("annotations: {{a: {}}}", "a".repeat(700_000)));
     assert_eq!(run.step(&result).error, Some(EvalError::TooLarge { bytes_max: 128 << 20 }));
 }
+
+#[test]
+fn annotations_do_not_use_up_the_limits_of_labels() {
+    let result: Vec<_> = (0..1200).map(|id| sample(&[("id", &id.to_string())], 1.0)).collect();
+    let run = Run::new(
+        r#"labels: {owner: '{{ $labels.id }}', zone: '{{ query "zone" | first | value }}'}, annotations: {
+           a: '{{ query "count(slow)" | first | value }}', b: '{{ printf "each%s" $labels.id | query | first | value }}'}"#,
+    );
+    let asked = std::cell::RefCell::new(Vec::new());
+    let query = |text: &str| {
+        asked.borrow_mut().push(text.to_owned());
+        Ok(vec![sample(&[], 7.0)])
+    };
+    let evaluation = Evaluation { time_ms: 0, limit: 0, external_labels: &Labels::empty(), external_url: "", query: &query };
+    let mut state = run.state.clone();
+    for change in run.state.evaluate(&run.group.rules[0], &result, &evaluation).changes {
+        state.apply(change);
+    }
+    let is_whole = |alert: &&Alert| alert.labels.get("owner") == alert.labels.get("id") && alert.labels.get("zone") == Some("7");
+    assert_eq!(state.alerts().filter(is_whole).filter(|alert| alert.annotations["a"] == "7").count(), 1200);
+    assert_eq!(state.alerts().filter(|alert| alert.annotations["b"] == "7").count(), 999);
+    assert_eq!(asked.borrow().len(), 1001, "each query runs once");
+
+    let costly = r#"'{{ $x := printf "%9999s" "" }}{{ range 1000 }}{{ $y := eq $x $x }}{{ end }}'"#;
+    let mut run = Run::new(&format!("labels: {{owner: '{{{{ $labels.id }}}}'}}, annotations: {{a: {costly}}}"));
+    assert_eq!(run.step(&result).template_failures, 1200);
+    assert!(run.state.alerts().all(|alert| alert.labels.get("owner") == alert.labels.get("id")));
+}

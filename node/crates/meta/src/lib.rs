@@ -95,6 +95,9 @@ pub const LEVEL_USAGE: u32 = 4;
 /// The level from which on workspaces have a rate of queries.
 pub const LEVEL_QUERY_RATE: u32 = 5;
 
+/// The level from which the alerts of rules get the external labels in the workspace's Alertmanager, and follow a rule that moves.
+pub const LEVEL_RULE_ALERTS: u32 = 9;
+
 /// The level from which a workspace can have blocked queries.
 pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
 

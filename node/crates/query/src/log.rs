@@ -1,4 +1,5 @@
-//! Expensive queries, one JSON line each, in files that a workspace's query logging names.
+//! Expensive queries, one JSON line each, in files that a workspace's query logging names. The logs of rules and Alertmanager use the
+//! same files and limits.
 //!
 //! A log group is but a name here: `/teams/a` is the file `+teams+a.jsonl` in the folder `query-logs` of the node that was asked. A file that
 //! is full takes the place of the one before it, and of a folder that is full the oldest files go: logs never fill a disk. A query does not
@@ -66,18 +67,23 @@ pub struct QueryLog {
 /// Notes a query that looked at `samples`, for each of its workspaces that wants to know.
 pub(super) fn note(node: &QueryHandle, workspaces: &Federation, request: &QueryRequest, samples: u64, timings: &Timings) {
     for member in workspaces.members() {
-        let wanted = member.workspace.record.service.query_logging.as_ref().filter(|logging| samples > logging.threshold);
-        let Some(file) = wanted.and_then(|logging| file_name(&logging.log_group_arn)) else { continue };
-        let line = line(member.id(), request, samples, timings, node.clock().now_ms());
-        let mut waiting = node.query_log().waiting.lock();
-        if waiting.len() < WAITING_MAX {
-            waiting.push((file, line.to_string()));
-        } else {
-            metrics::count_lost_query_log_lines(1);
+        if let Some(logging) = member.workspace.record.service.query_logging.as_ref().filter(|logging| samples > logging.threshold) {
+            record(node, &logging.log_group_arn, &line(member.id(), request, samples, timings, node.clock().now_ms()));
         }
-        drop(waiting);
-        node.query_log().wake.notify_one();
     }
+}
+
+/// Queues a line for the file of a log group. Never waits: the line is lost if the queue is full.
+pub fn record(node: &QueryHandle, log_group_arn: &str, line: &Value) {
+    let Some(file) = file_name(log_group_arn) else { return };
+    let mut waiting = node.query_log().waiting.lock();
+    if waiting.len() < WAITING_MAX {
+        waiting.push((file, line.to_string()));
+    } else {
+        metrics::count_lost_query_log_lines(1);
+    }
+    drop(waiting);
+    node.query_log().wake.notify_one();
 }
 
 /// A line as AMP writes it, where numbers are texts, and beside it when and how long.

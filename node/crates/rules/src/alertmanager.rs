@@ -8,10 +8,12 @@
 //! | `dispatcher` | The leader's loop: plan, commit, start deliveries |
 //! | `sender`, `recorder` | Delivery attempts, and the commit of their results |
 //! | `rule_alerts` | The alerts of the workspace's own rules |
+//! | `failures` | Records for the workspace's log |
 
 pub mod client;
 mod definition;
 mod dispatcher;
+mod failures;
 pub mod metrics;
 mod recorder;
 mod rule_alerts;
@@ -21,6 +23,7 @@ mod serve;
 pub use alerting::alertmanager::state::{Command, Outcome, State};
 pub use definition::Loaded;
 pub(crate) use dispatcher::run;
+pub(crate) use failures::log_failures;
 pub use rule_alerts::{RuleAlert, RuleTransition, put_rule_alerts, record_rule_transition};
 pub(crate) use serve::serve;
 
@@ -42,6 +45,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Volatile {
     loaded: tokio::sync::Mutex<Option<Arc<Loaded>>>,
     coalescer: Mutex<Coalescer>,
+    /// Held from the check that a large silence fits until it is committed.
+    large_silence: tokio::sync::Mutex<()>,
     is_failing: AtomicBool,
 }
 

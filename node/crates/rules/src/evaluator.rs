@@ -8,6 +8,7 @@
 //! | [`definition`], [`settings`] | any node | Parsed namespaces and rule settings, and their cache |
 //! | `state` | all replicas | Cursors, alerts, and the commands that change them |
 //! | `scheduler`, `driver`, `slots`, `commit` | the leader | Which groups exist, when and where they run, and committing their results |
+//! | `orphans` | the leader | The alerts of rules that have moved or were removed |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | [`backfill`] | any node | The evaluation of past slots |
 //! | [`status`], `external` | the leader | The health and alerts of rules; sending to external Alertmanagers |
@@ -19,6 +20,7 @@ pub mod definition;
 mod driver;
 mod executor;
 mod external;
+mod orphans;
 mod queries;
 mod scheduler;
 pub mod settings;

@@ -7,6 +7,7 @@
 //! | [`alertmanager`] | Takes alerts and silences, and dispatches notifications |
 //! | [`builtin`] | Installs the alert rules about the cluster itself, and evaluates them locally during an outage |
 //! | [`health`] | Which workspaces fail to evaluate rules or to notify |
+//! | `log` | The log that a workspace's logging configuration names |
 //! | [`emergency`] | Calls the operator's webhook when a group has no leader |
 
 pub mod alertmanager;
@@ -17,6 +18,7 @@ mod fair_share;
 pub mod group;
 mod handle;
 pub mod health;
+mod log;
 pub mod metrics;
 
 pub use handle::RulesHandle;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-fn program(name: &str) -> Command {
+pub(super) fn program(name: &str) -> Command {
     Command::new(PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name(name))
 }
 

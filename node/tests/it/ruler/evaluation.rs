@@ -89,7 +89,8 @@ async fn check_alert(cluster: &Cluster) {
     assert_eq!(cluster.query("ALERTS_FOR_STATE{alertname='High'}").await[0]["value"][1], (active_ms / 1000).to_string());
     assert_eq!(cluster.times("alerts").await[0], active_ms);
     let routed = routed_alerts(cluster).await[0].take();
-    assert_eq!((&routed["labels"], &routed["receivers"][0]["name"]), (&alert["labels"], &json!("team")), "{routed}");
+    let labels = json!({"alertname": "High", "instance": "a", "severity": "page", "site": "eu", "team": "a"});
+    assert_eq!((&routed["labels"], &routed["receivers"][0]["name"]), (&labels, &json!("team")), "{routed}");
     assert_eq!(parse_time(routed["startsAt"].as_str().unwrap()).unwrap(), active_ms + 1000);
 
     write_input(cluster, "a", 8.0).await;
@@ -135,7 +136,7 @@ async fn rules_record_series_and_fire_alerts_and_their_series_end_with_them() {
     assert_eq!(cluster.ctl(&["delete", "main"]).unwrap(), "deleted namespace \"main\"\n");
     cluster.until("{__name__=~'clock|added|ALERTS.*'}", 0).await;
     assert_eq!(cluster.data("/api/v1/alerts").await, json!({"alerts": []}));
-    assert_eq!(routed_alerts(&cluster).await, json!([]));
+    eventually_async("the alerts are resolved", || async { (routed_alerts(&cluster).await == json!([])).then_some(()) }).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use super::{input, status};
 use crate::ApiHandle;
 use crate::http::params::Params;
 use crate::http::{respond, user_json};
-use alerting::alertmanager::alert::{LabelSet, PostedAlert, notification_order};
+use alerting::alertmanager::alert::{LabelSet, PostedAlert, labels_order, notification_order};
 use alerting::alertmanager::limits::{ALERTS_BYTES_MAX, ALERTS_MAX};
 use alerting::alertmanager::view::AlertView;
 use axum::body::Body;
@@ -110,7 +110,12 @@ async fn select(node: &ApiHandle, workspace: &str, params: &Params) -> Result<(V
     }
 }
 
-fn render(view: &AlertView, muted_by: &[String]) -> Value {
+/// The receivers of an alert, in the order of its routes.
+fn receivers_of(view: &AlertView) -> Vec<&str> {
+    view.groups.iter().map(|(group, _)| group.receiver.as_str()).collect()
+}
+
+fn render(view: &AlertView, receivers: &[&str], muted_by: &[String]) -> Value {
     let is_suppressed = !view.silenced_by.is_empty() || view.inhibited_by.is_some() || !muted_by.is_empty();
     let mut value = json!({
         "labels": view.alert.labels,
@@ -119,7 +124,7 @@ fn render(view: &AlertView, muted_by: &[String]) -> Value {
         "startsAt": format_time(view.alert.starts_at_ms),
         "endsAt": format_time(view.alert.ends_at_ms),
         "updatedAt": format_time(view.updated_ms),
-        "receivers": view.groups.iter().map(|(group, _)| json!({"name": group.receiver})).collect::<Vec<_>>(),
+        "receivers": receivers.iter().map(|name| json!({"name": name})).collect::<Vec<_>>(),
         "status": {
             "state": if is_suppressed { "suppressed" } else { "active" },
             "silencedBy": view.silenced_by,
@@ -141,24 +146,30 @@ pub(super) fn array(items: impl Iterator<Item = String>) -> String {
 /// `GET alerts`, sorted by fingerprint.
 pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let (views, _) = select(node, workspace, params).await?;
-    let body = node.compute(move || array(views.iter().map(|view| render(view, &[]).to_string()))).await?;
+    let body = node.compute(move || array(views.iter().map(|view| render(view, &receivers_of(view), &[]).to_string()))).await?;
     Ok(respond::json(body.into_bytes()))
 }
 
-/// `GET alerts/groups`.
+/// `GET alerts/groups`, sorted by labels and then by receiver.
 pub(super) async fn groups(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let includes_muted = input::flag(params, "muted")?;
     let (mut views, receivers) = select(node, workspace, params).await?;
     let body = node.compute(move || {
         views.sort_by(|a, b| notification_order(&a.alert.labels, &b.alert.labels));
+        let is_selected = |receiver: &str| receivers.as_ref().is_none_or(|names| names.contains(receiver));
         let mut groups = BTreeMap::<(&LabelSet, &String, _), Vec<String>>::new();
         for view in &views {
+            // Unlike the list of alerts, this one names only the selected receivers, and sorts them.
+            let mut names: Vec<&str> = receivers_of(view).into_iter().filter(|name| is_selected(name)).collect();
+            names.sort_unstable();
             for (group, muted_by) in &view.groups {
-                if (includes_muted || muted_by.is_empty()) && receivers.as_ref().is_none_or(|names| names.contains(&group.receiver)) {
-                    groups.entry((&group.labels, &group.receiver, group.id)).or_default().push(render(view, muted_by).to_string());
+                if (includes_muted || muted_by.is_empty()) && is_selected(&group.receiver) {
+                    groups.entry((&group.labels, &group.receiver, group.id)).or_default().push(render(view, &names, muted_by).to_string());
                 }
             }
         }
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.sort_by(|((a, ..), _), ((b, ..), _)| labels_order(a, b));
         array(groups.into_iter().map(|((labels, receiver, _), alerts)| {
             format!(r#"{{"alerts":{},"labels":{},"receiver":{}}}"#, array(alerts.into_iter()), json!(labels), json!({ "name": receiver }))
         }))

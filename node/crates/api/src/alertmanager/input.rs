@@ -22,8 +22,8 @@ pub(super) fn matchers(params: &Params, name: &str) -> Result<Vec<MatcherSpec>, 
 /// Reads a boolean parameter whose default is true.
 pub(super) fn flag(params: &Params, name: &str) -> Result<bool, Error> {
     match params.get(name).to_ascii_lowercase().as_str() {
-        "" | "true" | "1" | "t" => Ok(true),
-        "false" | "0" | "f" => Ok(false),
+        "" | "true" | "1" | "t" | "yes" | "y" | "on" => Ok(true),
+        "false" | "0" | "f" | "no" | "n" | "off" => Ok(false),
         other => Err(Error::wrong_type(name, "boolean", other)),
     }
 }

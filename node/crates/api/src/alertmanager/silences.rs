@@ -6,7 +6,7 @@ use super::input;
 use crate::ApiHandle;
 use crate::http::params::Params;
 use crate::http::{respond, user_json};
-use alerting::alertmanager::matchers::MatcherSpec;
+use alerting::alertmanager::matchers::{MatcherSpec, compile};
 use alerting::alertmanager::silence::{Silence, SilenceError, SilenceState};
 use alerting::alertmanager::view::Page;
 use axum::body::Body;
@@ -96,7 +96,10 @@ fn render(id: &str, silence: &Silence, state: SilenceState) -> Value {
 
 /// `GET silences`: the active ones by their end, the pending ones by their start, and the expired ones from the latest.
 pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
-    let filter = input::matchers(params, "filter")?;
+    let mut filter = input::matchers(params, "filter")?;
+    if filter.iter().any(|matcher| matcher.is_regex) {
+        filter = node.compute(move || compile(&filter).map(|_| filter)).await?.map_err(Error::bad_request)?;
+    }
     let (active, pending, expired) = (input::flag(params, "active")?, input::flag(params, "pending")?, input::flag(params, "expired")?);
     let (mut silences, mut after) = (Vec::new(), None);
     loop {

@@ -4,6 +4,7 @@ use super::serve::{INVALID_LISTED_MAX, answer};
 use super::{Loaded, Query, Rejected, Request, Response, State, metrics};
 use crate::RulesHandle;
 use crate::group::{CallError, call_alertmanager, ensure_control_group};
+use crate::log::{Level, Log};
 use alerting::alertmanager::alert::{AlertError, PostedAlert};
 use alerting::alertmanager::limits::{ALERT_BYTES_MAX, batches};
 use alerting::alertmanager::silence::{Silence, SilenceError};
@@ -31,6 +32,9 @@ pub async fn post_alerts(node: &Arc<RulesHandle>, workspace: &str, alerts: Vec<P
         rejected.over_limit += more.over_limit;
     }
     rejected.invalid.truncate(INVALID_LISTED_MAX);
+    if let Some(log) = Log::of(node, workspace) {
+        rejected.invalid.iter().for_each(|error| log.alertmanager(Level::Warn, format_args!("Failed to validate alerts, {error}"), &[]));
+    }
     Ok(rejected)
 }
 

@@ -3,6 +3,7 @@
 use super::State;
 use crate::RulesHandle;
 use crate::group::{CallError, Leader};
+use crate::log::{Level, Log};
 use alerting::alertmanager::definition::Definition;
 use alerting::alertmanager::mute::Muter;
 use base::task;
@@ -84,6 +85,9 @@ pub(super) async fn current(node: &RulesHandle, leader: &Leader) -> Result<Arc<L
     if loaded.error.is_some() {
         // The reason can quote a secret.
         tracing::warn!(workspace = leader.workspace(), "the Alertmanager definition is invalid, so nothing is delivered; see its status");
+        if let Some(log) = Log::of(node, leader.workspace()) {
+            log.alertmanager(Level::Error, "The definition is invalid, so nothing is delivered. Its status has the reason.", &[]);
+        }
     }
     *cached = Some(Arc::clone(&loaded));
     Ok(loaded)

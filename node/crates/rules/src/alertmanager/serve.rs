@@ -4,6 +4,7 @@ use super::{Command, Loaded, Outcome, Query, Rejected, Request, Response, State,
 use crate::RulesHandle;
 use crate::group::{CallError, Leader};
 use alerting::alertmanager::alert::PostedAlert;
+use alerting::alertmanager::silence::Silence;
 use alerting::alertmanager::view::{Page, View};
 use base::task;
 use model::Timestamp;
@@ -16,10 +17,32 @@ pub(crate) async fn serve(node: &Arc<RulesHandle>, leader: &Arc<Leader>, request
     let command = match request {
         Request::PostAlerts(alerts) => return post_alerts(node, leader, alerts).await.map(Response::Posted),
         Request::Read(query) => return read(node, leader, query).await,
-        Request::PutSilence { new_id, id, silence } => Command::PutSilence { new_id, id, silence },
+        Request::PutSilence { new_id, id, silence } => return put_silence(node, leader, new_id, id, silence).await,
         Request::ExpireSilence(id) => Command::ExpireSilence(id),
         Request::Record(attempts) => Command::Record(attempts),
     };
+    propose(leader, command).await
+}
+
+async fn put_silence(
+    node: &RulesHandle,
+    leader: &Leader,
+    new_id: String,
+    id: Option<String>,
+    silence: Silence,
+) -> Result<Response, CallError> {
+    let (memory, silence) = task::blocking(move || (silence.memory_if_large(), silence)).await.map_err(CallError::unavailable)?;
+    let Some(memory) = memory else { return propose(leader, Command::PutSilence { new_id, id, silence }).await };
+    let _turn = leader.alertmanager().large_silence.lock().await;
+    let (loaded, (state, now_ms), replaced) = (definition::current(node, leader).await?, snapshot(leader)?, id.clone());
+    let check = move || loaded.muter(&state, now_ms).silencer.check_room(state.silences(), replaced.as_deref(), memory, now_ms);
+    match task::blocking(check).await.map_err(CallError::unavailable)? {
+        Ok(()) => propose(leader, Command::PutSilence { new_id, id, silence }).await,
+        Err(error) => Ok(Response::SilenceId(Err(error))),
+    }
+}
+
+async fn propose(leader: &Leader, command: Command) -> Result<Response, CallError> {
     Ok(match leader.propose_alertmanager(command).await? {
         Outcome::Silence(result) => Response::SilenceId(result),
         Outcome::Done | Outcome::Dropped(_) | Outcome::Begun(_) => Response::Done,

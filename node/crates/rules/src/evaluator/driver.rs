@@ -12,6 +12,7 @@ use super::slots::duration;
 use super::state::{ALERTS_BYTES_MAX, Commit, Cursor, Edit, GroupId, GroupState, Output};
 use super::status::Progress;
 use crate::group::{CallError, Leader, execute_on};
+use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Change;
 use meta::service::DefinitionVersion;
@@ -68,7 +69,7 @@ impl Driver {
             let step = match &assignment {
                 Some(assignment) => self.advance(revision, assignment).await,
                 None if self.leave() => return,
-                None => self.retire(revision).await,
+                None => self.retire().await,
             };
             let Err(error) = step else {
                 backoff = BACKOFF_MIN;
@@ -80,6 +81,10 @@ impl Driver {
             // A single failure is normal, for example when a node learns of an edit before the leader does.
             if backoff > BACKOFF_MIN {
                 self.report(|progress| Progress { delay_reason: Some(error.to_string()), ..progress.clone() });
+                if let Some(log) = Log::of(&self.node, self.leader.workspace()) {
+                    let fields = [("group", name.as_str()), ("namespace", namespace.as_str())];
+                    log.ruler(Level::Warn, format_args!("Evaluating group is delayed, err={error}"), &fields);
+                }
             }
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -89,10 +94,10 @@ impl Driver {
     /// Evaluates the next slot if it is due. Otherwise waits for it, or for another order.
     async fn advance(&mut self, revision: u64, assignment: &Assignment) -> Result<(), CallError> {
         let now_ms = self.leader.now()?;
-        let Some(last) = self.read(|state| state.cursor) else {
+        let Some((sequence, last)) = self.read(|state| (state.sequence + 1, state.cursor)) else {
             // The cursor is committed before the first sample is written, so that a new leader knows where the group began.
             self.may_have_written = false;
-            return self.commit(revision, assignment.schedule.at(now_ms), Vec::new()).await;
+            return self.commit(revision, 1, assignment.schedule.at(now_ms), Vec::new()).await;
         };
         let (slot, missed) = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
         if slot.slot_ms > now_ms {
@@ -105,7 +110,12 @@ impl Driver {
         let mut results = self.execute(store, self.task(revision, assignment, (last, slot), store), &assignment.group).await?;
         let took = began.elapsed();
         let (edits, values) = self.edits(assignment, &mut results);
-        self.commit(revision, slot, edits).await?;
+        self.commit(revision, sequence, slot, edits).await?;
+        if self.committed_version != Some(assignment.version) {
+            // An evaluation of the previous version may have added alerts after the edit.
+            self.leader.evaluator().orphaned.notify_one();
+        }
+        self.log_failures(&assignment.group, &results);
         self.may_have_written = false;
         self.continuity = (!is_repeat).then_some((store, assignment.version));
         self.committed_version = Some(assignment.version);
@@ -165,14 +175,11 @@ impl Driver {
         let (mut edits, mut values) = (Vec::new(), Vec::new());
         let is_new_version = self.committed_version != Some(*version);
         if is_new_version {
-            let (outputs, keys) = (group.compiled.iter().map(|rule| &rule.output), group.compiled.iter().map(|rule| rule.key));
+            let outputs = group.compiled.iter().map(|rule| &rule.output);
             if self.read(|state| state.outputs.iter().eq(outputs.clone())) != Some(true) {
                 edits.push(Edit::ClearOutputs);
                 edits.extend(outputs.cloned().map(Edit::AddOutput));
             }
-            let keys: BTreeSet<u64> = keys.collect();
-            let stored: Vec<u64> = self.read(|state| state.rules.keys().copied().collect()).unwrap_or_default();
-            edits.extend(stored.into_iter().filter(|key| !keys.contains(key)).map(|rule| Edit::RemoveRule { rule }));
         }
         for (compiled, result) in group.compiled.iter().zip(results) {
             let (rule, mut is_linked) = (compiled.key, false);
@@ -197,9 +204,22 @@ impl Driver {
         self.node.config().external_url() + &link.map(|link| prefix + &link).unwrap_or_default()
     }
 
-    async fn commit(&self, revision: u64, cursor: Cursor, edits: Vec<Edit>) -> Result<(), CallError> {
-        let sequence = self.read(|state| state.sequence).unwrap_or(0) + 1;
-        commit(&self.leader, Commit { group: self.id.clone(), sequence, revision, cursor, staged: 0, edits }).await
+    /// Fails if the state of the group has changed since `sequence` was read.
+    async fn commit(&self, revision: u64, sequence: u64, cursor: Cursor, edits: Vec<Edit>) -> Result<(), CallError> {
+        commit(&self.leader, Commit { group: self.id.clone(), sequence, revision, cursor, staged: 0, edits }).await?;
+        let is_applied = self.read(|state| state.cursor) == Some(cursor);
+        if is_applied { Ok(()) } else { Err(CallError::unavailable("the alerts of the group changed during its evaluation")) }
+    }
+
+    fn log_failures(&self, group: &Group, results: &[RuleResult]) {
+        let Some(log) = Log::of(&self.node, self.leader.workspace()) else { return };
+        let GroupId { namespace, name } = &self.id;
+        for (rule, result) in group.definition.rules.iter().zip(results) {
+            if let Some(error) = &result.stats.error {
+                let text = format!("Evaluating rule failed, name={}, group={name}, namespace={namespace}, err={error}", rule.name);
+                log.ruler(Level::Error, text, &self.id.log_fields(&rule.name));
+            }
+        }
     }
 
     /// Reads the replicated state of the group, if it has one.

@@ -9,7 +9,9 @@ use super::state::{Cursor, GroupId, Output, SharedAlerts, bytes_around};
 use super::status::RuleStats;
 use super::writer::Writer;
 use crate::RulesHandle;
-use alerting::rules::{Change, Evaluation, Outcome, RuleKind, RuleState, Sample};
+use crate::log::{Level, Log};
+use alerting::rules::{Change, Evaluation, Outcome, Rule, RuleKind, RuleState, Sample};
+use alerting::template::QUERIES_MAX;
 use cluster::view::Workspace;
 use meta::service::DefinitionVersion;
 use serde::{Deserialize, Serialize};
@@ -25,8 +27,7 @@ const DEFINITION_TIMEOUT: Duration = Duration::from_secs(2);
 const INLINE_SERIES_MAX: usize = 500;
 /// The largest alert. Even if every byte is escaped, it fits into a log entry.
 const ALERT_BYTES_MAX: usize = 512 << 10;
-/// The most distinct queries, their most samples, and their deepest nesting, in the templates of one rule in one slot.
-const TEMPLATE_QUERIES_MAX: usize = 1000;
+/// The most samples of the queries in the labels of one rule in one slot, and their deepest nesting. The annotations have as many again.
 const TEMPLATE_SAMPLES_MAX: usize = 100_000;
 const TEMPLATE_ROUNDS_MAX: usize = 8;
 
@@ -161,6 +162,14 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
 /// The results of the queries in templates, by their text.
 type TemplateQueries = BTreeMap<String, Result<Vec<Sample>, String>>;
 
+/// An alerting rule with its alerts and the result of its query.
+#[derive(Clone)]
+struct Expansion {
+    rule: Arc<Rule>,
+    alerts: Arc<RuleState>,
+    samples: Arc<[Sample]>,
+}
+
 struct Run<'a> {
     node: &'a RulesHandle,
     workspace: &'a Arc<Workspace>,
@@ -197,8 +206,7 @@ impl Run<'_> {
         Ok(outcome.samples)
     }
 
-    /// Computes the changes of a rule's alerts. Templates are synchronous and queries are not, so the templates are expanded again
-    /// until they ask for no query whose result is still unknown.
+    /// Computes the changes of a rule's alerts. The queries of labels run first, so that those of annotations cannot crowd them out.
     async fn transition(
         &self,
         index: usize,
@@ -207,23 +215,45 @@ impl Run<'_> {
         query_time: Duration,
         stats: &mut RuleStats,
     ) -> Result<Outcome, Failure> {
+        let (rule, mut known) = (&self.group.definition.rules[index], TemplateQueries::new());
+        let expansion = |rule| Expansion { rule: Arc::new(rule), alerts: Arc::clone(alerts), samples: Arc::clone(&samples) };
+        if let Some(labels) = rule.may_query().then(|| rule.without_annotations()).filter(Rule::may_query) {
+            self.expand(&expansion(labels), &mut known, query_time, stats).await?;
+        }
+        let outcome = self.expand(&expansion(rule.clone()), &mut known, query_time, stats).await?;
+        if let Some(log) = Log::of(self.node, &self.workspace.record.id).filter(|_| outcome.template_failures > 0) {
+            let text = format!("Expanding alert template failed, name={}, count={}", rule.name, outcome.template_failures);
+            log.ruler(Level::Warn, text, &self.task.group.log_fields(&rule.name));
+        }
+        Ok(outcome)
+    }
+
+    /// Templates are synchronous and queries are not, so the templates are expanded again until they ask for no query whose result is
+    /// still unknown. The limits apply to the queries that are added to `known`.
+    async fn expand(
+        &self,
+        expansion: &Expansion,
+        known: &mut TemplateQueries,
+        query_time: Duration,
+        stats: &mut RuleStats,
+    ) -> Result<Outcome, Failure> {
         let settings = settings::of(self.node, self.workspace).await.map_err(Failure::unavailable)?;
-        let (mut known, mut samples_held, mut rounds) = (TemplateQueries::new(), 0, 0);
+        let (queries_max, mut samples_held, mut rounds) = (known.len() + QUERIES_MAX, 0, 0);
         loop {
-            let (group, alerts, samples, settings) =
-                (Arc::clone(self.group), Arc::clone(alerts), Arc::clone(&samples), Arc::clone(&settings));
-            let (time_ms, external_url) = (self.task.slot.slot_ms, self.task.external_url.clone());
+            let (Expansion { rule, alerts, samples }, settings, results) =
+                (expansion.clone(), Arc::clone(&settings), std::mem::take(known));
+            let (time_ms, limit, external_url) = (self.task.slot.slot_ms, self.group.definition.limit, self.task.external_url.clone());
             let slot = self.node.rule_templates().acquire(&self.workspace.record.id).await;
             let expand = move || {
                 let (_slot, wanted) = (slot, RefCell::new(BTreeSet::new()));
-                let query = |text: &str| look_up(&known, &mut wanted.borrow_mut(), text);
-                let (limit, external_labels) = (group.definition.limit, &settings.external_labels);
+                let query = |text: &str| look_up(&results, &mut wanted.borrow_mut(), queries_max, text);
+                let external_labels = &settings.external_labels;
                 let evaluation = Evaluation { time_ms, limit, external_labels, external_url: &external_url, query: &query };
-                let outcome = alerts.evaluate(&group.definition.rules[index], &samples, &evaluation);
-                (outcome, wanted.into_inner(), known)
+                let outcome = alerts.evaluate(&rule, &samples, &evaluation);
+                (outcome, wanted.into_inner(), results)
             };
             let (outcome, wanted, returned) = base::task::evaluating(expand).await.map_err(Failure::unavailable)?;
-            (known, rounds) = (returned, rounds + 1);
+            (*known, rounds) = (returned, rounds + 1);
             if wanted.is_empty() || rounds > TEMPLATE_ROUNDS_MAX || samples_held > TEMPLATE_SAMPLES_MAX {
                 return Ok(outcome);
             }
@@ -261,14 +291,14 @@ impl Run<'_> {
 }
 
 /// Returns the result of a template's query, or adds the query to `wanted`. The error stays only if it is never run.
-fn look_up(known: &TemplateQueries, wanted: &mut BTreeSet<String>, text: &str) -> Result<Vec<Sample>, String> {
+fn look_up(known: &TemplateQueries, wanted: &mut BTreeSet<String>, queries_max: usize, text: &str) -> Result<Vec<Sample>, String> {
     if let Some(result) = known.get(text) {
         return result.clone();
     }
-    if known.len() + wanted.len() < TEMPLATE_QUERIES_MAX {
+    if known.len() + wanted.len() < queries_max {
         wanted.insert(text.to_owned());
     }
     Err(format!(
-        "the templates of a rule may run {TEMPLATE_QUERIES_MAX} queries, at most {TEMPLATE_ROUNDS_MAX} in one template, that return {TEMPLATE_SAMPLES_MAX} samples"
+        "the labels or annotations of a rule may run {QUERIES_MAX} queries, at most {TEMPLATE_ROUNDS_MAX} in one template, that return {TEMPLATE_SAMPLES_MAX} samples"
     ))
 }

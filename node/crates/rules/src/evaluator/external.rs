@@ -4,6 +4,7 @@ use super::settings::{self, Alertmanager, Settings};
 use super::slots::millis;
 use super::state::{Cursor, RuleAlerts};
 use crate::group::Leader;
+use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Alert;
 use meta::relabel::{Relabel, Relabelled};
@@ -187,6 +188,9 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, url: String) {
             Err(elapsed) => elapsed.to_string(),
         };
         tracing::warn!(workspace = id, alertmanager = url, alerts, error, "cannot send alerts to an external Alertmanager");
+        if let Some(log) = Log::of(&node, id) {
+            log.ruler(Level::Error, format_args!("Error sending alerts, count={alerts}, err={error}"), &[("alertmanager", url.as_str())]);
+        }
         metrics::count_notifications(id, 0, alerts, alerts);
         leader.evaluator().external.failed_at.lock().insert(url.clone(), Instant::now());
     }

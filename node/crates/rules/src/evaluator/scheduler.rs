@@ -1,20 +1,27 @@
 //! Follows the definitions of a workspace, and keeps one [`Driver`] running for each rule group that is defined or still has state.
 
+use super::commit::propose;
 use super::definition::{self, Group, LoadError};
 use super::driver::Driver;
 use super::external::Queues;
+use super::orphans::Orphans;
+use super::settings;
 use super::slots::Schedule;
-use super::state::GroupId;
+use super::state::{Command, GroupId};
 use super::status::Progress;
 use crate::group::Leader;
+use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
+use base::compute::ComputeError;
+use meta::LEVEL_RULE_ALERTS;
 use meta::service::DefinitionVersion;
 use meta::state::WorkspaceRecord;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -23,6 +30,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub struct Volatile {
     pub(super) groups: Mutex<BTreeMap<GroupId, Running>>,
     pub(super) external: Queues,
+    /// Signals that a group may have alerts of a rule that it no longer defines.
+    pub(super) orphaned: Notify,
 }
 
 impl Volatile {
@@ -78,10 +87,15 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
     let count = RuleCount(leader.workspace());
     // With older definitions than its predecessor had, this leader would take new groups for removed ones.
     let revision_min = leader.read(|state| state.evaluator.revision);
-    let (mut changes, mut followed) = (node.meta().watch(), None);
+    let (mut changes, mut followed, mut orphans) = (node.meta().watch(), None, Orphans::default());
     loop {
-        let meta = changes.newest();
+        let (meta, mut due) = (changes.newest(), None);
         if let Some(workspace) = meta.workspaces.get(leader.workspace()).filter(|_| meta.revision >= revision_min) {
+            // This precedes the first evaluation, because the alerts that fire before it keep their labels.
+            if meta.level >= LEVEL_RULE_ALERTS && follow_external_labels(&node, &leader, meta.revision, workspace).await.is_err() {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
             let versions: Vec<_> =
                 workspace.service.rules.iter().map(|(name, stored)| (name.clone(), DefinitionVersion::from(stored))).collect();
             let current = Some((versions, workspace.service.rule_query_offset_s, workspace.service.are_rules_paused));
@@ -91,14 +105,41 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
                     continue;
                 };
                 metrics::set_rules(count.0, assignments.values().map(|assignment| assignment.group.compiled.len()).sum());
+                orphans.define(meta.revision, assignments.iter().map(|(id, assignment)| (id, &assignment.group)));
                 distribute(&node, &leader, meta.revision, assignments);
                 followed = current;
             }
+            due = orphans.settle(&leader, meta.level >= LEVEL_RULE_ALERTS).await;
         }
-        if !changes.changed().await {
-            return;
+        tokio::select! {
+            biased;
+            is_open = changes.changed() => if !is_open { return },
+            () = leader.evaluator().orphaned.notified() => {}
+            () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
         }
     }
+}
+
+/// Commits the external labels of the rule settings if the replicated state has others.
+async fn follow_external_labels(
+    node: &RulesHandle,
+    leader: &Leader,
+    revision: u64,
+    workspace: &WorkspaceRecord,
+) -> Result<(), ComputeError> {
+    if workspace.service.rules.is_empty() {
+        return Ok(());
+    }
+    let settings = settings::of_record(node, workspace).await?;
+    let labels = settings.external_labels.iter().filter(|(_, value)| !value.is_empty());
+    let labels: BTreeMap<String, String> = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    if leader.read(|state| state.alertmanager.external_labels().is_some_and(|stored| **stored == labels)) {
+        return Ok(());
+    }
+    if let Err(error) = propose(leader, Command::SetExternalLabels { revision, labels }).await {
+        tracing::warn!(workspace = workspace.id, %error, "cannot give the external labels to Alertmanager");
+    }
+    Ok(())
 }
 
 async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<BTreeMap<GroupId, Assignment>, LoadError> {
@@ -109,6 +150,9 @@ async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<
             Ok(loaded) => loaded.groups.clone(),
             Err(error) => {
                 tracing::warn!(workspace = workspace.id, namespace, %error, "the rules of an invalid namespace are not evaluated");
+                if let Some(log) = Log::of(node, &workspace.id) {
+                    log.ruler(Level::Error, format_args!("Loading rules failed, err={error}"), &[("namespace", namespace.as_str())]);
+                }
                 continue;
             }
         };

@@ -6,6 +6,7 @@ use base::compute::ComputeError;
 use cluster::view::Workspace;
 use meta::ingest::RelabelRule;
 use meta::relabel::{Relabel, RulesError};
+use meta::state::WorkspaceRecord;
 use model::Labels;
 use model::time::{TimeError, parse_duration};
 use serde::{Deserialize, Serialize};
@@ -198,7 +199,11 @@ impl AlertmanagerConfig {
 /// # Errors
 /// The query threads are overloaded.
 pub async fn of(node: &RulesHandle, workspace: &Workspace) -> Result<Arc<Settings>, ComputeError> {
-    let (id, text) = (&workspace.record.id, workspace.record.service.rule_settings.as_deref().unwrap_or_default());
+    of_record(node, &workspace.record).await
+}
+
+pub(super) async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
+    let (id, text) = (&workspace.id, workspace.service.rule_settings.as_deref().unwrap_or_default());
     let cached = node.rule_cache().with(id, |cache| cache.settings.as_ref().filter(|(known, _)| known == text).map(|(_, s)| Arc::clone(s)));
     if let Some(settings) = cached {
         return Ok(settings);

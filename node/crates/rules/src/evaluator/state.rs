@@ -1,5 +1,6 @@
 //! The replicated state of a workspace's rule groups.
 
+mod handover;
 mod publish;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,13 @@ pub struct GroupId {
     pub namespace: String,
     /// The name of the group.
     pub name: String,
+}
+
+impl GroupId {
+    /// Returns the fields that name a rule of this group in the workspace's log.
+    pub(super) fn log_fields<'a>(&'a self, rule: &'a str) -> [(&'static str, &'a str); 3] {
+        [("name", rule), ("group", &self.name), ("namespace", &self.namespace)]
+    }
 }
 
 /// The replicated state.
@@ -181,6 +189,20 @@ pub enum Command {
         /// The group.
         group: GroupId,
     },
+    /// Gives the alerts of a rule that is no longer defined to another rule. Written from feature level 9 on.
+    Move {
+        /// The group and the key of the rule that has them.
+        from: (GroupId, u64),
+        /// The group, which must have state, and the key of the rule that gets them.
+        to: (GroupId, u64),
+    },
+    /// Sets the labels that alerts get in the workspace's Alertmanager. Written from feature level 9 on.
+    SetExternalLabels {
+        /// The revision of the meta state that they were read from.
+        revision: u64,
+        /// The labels.
+        labels: BTreeMap<String, String>,
+    },
 }
 
 /// The result of a [`Command`].
@@ -223,8 +245,8 @@ impl State {
         self.groups.get_mut(&id.namespace)?.get_mut(&id.name)
     }
 
-    fn rules(&self) -> impl Iterator<Item = &RuleState> {
-        self.groups.values().flat_map(BTreeMap::values).flat_map(|group| group.rules.values()).map(|rule| &*rule.alerts.0)
+    fn rules(&self) -> impl Iterator<Item = &RuleAlerts> {
+        self.groups.values().flat_map(BTreeMap::values).flat_map(|group| group.rules.values())
     }
 
     fn stage(&mut self, id: &GroupId, index: usize, edits: Vec<Edit>) -> Option<()> {
@@ -295,7 +317,7 @@ impl RuleAlerts {
         if let Some(transition) = alerts.apply(change) {
             publication.transition(transition, &self.generator_url);
         } else if let Some(alert) = annotated.and_then(|key| alerts.get(key)) {
-            publication.annotated(alert, &self.generator_url);
+            publication.refresh(alert, &self.generator_url);
         }
     }
 }
@@ -321,6 +343,11 @@ pub(crate) fn apply(state: &mut WorkspaceState, now_ms: Timestamp, command: Comm
         Command::Stage { group, index, edits } => state.evaluator.stage(&group, index, edits).map(|()| Publication::default()),
         Command::Commit(commit) => state.evaluator.commit(commit),
         Command::Remove { group } => state.evaluator.remove(&group),
+        Command::Move { from, to } => state.evaluator.hand_over(&from, &to),
+        Command::SetExternalLabels { revision, labels } => {
+            state.evaluator.revision = state.evaluator.revision.max(revision);
+            return Outcome::Applied { dropped: publish::set_external_labels(state, now_ms, labels) };
+        }
     };
     publication.map_or(Outcome::Ignored, |publication| Outcome::Applied { dropped: publication.publish(state, now_ms) })
 }

@@ -1,12 +1,13 @@
 //! The health, the cost and the alerts of rules, as the leader reports them to the API.
 
+use super::scheduler::Running;
 use super::state::{GroupId, RuleAlerts};
 use crate::RulesHandle;
 use crate::group::{CallError, Leader};
 use alerting::rules::{Alert, AlertState};
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,9 +119,16 @@ pub(crate) async fn serve(node: &Arc<RulesHandle>, leader: &Arc<Leader>, request
     let leader = Arc::clone(leader);
     let report = move || {
         let status = |id: &GroupId| {
-            let progress = leader.evaluator().groups.lock().get(id).map(|running| Arc::clone(&running.progress)).unwrap_or_default();
-            let alerts = leader.read(|state| state.evaluator.group(id).map(|group| group.rules.clone())).unwrap_or_default();
-            progress.status(&alerts, request.has_alerts)
+            let read = |running: &Running| (Arc::clone(&running.progress), running.orders.borrow().assignment.clone());
+            let running = leader.evaluator().groups.lock().get(id).map(read);
+            let mut alerts = leader.read(|state| state.evaluator.group(id).map(|group| group.rules.clone())).unwrap_or_default();
+            if let Some((_, assignment)) = &running {
+                // The alerts of a removed rule stay for a while, in case it has moved.
+                let keys: BTreeSet<u64> =
+                    assignment.iter().flat_map(|assignment| &assignment.group.compiled).map(|rule| rule.key).collect();
+                alerts.retain(|key, _| keys.contains(key));
+            }
+            running.map(|(progress, _)| progress).unwrap_or_default().status(&alerts, request.has_alerts)
         };
         let ids = request.groups.unwrap_or_else(|| leader.read(|state| state.evaluator.group_ids()));
         Response { groups: ids.iter().map(status).collect() }

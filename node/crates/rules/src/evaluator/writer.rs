@@ -6,7 +6,7 @@ use alerting::rules::{Sample, SampleValue};
 use base::scope::Scope;
 use cluster::view::Workspace;
 use ingest::write::{RuleSample, Source, WriteError};
-use model::sample::stale_nan;
+use model::sample::{is_stale, stale_nan};
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,7 +78,13 @@ impl<'a> Writer<'a> {
         }
         for (rule, samples) in pending {
             for batch in samples.chunks(BATCH_SAMPLES_MAX) {
-                match self.write(batch.into()).await {
+                let mut result = self.write(batch.into()).await;
+                // As in Prometheus, a refused stale marker is no failure: another rule has continued the series.
+                if matches!(result, Err(Failure::Rule { .. })) && batch.iter().any(is_marker) {
+                    let samples: Arc<[RuleSample]> = batch.iter().filter(|sample| !is_marker(sample)).cloned().collect();
+                    result = if samples.is_empty() { Ok(()) } else { self.write(samples).await };
+                }
+                match result {
                     Err(Failure::Rule { reason }) => drop(self.errors.entry(rule).or_insert(reason)),
                     other => other?,
                 }
@@ -105,4 +111,8 @@ impl<'a> Writer<'a> {
             }
         }
     }
+}
+
+fn is_marker(sample: &RuleSample) -> bool {
+    matches!(sample.value, Value::Float(value) if is_stale(value))
 }

@@ -135,6 +135,7 @@ fn start(node: &Arc<RulesHandle>, term: &Term, workspace: &str, ended: &Cancella
     leaders.insert(workspace.to_owned(), Arc::clone(&leader));
     drop(leaders);
     spawn(node, "rule evaluator", &leader, evaluator::run(Arc::clone(node), Arc::clone(&leader)));
+    spawn(node, "alertmanager log", &leader, alertmanager::log_failures(Arc::clone(node), Arc::clone(&leader)));
     spawn(node, "alertmanager", &leader, alertmanager::run(Arc::clone(node), Arc::clone(&leader)));
 }
 

@@ -1,10 +1,10 @@
 //! Ends a rule group that is no longer defined.
 
-use super::{Driver, SLEEP_MAX};
+use super::{BACKOFF_MAX, Driver, SLEEP_MAX};
 use crate::evaluator::commit::propose;
 use crate::evaluator::slots::{duration, millis};
 use crate::evaluator::stale::read_live_series;
-use crate::evaluator::state::{Command, Cursor, Edit};
+use crate::evaluator::state::{Command, Cursor};
 use crate::evaluator::status::Progress;
 use crate::evaluator::writer::Writer;
 use crate::group::CallError;
@@ -26,14 +26,13 @@ impl Driver {
         is_removed
     }
 
-    /// Takes one step: resolves the alerts, waits, or ends the series and removes the state.
-    pub(super) async fn retire(&mut self, revision: u64) -> Result<(), CallError> {
-        let Some((last, rules)) = self.read(|state| (state.cursor, state.rules.keys().copied().collect::<Vec<_>>())) else { return Ok(()) };
+    /// Takes one step: waits, or ends the series and removes the state once its alerts have moved or are resolved.
+    pub(super) async fn retire(&mut self) -> Result<(), CallError> {
+        let Some(last) = self.read(|state| state.cursor) else { return Ok(()) };
         self.continuity = None;
         self.report(|_| Progress::default());
-        if !rules.is_empty() {
-            return self.commit(revision, last, rules.into_iter().map(|rule| Edit::RemoveRule { rule }).collect()).await;
-        }
+        // The last evaluation may have added alerts after the group was removed.
+        self.leader.evaluator().orphaned.notify_one();
         // As in Prometheus, a group with another name gets time to continue the series. It starts within two intervals of the last slot.
         let grace_ms = last.interval_ms.saturating_mul(5) / 2;
         let end_ms = last.slot_ms.saturating_add(grace_ms.min(millis(self.node.config().query.lookback_delta)));
@@ -45,6 +44,11 @@ impl Driver {
         self.leader.confirm().await?;
         self.end_series(last, now_ms).await?;
         self.committed_version = None;
+        while self.read(|state| !state.rules.is_empty()) == Some(true) {
+            if tokio::time::timeout(BACKOFF_MAX, self.orders.changed()).await.is_ok() {
+                return Ok(());
+            }
+        }
         propose(&self.leader, Command::Remove { group: self.id.clone() }).await
     }
 

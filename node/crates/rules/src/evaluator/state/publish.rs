@@ -1,11 +1,11 @@
 //! Passes the changes of one commit on to the workspace's Alertmanager and its history.
 
-use super::State;
 use crate::alertmanager::{RuleAlert, RuleTransition, put_rule_alerts, record_rule_transition};
 use crate::group::WorkspaceState;
+use alerting::alertmanager::alert::{Fingerprint, LabelSet};
 use alerting::rules::{ALERT_NAME, Alert, AlertState, RuleState, Transition};
 use model::{Labels, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What Alertmanager has to learn of one commit.
 #[derive(Debug, Default)]
@@ -35,7 +35,8 @@ impl Publication {
         }
     }
 
-    pub(super) fn annotated(&mut self, alert: &Alert, generator_url: &str) {
+    /// Passes an alert on again, if it fires.
+    pub(super) fn refresh(&mut self, alert: &Alert, generator_url: &str) {
         if alert.state() == AlertState::Firing {
             self.updates.push(Update { alert: alert.clone(), generator_url: generator_url.to_owned(), is_firing: true });
         }
@@ -43,57 +44,79 @@ impl Publication {
 
     /// Returns how many changes were dropped, here or by Alertmanager.
     pub(super) fn publish(self, state: &mut WorkspaceState, now_ms: Timestamp) -> usize {
-        let alerts = rule_alerts(&state.evaluator, self.updates, now_ms);
+        let alerts = rule_alerts(state, self.updates, now_ms);
         let dropped = if alerts.is_empty() { 0 } else { put_rule_alerts(state, now_ms, alerts) };
         for (labels, transition) in self.transitions {
-            record_rule_transition(state, now_ms, &to_map(&labels), transition);
+            let labels = state.alertmanager.labels_of_rule_alert(to_map(&labels));
+            record_rule_transition(state, now_ms, &labels, transition);
         }
         self.dropped + dropped
     }
 }
 
-/// Alertmanager identifies alerts by their labels alone, so an alert stays firing there while any rule fires it.
-fn rule_alerts(state: &State, mut updates: Vec<Update>, now_ms: Timestamp) -> Vec<RuleAlert> {
-    if updates.iter().any(|update| !update.is_firing) {
-        let mut by_name: BTreeMap<Option<&str>, Vec<&RuleState>> = BTreeMap::new();
-        for rule in state.rules() {
-            by_name.entry(rule.alerts().next().and_then(|alert| alert.labels.get(ALERT_NAME))).or_default().push(rule);
-        }
-        let fires_elsewhere = |alert: &Alert| {
-            let (key, rules) = (alert.key(), by_name.get(&alert.labels.get(ALERT_NAME)));
-            rules.into_iter().flatten().filter_map(|rule| rule.get(key)).any(|other| other.state() == AlertState::Firing)
-        };
-        updates.retain(|update| update.is_firing || !fires_elsewhere(&update.alert));
+/// Sets the external labels, and returns how many alerts were dropped.
+///
+/// After a change, the firing alerts are resolved and fire with their new labels, as in Prometheus. The first call changes no alert,
+/// because it is the result of an upgrade if any is firing.
+pub(super) fn set_external_labels(state: &mut WorkspaceState, now_ms: Timestamp, labels: BTreeMap<String, String>) -> usize {
+    let labels = LabelSet::from(labels);
+    if state.alertmanager.set_external_labels(labels.clone()).is_none_or(|before| before == labels) {
+        return 0;
     }
-    let rule_alert = |Update { alert, generator_url, is_firing }| RuleAlert {
-        labels: to_map(&alert.labels),
-        starts_at_ms: alert.lifecycle.fired_at_ms.unwrap_or(alert.lifecycle.active_at_ms),
-        resolved_at_ms: (!is_firing).then(|| alert.lifecycle.resolved_at_ms.unwrap_or(now_ms)),
-        annotations: alert.annotations,
-        generator_url,
+    let mut current = Publication::default();
+    for rule in state.evaluator.rules() {
+        rule.alerts.0.alerts().for_each(|alert| current.refresh(alert, &rule.generator_url));
+    }
+    let relabel = |update: Update| {
+        let labels = state.alertmanager.with_external_labels(to_map(&update.alert.labels));
+        update.into_rule_alert(labels, now_ms)
     };
-    updates.into_iter().map(rule_alert).collect()
+    let firing: Vec<RuleAlert> = current.updates.into_iter().map(relabel).collect();
+    let kept: BTreeSet<Fingerprint> = firing.iter().map(|alert| Fingerprint::of(&alert.labels)).collect();
+    let outdated =
+        state.alertmanager.alerts().iter().filter(|(fingerprint, stored)| stored.is_fired_by_rule() && !kept.contains(fingerprint));
+    let resolved = outdated.map(|(_, stored)| RuleAlert {
+        labels: (*stored.alert.labels).clone(),
+        annotations: (*stored.alert.annotations).clone(),
+        starts_at_ms: stored.alert.starts_at_ms,
+        resolved_at_ms: Some(now_ms),
+        generator_url: stored.alert.generator_url.clone(),
+    });
+    let alerts = resolved.chain(firing).collect();
+    put_rule_alerts(state, now_ms, alerts)
+}
+
+/// Alertmanager identifies alerts by their labels alone, so an alert stays firing there while any rule fires it.
+fn rule_alerts(state: &WorkspaceState, updates: Vec<Update>, now_ms: Timestamp) -> Vec<RuleAlert> {
+    let labels_of = |alert: &Alert| state.alertmanager.labels_of_rule_alert(to_map(&alert.labels));
+    let resolved: BTreeSet<Option<&str>> =
+        updates.iter().filter(|update| !update.is_firing).map(|update| update.alert.labels.get(ALERT_NAME)).collect();
+    let mut firing = BTreeSet::new();
+    if !resolved.is_empty() {
+        let has_name = |rule: &&RuleState| rule.alerts().next().is_some_and(|alert| resolved.contains(&alert.labels.get(ALERT_NAME)));
+        let alerts = state.evaluator.rules().map(|rule| &*rule.alerts.0).filter(has_name).flat_map(RuleState::alerts);
+        firing.extend(alerts.filter(|alert| alert.state() == AlertState::Firing).map(|alert| Fingerprint::of(&labels_of(alert))));
+    }
+    let convert = |update: Update| {
+        let labels = labels_of(&update.alert);
+        (update.is_firing || !firing.contains(&Fingerprint::of(&labels))).then(|| update.into_rule_alert(labels, now_ms))
+    };
+    updates.into_iter().filter_map(convert).collect()
+}
+
+impl Update {
+    fn into_rule_alert(self, labels: BTreeMap<String, String>, now_ms: Timestamp) -> RuleAlert {
+        let Self { alert, generator_url, is_firing } = self;
+        RuleAlert {
+            labels,
+            starts_at_ms: alert.lifecycle.fired_at_ms.unwrap_or(alert.lifecycle.active_at_ms),
+            resolved_at_ms: (!is_firing).then(|| alert.lifecycle.resolved_at_ms.unwrap_or(now_ms)),
+            annotations: alert.annotations,
+            generator_url,
+        }
+    }
 }
 
 fn to_map(labels: &Labels) -> BTreeMap<String, String> {
     labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::tests::{commit, firing, group_id};
-    use super::*;
-
-    #[test]
-    fn an_alert_is_resolved_when_the_last_rule_stops_firing_it() {
-        let mut state = State::default();
-        for name in ["a", "b"] {
-            let fired = state.commit(commit(name, 1, 0, vec![firing(1, 0)])).unwrap();
-            assert_eq!(rule_alerts(&state, fired.updates, 5)[0].resolved_at_ms, None);
-        }
-        let first = state.remove(&group_id("a")).unwrap();
-        assert_eq!(rule_alerts(&state, first.updates, 6), []);
-        let second = state.remove(&group_id("b")).unwrap();
-        assert_eq!(rule_alerts(&state, second.updates, 7)[0].resolved_at_ms, Some(7));
-    }
 }

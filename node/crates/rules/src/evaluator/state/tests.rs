@@ -22,7 +22,7 @@ pub(super) fn firing(instance: usize, annotation_bytes: usize) -> Edit {
 }
 
 fn alerts(state: &State) -> usize {
-    state.rules().map(RuleState::len).sum()
+    state.rules().map(|rule| rule.alerts.0.len()).sum()
 }
 
 #[test]
@@ -77,4 +77,122 @@ fn the_stored_form_of_a_commit_is_stable() {
         r#""lifecycle":{"active_at_ms":1,"fired_at_ms":2}}}}}]}}"#
     );
     assert_eq!(serde_json::to_string(&Command::Commit(commit("g", 1, 0, vec![firing(1, 1)]))).unwrap(), expected);
+}
+
+/// Applies a commit that follows from the state.
+fn edit(state: &mut WorkspaceState, group: &str, edits: Vec<Edit>) {
+    let sequence = state.evaluator.group(&group_id(group)).map_or(0, |group| group.sequence) + 1;
+    assert_eq!(apply(state, 5, Command::Commit(commit(group, sequence, 0, edits))), Outcome::Applied { dropped: 0 });
+}
+
+fn set_external_labels(state: &mut WorkspaceState, env: &str) {
+    apply(state, 5, Command::SetExternalLabels { revision: 8, labels: BTreeMap::from([("env".to_owned(), env.to_owned())]) });
+}
+
+/// The alerts that fire in Alertmanager, each as its values of `env` and `instance`.
+fn routed(state: &WorkspaceState) -> Vec<String> {
+    let open = state.alertmanager.alerts().values().filter(|stored| stored.is_open).map(|stored| &stored.alert.labels);
+    let mut texts: Vec<_> = open.map(|labels| format!("{}/{}", labels.get("env").map_or("", String::as_str), labels["instance"])).collect();
+    texts.sort();
+    texts
+}
+
+fn changed(mut edit: Edit, change: impl FnOnce(&mut Alert)) -> Edit {
+    let Edit::Alert { change: Change::Put(alert), .. } = &mut edit else { panic!("{edit:?}") };
+    change(alert);
+    edit
+}
+
+#[test]
+fn an_alert_is_resolved_when_the_last_rule_stops_firing_it() {
+    let mut state = WorkspaceState::default();
+    set_external_labels(&mut state, "prod");
+    let with_env = |alert: &mut Alert| alert.labels = Labels::from_pairs([("alertname", "A"), ("env", "prod"), ("instance", "1")]);
+    for (group, fired) in [("a", firing(1, 0)), ("b", firing(1, 0)), ("c", changed(firing(1, 0), with_env))] {
+        edit(&mut state, group, vec![fired]);
+    }
+    for group in ["a", "b", "c"] {
+        assert_eq!(routed(&state), ["prod/1"]);
+        apply(&mut state, 6, Command::Remove { group: group_id(group) });
+    }
+    assert!(routed(&state).is_empty());
+}
+
+#[test]
+fn alerts_get_the_external_labels_that_they_lack_and_follow_a_change() {
+    let mut state = WorkspaceState::default();
+    set_external_labels(&mut state, "prod");
+    let with_env = |alert: &mut Alert| alert.labels = Labels::from_pairs([("alertname", "A"), ("env", "own"), ("instance", "2")]);
+    edit(&mut state, "g", vec![firing(1, 0), changed(firing(2, 0), with_env)]);
+    assert_eq!(routed(&state), ["own/2", "prod/1"]);
+    set_external_labels(&mut state, "test");
+    assert_eq!((routed(&state), state.evaluator.revision), (vec!["own/2".to_owned(), "test/1".to_owned()], 8));
+    edit(&mut state, "g", vec![Edit::RemoveRule { rule: 9 }]);
+    assert!(routed(&state).is_empty());
+}
+
+#[test]
+fn an_alert_from_before_level_9_keeps_its_labels_and_its_inhibitions() {
+    use alerting::alertmanager::definition::{Definition, wrap};
+    use alerting::alertmanager::mute::Muter;
+
+    let mut state = WorkspaceState::default();
+    edit(&mut state, "g", vec![firing(1, 0), firing(4, 0)]);
+    let stored = serde_json::to_string(&state).unwrap();
+    assert!(!stored.contains("external_labels"));
+    let mut state: WorkspaceState = serde_json::from_str(&stored).unwrap();
+    let before = state.alertmanager.alerts().clone();
+    for _ in 0..2 {
+        set_external_labels(&mut state, "prod");
+        assert_eq!(*state.alertmanager.alerts(), before);
+    }
+    edit(&mut state, "g", vec![firing(2, 0), firing(3, 0)]);
+    assert_eq!(routed(&state), ["/1", "/4", "prod/2", "prod/3"]);
+
+    let text = "route: {receiver: r}\nreceivers: [{name: r}]\ninhibit_rules:\n\
+                - {source_matchers: [instance=1], target_matchers: [instance=2], equal: [env]}\n\
+                - {source_matchers: [instance=3], target_matchers: [instance=4], equal: [env]}\n";
+    let (config, mut muter) = (Definition::parse(wrap(text, &[]).as_bytes()).unwrap().config, Muter::default());
+    muter.refresh(&config, &state.alertmanager, 5);
+    for labels in state.alertmanager.alerts().values().map(|stored| &stored.alert.labels) {
+        let is_target = matches!(labels["instance"].as_str(), "2" | "4");
+        assert_eq!(muter.inhibitor.inhibitor_of(&config.inhibit_rules, labels, 5).is_some(), is_target, "{labels:?}");
+    }
+
+    edit(&mut state, "g", vec![Edit::RemoveRule { rule: 9 }]);
+    assert!(routed(&state).is_empty());
+    edit(&mut state, "g", vec![firing(1, 0)]);
+    assert_eq!(routed(&state), ["prod/1"]);
+}
+
+#[test]
+fn moved_alerts_replace_younger_ones_and_change_nothing_in_alertmanager() {
+    let mut state = WorkspaceState::default();
+    edit(&mut state, "old", vec![firing(1, 0), firing(2, 0)]);
+    let (bytes, routed_before) = (state.evaluator.alerts_bytes, state.alertmanager.alerts().clone());
+    let moving = Command::Move { from: (group_id("old"), 9), to: (group_id("new"), 9) };
+    assert_eq!(apply(&mut state, 5, moving.clone()), Outcome::Ignored, "the heir has no state yet");
+    edit(&mut state, "new", vec![changed(firing(1, 50), |alert| alert.lifecycle.fired_at_ms = None)]);
+    assert_eq!(apply(&mut state, 5, moving.clone()), Outcome::Applied { dropped: 0 });
+    assert_eq!(apply(&mut state, 5, moving), Outcome::Ignored);
+    assert_eq!(apply(&mut state, 5, Command::Commit(commit("new", 2, 0, Vec::new()))), Outcome::Ignored, "it has not seen the alerts");
+    apply(&mut state, 5, Command::Remove { group: group_id("old") });
+    assert_eq!((alerts(&state.evaluator), state.evaluator.alerts_bytes, state.alertmanager.alerts()), (2, bytes, &routed_before));
+    edit(&mut state, "new", vec![Edit::RemoveRule { rule: 9 }]);
+    assert_eq!((routed(&state).len(), state.evaluator.alerts_bytes), (0, 0));
+}
+
+#[test]
+fn commands_of_level_9_have_golden_bytes() {
+    let labels = BTreeMap::from([("a".to_owned(), "b".to_owned())]);
+    for (command, golden) in [
+        (Command::SetExternalLabels { revision: 7, labels }, r#"{"set_external_labels":{"revision":7,"labels":{"a":"b"}}}"#),
+        (
+            Command::Move { from: (group_id("a"), 1), to: (group_id("b"), 2) },
+            r#"{"move":{"from":[{"namespace":"n","name":"a"},1],"to":[{"namespace":"n","name":"b"},2]}}"#,
+        ),
+    ] {
+        assert_eq!(serde_json::to_string(&command).unwrap(), golden);
+        assert_eq!(serde_json::to_string(&serde_json::from_str::<Command>(golden).unwrap()).unwrap(), golden);
+    }
 }
