@@ -3,7 +3,9 @@
 mod api;
 mod clients;
 mod failover;
+mod own_rules;
 mod payloads;
+mod reference;
 mod transport;
 
 use crate::cluster::{eventually_async, now_ms};

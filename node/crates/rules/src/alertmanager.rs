@@ -10,10 +10,12 @@
 //! | `throttle` | Pauses the deliveries to a server that limits their rate |
 //! | [`test_notification`] | A notification that a user asks for, to check a receiver |
 //! | `rule_alerts` | The alerts of the workspace's own rules |
+//! | `failures` | Records for the workspace's log |
 
 pub mod client;
 mod definition;
 mod dispatcher;
+mod failures;
 pub mod metrics;
 mod recorder;
 mod rule_alerts;
@@ -25,6 +27,7 @@ mod throttle;
 pub use alerting::alertmanager::state::{Command, Outcome, State};
 pub use definition::Loaded;
 pub(crate) use dispatcher::run;
+pub(crate) use failures::log_failures;
 pub use rule_alerts::{RuleAlert, RuleTransition, put_rule_alerts, record_rule_transition};
 pub(crate) use serve::serve;
 
@@ -46,6 +49,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Volatile {
     loaded: tokio::sync::Mutex<Option<Arc<Loaded>>>,
     coalescer: Mutex<Coalescer>,
+    /// Held from the check that a large silence fits until it is committed.
+    large_silence: tokio::sync::Mutex<()>,
     is_failing: AtomicBool,
 }
 
