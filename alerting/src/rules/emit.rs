@@ -1,6 +1,7 @@
 //! Writes rule groups as YAML. Reading the result gives the same groups; comments and anchors of the original are lost.
 
 use super::expand::Templates;
+use super::file::ALIGN_FIELD;
 use super::{Rule, RuleGroup, RuleKind};
 use model::time::format_duration;
 
@@ -43,7 +44,16 @@ fn write_list<T>(out: &mut String, indent: usize, key: &str, items: &[T], write_
 fn write_group(out: &mut String, group: &RuleGroup, indent: usize) {
     write_entry(out, indent, "name", &scalar(&group.name));
     write_duration(out, indent, "interval", group.interval_ms);
-    write_duration(out, indent, "query_offset", group.query_offset_ms);
+    for name in &group.mimir.offset_names {
+        write_duration(out, indent, name, group.query_offset_ms);
+    }
+    if group.mimir.is_aligned {
+        write_entry(out, indent, ALIGN_FIELD, "true");
+    }
+    if !group.mimir.source_tenants.is_empty() {
+        write_entry(out, indent, "source_tenants", "");
+        group.mimir.source_tenants.iter().for_each(|id| out.extend([" ".repeat(indent + 2), format!("- {}\n", scalar(id))]));
+    }
     if group.limit > 0 {
         write_entry(out, indent, "limit", &group.limit.to_string());
     }

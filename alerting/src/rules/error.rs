@@ -67,6 +67,9 @@ pub enum Cause {
         /// The fault.
         error: model::time::TimeError,
     },
+    /// The two names of the query offset have different values.
+    #[error("query_offset and evaluation_delay have different values; remove evaluation_delay, which is its older name")]
+    OffsetConflict,
     /// A group has no name.
     #[error("Groupname must not be empty")]
     EmptyGroupName,

@@ -1,7 +1,7 @@
 //! Reads and validates rule files.
 
 use super::expand::{Templates, Text};
-use super::{Cause, FileError, FileErrors, Rule, RuleGroup, RuleKind, RulePosition};
+use super::{Cause, FileError, FileErrors, MimirFields, Rule, RuleGroup, RuleKind, RulePosition};
 use model::labels::METRIC_NAME;
 use serde::Deserialize;
 use std::collections::HashSet;
@@ -9,7 +9,9 @@ use std::sync::Arc;
 use yaml::{Dialect, Document, Node};
 
 const FILE_FIELDS: &[&str] = &["groups"];
-const GROUP_FIELDS: &[&str] = &["name", "interval", "query_offset", "limit", "labels", "rules"];
+const GROUP_FIELDS: &[&str] =
+    &["name", "interval", "query_offset", "limit", "labels", "rules", "evaluation_delay", ALIGN_FIELD, "source_tenants"];
+pub(super) const ALIGN_FIELD: &str = "align_evaluation_time_on_interval";
 const RULE_FIELDS: &[&str] = &["record", "alert", "expr", "for", "keep_firing_for", "labels", "annotations"];
 /// Faults that are reported for one file.
 const ERRORS_MAX: usize = 100;
@@ -176,7 +178,7 @@ impl<'a> Reader<'a> {
         let limit = node.get("limit").map_or(0, |limit| self.shaped(limit, i64::deserialize(limit).ok(), "limit", "a number"));
         let labels = Arc::new(self.templates(node, "label", Some("__group")));
         let interval_ms = self.duration(node, "interval").filter(|interval_ms| *interval_ms > 0);
-        let query_offset_ms = self.duration(node, "query_offset");
+        let (query_offset_ms, mimir) = self.mimir_fields(node);
         let mut rules = Vec::new();
         for (index, rule) in self.items(node, "rules").into_iter().enumerate() {
             let rule_name = ["alert", "record"].iter().filter_map(|field| rule.get(field)?.as_text()).find(|name| !name.is_empty());
@@ -186,7 +188,31 @@ impl<'a> Reader<'a> {
         self.rule = None;
         let label_bytes: usize = labels.sources().map(|(name, value)| 1 + (name.len() + value.len()) / GROUP_LABEL_BYTES).sum();
         self.admit(node.line, label_bytes.saturating_mul(rules.len()));
-        RuleGroup { name, interval_ms, query_offset_ms, limit: limit.max(0).unsigned_abs(), rules, labels }
+        RuleGroup { name, interval_ms, query_offset_ms, limit: limit.max(0).unsigned_abs(), mimir, rules, labels }
+    }
+
+    /// Reads the query offset of a group under either of its names, and the fields that only Mimir has.
+    fn mimir_fields(&mut self, node: &Node) -> (Option<i64>, MimirFields) {
+        let is_mimirs = |entry: &yaml::Entry| ["evaluation_delay", ALIGN_FIELD, "source_tenants"].contains(&&*entry.key);
+        let is_given = node.as_mapping().unwrap_or_default().iter().any(is_mimirs);
+        let (mut offset_ms, mut fields) = (None, MimirFields { is_given, ..MimirFields::default() });
+        for name in ["query_offset", "evaluation_delay"] {
+            let Some(given_ms) = self.duration(node, name) else { continue };
+            if offset_ms.replace(given_ms).is_some_and(|other_ms| other_ms != given_ms) {
+                self.fail(node.get(name).map_or(node.line, |value| value.line), Cause::OffsetConflict);
+            }
+            fields.offset_names.push(name);
+        }
+        if let Some(value) = node.get(ALIGN_FIELD).filter(|value| !value.is_null()) {
+            fields.is_aligned = self.shaped(value, value.as_text().and_then(yaml::boolean), ALIGN_FIELD, "true or false");
+        }
+        for source in self.items(node, "source_tenants") {
+            let id = self.shaped(source, source.as_text().filter(|id| !id.is_empty()), "a source tenant", "a workspace ID");
+            if self.admit(source.line, id.len()) {
+                fields.source_tenants.push(id.to_owned());
+            }
+        }
+        (offset_ms, fields)
     }
 
     fn read_rule(&mut self, node: &Node, group_labels: &Arc<Templates>) -> Rule {

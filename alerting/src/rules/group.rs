@@ -19,9 +19,24 @@ pub struct RuleGroup {
     pub query_offset_ms: Option<i64>,
     /// The most alerts or series that one rule may produce; 0 for no limit.
     pub limit: u64,
+    /// The fields that Prometheus lacks.
+    pub mimir: MimirFields,
     /// Its rules.
     pub rules: Vec<Rule>,
     pub(super) labels: Arc<Templates>,
+}
+
+/// The fields of a group that Mimir adds to the format of Prometheus.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MimirFields {
+    /// Which names the query offset was given under. Clients compare what they read back with what they stored.
+    pub(super) offset_names: Vec<&'static str>,
+    /// Whether the text has any of these fields, even an empty one.
+    pub is_given: bool,
+    /// Whether the group is evaluated at the multiples of its interval.
+    pub is_aligned: bool,
+    /// The workspaces that its queries read. If there are none, they read the group's own.
+    pub source_tenants: Vec<String>,
 }
 
 /// What a rule produces.

@@ -164,11 +164,14 @@ pub enum CtlCommand {
         #[arg(long)]
         to: String,
     },
-    /// List the workspaces, or show the limits, generations and shard placement of one.
+    /// List the workspaces, show the limits, generations and shard placement of one, or create one.
     #[command(visible_alias = "workspaces")]
     Workspace {
         /// ID of the workspace to show.
         id: Option<String>,
+        /// Or create one.
+        #[command(subcommand)]
+        command: Option<super::ctl::WorkspaceCommand>,
     },
     /// Change the number of shards of a workspace, or cancel a pending change.
     Scale {

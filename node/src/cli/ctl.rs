@@ -19,6 +19,7 @@ mod session;
 mod show;
 mod wait;
 mod windows;
+mod workspace;
 
 pub use apply::{ApplyArgs, ApplyError};
 pub use blocked::BlockedArgs;
@@ -29,6 +30,7 @@ pub use otlp::OtlpArgs;
 pub use recover::RecoverArgs;
 pub use retention::RetentionArgs;
 pub use wait::{Condition, WaitArgs};
+pub use workspace::WorkspaceCommand;
 
 use crate::cli::args::{CtlArgs, CtlCommand, OperatorCommand};
 use crate::recover::RecoverError;
@@ -105,6 +107,7 @@ pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
     let data = match &args.command {
         CtlCommand::Apply(command) => runtime.block_on(apply::run(args, command)),
         CtlCommand::Kubernetes(command) => runtime.block_on(kubernetes::run(args, command)),
+        CtlCommand::Workspace { command: Some(command), .. } => runtime.block_on(workspace::run(args, command)),
         CtlCommand::Wait(command) => runtime.block_on(wait::run(args, command)),
         _ => runtime.block_on(ask(args)),
     }?;
@@ -229,8 +232,8 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
             (Method::POST, format!("shards/{shard}/move"), vec![("from", from.clone()), ("to", to.clone())])
         }
         CtlCommand::Leader { shard, to } => (Method::POST, format!("shards/{shard}/leader"), vec![("to", to.clone())]),
-        CtlCommand::Workspace { id: None } => get("workspaces"),
-        CtlCommand::Workspace { id: Some(id) } => get(&format!("workspaces/{id}")),
+        CtlCommand::Workspace { id: None, .. } => get("workspaces"),
+        CtlCommand::Workspace { id: Some(id), .. } => get(&format!("workspaces/{id}")),
         CtlCommand::Scale { workspace, cancel: true, .. } => (Method::POST, format!("workspaces/{workspace}/scale/cancel"), Vec::new()),
         CtlCommand::Scale { workspace, shards, .. } => {
             let shards = shards.unwrap_or_default().to_string();

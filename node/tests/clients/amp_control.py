@@ -114,7 +114,7 @@ def definitions(nodes, ws):
     with Refused("ResourceNotFoundException", 404, resourceType="rulegroupsnamespace"):
         b.put_rule_groups_namespace(workspaceId=ws, name="none", data=RULES)
     with Refused("ValidationException", 400):
-        b.create_rule_groups_namespace(workspaceId=ws, name="a/b", data=RULES)
+        b.create_rule_groups_namespace(workspaceId=ws, name="a\nb", data=RULES)
     with Refused("ValidationException", 400):
         b.create_rule_groups_namespace(workspaceId=ws, name="bad", data=b"groups: [")
     c.put_rule_groups_namespace(workspaceId=ws, name="rules é", data=RULES + b"#" * 200_000)

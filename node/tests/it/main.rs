@@ -43,6 +43,7 @@ mod local;
 mod long_queries;
 mod many_workspaces;
 mod members;
+mod mimir;
 mod monitoring;
 mod oidc;
 mod otlp;

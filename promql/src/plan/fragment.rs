@@ -4,7 +4,7 @@ use super::pushdown::{self, Site};
 use super::{Grid, Node, NodeId, NodeKind, Plan, RangeInput};
 use crate::ast::AggregateOp;
 use crate::source::SelectId;
-use crate::source::labelled::CommonLabel;
+use crate::source::labelled::{CommonLabel, DISPLACED_PREFIX};
 use model::{Matcher, Timestamp};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -256,6 +256,9 @@ impl Fragment {
             let left = Matcher::given(&select.matchers, name, value);
             finds_any |= left.is_some();
             select.matchers = left.unwrap_or_else(Matcher::never);
+            for matcher in select.matchers.iter_mut().filter(|matcher| matcher.name.strip_prefix(DISPLACED_PREFIX) == Some(name)) {
+                name.clone_into(&mut matcher.name);
+            }
         }
         labelled.label = Some(CommonLabel { name: name.to_owned(), value: value.to_owned() });
         finds_any.then_some(labelled)

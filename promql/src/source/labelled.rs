@@ -6,6 +6,9 @@ use model::Labels;
 use model::labels::LabelsBuilder;
 use std::sync::Arc;
 
+/// Put in front of the name of a stored label that a [`CommonLabel`] displaces, as in Mimir, so that series stay distinct.
+pub(crate) const DISPLACED_PREFIX: &str = "original_";
+
 /// A label, and its value on every series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommonLabel {
@@ -16,6 +19,9 @@ pub(crate) struct CommonLabel {
 impl CommonLabel {
     fn beside(&self, labels: &Labels) -> Labels {
         let mut all = LabelsBuilder::from_labels(labels);
+        if let Some(stored) = labels.get(&self.name) {
+            all.set(&format!("{DISPLACED_PREFIX}{}", self.name), stored);
+        }
         all.set(&self.name, &self.value);
         all.build()
     }

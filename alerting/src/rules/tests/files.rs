@@ -125,3 +125,24 @@ fn values_of_the_wrong_shape_are_named() {
         assert!(errors.contains(message), "{errors}");
     }
 }
+
+#[test]
+fn the_group_fields_of_mimir_are_read_and_written_back_under_their_own_names() {
+    let read = |fields: &str| parse_group(format!("name: g\n{fields}rules: []\n").as_bytes(), &|_| Ok(()));
+    let all = "evaluation_delay: 1m\nalign_evaluation_time_on_interval: true\nsource_tenants:\n  - b\n  - \"1\"\n";
+    let group = read(all).unwrap();
+    assert_eq!((group.query_offset_ms, group.mimir.is_aligned), (Some(60_000), true));
+    assert_eq!(group.mimir.source_tenants, ["b", "1"]);
+    assert_eq!(parse_file(file_to_yaml(std::slice::from_ref(&group)).as_bytes(), &|_| Ok(())).unwrap().groups, [group]);
+    for fields in [all, "query_offset: 1m\nevaluation_delay: 1m\n", ""] {
+        assert_eq!(group_to_yaml(&read(fields).unwrap()), format!("name: g\n{fields}rules: []\n"));
+    }
+    for (fields, error) in [
+        ("query_offset: 1m\nevaluation_delay: 2m\n", "have different values"),
+        ("align_evaluation_time_on_interval: 5\n", "must be true or false"),
+        ("source_tenants: a\n", "must be a list"),
+        ("source_tenants: ['']\n", "must be a workspace ID"),
+    ] {
+        assert!(read(fields).unwrap_err().to_string().contains(error), "{fields}");
+    }
+}

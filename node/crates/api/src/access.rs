@@ -7,6 +7,7 @@
 //! | [`subject`] | what a request does to what |
 //! | `classify`, `decide` | what each route does to series, and the decision that follows from it |
 //! | [`refusal`] | how a refusal is answered |
+//! | `first_write` | writes that create their workspace |
 //! | `retry` | which refused writes get 503 |
 //! | [`admin`] | users, groups, roles, policies, keys and tokens over HTTP |
 //! | [`trail`], [`recorder`] | what the audit log is told of a request, and how it gets there |
@@ -20,6 +21,7 @@ pub(crate) mod body;
 pub mod change;
 mod classify;
 pub(crate) mod decide;
+pub(crate) mod first_write;
 pub mod gate;
 pub mod issuers;
 mod journal;

@@ -22,6 +22,7 @@ mod policy;
 pub(crate) mod rules;
 mod scrapers;
 mod shapes;
+pub(crate) mod sources;
 mod tags;
 mod workspaces;
 
@@ -51,6 +52,12 @@ pub async fn answer(
     result.unwrap_or_else(ControlError::into_response)
 }
 
+/// Answers `PUT /cluster/workspaces/{id}`, which is `CreateWorkspace` with a chosen ID.
+pub(crate) async fn create_chosen(node: &ApiHandle, path: &HashMap<String, String>, request: Request<Body>) -> Response {
+    let created = async { workspaces::create_chosen(node, &Input::read(path, request).await?).await };
+    created.await.unwrap_or_else(ControlError::into_response)
+}
+
 async fn serve(node: &ApiHandle, operation: Operation, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     use Operation as O;
     match operation {
@@ -67,8 +74,8 @@ async fn serve(node: &ApiHandle, operation: Operation, input: &Input, granted: &
         O::ListTagsForResource => tags::list(node, input).await,
         O::TagResource => tags::add(node, input).await,
         O::UntagResource => tags::remove(node, input).await,
-        O::CreateRuleGroupsNamespace => definitions::create_namespace(node, input).await,
-        O::PutRuleGroupsNamespace => definitions::put_namespace(node, input).await,
+        O::CreateRuleGroupsNamespace => definitions::create_namespace(node, input, granted).await,
+        O::PutRuleGroupsNamespace => definitions::put_namespace(node, input, granted).await,
         O::DescribeRuleGroupsNamespace => definitions::describe_namespace(node, input).await,
         O::ListRuleGroupsNamespaces => definitions::list_namespaces(node, input, granted).await,
         O::DeleteRuleGroupsNamespace => definitions::delete_namespace(node, input).await,

@@ -9,6 +9,7 @@
 //! | [`cors`] | what pages of other origins may do |
 //! | `host` | the host names that browsers may use without access control |
 //! | `request_target` | unescaped characters in query strings |
+//! | `alias` | other spellings of paths |
 //! | [`asker`] | who asks |
 //! | [`extract`] | bodies with a byte and a time limit |
 //! | [`routes`], [`router`] | the table of all routes, and the router built from it |
@@ -17,6 +18,7 @@
 //! | [`respond`] | answers that are whole in memory |
 //! | [`serve`] | the accept loop and graceful drain |
 
+pub(crate) mod alias;
 pub mod asker;
 pub mod cors;
 pub mod encoding;

@@ -223,6 +223,8 @@ pub struct ClusterConfig {
     pub hibernate_after: Option<Duration>,
     /// Shards that a new workspace begins with.
     pub initial_shards: u32,
+    /// A write creates its missing workspace while the cluster has fewer than this many, without `default` and `system`.
+    pub create_on_write_max: u64,
     /// Samples a second on one shard from which its workspace gets more shards; 0 if that never happens.
     pub scale_samples: u64,
     /// Series in one shard's memory from which its workspace gets more shards; 0 if that never happens.

@@ -3,7 +3,7 @@
 //! What depends on stored samples (out of order, duplicates, the future, series limits) is judged in the shard's apply.
 //!
 //! Reserved label names, refused with 400 because a sender must not choose what they say: `__tenant__`, `__tenant_id__`,
-//! `__workspace__` and everything that begins with `__flotilla_`.
+//! `__workspace__` and everything that begins with `__flotilla_`. The results of rules and imported history may have `__tenant_id__`.
 
 use crate::decode::LabelBytes;
 use meta::quotas::{LABELS_KEPT_MAX, Quotas};
@@ -34,6 +34,8 @@ pub struct AdmitLimits {
     pub labels_bytes: usize,
     /// The oldest timestamp (milliseconds) that retention and the first generation leave.
     pub oldest_ms: Timestamp,
+    /// Whether series may have `__tenant_id__`, which rule groups with `source_tenants` record, here and in Mimir.
+    pub allows_tenant_id: bool,
 }
 
 impl AdmitLimits {
@@ -46,6 +48,7 @@ impl AdmitLimits {
             label_value_bytes: LABEL_VALUE_BYTES_MAX,
             labels_bytes: LABELS_BYTES_MAX,
             oldest_ms,
+            allows_tenant_id: false,
         }
     }
 
@@ -206,7 +209,7 @@ pub fn admit_labels(labels: &mut Vec<LabelBytes<'_>>, label_count: usize, limits
         labels.retain(|(_, value)| !value.is_empty());
     }
     for (index, &(name, value)) in labels.iter().enumerate() {
-        if name.starts_with(b"__") && is_reserved(name) {
+        if name.starts_with(b"__") && is_reserved(name) && !(limits.allows_tenant_id && name == b"__tenant_id__") {
             return Err(Refusal::Reserved { index });
         }
         if name.len() > limits.label_name_bytes {

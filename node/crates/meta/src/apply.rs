@@ -2,6 +2,7 @@
 
 mod backup;
 mod change;
+mod chosen;
 mod clock;
 mod control_groups;
 mod keys;
@@ -68,7 +69,10 @@ impl MetaState {
                 self.ceilings_of(&id).cap_periods(&mut limits);
                 let service = ServiceRecord { kms_key_arn, ..ServiceRecord::default() };
                 let workspace = WorkspaceRecord { alias, wrapped_key, tags, service, ..new_workspace(id, placement_key, limits, now_ms) };
-                self.create_workspace(workspace, shards, client_token)
+                match self.name_conflict(&workspace.id, workspace.alias.as_deref()) {
+                    Some(conflict) => MetaResponse::Conflict { id: workspace.id, reason: conflict.to_string() },
+                    None => self.create_workspace(workspace, shards, client_token),
+                }
             }
             MetaCommand::Access { command } => self.change_access(command),
             // The machine keeps these beside the state, which every node holds.
@@ -77,6 +81,8 @@ impl MetaState {
                 self.assigning_control_groups(|state| state.serve(id, command, token, now_ms))
             }
             MetaCommand::AssignControlGroup { id } => self.assign_control_group(id),
+            MetaCommand::AllowRuleSources { id, sources } => self.allow_rule_sources(id, sources),
+            MetaCommand::FinishDeletion { id, group } => self.finish_deletion(&id, group),
             MetaCommand::Backup { job, command, now_ms } => self.change_backup(job, command, now_ms),
             MetaCommand::Keys { command } => self.change_keys(command),
             MetaCommand::DeleteWorkspace { id, token } => self.delete_workspace(id, token),
@@ -152,6 +158,8 @@ impl MetaState {
         if let Some(token) = client_token {
             self.remember(token, TokenRecord { workspace: workspace.id.clone(), digest, created_ms: now_ms });
         }
+        // A restore does not wait for the deletion to finish: the control group holds the state of the same workspace.
+        self.deleting.remove(&workspace.id);
         self.workspaces.insert(workspace.id.clone(), workspace.clone());
         self.revision += 1;
         MetaResponse::Workspace { workspace: Box::new(workspace) }
@@ -188,6 +196,7 @@ impl MetaState {
             return answer;
         }
         let Some(deleted) = self.workspaces.remove(&id) else { return MetaResponse::NotFound { id } };
+        self.release_id(&deleted, digest);
         if let Some((token, now_ms)) = token {
             self.remember(token, TokenRecord { workspace: id.clone(), digest, created_ms: now_ms });
         }

@@ -180,7 +180,7 @@ pub enum MetaCommand {
     },
     /// Creates a workspace with its first generation.
     CreateWorkspace {
-        /// `default`, `system` or `ws-<uuid>`.
+        /// `default`, `system`, `ws-<uuid>`, or a [chosen](crate::chosen) ID.
         id: String,
         /// Free text, for people.
         alias: Option<String>,
@@ -241,6 +241,21 @@ pub enum MetaCommand {
     AssignControlGroup {
         /// The workspace.
         id: String,
+    },
+    /// Lets the rules of a workspace read other workspaces, from the level [`LEVEL_MIMIR_RULES`](super::LEVEL_MIMIR_RULES) on.
+    AllowRuleSources {
+        /// The workspace that has the rules.
+        id: String,
+        /// The workspaces that they may read, besides those allowed earlier.
+        sources: BTreeSet<String>,
+    },
+    /// Notes that a control group has removed the state of a deleted workspace, so that its ID can be used again. From the level
+    /// [`LEVEL_CHOSEN_IDS`](super::LEVEL_CHOSEN_IDS) on.
+    FinishDeletion {
+        /// The workspace.
+        id: String,
+        /// The control group.
+        group: u64,
     },
     /// Deletes a workspace and its data.
     DeleteWorkspace {

@@ -8,6 +8,7 @@
 //! | [`placement`], [`disk`] | where replicas are, and the free space of stores |
 //! | [`service`], [`quotas`], [`keys`] | the settings, limits and data keys of workspaces |
 //! | [`ceilings`] | the operator's upper bounds for those limits |
+//! | [`chosen`] | workspace IDs that an operator chooses, and their reuse |
 //! | [`content`] | the contents of definitions, which are stored beside the state |
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
@@ -23,6 +24,7 @@ pub mod audit;
 pub mod backup;
 pub mod blocked;
 pub mod ceilings;
+pub mod chosen;
 pub mod clock;
 pub mod command;
 pub mod content;
@@ -97,6 +99,12 @@ pub const LEVEL_QUERY_RATE: u32 = 5;
 
 /// The level from which a workspace can have blocked queries.
 pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
+
+/// The level from which workspaces can have [chosen] IDs.
+pub const LEVEL_CHOSEN_IDS: u32 = 9;
+
+/// The level from which rule groups can have the fields of Mimir, and the names of namespaces can have slashes and up to 512 bytes.
+pub const LEVEL_MIMIR_RULES: u32 = 9;
 
 /// The level from which the operator can set [ceilings].
 pub const LEVEL_CEILINGS: u32 = 9;

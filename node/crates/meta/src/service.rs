@@ -6,7 +6,7 @@ use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
 use super::retention::{RetentionRecord, RetentionRule};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The limit of [`ServiceRecord::document_bytes`] for one workspace. Before [`LEVEL_SMALL_STATE`](super::LEVEL_SMALL_STATE), all share it.
 pub const DOCUMENT_BYTES_MAX: usize = 32 << 20;
@@ -44,6 +44,10 @@ pub struct ServiceRecord {
     /// The external labels and external Alertmanagers of its rules, as YAML. Set from [`LEVEL_RULER`](super::LEVEL_RULER) on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_settings: Option<String>,
+    /// The workspaces that its rule groups may name in `source_tenants`: a caller who could read them has stored such a group. A deleted
+    /// workspace is removed. From the level [`LEVEL_MIMIR_RULES`](super::LEVEL_MIMIR_RULES) on.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub rule_sources: BTreeSet<String>,
     /// The alert manager's definition.
     pub alert_manager: Option<Definition>,
     /// Where what rules and alert manager do is logged.

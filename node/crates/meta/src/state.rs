@@ -55,6 +55,10 @@ pub struct MetaState {
     /// The ceilings of the cluster and of workspaces, by ID. Empty before the cluster's level is [`LEVEL_CEILINGS`](super::LEVEL_CEILINGS).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ceilings: BTreeMap<String, super::ceilings::Ceilings>,
+    /// Deleted workspaces with a chosen ID whose control group still holds their alerts and silences, with that group. Empty before the
+    /// cluster's level is [`LEVEL_CHOSEN_IDS`](super::LEVEL_CHOSEN_IDS).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleting: BTreeMap<String, u64>,
     /// Shards of all workspaces, and control groups, by id.
     pub shards: SharedMap<u64, ShardRecord>,
     /// The replicas of the meta group itself, once the cluster is founded.

@@ -19,6 +19,9 @@ use tokio::time::Instant;
 
 pub use base::scope::WORKSPACE_LABEL;
 
+/// The label that tells the sources of a rule group apart. It is Mimir's, and unlike [`WORKSPACE_LABEL`] it can be stored.
+pub const TENANT_LABEL: &str = "__tenant_id__";
+
 /// One workspace of a request.
 #[derive(Clone, Debug)]
 pub struct Member {
@@ -26,8 +29,8 @@ pub struct Member {
     pub workspace: Arc<Workspace>,
     /// Its series that may be read.
     reads: Scope,
-    /// Whether its series carry its id.
-    is_labelled: bool,
+    /// The label under which its series carry its id, if they do.
+    label: Option<&'static str>,
 }
 
 /// The workspaces of a request, in the order of their ids.
@@ -38,8 +41,14 @@ impl Federation {
     /// Takes workspaces with what may be read of them.
     #[must_use]
     pub fn new(workspaces: Vec<(Arc<Workspace>, Scope)>) -> Self {
-        let is_labelled = workspaces.len() > 1;
-        Self(workspaces.into_iter().map(|(workspace, reads)| Member { workspace, reads, is_labelled }).collect())
+        let label = (workspaces.len() > 1).then_some(WORKSPACE_LABEL);
+        Self(workspaces.into_iter().map(|(workspace, reads)| Member { workspace, reads, label }).collect())
+    }
+
+    /// Takes the `source_tenants` of a rule group. As in Mimir, their series have [`TENANT_LABEL`] even if there is only one.
+    #[must_use]
+    pub fn of_sources(workspaces: Vec<Arc<Workspace>>) -> Self {
+        Self(workspaces.into_iter().map(|workspace| Member { workspace, reads: Scope::default(), label: Some(TENANT_LABEL) }).collect())
     }
 
     /// All of them.
@@ -104,10 +113,8 @@ impl Member {
     /// What is asked of its shards for series that any of `selectors` selects, no selector selecting all; none if there can be no such series.
     #[must_use]
     pub fn selectors(&self, selectors: &[Vec<Matcher>]) -> Option<Vec<Vec<Matcher>>> {
-        if !self.is_labelled {
-            return Some(self.reads.cut(selectors.to_vec()));
-        }
-        let left: Vec<_> = selectors.iter().filter_map(|selector| Matcher::given(selector, WORKSPACE_LABEL, self.id())).collect();
+        let Some(label) = self.label else { return Some(self.reads.cut(selectors.to_vec())) };
+        let left: Vec<_> = selectors.iter().filter_map(|selector| Matcher::given(selector, label, self.id())).collect();
         (selectors.is_empty() || !left.is_empty()).then(|| self.reads.cut(left))
     }
 
@@ -115,17 +122,18 @@ impl Member {
     #[must_use]
     pub fn fragment(&self, fragment: &Fragment) -> Option<Fragment> {
         let within = fragment.within(self.reads.sets());
-        if self.is_labelled { within.labelled(WORKSPACE_LABEL, self.id()) } else { Some(within) }
+        match self.label {
+            Some(label) => within.labelled(label, self.id()),
+            None => Some(within),
+        }
     }
 
     /// The labels of one of its series as they are shown.
     #[must_use]
     pub fn labels(&self, stored: Labels) -> Labels {
-        if !self.is_labelled {
-            return stored;
-        }
+        let Some(label) = self.label else { return stored };
         let mut labels = LabelsBuilder::from_labels(&stored);
-        labels.set(WORKSPACE_LABEL, self.id());
+        labels.set(label, self.id());
         labels.build()
     }
 

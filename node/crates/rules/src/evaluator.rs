@@ -23,6 +23,7 @@ mod queries;
 mod scheduler;
 pub mod settings;
 mod slots;
+mod sources;
 mod stale;
 mod state;
 pub mod status;

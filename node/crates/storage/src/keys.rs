@@ -104,6 +104,8 @@ pub struct NodeKeys {
     external: External,
     /// Workspaces with replicas here whose newest data key is not.
     absent: Mutex<BTreeMap<WorkspaceId, Absence>>,
+    /// The placement key of each workspace whose keys were taken. It tells a workspace from an earlier one with the same ID.
+    incarnations: Mutex<BTreeMap<WorkspaceId, u64>>,
     /// Told when a key came that was waited for, or could not be had.
     answers: Notify,
     /// Workspaces that were on disk at the start and have not been seen open since, with the monotonic time of the start.
@@ -139,6 +141,7 @@ impl NodeKeys {
             data,
             external: External::default(),
             absent: Mutex::default(),
+            incarnations: Mutex::default(),
             answers: Notify::new(),
             unopened: Mutex::default(),
             failed_probes: AtomicUsize::new(0),
@@ -225,6 +228,10 @@ impl NodeKeys {
     /// Makes values of a workspace readable and writable with its newest data key, or sees to it that nothing of it is written in the clear.
     #[must_use]
     pub fn take_workspace(&self, workspace: &WorkspaceId, record: &WorkspaceRecord) -> Taken {
+        if self.incarnations.lock().get(workspace).is_some_and(|known| *known != record.placement_key) {
+            self.forget_workspace(workspace);
+        }
+        self.incarnations.lock().insert(workspace.clone(), record.placement_key);
         let is_alike = record.wrapped_key.is_some() == self.provider.is_some() && self.seal.serves_workspace(workspace);
         if is_alike && self.seal.keys_of(workspace) == record.key_count() {
             self.forget_absence(workspace);
@@ -324,6 +331,7 @@ impl NodeKeys {
     pub fn forget_workspace(&self, workspace: &WorkspaceId) {
         self.forget_absence(workspace);
         self.seal.forget_workspace(workspace);
+        self.incarnations.lock().remove(workspace);
     }
 }
 

@@ -12,13 +12,14 @@ use super::session::{Session, body_of, duration, text};
 use super::{Caller, CtlError};
 use crate::cli::args::CtlArgs;
 use alerting::alertmanager::definition::wrap;
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use base::client::escape;
+use bytes::Bytes;
 use clap::Args;
 use model::WorkspaceId;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -56,6 +57,12 @@ pub enum ApplyError {
     /// The alias does not identify one workspace.
     #[error("several workspaces have this alias")]
     AmbiguousAlias,
+    /// The ID of a workspace cannot change.
+    #[error("the workspace with this alias has the ID {stored}, which cannot be changed")]
+    OtherId {
+        /// Its ID.
+        stored: String,
+    },
     /// The server would store another alias, or none.
     #[error("an alias must not be empty, or begin or end with a space")]
     InvalidAlias,
@@ -89,6 +96,8 @@ struct Manifest {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Workspace {
+    /// A chosen ID. It identifies the workspace in place of the alias.
+    id: Option<String>,
     configuration: Map<String, Value>,
     limits: Option<Map<String, Value>>,
     blocked_queries: Option<Vec<meta::blocked::BlockedQuery>>,
@@ -122,6 +131,13 @@ impl Manifest {
             return Err(in_file(path, format_args!("line {line}: the file must have only one YAML document")));
         }
         let manifest = Self::deserialize(&document.root).map_err(|error| in_file(path, error))?;
+        let mut ids = BTreeSet::new();
+        for id in manifest.workspaces.values().filter_map(|workspace| workspace.id.as_ref()) {
+            meta::chosen::check(id).map_err(|error| in_file(path, format_args!("id {id:?}: {error}")))?;
+            if !ids.insert(id) {
+                return Err(in_file(path, format_args!("two workspaces have the id {id:?}")));
+            }
+        }
         for (role, allowed) in manifest.roles.iter().map(|(name, role)| (name, &role.allow)) {
             if let Some(workspace) = allowed.keys().find(|name| !manifest.workspaces.contains_key(*name)) {
                 return Err(in_file(path, ApplyError::UnlistedWorkspace { role: role.clone(), workspace: workspace.clone() }));
@@ -142,7 +158,7 @@ pub(super) async fn run(args: &CtlArgs, apply: &ApplyArgs) -> Result<Value, CtlE
     let (mut ids, mut arns) = (Map::new(), BTreeMap::new());
     for (name, workspace) in &manifest.workspaces {
         let applied = async {
-            let stored = find_or_create(&session, name).await?;
+            let stored = find_or_create(&session, name, workspace).await?;
             Target { session: &session, owner: &apply.owner, stored: &stored }.apply(workspace).await?;
             Ok(stored)
         };
@@ -161,7 +177,17 @@ pub(super) fn show(ids: &Value) -> String {
 }
 
 /// Returns the workspace's `workspaceId`, `arn` and `tags`, if it exists.
-async fn find(session: &Session, name: &str) -> Result<Option<Value>, CtlError> {
+async fn find(session: &Session, name: &str, workspace: &Workspace) -> Result<Option<Value>, CtlError> {
+    let with_alias = find_by_name(session, name).await?;
+    let Some(id) = &workspace.id else { return Ok(with_alias) };
+    if let Some(other) = with_alias.filter(|other| other["workspaceId"] != *id) {
+        return Err(ApplyError::OtherId { stored: text(&other["workspaceId"]).to_owned() }.into());
+    }
+    let response = session.send(Method::GET, &format!("workspaces/{}", escape(id)), "application/json", Bytes::new()).await?;
+    if response.status() == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(body_of(&response)?["workspace"].take())) }
+}
+
+async fn find_by_name(session: &Session, name: &str) -> Result<Option<Value>, CtlError> {
     if [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM].contains(&name) {
         return Ok(Some(session.get(&format!("workspaces/{name}")).await?["workspace"].take()));
     }
@@ -173,13 +199,11 @@ async fn find(session: &Session, name: &str) -> Result<Option<Value>, CtlError> 
     if found.len() > 1 { Err(ApplyError::AmbiguousAlias.into()) } else { Ok(found.pop()) }
 }
 
-async fn find_or_create(session: &Session, name: &str) -> Result<Value, CtlError> {
-    if let Some(workspace) = find(session, name).await? {
-        return Ok(workspace);
+async fn find_or_create(session: &Session, name: &str, workspace: &Workspace) -> Result<Value, CtlError> {
+    match find(session, name, workspace).await? {
+        Some(stored) => Ok(stored),
+        None => super::workspace::create(session, workspace.id.as_deref(), Some(name)).await,
     }
-    // With the token, a retried request does not create a second workspace.
-    let token = format!("{:032x}", rand::RngExt::random::<u128>(&mut rand::rng()));
-    session.json(Method::POST, "workspaces", &json!({"alias": name, "clientToken": token})).await
 }
 
 /// A workspace that exists.

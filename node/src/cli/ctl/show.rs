@@ -70,8 +70,9 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Rules(rules) => super::rules::show(rules, data),
         CtlCommand::Nodes => table(NODES, data),
         CtlCommand::Shards => table(SHARDS, data),
-        CtlCommand::Workspace { id: None } => table(WORKSPACES, data),
-        CtlCommand::Workspace { id: Some(_) } => workspace(data),
+        CtlCommand::Workspace { command: Some(_), .. } => format!("created workspace {}", super::session::text(&data["workspaceId"])),
+        CtlCommand::Workspace { id: None, .. } => table(WORKSPACES, data),
+        CtlCommand::Workspace { id: Some(_), .. } => workspace(data),
         CtlCommand::Operator { command: None } => table(OPERATORS, data),
         CtlCommand::Scale { cancel: true, .. } => "cancelled, unless the change was already committed".to_owned(),
         CtlCommand::Scale { .. } => {
@@ -298,7 +299,7 @@ mod tests {
         let pending = json!({"generation": 2, "rev": 2, "from_ms": 1_000, "shards": [1, 2, 3, 8, 9, 10]});
         let generations = json!([{"generation": 1, "rev": 1, "from_ms": i64::MIN, "shards": [1, 2, 3]}]);
         let default = json!({"id": "default", "shards": 3, "generations": generations, "pending": pending, "acceptedBy": [2]});
-        let shown = show(&CtlCommand::Workspace { id: None }, &json!([default]));
+        let shown = show(&CtlCommand::Workspace { id: None, command: None }, &json!([default]));
         assert_eq!(
             rows(&shown),
             [
@@ -309,7 +310,7 @@ mod tests {
         let mut whole = default;
         whole["limits"] = json!({"retention_ms": 86_400_000, "late_window_ms": 3_600_000, "out_of_order_window_ms": 0});
         whole["allShards"] = json!([{"id": 1, "workspace": "default", "leader": 2}]);
-        let shown = show(&CtlCommand::Workspace { id: Some("default".to_owned()) }, &whole);
+        let shown = show(&CtlCommand::Workspace { id: Some("default".to_owned()), command: None }, &whole);
         assert!(!shown.contains(['{', '"']), "{shown}");
         assert!(rows(&shown).contains(&vec!["retention".to_owned(), "1d".to_owned()]), "{shown}");
         assert!(rows(&shown).contains(&vec!["1".to_owned(), "the beginning".to_owned(), "1,2,3".to_owned()]), "{shown}");

@@ -1,5 +1,5 @@
 import { Badge, SimpleGrid, TextInput, Title } from "@mantine/core";
-import { apiRoot, fetchJson, send } from "../../api/client";
+import { apiRoot, fetchJson, path, send } from "../../api/client";
 import { useSession } from "../../app/session";
 import { ActionDialog, type Fields } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
@@ -14,7 +14,9 @@ import { UsageStats } from "./UsageStats";
 const BUILT_IN = ["default", "system"];
 
 async function create(field: Fields) {
-  const { workspaceId } = await fetchJson<{ workspaceId: string }>("workspaces", { json: { alias: field("alias") || undefined } });
+  const id = field("id");
+  const [route, method] = id ? [path`cluster/workspaces/${id}`, "PUT"] : ["workspaces", "POST"];
+  const { workspaceId } = await fetchJson<{ workspaceId: string }>(route, { method, json: { alias: field("alias") || undefined } });
   setParams({ workspace: workspaceId });
 }
 
@@ -23,7 +25,16 @@ export default function WorkspacesPage() {
   const current = workspaces.find(({ id }) => id === workspace);
   const actions = may("aps:CreateWorkspace") && (
     <ActionDialog isPrimary label="Create workspace" title="Create a workspace" confirm="Create" action={create}>
-      <TextInput data-autofocus name="alias" label="Alias" description="A name for people. The ID is generated." />
+      <TextInput data-autofocus name="alias" label="Alias" description="A name for people." />
+      {may("flotilla:ChangeCluster") && (
+        <TextInput
+          name="id"
+          label="ID"
+          description="What clients send in X-Scope-OrgID. It cannot be changed. Leave it empty for a generated ID."
+          pattern="[A-Za-z0-9][A-Za-z0-9._\-]{0,63}"
+          title="Up to 64 letters, digits, dots, hyphens and underscores"
+        />
+      )}
     </ActionDialog>
   );
   return (

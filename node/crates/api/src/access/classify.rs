@@ -44,7 +44,7 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::BuildInfo | E::FormatQuery | E::ParseQuery | E::Features | E::WorkspaceHealth | E::Ui(_) => Effect::None,
         E::AllQueries | E::CancelAnyQuery | E::ShowAccess | E::ChangeAccess | E::Sts | E::AuditRecords => Effect::None,
         E::ClusterStatus | E::ClusterNodes | E::ClusterShards | E::ShardDigest | E::ClusterOperators => Effect::None,
-        E::ShowBlockedQueries | E::PutBlockedQueries => Effect::None,
+        E::ShowBlockedQueries | E::PutBlockedQueries | E::CreateChosenWorkspace => Effect::None,
         E::ClusterWorkspaces | E::ClusterWorkspace | E::ScaleWorkspace | E::CancelScale | E::ShowCeilings | E::PutCeilings => Effect::None,
         E::RotateKey | E::RewrapKey | E::ConfirmTime | E::DrainNode | E::RemoveNode | E::Recovery(_) | E::Backup(_) => Effect::None,
         E::MoveShard | E::LeadShard | E::CancelOperator | E::Ready | E::Healthy | E::Metrics => Effect::None,

@@ -5,6 +5,7 @@ use super::retry::Refusals;
 use super::subject::{Asked, Subject};
 use super::{Refusal, Trail, TrustedIssuers, body};
 use crate::ApiHandle;
+use crate::http::alias;
 use crate::http::asker::{OverTls, PeerAddress};
 use crate::http::extract::{ReadLimits, holding};
 use crate::http::routes::{Endpoint, Route};
@@ -60,6 +61,22 @@ impl Granted {
             names.filter(|name| decider.hides_namespace(*endpoint, subject, name)).cloned().collect()
         })
     }
+
+    /// Returns the grant for one of the workspaces of a request. Policies can hide other namespaces in each.
+    pub(crate) fn for_workspace(&self, node: &ApiHandle, id: &str) -> Self {
+        let mut granted = self.clone();
+        if let Some((_, subject, _)) = &mut granted.request {
+            *subject = Subject::plain(subject.action, Some(id), node.gate().home());
+        }
+        granted
+    }
+
+    /// Decides on something else that the request needs, in its circumstances. Returns none if access is not controlled.
+    pub(crate) fn decide(&self, node: &ApiHandle, endpoint: Endpoint, action: Action, workspace: Option<&str>) -> Option<Verdict> {
+        let (principal, (.., environment)) = (self.principal.as_ref()?, self.request.as_ref()?);
+        let subject = Subject::plain(action, workspace, node.gate().home());
+        Some(node.gate().with_decider(node, principal, *environment, |decider| decider.decide(Some(endpoint), &subject)))
+    }
 }
 
 /// The session keys of a directory, sealed and opened.
@@ -84,6 +101,8 @@ pub struct Gate {
     sessions: Mutex<Sessions>,
     refusals: Refusals,
     policies: Mutex<HashMap<String, Read>>,
+    /// Held while a write creates its workspace.
+    pub(super) creating: tokio::sync::Mutex<()>,
 }
 
 impl Gate {
@@ -105,6 +124,7 @@ impl Gate {
             sessions: Mutex::default(),
             refusals: Refusals::default(),
             policies: Mutex::default(),
+            creating: tokio::sync::Mutex::default(),
         }
     }
 
@@ -174,8 +194,9 @@ impl Gate {
     ) -> Result<(Principal, Bytes, Body), Refusal> {
         let Asked { route, head, .. } = *asked;
         let headers = headers_of(head);
-        let authenticate =
-            |payload| self.authenticate(node, &node.meta().get(), &signed_request(head, &headers, payload), credentials, Service::Aps);
+        let authenticate = |payload| {
+            self.authenticate(node, &node.meta().get(), (head, &signed_request(head, &headers, payload)), credentials, Service::Aps)
+        };
         let check_head = |signed| {
             let checked = self
                 .with_view(node, &node.meta().get(), |view| view.check_head(&self.verifier, signed, Service::Aps, node.clock().now_ms()));
@@ -245,22 +266,22 @@ impl Gate {
         let headers = headers_of(head);
         let request = signed_request(head, &headers, Payload::Whole(body));
         let credentials = Credentials::parse(&request).map_err(Refusal::Credentials)?;
-        self.authenticate(node, meta, &request, &credentials, service)
+        self.authenticate(node, meta, (head, &request), &credentials, service)
     }
 
     fn authenticate(
         &self,
         node: &ApiHandle,
         meta: &MetaState,
-        request: &auth::Request<'_>,
+        (head, request): (&Parts, &auth::Request<'_>),
         credentials: &Credentials,
         service: Service,
     ) -> Result<Principal, Refusal> {
         let now_ms = node.clock().now_ms();
         let authenticated = self.with_view(node, meta, |view| view.authenticate(&self.verifier, request, credentials, service, now_ms));
         let authenticated = authenticated.map_err(Refusal::Credentials)?;
-        // The router reads the path as it was sent.
-        if authenticated.path_form != PathForm::Raw {
+        // The signature must not be for another resource than the one that is served.
+        if authenticated.path_form != PathForm::Raw && !alias::is_normalised(head) {
             return Err(Refusal::PathForm);
         }
         Ok(authenticated.principal)
@@ -384,7 +405,7 @@ fn is_tls(head: &Parts) -> bool {
 fn signed_request<'a>(head: &'a Parts, headers: &'a [(&'a str, &'a [u8])], body: Payload<'a>) -> auth::Request<'a> {
     auth::Request {
         method: head.method.as_str(),
-        path: head.uri.path(),
+        path: alias::sent_path(head),
         query: head.uri.query().unwrap_or(""),
         authority: head.uri.authority().map(axum::http::uri::Authority::as_str),
         headers,

@@ -93,7 +93,7 @@ fn bootstrapped_ms(meta: &MetaState, now_ms: Timestamp) -> Timestamp {
 }
 
 /// Whether a restore has yet to bring its workspaces and identities, or the cluster is new and empty and has a backup store.
-fn awaits_restore(node: &ApiHandle, meta: &MetaState, now_ms: Timestamp) -> bool {
+pub(super) fn awaits_restore(node: &ApiHandle, meta: &MetaState, now_ms: Timestamp) -> bool {
     let is_recent = |time_ms: Timestamp| now_ms.saturating_sub(time_ms) < RESTORE_WAIT_MS;
     let is_preparing = |job: &Job| {
         let is_alive = job.state == JobState::Running || (job.state == JobState::Failed && is_recent(job.updated_ms));

@@ -96,6 +96,19 @@ fn workspaces(route: &Route, path: &HashMap<String, String>, head: &Parts) -> BT
 }
 
 impl Subject {
+    /// An action on a workspace as a whole, or on the cluster.
+    pub(super) fn plain(action: Action, workspace: Option<&str>, home: &Home) -> Self {
+        Self {
+            action,
+            resource: workspace.map_or(Resource::Any, |id| home.workspace(id).into()),
+            workspace: workspace.map(str::to_owned),
+            namespace: None,
+            has_group: false,
+            request_tags: BTreeMap::new(),
+            removed_tags: Vec::new(),
+        }
+    }
+
     fn of(asked: &Asked<'_>, workspace: Option<&String>, body: &[u8], home: &Home) -> Self {
         let Asked { action, route, path, head, .. } = *asked;
         // What does not parse is refused later, by whoever serves it.
@@ -134,7 +147,7 @@ impl Subject {
 /// The tags that a resource has now.
 pub(super) fn resource_tags(resource: &Resource, meta: &MetaState) -> BTreeMap<String, String> {
     let Resource::Named(arn) = resource else { return BTreeMap::new() };
-    let parts: Vec<&str> = arn.resource.split('/').collect();
+    let parts: Vec<&str> = arn.resource.splitn(3, '/').collect();
     match parts.as_slice() {
         ["workspace", id] => meta.workspaces.get(*id).map(|workspace| workspace.tags.clone()),
         ["rulegroupsnamespace", id, name] => {

@@ -64,6 +64,11 @@ impl Trail {
         }
     }
 
+    /// Begins the record of a change that this request causes, as if its sender had asked for it at `route`.
+    pub(super) fn caused(&self, route: &'static Route) -> Self {
+        Self { method: Method::PUT, source_ip: self.source_ip, ..Self::of(route, &Request::default()) }
+    }
+
     pub(super) fn concerns(&mut self, resource: &Resource) {
         let named = if let Resource::Named(arn) = resource { Some(arn) } else { None };
         // A name that cannot be read back would fail the whole batch of records.
@@ -201,6 +206,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Retention(_)
             | E::GetIngestRules
             | E::TryIngestRules
+            | E::CreateChosenWorkspace
             | E::ScaleWorkspace
             | E::CancelScale
             | E::PutBlockedQueries

@@ -3,7 +3,7 @@
 use super::input::{Input, change, check_tags, described};
 use super::rules::{self, check_name};
 use super::shapes::{ResourceType, active, namespace_arn, namespace_summary};
-use super::{ControlError, page};
+use super::{ControlError, page, sources};
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::http::respond;
@@ -26,22 +26,32 @@ struct Body {
 }
 
 /// `POST /workspaces/{id}/rulegroupsnamespaces`.
-pub(super) async fn create_namespace(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
+pub(super) async fn create_namespace(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let body: Body = input.body()?;
     let name = body.name.clone().unwrap_or_default();
-    set_namespace(node, input, &name, body, true).await
+    set_namespace(node, input, granted, &name, body, true).await
 }
 
 /// `PUT /workspaces/{id}/rulegroupsnamespaces/{name}`.
-pub(super) async fn put_namespace(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
-    set_namespace(node, input, input.part("name"), input.body()?, false).await
+pub(super) async fn put_namespace(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
+    set_namespace(node, input, granted, input.part("name"), input.body()?, false).await
 }
 
-async fn set_namespace(node: &ApiHandle, input: &Input, name: &str, body: Body, is_new: bool) -> Result<Response, ControlError> {
-    check_name(name)?;
+async fn set_namespace(
+    node: &ApiHandle,
+    input: &Input,
+    granted: &Granted,
+    name: &str,
+    body: Body,
+    is_new: bool,
+) -> Result<Response, ControlError> {
+    check_name(name, node.meta().get().level)?;
     check_tags(&body.tags)?;
     let (id, kind) = (input.workspace(), ResourceType::RuleGroupsNamespace);
-    rules::check(node, id, name, &body.data).await?;
+    let file = rules::check(node, id, name, &body.data).await?;
+    if let Err(rejection) = sources::admit(node, granted, id, &file.groups).await {
+        return rejection.into_result();
+    }
     let command = ServiceCommand::PutDefinition { namespace: Some(name.to_owned()), data: body.data, is_new, tags: body.tags };
     let workspace = change(node, id, command, body.client_token, (kind, name)).await?;
     let tags = workspace.service.rules.get(name).map(|definition| definition.tags.clone()).unwrap_or_default();
@@ -99,12 +109,14 @@ mod tests {
 
     #[test]
     fn a_namespace_has_a_name_that_its_arn_tells() {
-        for name in ["a", "rules \u{e9}", &"x".repeat(128)] {
-            assert_eq!(check_name(name), Ok(()));
+        for (name, is_old) in
+            [("a", true), ("rules \u{e9}", true), (&"\u{1f600}".repeat(128), true), ("a/b", false), (&"x".repeat(512), false)]
+        {
+            assert_eq!((check_name(name, 9), check_name(name, 8).is_ok()), (Ok(()), is_old));
             assert!(Home::default().rule_groups_namespace("ws-1", name).resource.ends_with(name));
         }
-        for name in ["", "a/b", "a\nb", "\u{7f}", &"x".repeat(129)] {
-            assert!(check_name(name).is_err(), "{name:?}");
+        for name in ["", "a\nb", "\u{7f}", &"x".repeat(513)] {
+            assert!(check_name(name, 9).is_err(), "{name:?}");
         }
     }
 }

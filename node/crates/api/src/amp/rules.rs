@@ -3,9 +3,11 @@
 use super::ControlError;
 use super::shapes::{ResourceType, active};
 use crate::ApiHandle;
+use alerting::rules::RuleFile;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::contents;
+use meta::LEVEL_MIMIR_RULES;
 use meta::quotas::Quotas;
 use meta::service::Definition;
 use rules::evaluator::definition;
@@ -13,7 +15,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
-const NAME_CHARS_MAX: usize = 128;
+/// Alloy joins a prefix and the namespace, name and UID of a Kubernetes resource.
+const NAME_BYTES_MAX: usize = 512;
+/// The limit before [`LEVEL_MIMIR_RULES`].
+const OLD_NAME_CHARS_MAX: usize = 128;
 
 /// Rule groups and rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,10 +27,15 @@ struct Count {
     rules: u64,
 }
 
-/// Refuses names that ARNs cannot hold: clients take them apart at slashes, and control characters are replaced in them.
-pub(crate) fn check_name(name: &str) -> Result<(), ControlError> {
-    let is_held = (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(|c| c == '/' || c.is_control());
-    if is_held { Ok(()) } else { Err(ControlError::field("name", "1 to 128 characters, without slashes or control characters")) }
+/// Refuses names that ARNs cannot hold. Below feature level 9, `level`, some nodes take ARNs apart at every slash.
+pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ControlError> {
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
+        return Err(ControlError::field("name", &format!("1 to {NAME_BYTES_MAX} bytes, without control characters")));
+    }
+    if level < LEVEL_MIMIR_RULES && (name.contains('/') || name.chars().count() > OLD_NAME_CHARS_MAX) {
+        return Err(unavailable("names with slashes or more than 128 characters are available once every node is upgraded"));
+    }
+    Ok(())
 }
 
 /// Refuses a file, given in base64, that is empty or too large.
@@ -37,17 +47,17 @@ fn check_size(data: &str) -> Result<(), ControlError> {
     Err(ControlError::field("data", &format!("a rule file has 1 to {DATA_BYTES_MAX} bytes, but this one has {bytes}")))
 }
 
-/// Validates a rule file, given in base64, and returns its warnings.
+/// Validates a rule file, given in base64, and returns it.
 ///
 /// # Errors
 /// 400 for a file that promtool rejects; 402 beyond a limit.
-pub(crate) async fn check(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<Vec<String>, ControlError> {
+pub(crate) async fn check(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, ControlError> {
     check_size(data)?;
     let (file, options) = (data.to_owned(), node.config().query.parser_options());
-    let compiled = node.compute(move || definition::parse(&file, options).map(|file| file.warnings)).await;
-    let warnings = compiled.map_err(unavailable)?.map_err(|error| ControlError::field("data", &error.to_string()))?;
+    let compiled = node.compute(move || definition::parse(&file, options)).await;
+    let file = compiled.map_err(unavailable)?.map_err(|error| ControlError::field("data", &error.to_string()))?;
     check_quotas(node, id, name, data).await?;
-    Ok(warnings)
+    Ok(file)
 }
 
 /// Returns the status of a stored namespace. One that was stored without validation, or with other PromQL features, may be invalid.

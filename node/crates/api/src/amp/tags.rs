@@ -23,7 +23,7 @@ impl<'a> Tagged<'a> {
         let refuse = || ControlError::field("resourceArn", "not the name of a workspace or a rule groups namespace");
         let home = node.gate().home();
         let resource = arn.splitn(6, ':').nth(5).unwrap_or("");
-        let tagged = match resource.split('/').collect::<Vec<_>>().as_slice() {
+        let tagged = match resource.splitn(3, '/').collect::<Vec<_>>().as_slice() {
             ["workspace", workspace] => Self { workspace, namespace: None },
             ["rulegroupsnamespace", workspace, name] => Self { workspace, namespace: Some(name) },
             _ => return Err(refuse()),

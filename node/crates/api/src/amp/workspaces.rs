@@ -8,16 +8,22 @@ use crate::http::respond;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster::meta_client::{newest, propose};
+use cluster::propagation;
 use control::operator::default_limits;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_KEYS, MetaCommand, MetaResponse};
+use meta::{LEVEL_CHOSEN_IDS, LEVEL_KEYS, MetaCommand, MetaResponse, chosen};
 use model::WorkspaceId;
 use rand::RngExt;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use storage::keys::external::ProviderError;
+use tokio::time::{Instant, timeout_at};
+
+/// How long a creation waits for the previous workspace with its ID to be deleted.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,8 +39,33 @@ struct CreateBody {
 pub(super) async fn create(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let body: CreateBody = input.body()?;
     check_token(body.client_token.as_deref())?;
+    create_as(node, format!("{}{}", chosen::GENERATED_PREFIX, uuid::Uuid::new_v4()), body).await
+}
+
+/// `PUT /cluster/workspaces/{id}`.
+pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
+    let (id, mut body): (&str, CreateBody) = (input.part("id"), input.body()?);
+    chosen::check(id).map_err(|error| ControlError::field("workspaceId", &error.to_string()))?;
+    check_token(body.client_token.as_deref())?;
+    // A token is valid for one ID. Those of clients have no spaces.
+    body.client_token = body.client_token.map(|token| format!("{id} {token}"));
+    if newest(node).await?.level < LEVEL_CHOSEN_IDS {
+        return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
+    }
+    let (mut changes, deadline) = (node.meta().watch(), Instant::now() + DELETION_TIMEOUT);
+    while changes.newest().deleting.contains_key(id) {
+        if timeout_at(deadline, changes.changed()).await != Ok(true) {
+            return Err(ControlError::Unavailable(chosen::NameConflict::Deleting.to_string()));
+        }
+    }
+    let response = create_as(node, id.to_owned(), body).await?;
+    // A node may still know the previous workspace with this ID.
+    propagation::wait(node).await;
+    Ok(response)
+}
+
+async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<Response, ControlError> {
     check_tags(&body.tags)?;
-    let id = format!("ws-{}", uuid::Uuid::new_v4());
     let wrapped_key = match &body.kms_key_arn {
         Some(arn) => Some(key_under(node, &id, arn).await?),
         None => node.keys().new_workspace_key(&id),

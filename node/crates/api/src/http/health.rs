@@ -16,6 +16,12 @@ pub fn healthy() -> Response {
     respond::text(StatusCode::OK, "Flotilla is Healthy.\n")
 }
 
+/// 200 for a `GET` of a write URL, once the sender's credentials and workspace are accepted.
+#[must_use]
+pub fn writable() -> Response {
+    respond::text(StatusCode::OK, "Flotilla accepts remote write requests here.\n")
+}
+
 /// 200 when a write or a query sent now succeeds; 503 names what is missing.
 ///
 /// With `replicas=all` in the query string, the node must also have caught up in every group.

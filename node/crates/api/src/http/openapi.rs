@@ -5,7 +5,7 @@
 mod details;
 
 use super::error::{ApiError, ErrorType};
-use super::routes::{self, Route, WorkspaceSource};
+use super::routes::{self, Endpoint, Route, WorkspaceSource};
 use crate::ApiHandle;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -74,7 +74,9 @@ fn operation(route: &Route, path: &str, method: &str) -> Value {
         operation["x-action"] = action.as_str().into();
         operation["security"] = json!([{"basic": []}, {"bearer": []}, {"sigv4": []}, {}]);
     }
-    if let Some(details) = details::of(route.endpoint) {
+    if route.endpoint == Endpoint::RemoteWrite && method == "get" {
+        operation["summary"] = "Check the connection of a sender".into();
+    } else if let Some(details) = details::of(route.endpoint) {
         parameters.extend(describe(&mut operation, &details, method));
     }
     operation["parameters"] = parameters.into();

@@ -7,6 +7,7 @@ use super::params::{Params, has_form};
 use super::routes::{self, Endpoint, Route};
 use super::{cors, encoding, health, host, respond};
 use crate::ApiHandle;
+use crate::access::first_write::FirstWrite;
 use crate::access::{self, Granted, Refusal, Trail};
 use crate::admin::{active_api, audit_api, backup_api, cluster_api, digest_api, ingest_api, limits_api, recovery_api, retention_api};
 use crate::prometheus::{
@@ -26,7 +27,7 @@ use cluster::meta_client::newest;
 use cluster::view::Workspace;
 use meta::state::WorkspaceRecord;
 use model::WorkspaceId;
-use model::limits::{HTTP_FORM_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use model::limits::{HTTP_FORM_BYTES_MAX, REQUEST_BODY_TIMEOUT, WORKSPACES_PER_QUERY_MAX};
 use parking_lot::Mutex;
 use query::federation::Federation;
 use std::collections::{BTreeMap, HashMap};
@@ -103,6 +104,9 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     {
         return redirect;
     }
+    // A request to STS has parameters or a body.
+    let is_check = route.endpoint == Endpoint::Sts && request.method().is_safe() && request.uri().query().is_none_or(str::is_empty);
+    let route = if is_check { &routes::ROOT_BASE } else { route };
     let began = Instant::now();
     let headers = request.headers().clone();
     let request = if matches!(route.endpoint, Endpoint::Otlp(_) | Endpoint::Read(_)) { otlp::drain_on_drop(request) } else { request };
@@ -160,7 +164,7 @@ async fn serve(
     trail: &mut Trail,
 ) -> Response {
     match route.endpoint {
-        Endpoint::Ready => health::ready(node, request.uri().query().unwrap_or("")),
+        Endpoint::Ready => ready(node, path_id(path), request.into_parts().0).await,
         Endpoint::Healthy => health::healthy(),
         Endpoint::Metrics => health::metrics(node),
         Endpoint::Control(operation) => amp::answer(node, operation, path, &granted, request).await,
@@ -183,6 +187,7 @@ async fn serve(
             Ok(params) => cluster_api::answer(node, route.endpoint, path, &params).await.unwrap_or_else(IntoResponse::into_response),
             Err(error) => error.into_response(),
         },
+        Endpoint::CreateChosenWorkspace => Box::pin(amp::create_chosen(node, path, request)).await,
         Endpoint::WorkspaceHealth => crate::admin::health::of_workspace(node, path.get("workspace").map_or("", String::as_str)),
         Endpoint::ShowUsage
         | Endpoint::ShowLimits
@@ -219,10 +224,51 @@ async fn serve(
         }
         Endpoint::AllQueries => active_api::list(node, None),
         Endpoint::CancelAnyQuery => active_api::cancel(node, None, path_id(path)).unwrap_or_else(IntoResponse::into_response),
-        _ => match federation_of(node, &granted).await {
-            Ok(workspaces) => data_plane(node, route.endpoint, &workspaces, path, request, &granted).await,
-            Err(response) => response,
-        },
+        endpoint => of_workspaces(node, endpoint, path, (granted, request), trail).await,
+    }
+}
+
+/// Reports readiness. `named` are the workspaces of a base address. It needs no credentials, so it shows that one is missing only if access
+/// control is off.
+async fn ready(node: &ApiHandle, named: &str, head: Parts) -> Response {
+    let response = health::ready(node, head.uri.query().unwrap_or(""));
+    let named = if response.status().is_success() && !node.gate().is_on() { named } else { "" };
+    for id in named.split('|').take(WORKSPACES_PER_QUERY_MAX) {
+        if !id.is_empty()
+            && let Err(missing) = workspace_of(node, id).await
+        {
+            return missing;
+        }
+    }
+    response
+}
+
+/// Finds the workspaces of a request, or creates the one that it writes to, and serves it.
+async fn of_workspaces(
+    node: &Arc<ApiHandle>,
+    endpoint: Endpoint,
+    path: &HashMap<String, String>,
+    (granted, request): (Granted, Request<Body>),
+    trail: &mut Trail,
+) -> Response {
+    let is_write = matches!(endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
+    let is_check = is_write && request.method().is_safe();
+    let mut found = federation_of(node, &granted).await;
+    if is_write && found.as_ref().is_err_and(|response| response.status() == StatusCode::NOT_FOUND) {
+        match FirstWrite::of(node, &granted, trail) {
+            Ok(None) => {}
+            Ok(Some(_)) if is_check => return health::writable(),
+            Ok(Some(first)) => match Box::pin(first.create(node)).await {
+                Ok(()) => found = federation_of(node, &granted).await,
+                Err(error) => return error.into_response(),
+            },
+            Err(refusal) => return refusal.into_response(),
+        }
+    }
+    match found {
+        Ok(workspaces) if is_check && workspaces.only().is_some() => health::writable(),
+        Ok(workspaces) => data_plane(node, endpoint, &workspaces, path, request, &granted).await,
+        Err(response) => response,
     }
 }
 

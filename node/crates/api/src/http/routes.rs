@@ -75,6 +75,7 @@ pub enum Endpoint {
     ClusterOperators,
     ClusterWorkspaces,
     ClusterWorkspace,
+    CreateChosenWorkspace,
     ShowBlockedQueries,
     PutBlockedQueries,
     ScaleWorkspace,
@@ -137,9 +138,14 @@ const fn early(methods: MethodFilter, path: &'static str, endpoint: Endpoint) ->
     Route { methods, path, action: None, workspace: WorkspaceSource::None, endpoint, before_ready: true }
 }
 
-static DATA_PLANE: [[Route; 3]; 18] = [
-    data_plane!(MethodFilter::POST, "remote_write", RemoteWrite, RemoteWrite),
-    data_plane!(MethodFilter::POST, "write", RemoteWrite, RemoteWrite),
+/// Senders such as Vector check their connection with a `GET` of the URL that they write to.
+const WRITE: MethodFilter = MethodFilter::POST.or(MethodFilter::GET);
+
+static DATA_PLANE: [[Route; 3]; 20] = [
+    data_plane!(WRITE, "remote_write", RemoteWrite, RemoteWrite),
+    data_plane!(WRITE, "write", RemoteWrite, RemoteWrite),
+    data_plane!(WRITE, "push", RemoteWrite, RemoteWrite),
+    data_plane!(WRITE, "receive", RemoteWrite, RemoteWrite),
     data_plane!(READ, "query", QueryMetrics, Query),
     data_plane!(READ, "query_range", QueryMetrics, QueryRange),
     data_plane!(READ, "series", GetSeries, Series),
@@ -225,9 +231,17 @@ static QUOTAS: [Route; 4] = [
     row(MethodFilter::PUT, "/workspaces/{workspace}/limits", Action::PutWorkspaceLimits, WorkspaceSource::Path, Endpoint::PutLimits),
 ];
 
-static OTHERS: [Route; 32] = [
-    row(MethodFilter::POST, "/api/v1/push", Action::RemoteWrite, WorkspaceSource::Header, Endpoint::RemoteWrite),
-    row(MethodFilter::POST, "/api/v1/receive", Action::RemoteWrite, WorkspaceSource::Header, Endpoint::RemoteWrite),
+/// Creates a workspace with a chosen ID.
+pub(crate) static CREATE_WORKSPACE: Route =
+    row(MethodFilter::PUT, "/cluster/workspaces/{id}", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CreateChosenWorkspace);
+
+/// The base address of a workspace, with which clients check their connection.
+pub(super) static WORKSPACE_BASE: Route = early(MethodFilter::GET, "/workspaces/{id}/", Endpoint::Ready);
+
+/// What answers such a check of `/`, whose row is that of STS.
+pub(super) static ROOT_BASE: Route = early(MethodFilter::GET, "/", Endpoint::Ready);
+
+static OTHERS: [Route; 30] = [
     row(MethodFilter::GET, "/admin/queries", Action::ListAllQueries, WorkspaceSource::None, Endpoint::AllQueries),
     row(MethodFilter::POST, "/admin/queries/{id}/cancel", Action::CancelAnyQuery, WorkspaceSource::None, Endpoint::CancelAnyQuery),
     row(MethodFilter::GET, "/cluster/status", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterStatus),
@@ -295,6 +309,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
     let of_workspaces = of_workspaces.chain(IMPORT.iter().copied().flatten()).chain(&RETENTION_RULES);
     of_workspaces
         .chain(&OTHERS)
+        .chain([&CREATE_WORKSPACE, &WORKSPACE_BASE])
         .chain(&recovery_api::ROUTES)
         .chain(&crate::admin::ceilings_api::ROUTES)
         .chain(&backup_api::ROUTES)

@@ -177,7 +177,7 @@ pub async fn serve_connection<I>(
     }
 }
 
-/// The router of one connection: tells every request who sent it.
+/// The router of one connection: resolves the aliases of paths, and tells every request who sent it.
 #[derive(Clone)]
 struct WithPeer {
     router: Router,
@@ -199,6 +199,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        super::alias::resolve(&mut request);
         request.extensions_mut().insert(self.peer);
         if self.is_tls {
             request.extensions_mut().insert(OverTls);

@@ -8,10 +8,13 @@ use crate::http::respond;
 use alerting::rules::{Alert, AlertState};
 use axum::response::Response;
 use cluster::view::Workspace;
+use futures::future::try_join_all;
 use model::Timestamp;
 use model::number::format_float;
 use model::time::format_time;
+use query::federation::{Federation, WORKSPACE_LABEL};
 use rules::builtin::fallback;
+use rules::evaluator::status::GroupStatus;
 use rules::evaluator::{GroupId, definition};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,10 +39,11 @@ pub(super) struct AlertJson<'a> {
     value: String,
 }
 
-impl<'a> From<&'a Alert> for AlertJson<'a> {
-    fn from(alert: &'a Alert) -> Self {
+impl<'a> AlertJson<'a> {
+    /// `workspace` is that of the alert if the request names several.
+    pub(super) fn new(alert: &'a Alert, workspace: Option<&'a str>) -> Self {
         Self {
-            labels: alert.labels.iter().collect(),
+            labels: alert.labels.iter().chain(workspace.map(|id| (WORKSPACE_LABEL, id))).collect(),
             annotations: &alert.annotations,
             state: alert.state(),
             active_at: time_text(alert.lifecycle.active_at_ms),
@@ -50,20 +54,40 @@ impl<'a> From<&'a Alert> for AlertJson<'a> {
 }
 
 /// Lists the pending and firing alerts of all rules, and those that this node reports while the workspace cannot evaluate its rules.
-pub(super) async fn alerts(node: &ApiHandle, workspace: &Workspace, granted: &Granted) -> Result<Response, ApiError> {
-    let hidden = granted.hidden_namespaces(node, workspace.record.service.rules.keys());
+pub(super) async fn alerts(node: &ApiHandle, workspaces: &Federation, granted: &Granted) -> Result<Response, ApiError> {
+    let (members, is_merged) = (workspaces.members(), workspaces.only().is_none());
+    let asked: Vec<_> = members.iter().map(|member| alerts_of(node, &member.workspace, granted)).collect();
+    let found = try_join_all(asked).await?;
+    let render = move || {
+        let mut listed = Vec::new();
+        for Found { workspace, groups, own } in &found {
+            let alerts = groups.iter().flat_map(|group| group.rules.values()).flat_map(|rule| &rule.alerts).chain(own);
+            listed.extend(alerts.map(|alert| AlertJson::new(alert, is_merged.then_some(workspace.as_str()))));
+        }
+        let is_complete = found.iter().all(|found| found.own.is_empty());
+        success_with(BTreeMap::from([("alerts", listed)]), if is_complete { &[] } else { &[FALLBACK_WARNING] })
+    };
+    node.compute(render).await.map(respond::json).map_err(unavailable)
+}
+
+/// The alerts of one workspace.
+#[derive(Debug)]
+struct Found {
+    workspace: String,
+    groups: Vec<GroupStatus>,
+    /// Those that this node reports.
+    own: Vec<Alert>,
+}
+
+async fn alerts_of(node: &ApiHandle, workspace: &Workspace, granted: &Granted) -> Result<Found, ApiError> {
+    let hidden = granted.for_workspace(node, &workspace.record.id).hidden_namespaces(node, workspace.record.service.rules.keys());
     let visible = if hidden.is_empty() { None } else { Some(groups_outside(node, workspace, &hidden).await?) };
     let own =
         if hidden.contains(meta::content::BUILT_IN_NAMESPACE) { Vec::new() } else { fallback::alerts(node.rules(), &workspace.record.id) };
     let asked = statuses(node, workspace, visible, true);
     let groups =
         if own.is_empty() { asked.await? } else { timeout(FALLBACK_TIMEOUT, asked).await.ok().and_then(Result::ok).unwrap_or_default() };
-    let render = move || {
-        let alerts = groups.iter().flat_map(|group| group.rules.values()).flat_map(|rule| &rule.alerts).chain(&own);
-        let data = BTreeMap::from([("alerts", alerts.map(AlertJson::from).collect::<Vec<_>>())]);
-        success_with(data, if own.is_empty() { &[] } else { &[FALLBACK_WARNING] })
-    };
-    node.compute(render).await.map(respond::json).map_err(unavailable)
+    Ok(Found { workspace: workspace.record.id.clone(), groups, own })
 }
 
 /// Returns the groups of all valid namespaces other than `hidden`.

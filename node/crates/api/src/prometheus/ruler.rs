@@ -35,7 +35,7 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// Answers a request about the rules of one workspace.
+/// Answers a request about rules. Only the status API takes several workspaces.
 ///
 /// # Errors
 /// 400 for bad parameters and invalid rules, 404 for what does not exist, 503 if the meta group or the control group is unavailable.
@@ -48,22 +48,22 @@ pub async fn answer(
     request: Request<Body>,
 ) -> Result<Response, ApiError> {
     use RulerEndpoint as E;
-    let Some(only) = workspaces.only() else {
+    let Some(first) = workspaces.members().first().filter(|_| endpoint.is_status() || workspaces.only().is_some()) else {
         return Err(ApiError::bad_data(format_args!("rules belong to one workspace, but {} are named", workspaces.name())));
     };
     let (head, body) = request.into_parts();
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
-    let (id, namespace, group) = (only.id(), path.get("name").cloned(), path.get("group").cloned());
+    let (id, namespace, group) = (first.id(), path.get("name").cloned(), path.get("group").cloned());
     match endpoint {
-        E::Rules => rules_api::rules(node, &only.workspace, granted, &params).await,
-        E::Alerts => alerts_api::alerts(node, &only.workspace, granted).await,
-        E::Alertmanagers => settings::alertmanagers(node, &only.workspace).await,
+        E::Rules => rules_api::rules(node, workspaces, granted, &params).await,
+        E::Alerts => alerts_api::alerts(node, workspaces, granted).await,
+        E::Alertmanagers => settings::alertmanagers(node, workspaces).await,
         E::GetGroups => namespaces::get(node, id, granted, namespace, group).await,
-        E::PutGroup => namespaces::put_group(node, id, &namespace.unwrap_or_default(), body).await,
-        E::PutNamespace => namespaces::put_file(node, id, &namespace.unwrap_or_default(), body).await,
+        E::PutGroup => namespaces::put_group(node, id, granted, &namespace.unwrap_or_default(), body).await,
+        E::PutNamespace => namespaces::put_file(node, id, granted, &namespace.unwrap_or_default(), body).await,
         E::DeleteGroups => namespaces::delete(node, id, &namespace.unwrap_or_default(), group).await,
-        E::Backfill => backfill::answer(node, id, (&namespace.unwrap_or_default(), &group.unwrap_or_default()), &params).await,
+        E::Backfill => backfill::answer(node, id, granted, (&namespace.unwrap_or_default(), &group.unwrap_or_default()), &params).await,
         E::GetSettings => settings::get(node, id).await,
         E::PutSettings => settings::put(node, id, body).await,
     }

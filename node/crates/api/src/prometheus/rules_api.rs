@@ -13,6 +13,8 @@ use alerting::rules::{AlertState, Rule, RuleKind};
 use axum::response::Response;
 use cluster::view::Workspace;
 use filter::{Filter, page_token};
+use futures::future::try_join_all;
+use query::federation::Federation;
 use rules::evaluator::GroupId;
 use rules::evaluator::definition::{self, CompiledRule, Group};
 use rules::evaluator::status::{GroupStatus, RuleStatus};
@@ -36,6 +38,8 @@ struct Page<'a> {
 struct GroupJson<'a> {
     name: &'a str,
     file: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workspace: Option<&'a str>,
     rules: Vec<RuleJson<'a>>,
     interval: serde_json::Value,
     limit: u64,
@@ -74,41 +78,64 @@ struct AlertingJson<'a> {
 /// A group that has rules which the filter admits by their definition.
 #[derive(Debug)]
 struct Selected {
+    /// Its workspace, if the request names several.
+    workspace: Option<Arc<str>>,
     id: GroupId,
     group: Arc<Group>,
     interval_ms: i64,
 }
 
-/// Lists the rules of the valid namespaces, ordered by namespace and group.
-pub(super) async fn rules(node: &ApiHandle, workspace: &Workspace, granted: &Granted, params: &Params) -> Result<Response, ApiError> {
+impl Selected {
+    fn page_token(&self) -> String {
+        page_token(self.workspace.as_deref(), &self.id)
+    }
+}
+
+/// Lists the rules of the valid namespaces, ordered by workspace, namespace and group.
+pub(super) async fn rules(node: &ApiHandle, workspaces: &Federation, granted: &Granted, params: &Params) -> Result<Response, ApiError> {
     let filter = Arc::new(Filter::read(node, params).await?);
-    let hidden = granted.hidden_namespaces(node, workspace.record.service.rules.keys());
     let mut all = Vec::new();
-    for (namespace, stored) in
-        workspace.record.service.rules.iter().filter(|(namespace, _)| filter.admits_file(namespace) && !hidden.contains(*namespace))
-    {
-        let Ok(loaded) = definition::load(node.rules(), &workspace.record.id, namespace, stored).await.map_err(unavailable)? else {
-            continue;
-        };
-        all.extend(loaded.groups.iter().map(|(name, group)| Selected {
-            id: GroupId { namespace: namespace.clone(), name: name.clone() },
-            group: Arc::clone(group),
-            interval_ms: group.interval_ms(node.config()),
-        }));
+    for member in workspaces.members() {
+        let (rules, workspace) = (&member.workspace.record.service.rules, workspaces.only().is_none().then(|| Arc::from(member.id())));
+        let hidden = granted.for_workspace(node, member.id()).hidden_namespaces(node, rules.keys());
+        for (namespace, stored) in rules.iter().filter(|(namespace, _)| filter.admits_file(namespace) && !hidden.contains(*namespace)) {
+            let Ok(loaded) = definition::load(node.rules(), member.id(), namespace, stored).await.map_err(unavailable)? else { continue };
+            all.extend(loaded.groups.iter().map(|(name, group)| Selected {
+                workspace: workspace.clone(),
+                id: GroupId { namespace: namespace.clone(), name: name.clone() },
+                group: Arc::clone(group),
+                interval_ms: group.interval_ms(node.config()),
+            }));
+        }
     }
     let selecting = Arc::clone(&filter);
     let selected = node.compute(move || select(all, &selecting)).await.map_err(unavailable)??;
-    let ids = selected.iter().map(|selected| selected.id.clone()).collect();
-    let mut statuses = statuses(node, workspace, Some(ids), filter.has_alerts).await?;
-    statuses.resize_with(selected.len(), GroupStatus::default);
+    let asked: Vec<_> =
+        workspaces.members().iter().map(|member| statuses_of(node, &member.workspace, &selected, filter.has_alerts)).collect();
+    let statuses: Vec<GroupStatus> = try_join_all(asked).await?.into_iter().flatten().collect();
     node.compute(move || render(&selected, &statuses, &filter)).await.map(respond::json).map_err(unavailable)
+}
+
+/// Returns one status for each selected group of a workspace.
+async fn statuses_of(
+    node: &ApiHandle,
+    workspace: &Workspace,
+    selected: &[Selected],
+    has_alerts: bool,
+) -> Result<Vec<GroupStatus>, ApiError> {
+    let is_own = |selected: &&Selected| selected.workspace.as_deref().is_none_or(|id| id == workspace.record.id);
+    let ids: Vec<GroupId> = selected.iter().filter(is_own).map(|selected| selected.id.clone()).collect();
+    let count = ids.len();
+    let mut statuses = statuses(node, workspace, Some(ids), has_alerts).await?;
+    statuses.resize_with(count, GroupStatus::default);
+    Ok(statuses)
 }
 
 /// Returns the groups that can be on the page, and at least the first one behind it.
 fn select(mut groups: Vec<Selected>, filter: &Filter) -> Result<Vec<Selected>, ApiError> {
     if let Some(token) = &filter.token {
         let changed = || ApiError::bad_data(format_args!("invalid group_next_token '{token}'. were rule groups changed?"));
-        groups.drain(..groups.iter().position(|group| page_token(&group.id) == *token).ok_or_else(changed)?);
+        groups.drain(..groups.iter().position(|group| group.page_token() == *token).ok_or_else(changed)?);
     }
     groups.retain(|Selected { id, group, .. }| filter.admits_group(&id.name) && group.rules().any(|(rule, _)| filter.admits_rule(rule)));
     if !filter.depends_on_status() {
@@ -119,20 +146,22 @@ fn select(mut groups: Vec<Selected>, filter: &Filter) -> Result<Vec<Selected>, A
 
 fn render(selected: &[Selected], statuses: &[GroupStatus], filter: &Filter) -> Vec<u8> {
     let mut page = Page { groups: Vec::new(), group_next_token: None };
-    for (Selected { id, group, interval_ms }, status) in selected.iter().zip(statuses) {
+    for (selected, status) in selected.iter().zip(statuses) {
+        let (Selected { id, group, interval_ms, .. }, workspace) = (selected, selected.workspace.as_deref());
         let admitted = group.rules().filter(|(rule, _)| filter.admits_rule(rule));
-        let rules = admitted.map(|(rule, compiled)| rule_json(rule, compiled, status, filter.has_alerts));
+        let rules = admitted.map(|(rule, compiled)| rule_json(rule, compiled, status, workspace, filter.has_alerts));
         let rules: Vec<_> = rules.filter(|rule| filter.admits_status(rule.health, rule.alerting.as_ref().map(|rule| rule.state))).collect();
         if rules.is_empty() {
             continue;
         }
         if page.groups.len() == filter.limit {
-            page.group_next_token = Some(page_token(id));
+            page.group_next_token = Some(selected.page_token());
             break;
         }
         page.groups.push(GroupJson {
             name: &id.name,
             file: &id.namespace,
+            workspace,
             rules,
             interval: seconds(*interval_ms),
             limit: group.definition.limit,
@@ -143,7 +172,13 @@ fn render(selected: &[Selected], statuses: &[GroupStatus], filter: &Filter) -> V
     success(page)
 }
 
-fn rule_json<'a>(rule: &'a Rule, compiled: &CompiledRule, group: &'a GroupStatus, has_alerts: bool) -> RuleJson<'a> {
+fn rule_json<'a>(
+    rule: &'a Rule,
+    compiled: &CompiledRule,
+    group: &'a GroupStatus,
+    workspace: Option<&'a str>,
+    has_alerts: bool,
+) -> RuleJson<'a> {
     let status: Option<&RuleStatus> = group.rules.get(&compiled.key);
     let stats = status.and_then(|status| status.stats.as_ref());
     let last_error = group.delay_reason.as_deref().or(stats.and_then(|stats| stats.error.as_deref()));
@@ -152,7 +187,7 @@ fn rule_json<'a>(rule: &'a Rule, compiled: &CompiledRule, group: &'a GroupStatus
         duration: seconds(rule.for_ms),
         keep_firing_for: seconds(rule.keep_firing_for_ms),
         annotations: rule.annotations(),
-        alerts: has_alerts.then(|| status.iter().flat_map(|status| &status.alerts).map(AlertJson::from).collect()),
+        alerts: has_alerts.then(|| status.iter().flat_map(|status| &status.alerts).map(|alert| AlertJson::new(alert, workspace)).collect()),
     });
     RuleJson {
         name: &rule.name,

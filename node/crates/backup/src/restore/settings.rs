@@ -70,6 +70,10 @@ impl Restoration<'_> {
         self.remove_built_in_alerts(&target.id).await?;
         let is_paused = record.service.rules.keys().any(|namespace| rules::builtin::is_pausable(&target.id, namespace));
         let service = &mut record.service;
+        // An older node cannot decode them.
+        if self.attempt.node.meta().get().level < meta::LEVEL_MIMIR_RULES {
+            service.rule_sources.clear();
+        }
         let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
         (service.missing_range, service.are_rules_paused) = (target.range, is_paused);
         let shards = record.current_shards().len() as u32;

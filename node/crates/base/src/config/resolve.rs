@@ -159,6 +159,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             heartbeat: reader.read(&s::CLUSTER_HEARTBEAT, value::heartbeat),
             hibernate_after: reader.read(&s::CLUSTER_HIBERNATE_AFTER, value::interval),
             initial_shards: reader.read(&s::CLUSTER_INITIAL_SHARDS, value::shards),
+            create_on_write_max: reader.read(&s::CLUSTER_CREATE_ON_WRITE_MAX, value::number),
             scale_samples: reader.read(&s::CLUSTER_SCALE_SAMPLES, value::number),
             scale_series: reader.read(&s::CLUSTER_SCALE_SERIES, value::number),
             scale_series_ids: reader.read(&s::CLUSTER_SCALE_SERIES_IDS, value::number),

@@ -106,6 +106,7 @@ settings! {
     CLUSTER_HEARTBEAT = "cluster.heartbeat", "cluster.heartbeat", "DURATION", "250ms", "Raft heartbeat interval, the same on all nodes. An election starts after six to eight missed heartbeats. Groups with an ID above 64 triple it, up to 750ms.";
     CLUSTER_HIBERNATE_AFTER = "cluster.hibernate_after", "cluster.hibernate-after", "DURATION", "5s", "Idle time after which a shard suspends its heartbeats. 0 disables hibernation.";
     CLUSTER_INITIAL_SHARDS = "cluster.initial_shards", "cluster.initial-shards", "N", "1", "Number of shards of a new workspace, including default and system in a new cluster.";
+    CLUSTER_CREATE_ON_WRITE_MAX = "cluster.create_on_write_max", "cluster.create-on-write-max", "N", "0", "Let a write create its missing workspace while the cluster has fewer than N workspaces besides default and system. 0 disables this.";
     CLUSTER_SCALE_SERIES_IDS = "cluster.scale_series_ids", "cluster.scale-series-ids", "N", "3500000000", "Series that a shard may create in its lifetime before a new shard replaces it. A shard has 4,294,967,295 IDs.";
     CLUSTER_SCALE_LEAD = "cluster.scale_lead", "cluster.scale-lead", "DURATION", "15m", "Delay before a new number of shards takes effect. Changes are at least eight times this far apart.";
     CLUSTER_SCALE_SAMPLES = "cluster.scale_samples", "cluster.scale-samples", "N", "200000", "Average samples per second and shard above which a workspace gets more shards. 0 disables this threshold.";

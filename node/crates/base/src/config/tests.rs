@@ -84,6 +84,7 @@ fn defaults_are_a_whole_configuration() {
             heartbeat: Duration::from_millis(250),
             hibernate_after: Some(Duration::from_secs(5)),
             initial_shards: 1,
+            create_on_write_max: 0,
             scale_samples: 200_000,
             scale_series: 1_000_000,
             scale_series_ids: 3_500_000_000,

@@ -101,7 +101,7 @@ impl<'a> Encoder<'a> {
             plan,
             generations,
             relabel: relabel.get().map_err(ImportError::unavailable)?,
-            admit: AdmitLimits::of(&record.quotas, retained_ms.max(generations.from_ms()).max(0)),
+            admit: AdmitLimits { allows_tenant_id: true, ..AdmitLimits::of(&record.quotas, retained_ms.max(generations.from_ms()).max(0)) },
             rules,
             identifier: Identifier::new(record.placement_key),
             coder: PageCoder::default(),

@@ -25,6 +25,7 @@ pub(super) fn split(workspace: &Workspace, own: &[OwnSample]) -> SplitRequest {
 
 /// Validates the results of rules and splits them by the workspace's shard map.
 pub(super) fn split_rules(workspace: &Workspace, samples: &[RuleSample], admit: &AdmitLimits) -> Result<SplitRequest, WriteError> {
+    let admit = &AdmitLimits { allows_tenant_id: true, ..*admit };
     match &workspace.generations {
         Ok(generations) => Ok(split_rule_samples(samples, generations, workspace.record.placement_key, admit)),
         Err(error) => Err(WriteError::Unavailable { text: error.to_string(), retry_after: RETRY_AFTER }),

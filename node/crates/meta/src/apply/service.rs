@@ -27,6 +27,11 @@ impl MetaState {
             return answer;
         }
         let Some(known) = self.workspaces.get(&id) else { return MetaResponse::NotFound { id } };
+        if let ServiceCommand::SetAlias { alias } = &command
+            && let Some(conflict) = self.alias_conflict(&id, alias.as_deref())
+        {
+            return MetaResponse::Conflict { id, reason: conflict.to_string() };
+        }
         let mut changed = known.clone();
         if let Err(refusal) = change(&mut changed, command, now_ms, self.revision + 1) {
             return answer(id, &refusal);

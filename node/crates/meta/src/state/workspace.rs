@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WorkspaceRecord {
-    /// `default`, `system` or `ws-<uuid>`.
+    /// `default`, `system`, `ws-<uuid>`, or a [chosen](crate::chosen) ID.
     pub id: String,
     /// Free text, for people.
     pub alias: Option<String>,

@@ -131,7 +131,9 @@ async fn backfill_rule(
     is_stepwise: bool,
 ) -> Result<Summary, Failure> {
     let CompiledRule { text, expr, .. } = &group.compiled[index];
-    let querier = |time_ms| Querier::new(node, workspace, time_ms, Instant::now() + node.config().query.timeout);
+    let querier = |time_ms| {
+        Querier::new(node, workspace, time_ms, Instant::now() + node.config().query.timeout).with_sources(workspace, &group.definition)
+    };
     let (mut results, mut matrix) = (BTreeMap::new(), Vec::new());
     if is_stepwise {
         for time_ms in [slots.first_ms, slots.start_ms].into_iter().skip(usize::from(slots.first_ms == slots.start_ms)) {

@@ -1,7 +1,7 @@
 //! Runs the queries of rules through the query frontend, so that the limits of the workspace apply and its usage is metered.
 
 use crate::RulesHandle;
-use alerting::rules::{Sample, SampleValue};
+use alerting::rules::{RuleGroup, Sample, SampleValue};
 use base::compute::cores;
 use base::scope::Scope;
 use cluster::view::Workspace;
@@ -81,6 +81,8 @@ pub(super) struct Queried {
 pub(super) struct Querier<'a> {
     node: &'a RulesHandle,
     workspaces: Federation,
+    /// Why the sources of the group may not be read.
+    refusal: Option<Failure>,
     lanes: Arc<Lanes>,
     params: QueryParams,
     /// Until when a query waits for the workspace's query rate.
@@ -101,11 +103,24 @@ impl<'a> Querier<'a> {
             type_and_unit_labels: config.features.type_and_unit_labels,
             ..QueryParams::instant(time_ms)
         };
-        Self { node, workspaces: Federation::new(vec![(Arc::clone(workspace), Scope::default())]), lanes, params, throttle_deadline }
+        let workspaces = Federation::new(vec![(Arc::clone(workspace), Scope::default())]);
+        Self { node, workspaces, refusal: None, lanes, params, throttle_deadline }
+    }
+
+    /// Reads the `source_tenants` of `group`, if it has any, in place of its own workspace.
+    pub(super) fn with_sources(self, workspace: &Workspace, group: &RuleGroup) -> Self {
+        match super::sources::of(self.node, workspace, group) {
+            Ok(None) => self,
+            Ok(Some(workspaces)) => Self { workspaces, ..self },
+            Err(refusal) => Self { refusal: Some(refusal), ..self },
+        }
     }
 
     /// Evaluates `expr`, which was parsed from `text`. `last_duration` is what the rule's query took the last time.
     pub(super) async fn run(&self, text: &Arc<str>, expr: &Expr, last_duration: Duration) -> Queried {
+        if let Some(refusal) = self.refusal.clone() {
+            return Queried { samples: Err(refusal), samples_read: 0, duration: Duration::ZERO };
+        }
         let lane = if last_duration >= SLOW { &self.lanes.slow } else { &self.lanes.fast };
         let (result, duration) = self.answer_or_time_out(lane, text, expr, self.params, last_duration).await;
         match result {
@@ -120,6 +135,7 @@ impl<'a> Querier<'a> {
 
     /// Evaluates `expr` at each step from the time of this querier to `end_ms`, in the slow lane.
     pub(super) async fn run_range(&self, text: &Arc<str>, expr: &Expr, end_ms: Timestamp, step_ms: i64) -> Result<Vec<Series>, Failure> {
+        self.refusal.clone().map_or(Ok(()), Err)?;
         let params = QueryParams { end_ms, step_ms, ..self.params };
         match self.answer_or_time_out(&self.lanes.slow, text, expr, params, Duration::ZERO).await.0?.value {
             Value::Matrix(series) => Ok(series),

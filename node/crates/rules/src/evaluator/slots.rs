@@ -40,10 +40,11 @@ pub(super) fn duration(ms: i64) -> Duration {
 impl Schedule {
     pub(super) fn new(workspace: &WorkspaceRecord, namespace: &str, group: &RuleGroup, config: &Config) -> Self {
         let interval_ms = interval_ms(group, config);
+        // Workspaces that have the same files are spread over the interval too.
+        let spread_ms = || slot_offset_ms(&format!("{}/{namespace}", workspace.id), &group.name, interval_ms);
         Self {
             interval_ms,
-            // Workspaces that have the same files are spread over the interval too.
-            phase_ms: slot_offset_ms(&format!("{}/{namespace}", workspace.id), &group.name, interval_ms),
+            phase_ms: if group.mimir.is_aligned { 0 } else { spread_ms() },
             query_offset_ms: group.query_offset_ms.unwrap_or(i64::from(workspace.service.rule_query_offset_s.unwrap_or(0)) * 1000),
         }
     }

@@ -6,8 +6,8 @@ use super::leader::{Leader, Term};
 use super::state::Command;
 use crate::{RulesHandle, alertmanager, evaluator};
 use cluster::meta_client;
-use meta::MetaState;
 use meta::clock::is_ahead;
+use meta::{MetaCommand, MetaState};
 use model::{ReplicaId, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -145,10 +145,14 @@ fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Fut
     });
 }
 
-/// Removes the state of workspaces that no longer exist.
+/// Removes the state of workspaces that no longer exist, and then frees their IDs.
 async fn remove_deleted(node: &RulesHandle, term: &Term, meta: &MetaState) {
     let is_gone = |meta: &MetaState, id: &str| !is_assigned(meta, id, term.group.shard());
-    let suspects: Vec<String> = term.machine.read(|state| state.workspaces.keys().filter(|id| is_gone(meta, id)).cloned().collect());
+    let mut suspects: BTreeSet<String> =
+        term.machine.read(|state| state.workspaces.keys().filter(|id| is_gone(meta, id)).cloned().collect());
+    let group = term.group.shard().0;
+    let blocked: BTreeSet<&String> = meta.deleting.iter().filter(|(_, holder)| **holder == group).map(|(id, _)| id).collect();
+    suspects.extend(blocked.iter().copied().cloned());
     if suspects.is_empty() {
         return;
     }
@@ -157,6 +161,10 @@ async fn remove_deleted(node: &RulesHandle, term: &Term, meta: &MetaState) {
     for workspace in suspects.iter().filter(|id| is_gone(&newest, id)) {
         if let Err(error) = term.propose::<()>(workspace, Command::RemoveWorkspace).await {
             tracing::debug!(workspace, %error, "cannot remove the alerting state of a deleted workspace");
+        } else if blocked.contains(workspace)
+            && let Err(error) = meta_client::propose(node, MetaCommand::FinishDeletion { id: workspace.clone(), group }).await
+        {
+            tracing::debug!(workspace, %error, "cannot free the ID of a deleted workspace");
         }
     }
 }

@@ -44,7 +44,12 @@ async fn fetch(node: Arc<StorageHandle>, id: WorkspaceId) {
     let mut pause = PAUSE_MIN;
     while node.keys().is_absent(&id) {
         let Some(workspace) = node.meta().workspace(id.as_str()) else { return };
-        match node.keys().open_keys(&workspace.record).await {
+        let opened = node.keys().open_keys(&workspace.record).await;
+        // Another workspace may have got the ID meanwhile.
+        if node.meta().workspace(id.as_str()).is_none_or(|now| now.record.placement_key != workspace.record.placement_key) {
+            continue;
+        }
+        match opened {
             Ok(keys) => node.keys().receive(&id, keys),
             Err(error) => node.keys().miss(&id, &error),
         }

@@ -194,3 +194,16 @@ fn c11_a_key_that_could_not_be_opened_here_is_asked_for_once_somebody_else_keeps
     keys.receive(&id, vec![random_key()]);
     assert_eq!(keys.take_workspace(&id, &record), Taken::Here);
 }
+
+#[test]
+fn c11_a_workspace_never_uses_the_key_of_an_earlier_one_with_its_id() {
+    let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let keys = NodeKeys::open(folder.path(), Some(&key_file(outside.path(), "key", "0f")), STORE).unwrap();
+    let id = WorkspaceId::new("a");
+    let [old, new] = [1, 2].map(|placement_key| WorkspaceRecord { placement_key, ..record("a", keys.new_workspace_key("a").as_deref()) });
+    assert_eq!([&old, &new].map(|record| keys.take_workspace(&id, record)), [Taken::Here; 2]);
+    let value = sealed(&keys, SealClass::Workspace(&id));
+    keys.forget_workspace(&id);
+    assert_eq!(keys.take_workspace(&id, &new), Taken::Here);
+    assert!(keys.seal.open(context(SealClass::Workspace(&id)), &value).is_ok());
+}

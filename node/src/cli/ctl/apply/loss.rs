@@ -13,7 +13,7 @@ pub(in crate::cli::ctl) async fn loss(args: &CtlArgs, apply: &ApplyArgs) -> Resu
     let Ok(manifest) = Manifest::read(&apply.file) else { return Ok(None) };
     let (session, mut lines) = (Session { caller: Caller::new(args)?, retry_for: apply.retry_for }, Vec::new());
     for (name, workspace) in &manifest.workspaces {
-        let Some(stored) = find(&session, name).await? else { continue };
+        let Some(stored) = find(&session, name, workspace).await? else { continue };
         let deleted = deleted(&Target { session: &session, owner: &apply.owner, stored: &stored }, workspace).await?;
         lines.extend(deleted.iter().map(|what| format!("\n  workspace {name}: {what}")));
     }

@@ -2,17 +2,25 @@
 
 use super::{newest_workspace, success, unavailable};
 use crate::ApiHandle;
+use crate::access::Granted;
+use crate::amp::sources;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use rules::evaluator::backfill::{BackfillError, Batch, backfill};
 use rules::evaluator::definition;
 
 const SLOTS_DEFAULT: usize = 240;
 const SLOTS_MAX: u32 = 10_000;
 
-pub(super) async fn answer(node: &ApiHandle, id: &str, (namespace, name): (&str, &str), params: &Params) -> Result<Response, ApiError> {
+pub(super) async fn answer(
+    node: &ApiHandle,
+    id: &str,
+    granted: &Granted,
+    (namespace, name): (&str, &str),
+    params: &Params,
+) -> Result<Response, ApiError> {
     let (start_ms, now_ms) = (params.time("start")?, node.time().now().map_err(unavailable)?);
     let end_ms = params.time_or("end", now_ms)?.min(now_ms);
     if end_ms < start_ms {
@@ -24,6 +32,10 @@ pub(super) async fn answer(node: &ApiHandle, id: &str, (namespace, name): (&str,
     let stored = workspace.record.service.rules.get(namespace).ok_or_else(missing)?;
     let loaded = definition::load(node.rules(), id, namespace, stored).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     let group = loaded.groups.get(name).ok_or_else(missing)?;
+    // A backfill copies history that the author of the group did not share.
+    if let Err(refusal) = sources::authorize(node, granted, &group.definition.mimir.source_tenants) {
+        return Ok(refusal.into_response());
+    }
     let start_ms = start_ms.max(now_ms.saturating_sub(workspace.record.limits.retention_ms));
     let batch = Batch { start_ms, end_ms: end_ms.max(0), slots_max, is_continued: params.get("continued") == "true" };
     match Box::pin(backfill(node.rules(), &workspace, (namespace, group), batch)).await {

@@ -4,8 +4,9 @@ use super::{accepted, change, control_error, newest_workspace, unavailable, yaml
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::amp::rules::{check, check_name};
+use crate::amp::sources;
 use crate::http::error::{ApiError, ErrorType};
-use alerting::rules::{RuleGroup, file_to_yaml, group_to_yaml, namespaces_to_yaml, parse_group};
+use alerting::rules::{RuleFile, RuleGroup, file_to_yaml, group_to_yaml, namespaces_to_yaml, parse_group};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -57,7 +58,7 @@ pub(super) async fn get(
                 .ok_or_else(no_group);
         }
         namespaces.retain(|(_, groups)| !groups.is_empty());
-        if namespaces.is_empty() {
+        if namespaces.is_empty() && namespace.is_some() {
             return Err(not_found("no rule groups found"));
         }
         Ok(namespaces_to_yaml(namespaces.iter().map(|(name, groups)| (name.as_str(), groups.as_slice()))))
@@ -66,11 +67,15 @@ pub(super) async fn get(
 }
 
 /// Creates or replaces one group, and creates its namespace if necessary.
-pub(super) async fn put_group(node: &ApiHandle, id: &str, namespace: &str, body: Bytes) -> Result<Response, ApiError> {
-    check_name(namespace).map_err(control_error)?;
+pub(super) async fn put_group(node: &ApiHandle, id: &str, granted: &Granted, namespace: &str, body: Bytes) -> Result<Response, ApiError> {
+    check_name(namespace, node.meta().get().level).map_err(control_error)?;
     let options = node.config().query.parser_options();
     let parsed = node.compute(move || parse_group(&body, &|text| check_expr(text, options))).await.map_err(unavailable)?;
     let group = parsed.map_err(ApiError::bad_data)?;
+    // The other groups of the namespace were admitted when they were stored.
+    if let Err(rejection) = sources::admit(node, granted, id, std::slice::from_ref(&group)).await {
+        return rejection.into_result().map_err(control_error);
+    }
     let put = move |stored: Stored| {
         let mut groups = groups_of(stored.map_err(unavailable)?.as_ref(), options)?;
         match groups.iter_mut().find(|known| known.name == group.name) {
@@ -79,13 +84,13 @@ pub(super) async fn put_group(node: &ApiHandle, id: &str, namespace: &str, body:
         }
         Ok(Some(STANDARD.encode(file_to_yaml(&groups))))
     };
-    edit(node, id, namespace, put).await
+    edit(node, id, namespace, None, put).await
 }
 
 /// Creates or replaces a namespace. The file is stored byte for byte.
-pub(super) async fn put_file(node: &ApiHandle, id: &str, namespace: &str, body: Bytes) -> Result<Response, ApiError> {
-    check_name(namespace).map_err(control_error)?;
-    edit(node, id, namespace, move |_| Ok(Some(STANDARD.encode(&body)))).await
+pub(super) async fn put_file(node: &ApiHandle, id: &str, granted: &Granted, namespace: &str, body: Bytes) -> Result<Response, ApiError> {
+    check_name(namespace, node.meta().get().level).map_err(control_error)?;
+    edit(node, id, namespace, Some(granted), move |_| Ok(Some(STANDARD.encode(&body)))).await
 }
 
 /// Deletes a namespace, or one of its groups. A namespace goes with its last group.
@@ -99,14 +104,16 @@ pub(super) async fn delete(node: &ApiHandle, id: &str, namespace: &str, group: O
         groups.remove(groups.iter().position(|group| group.name == *name).ok_or_else(no_group)?);
         Ok((!groups.is_empty()).then(|| STANDARD.encode(file_to_yaml(&groups))))
     };
-    edit(node, id, namespace, remove).await
+    edit(node, id, namespace, None, remove).await
 }
 
-/// Replaces a namespace with what `apply` makes of it, in base64, and starts again if another edit came in between.
+/// Replaces a namespace with what `apply` makes of it, in base64, and starts again if another edit came in between. `author` is
+/// the caller if all groups of the result are its own.
 async fn edit(
     node: &ApiHandle,
     id: &str,
     name: &str,
+    author: Option<&Granted>,
     apply: impl Fn(Stored) -> Result<Option<String>, ApiError> + Send + Sync + 'static,
 ) -> Result<Response, ApiError> {
     let (apply, deadline) = (Arc::new(apply), Instant::now() + CONFLICT_TIMEOUT);
@@ -115,13 +122,18 @@ async fn edit(
         let (expected, apply) = (stored.as_ref().map(DefinitionVersion::from), Arc::clone(&apply));
         let stored = contents::fetch_optional(node, stored.as_ref()).await;
         let data = node.compute(move || apply(stored)).await.map_err(unavailable)??;
-        let warnings = match &data {
+        let file = match &data {
             Some(data) => check(node, id, name, data).await.map_err(control_error)?,
-            None => Vec::new(),
+            None => RuleFile::default(),
         };
+        if let Some(granted) = author
+            && let Err(rejection) = sources::admit(node, granted, id, &file.groups).await
+        {
+            return rejection.into_result().map_err(control_error);
+        }
         if change(node, id, ServiceCommand::SwapNamespace { name: name.to_owned(), expected, data }).await? {
             propagation::wait(node).await;
-            return Ok(accepted(&warnings));
+            return Ok(accepted(&file.warnings));
         }
         if Instant::now() >= deadline {
             return Err(unavailable(format_args!("the namespace {name:?} is being changed by too many other requests")));

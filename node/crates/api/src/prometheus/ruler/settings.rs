@@ -7,15 +7,20 @@ use crate::http::respond;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster::propagation;
-use cluster::view::Workspace;
 use meta::service::ServiceCommand;
+use query::federation::Federation;
 use rules::evaluator::settings::{self, Settings};
 use serde_json::json;
 
 /// `GET /api/v1/alertmanagers`.
-pub(super) async fn alertmanagers(node: &ApiHandle, workspace: &Workspace) -> Result<Response, ApiError> {
-    let settings = settings::of(node.rules(), workspace).await.map_err(unavailable)?;
-    let active: Vec<_> = settings.alertmanagers.iter().map(|alertmanager| json!({"url": alertmanager.url})).collect();
+pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
+    let mut active = Vec::new();
+    for member in workspaces.members() {
+        let settings = settings::of(node.rules(), &member.workspace).await.map_err(unavailable)?;
+        let all = settings.alertmanagers.iter().map(|alertmanager| json!({"url": alertmanager.url}));
+        let new: Vec<_> = all.filter(|alertmanager| !active.contains(alertmanager)).collect();
+        active.extend(new);
+    }
     Ok(respond::json(success(json!({"activeAlertmanagers": active, "droppedAlertmanagers": []}))))
 }
 

@@ -27,9 +27,10 @@ pub(super) struct Filter {
     pub(super) token: Option<String>,
 }
 
-/// Returns the token of the page that starts with this group.
-pub(super) fn page_token(GroupId { namespace, name }: &GroupId) -> String {
-    hex::encode(digest(&SHA256, format!("{namespace};{name}").as_bytes()))
+/// Returns the token of the page that starts with this group. `workspace` is given if the request names several.
+pub(super) fn page_token(workspace: Option<&str>, GroupId { namespace, name }: &GroupId) -> String {
+    let workspace = workspace.map(|id| format!("{id};")).unwrap_or_default();
+    hex::encode(digest(&SHA256, format!("{workspace}{namespace};{name}").as_bytes()))
 }
 
 impl Filter {

@@ -26,6 +26,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("cluster.heartbeat", "1s"),
     ("cluster.hibernate_after", "1m"),
     ("cluster.initial_shards", "3"),
+    ("cluster.create_on_write_max", "100"),
     ("cluster.scale_samples", "0"),
     ("cluster.scale_series", "7"),
     ("cluster.scale_series_ids", "8"),

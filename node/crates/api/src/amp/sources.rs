@@ -1,0 +1,78 @@
+//! Admits the fields that Mimir adds to rule groups. Every route that stores a group calls [`admit`].
+
+use super::ControlError;
+use super::rules::unavailable;
+use crate::ApiHandle;
+use crate::access::{Granted, Refusal};
+use crate::http::routes::Endpoint;
+use alerting::rules::RuleGroup;
+use auth::Action;
+use axum::response::{IntoResponse, Response};
+use cluster::meta_client::{newest, propose};
+use meta::{LEVEL_MIMIR_RULES, MetaCommand, MetaResponse};
+use model::limits::WORKSPACES_PER_QUERY_MAX;
+use std::collections::BTreeSet;
+
+/// Why groups may not be stored.
+#[derive(Debug)]
+pub(crate) enum Rejection {
+    /// The caller may not read all series of a source.
+    Denied(Refusal),
+    /// The groups cannot be stored by anyone now.
+    Failed(ControlError),
+}
+
+impl Rejection {
+    /// Returns the response to a denial, or the error, which each API words in its own way.
+    pub(crate) fn into_result(self) -> Result<Response, ControlError> {
+        match self {
+            Self::Denied(refusal) => Ok(refusal.into_response()),
+            Self::Failed(error) => Err(error),
+        }
+    }
+}
+
+/// Checks that the caller may read all series of `sources`. Rules run without a principal, so they cannot apply a label scope.
+pub(crate) fn authorize<'a>(node: &ApiHandle, granted: &Granted, sources: impl IntoIterator<Item = &'a String>) -> Result<(), Refusal> {
+    for id in sources {
+        let Some(verdict) = granted.decide(node, Endpoint::Query, Action::QueryMetrics, Some(id)) else { continue };
+        let restricted = || format!("{} is allowed for only some series of workspace {id}", Action::QueryMetrics);
+        if let Some(denial) = verdict.denial.or_else(|| (!verdict.reads.is_all()).then(restricted)) {
+            return Err(Refusal::Denied(format!("source_tenants: {denial}")));
+        }
+    }
+    Ok(())
+}
+
+/// Checks groups that are about to be stored in the workspace `id`, and lets its rules read their sources.
+pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups: &[RuleGroup]) -> Result<(), Rejection> {
+    let invalid = |why: String| Rejection::Failed(ControlError::field("data", &format!("source_tenants: {why}")));
+    if node.meta().get().level < LEVEL_MIMIR_RULES && groups.iter().any(|group| group.mimir.is_given) {
+        let fields = "evaluation_delay, align_evaluation_time_on_interval and source_tenants";
+        return Err(Rejection::Failed(unavailable(format_args!("{fields} are available once every node is upgraded"))));
+    }
+    if groups.iter().any(|group| group.mimir.source_tenants.len() > WORKSPACES_PER_QUERY_MAX) {
+        return Err(invalid(format!("a group can read at most {WORKSPACES_PER_QUERY_MAX} workspaces")));
+    }
+    let sources: BTreeSet<String> = groups.iter().flat_map(|group| group.mimir.source_tenants.iter().cloned()).collect();
+    if sources.is_empty() {
+        return Ok(());
+    }
+    // A missing source ends the check, so that it takes no more decisions than there are workspaces. The denial comes first: it must not
+    // show whether the source exists.
+    let meta = newest(node).await.map_err(|error| Rejection::Failed(error.into()))?;
+    let missing = |source: &str| invalid(format!("there is no workspace {source:?}"));
+    for source in &sources {
+        authorize(node, granted, [source]).map_err(Rejection::Denied)?;
+        if !meta.workspaces.contains_key(source) {
+            return Err(missing(source));
+        }
+    }
+    match propose(node, MetaCommand::AllowRuleSources { id: id.to_owned(), sources }).await {
+        Ok(MetaResponse::Done) => Ok(()),
+        Ok(MetaResponse::NotFound { id: gone }) if gone == id => Err(Rejection::Failed(ControlError::no_workspace(id))),
+        Ok(MetaResponse::NotFound { id }) => Err(missing(&id)),
+        Ok(other) => Err(Rejection::Failed(ControlError::Unavailable(format!("unexpected response {other:?}")))),
+        Err(error) => Err(Rejection::Failed(error.into())),
+    }
+}

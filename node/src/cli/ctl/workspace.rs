@@ -1,0 +1,42 @@
+//! `flotilla ctl workspace create`.
+
+use super::session::Session;
+use super::{Caller, CtlError, TIMEOUT};
+use crate::cli::args::CtlArgs;
+use axum::http::Method;
+use base::client::escape;
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+/// Subcommands of `flotilla ctl workspace`.
+#[derive(Debug, Subcommand)]
+pub enum WorkspaceCommand {
+    /// Create a workspace.
+    Create {
+        /// Its ID, such as a tenant ID from Mimir. Needs flotilla:ChangeCluster. Default: a generated ID.
+        #[arg(long, value_parser = chosen_id)]
+        id: Option<String>,
+        /// A name for people.
+        #[arg(long)]
+        alias: Option<String>,
+    },
+}
+
+fn chosen_id(text: &str) -> Result<String, meta::chosen::InvalidId> {
+    meta::chosen::check(text).map(|()| text.to_owned())
+}
+
+pub(super) async fn run(args: &CtlArgs, WorkspaceCommand::Create { id, alias }: &WorkspaceCommand) -> Result<Value, CtlError> {
+    create(&Session { caller: Caller::new(args)?, retry_for: TIMEOUT }, id.as_deref(), alias.as_deref()).await
+}
+
+/// Creates a workspace, and returns its `workspaceId`, `arn` and `tags`.
+pub(super) async fn create(session: &Session, id: Option<&str>, alias: Option<&str>) -> Result<Value, CtlError> {
+    // With the token, a retried request does not create a second workspace.
+    let token = format!("{:032x}", rand::RngExt::random::<u128>(&mut rand::rng()));
+    let body = json!({"alias": alias, "clientToken": token});
+    match id {
+        Some(id) => session.json(Method::PUT, &format!("cluster/workspaces/{}", escape(id)), &body).await,
+        None => session.json(Method::POST, "workspaces", &body).await,
+    }
+}
