@@ -55,9 +55,10 @@ fn seeds() -> Vec<Vec<u8>> {
             r#""aggregationTemporality":2,"#,
             r#""count":6,"sum":2,"scale":9,"zeroCount":1,"positive":{"offset":-3,"bucketCounts":[1,0,0,0,2]},"negative":{"bucketCounts":[2]}"#.to_owned(),
         ),
+        ("histogram", r#""aggregationTemporality":2,"#, r#""flags":1"#.to_owned()),
         ("summary", "", r#""count":3,"sum":2,"quantileValues":[{"quantile":0.5,"value":1}]"#.to_owned()),
     ];
-    let resource = r#"{"attributes":[{"key":"service.name","value":{"stringValue":"x"}},{"key":"os","value":{"stringValue":"l"}}]}"#;
+    let resource = r#"{"attributes":[{"key":"service.name","value":{"stringValue":"x"}},{"key":"os","value":{"stringValue":"l\ud83d"}}]}"#;
     let mut seeds = Vec::new();
     for (kind, fields, point) in metrics {
         let point = format!(r#"{{"startTimeUnixNano":"1000000000","timeUnixNano":"2000000000",{point}}}"#);

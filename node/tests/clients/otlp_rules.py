@@ -125,10 +125,10 @@ def check_sizes():
         body = encode(transport, gauge("zipped", via=transport))
         expect(transport, gzip.compress(body[:-1]) + gzip.compress(body[-1:]), headers=zipped)
         expect(transport, body, 400, "not valid gzip", headers=zipped)
-        expect(transport, body, 415, "use gzip or none", headers={**WRITER, "content-encoding": "zstd"}, code="UNIMPLEMENTED")
+        expect(transport, body, 415, "unsupported compression", headers={**WRITER, "content-encoding": "br"}, code="UNIMPLEMENTED")
     assert len(stored("zipped")) == 2
     expect(PROTOBUF, gzip.compress(bytes(1 << 20)) * 65, 413, "decoded request is larger than 67108864 bytes", headers=zipped)
-    expect(GRPC, bytes((16 << 20) + 1), 413, "larger than max")
+    expect(GRPC, bytes((64 << 20) + 1), 413, "larger than max")
     assert http.post(f"{URL}/v1/metrics", b"m 1", headers={**WRITER, "content-type": "text/plain"}).status_code == 415
     # Labels that outgrow the first reservation are stored; those beyond the maximum are rejected.
     admin("PUT", "otlp", json={"promote_all_resource_attributes": True})
@@ -153,7 +153,10 @@ def check_signatures():
     headers = signed(EXPORT, b"\0" + len(body).to_bytes(4, "big") + body)
     expect(GRPC, body, headers=headers)
     expect(GRPC, other, 403, "signature", headers=headers, code="UNAUTHENTICATED")
-    assert len(stored("signed")) == 2
+    # A signed body is read before its sender is known. Field 15 is unknown, and holds 17 MiB.
+    body = encode(PROTOBUF, gauge("signed", via="large")) + b"\x7a\x80\x80\xc0\x08" + bytes(17 << 20)
+    expect(PROTOBUF, body, headers=signed("/v1/metrics", body))
+    assert len(stored("signed")) == 3
 
 
 def check_label_policy():

@@ -108,6 +108,8 @@ EXPORTERS = {
     ),
     "grpc": ("default", lambda: GrpcExporter(NODES[2], timeout=60)),
     "grpc-gzip": (other, lambda: GrpcExporter(NODES[0], headers=tenant, timeout=60, compression=grpc.Compression.Gzip)),
+    "http-deflate": (other, lambda: HttpExporter(f"{NODES[2]}/v1/metrics", headers=tenant, timeout=60, compression=Compression.Deflate)),
+    "grpc-deflate": (other, lambda: GrpcExporter(NODES[1], headers=tenant, timeout=60, compression=grpc.Compression.Deflate)),
 }
 for instance, (workspace, exporter) in EXPORTERS.items():
     trace_id = export(exporter(), instance)

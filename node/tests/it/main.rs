@@ -46,6 +46,7 @@ mod members;
 mod monitoring;
 mod oidc;
 mod otlp;
+mod otlp_senders;
 mod process;
 mod query;
 mod query_api;

@@ -5,16 +5,18 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | `gzip`, `json` | turn a body into plain protobuf, within a size limit |
+//! | `compression`, `json` | turn a body into plain protobuf, within a size limit |
 //! | `read` | the fields of metrics and points |
 //! | `names`, `attributes` | metric names, label names and label values |
 //! | `buckets`, `exemplars` | native histograms and exemplars |
 //! | `translate` | the walk over a request |
+//! | `endings` | stale markers for the series that a point does not name |
 
 mod attributes;
 mod buckets;
+mod compression;
+pub(crate) mod endings;
 mod exemplars;
-pub(crate) mod gzip;
 pub mod json;
 mod names;
 mod read;
@@ -22,12 +24,15 @@ mod read;
 mod tests;
 mod translate;
 
+pub use compression::Compression;
+pub use endings::{Ending, StaleMarker};
 pub use translate::{Translation, translate};
 
 use crate::decode::{BadHistogram, DecodeError, Fault};
-use attributes::{ATTRIBUTES_BYTES_MAX, NESTING_MAX};
+use attributes::NESTING_MAX;
 use meta::quotas::LABELS_KEPT_MAX;
 use model::labels::quote;
+use std::borrow::Cow;
 
 /// Bytes that the series of one request may take, with the labels of those that are not in the series cache.
 pub const EXPANDED_BYTES_MAX: usize = 128 << 20;
@@ -39,16 +44,18 @@ const QUOTED_BYTES_MAX: usize = 200;
 pub struct Encoding {
     /// Whether the message is JSON and not protobuf.
     pub is_json: bool,
-    /// Whether it is compressed with gzip.
-    pub is_gzip: bool,
+    /// How it is compressed, if at all.
+    pub compression: Option<Compression>,
 }
 
 /// Why an OTLP request is rejected as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtlpError {
     /// The body does not decompress.
-    #[error("the request is not valid gzip: {cause}")]
-    Gzip {
+    #[error("the request is not valid {compression}: {cause}")]
+    Compressed {
+        /// The compression that the request names.
+        compression: Compression,
         /// What the decompressor reported.
         cause: String,
     },
@@ -102,10 +109,8 @@ enum Invalid {
     MetricName,
     #[error("attribute {0} translates to no valid label name")]
     LabelName(String),
-    #[error("a name or value is not valid UTF-8")]
-    Utf8,
-    #[error("more than {LABELS_KEPT_MAX} attributes, or more than {ATTRIBUTES_BYTES_MAX} bytes of attributes")]
-    TooManyAttributes,
+    #[error("more than {LABELS_KEPT_MAX} attributes, or more than {bytes_max} bytes of attributes")]
+    TooManyAttributes { bytes_max: usize },
     #[error("an attribute value is nested more than {NESTING_MAX} levels deep")]
     Nesting,
     #[error("a point has no value")]
@@ -160,8 +165,19 @@ fn recover<T>(result: Result<T, Stop>) -> Result<Result<T, Invalid>, Stop> {
     }
 }
 
-fn utf8(bytes: &[u8]) -> Result<&str, Invalid> {
-    std::str::from_utf8(bytes).map_err(|_| Invalid::Utf8)
+/// Returns a sender's text, with U+FFFD in place of each invalid sequence and each lone surrogate.
+fn utf8(bytes: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = std::str::from_utf8(bytes) {
+        return Cow::Borrowed(text);
+    }
+    let mut bytes = bytes.to_vec();
+    for at in 0..bytes.len() {
+        // A surrogate would otherwise count as three invalid sequences.
+        if let [0xed, 0xa0..=0xbf, 0x80..=0xbf, ..] = bytes[at..] {
+            bytes[at..at + 3].copy_from_slice("\u{fffd}".as_bytes());
+        }
+    }
+    Cow::Owned(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Quotes the beginning of a sender's text for an error.

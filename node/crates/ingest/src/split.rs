@@ -7,6 +7,7 @@ mod parts;
 mod request;
 mod rules;
 mod scratch;
+mod shorten;
 pub(crate) mod sink;
 
 use crate::admit::{Refusal, admit_labels, series_text};
@@ -23,7 +24,7 @@ use model::Sample;
 use parking_lot::Mutex;
 pub use parts::Part;
 use parts::{Adding, Identified, OpenParts};
-pub use request::{Contents, RELABEL, SplitRequest, SplitRules};
+pub use request::{Contents, Findings, RELABEL, SplitRequest, SplitRules};
 pub use rules::RuleSample;
 pub(crate) use rules::split_rule_samples;
 use scratch::Scratch;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use storage::shard::twin::Twin;
 
 const CLUSTER: &[u8] = b"cluster";
-const REPLICA: &[u8] = b"__replica__";
+pub(crate) const REPLICA: &str = "__replica__";
 
 /// Twins that have numbers at a time.
 const TWINS_MAX: usize = 1000;
@@ -16,7 +16,7 @@ const TWINS_MAX: usize = 1000;
 /// Takes the label that tells the sender of a series from its twins out of admitted labels; gives cluster and replica if it has any.
 pub fn take_from<'l>(labels: &mut Vec<LabelBytes<'l>>) -> Option<(&'l str, &'l str)> {
     let find = |name: &[u8]| labels.binary_search_by(|(known, _)| (*known).cmp(name)).ok();
-    let replica_at = find(REPLICA)?;
+    let replica_at = find(REPLICA.as_bytes())?;
     let (_, cluster) = labels[find(CLUSTER)?];
     let (_, replica) = labels[replica_at];
     let found = (std::str::from_utf8(cluster).ok()?, std::str::from_utf8(replica).ok()?);

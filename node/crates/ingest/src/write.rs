@@ -10,7 +10,7 @@ mod tests;
 pub use crate::split::RuleSample;
 pub use error::WriteError;
 pub use internal::OwnSample;
-pub use otlp::OtlpRequest;
+pub use otlp::{Exported, OtlpRequest, write_otlp};
 pub use result::{Accepted, Written};
 
 use crate::IngestHandle;
@@ -18,9 +18,9 @@ use crate::admit::AdmitLimits;
 use crate::decode::{BodyLimits, Version, claimed_bytes};
 use crate::known::KnownSeries;
 use crate::metrics;
-use crate::otlp::{OtlpError, translate};
+use crate::otlp::{OtlpError, StaleMarker, endings, translate};
 use crate::route::{self, PartOutcome};
-use crate::split::{Part, SplitRequest, SplitRules, Splitter};
+use crate::split::{Findings, Part, SplitRequest, SplitRules, Splitter};
 use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
@@ -68,8 +68,10 @@ pub enum Source {
         /// The memory for the body, from [`reserve`].
         reservation: Reservation,
     },
-    /// An OTLP export request.
-    Otlp(OtlpRequest),
+    /// The points of an OTLP export request, from [`write_otlp`].
+    Otlp(Arc<OtlpRequest>),
+    /// The stale markers that follow from an OTLP request. Relabel rules and the ingestion rate do not apply to them.
+    StaleMarkers(Arc<[StaleMarker]>),
     /// Samples that the cluster produces itself. The scope, relabel rules and the ingestion rate do not apply to them.
     Internal(Vec<OwnSample>),
     /// Results of rules, a few thousand at most. They are validated and metered; the scope and relabel rules do not apply to them.
@@ -78,7 +80,7 @@ pub enum Source {
 
 impl Source {
     fn is_metered(&self) -> bool {
-        !matches!(self, Self::Internal(_))
+        !matches!(self, Self::Internal(_) | Self::StaleMarkers(_))
     }
 }
 
@@ -101,7 +103,10 @@ pub async fn write(
     scope: &Scope,
     source: Source,
 ) -> (Written, Result<Accepted, WriteError>) {
-    store(node, workspace, scope, source).await.unwrap_or_else(|error| (Written::default(), Err(error)))
+    match store(node, workspace, scope, source).await {
+        Ok((written, result, _)) => (written, result),
+        Err(error) => (Written::default(), Err(error)),
+    }
 }
 
 /// The outer error means that no shard has reported a result.
@@ -110,7 +115,7 @@ async fn store(
     workspace: &Arc<Workspace>,
     scope: &Scope,
     source: Source,
-) -> Result<(Written, Result<Accepted, WriteError>), WriteError> {
+) -> Result<(Written, Result<Accepted, WriteError>, Findings), WriteError> {
     let source = &match source {
         Source::RemoteWrite { version, body, reservation: Reservation(room) } => {
             // Decoded, and once more as rows on their way to the shards.
@@ -138,7 +143,7 @@ async fn store(
         written.rejected = written.rejected.min(split.points.into());
     }
     if !source.is_metered() {
-        return Ok((written, told));
+        return Ok((written, told, split.findings));
     }
     if matches!(told, Err(WriteError::Unavailable { .. })) {
         // All of it comes again.
@@ -151,7 +156,7 @@ async fn store(
             metrics::count_exemplars_dropped(id, u64::from(split.exemplars_dropped));
         }
     }
-    Ok((written, told))
+    Ok((written, told, split.findings))
 }
 
 /// Splits the request by the newest shard map and writes its parts; again as long as a shard has a newer map. What was stored already is
@@ -286,6 +291,11 @@ async fn split(
                 return result;
             }
         },
+        Source::StaleMarkers(markers) => {
+            let markers = Arc::clone(markers);
+            let work = move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| Ok(endings::split(splitter, &markers, rules));
+            split_with(node, (workspace, scope), admit, None, false, work).await
+        }
         Source::Internal(samples) => Ok(internal::split(workspace, samples)),
         Source::Rules(samples) => internal::split_rules(workspace, samples, &admit),
     }

@@ -355,7 +355,8 @@ fn decide_all(decider: &Decider<'_>, endpoint: Endpoint, subjects: &[Subject]) -
 
 fn limits(route: &Route) -> ReadLimits {
     match route.endpoint {
-        Endpoint::RemoteWrite | Endpoint::Otlp(_) => ReadLimits::REMOTE_WRITE,
+        Endpoint::RemoteWrite => ReadLimits::REMOTE_WRITE,
+        Endpoint::Otlp(_) => ReadLimits::OTLP,
         Endpoint::Import(_) => crate::prometheus::import::BODY_LIMITS,
         Endpoint::Control(_) => ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT },
         Endpoint::Alertmanager(_) => crate::alertmanager::BODY_LIMITS,

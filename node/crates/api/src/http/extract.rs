@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use http_body_util::BodyExt;
-use model::limits::{HTTP_FORM_BYTES_MAX, REMOTE_WRITE_COMPRESSED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
+use model::limits::{HTTP_FORM_BYTES_MAX, REMOTE_WRITE_COMPRESSED_BYTES_MAX, REMOTE_WRITE_DECODED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use std::time::Duration;
 
 /// What a body may cost.
@@ -25,6 +25,8 @@ pub struct ReadLimits {
 impl ReadLimits {
     /// Of a remote write request.
     pub const REMOTE_WRITE: Self = Self { bytes: REMOTE_WRITE_COMPRESSED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
+    /// Of an OTLP request, which need not be compressed.
+    pub const OTLP: Self = Self { bytes: REMOTE_WRITE_DECODED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
     /// Of a form.
     pub const FORM: Self = Self { bytes: HTTP_FORM_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
 }

@@ -25,7 +25,7 @@ impl Unread {
 impl Drop for Unread {
     fn drop(&mut self) {
         if let Some(frames) = self.0.take() {
-            discard(frames, ReadLimits::REMOTE_WRITE);
+            discard(frames, ReadLimits::OTLP);
         }
     }
 }

@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
-use ingest::otlp::Encoding;
-use ingest::write::{OtlpRequest, Source, WriteError, reserve, write};
+use ingest::otlp::{Compression, Encoding};
+use ingest::write::{Exported, OtlpRequest, reserve, write_otlp};
 use std::sync::Arc;
 
 /// A gRPC message follows a compression flag and its length as a big-endian u32.
@@ -24,7 +24,7 @@ const GRPC_PREFIX_BYTES: usize = 5;
 enum ExportError {
     #[error("unsupported content type; OTLP over HTTP uses application/x-protobuf or application/json, and gRPC uses application/grpc")]
     MediaType,
-    #[error("unsupported compression; use gzip or none")]
+    #[error("unsupported compression; use gzip, deflate, zlib, zstd, snappy, x-snappy-framed, lz4 or none")]
     Compression,
     #[error("the body is not exactly one gRPC message")]
     GrpcFrame,
@@ -50,8 +50,8 @@ impl IntoResponse for ExportError {
     }
 }
 
-/// Stores the points of an export request, if all its series are in `writes`. Points that are rejected permanently make a partial
-/// success.
+/// Stores the points of an export request, if all its series are in `writes`. Points that are rejected permanently, and warnings,
+/// make a partial success.
 pub async fn export(
     node: &ApiHandle,
     transport: Transport,
@@ -64,43 +64,44 @@ pub async fn export(
         Ok(request) => request,
         Err(error) => return error.into_response(),
     };
-    match write(node.ingest(), workspace, writes, Source::Otlp(request)).await {
-        (_, Ok(_)) => response::success(format, None),
-        (written, Err(WriteError::Rejected { text })) => {
-            metrics::count_refused_write("samples");
-            response::success(format, Some((written.rejected, &text)))
-        }
-        (_, Err(error)) => ExportError::from(error).into_response(),
+    let Exported { rejected, warnings } = match write_otlp(node.ingest(), workspace, writes, request).await {
+        Ok(exported) => exported,
+        Err(error) => return ExportError::from(error).into_response(),
+    };
+    if rejected.is_some() {
+        metrics::count_refused_write("samples");
     }
+    let (points, causes) = rejected.unzip();
+    let message = causes.into_iter().chain(warnings).collect::<Vec<_>>().join("\n");
+    response::success(format, (!message.is_empty()).then_some((points.unwrap_or(0), message.as_str())))
 }
 
 async fn read(node: &ApiHandle, workspace: &Workspace, format: Format, request: Request<Body>) -> Result<OtlpRequest, ExportError> {
     let (head, body) = request.into_parts();
-    let mut is_gzip = is_gzip(&head.headers, if format == Format::Grpc { "grpc-encoding" } else { CONTENT_ENCODING.as_str() })?;
+    let mut compression = compression(&head.headers, if format == Format::Grpc { "grpc-encoding" } else { CONTENT_ENCODING.as_str() })?;
     // gRPC and many exporters announce no length, so memory is reserved as the body arrives.
     let mut reservation = reserve(node.ingest(), workspace, 0).await?;
     let charge = |bytes| reservation.extend_to(node.ingest(), bytes).map_err(ExportError::from);
-    let mut body = read_frames(&head.headers, &mut body.into_data_stream(), ReadLimits::REMOTE_WRITE, charge).await?;
+    let mut body = read_frames(&head.headers, &mut body.into_data_stream(), ReadLimits::OTLP, charge).await?;
     if format == Format::Grpc {
-        (body, is_gzip) = grpc_message(&body, is_gzip)?;
+        (body, compression) = grpc_message(&body, compression)?;
     }
-    let encoding = Encoding { is_json: format == Format::Json, is_gzip: is_gzip && !body.is_empty() };
+    let encoding = Encoding { is_json: format == Format::Json, compression: compression.filter(|_| !body.is_empty()) };
     Ok(OtlpRequest::decode(node.ingest(), body, encoding, reservation).await?)
 }
 
-fn is_gzip(headers: &HeaderMap, name: &str) -> Result<bool, ExportError> {
+fn compression(headers: &HeaderMap, name: &str) -> Result<Option<Compression>, ExportError> {
     match headers.get(name).map(|value| value.as_bytes().to_ascii_lowercase()).as_deref() {
-        None | Some(b"" | b"identity") => Ok(false),
-        Some(b"gzip") => Ok(true),
-        Some(_) => Err(ExportError::Compression),
+        None | Some(b"" | b"identity" | b"none") => Ok(None),
+        Some(name) => Compression::named(name).map(Some).ok_or(ExportError::Compression),
     }
 }
 
-/// Returns the message of a unary call, and whether it is compressed.
-fn grpc_message(body: &Bytes, may_be_compressed: bool) -> Result<(Bytes, bool), ExportError> {
+/// Returns the message of a unary call, and `compression` if the message is compressed.
+fn grpc_message(body: &Bytes, compression: Option<Compression>) -> Result<(Bytes, Option<Compression>), ExportError> {
     let Some(([flag, length @ ..], message)) = body.split_first_chunk::<GRPC_PREFIX_BYTES>() else { return Err(ExportError::GrpcFrame) };
-    if u32::from_be_bytes(*length) as usize != message.len() || *flag > u8::from(may_be_compressed) {
+    if u32::from_be_bytes(*length) as usize != message.len() || *flag > u8::from(compression.is_some()) {
         return Err(ExportError::GrpcFrame);
     }
-    Ok((body.slice(GRPC_PREFIX_BYTES..), *flag == 1))
+    Ok((body.slice(GRPC_PREFIX_BYTES..), compression.filter(|_| *flag == 1)))
 }

@@ -107,8 +107,8 @@ pub async fn finish(transport: Transport, request: &HeaderMap, response: Respons
     let (mut head, body) = response.into_parts();
     let message = message_of(&axum::body::to_bytes(body, ERROR_BYTES_MAX).await.unwrap_or_default());
     let (format, code) = (Format::of(transport, request).unwrap_or(Format::Json), Code::of(head.status, &head.headers));
-    // Clients do not retry 500.
-    if code == Code::Unavailable {
+    // Clients retry neither 500 nor 408.
+    if matches!(code, Code::Unavailable | Code::DeadlineExceeded) {
         head.status = StatusCode::SERVICE_UNAVAILABLE;
         head.headers.entry(RETRY_AFTER).or_insert(HeaderValue::from(1));
     }
@@ -141,7 +141,7 @@ fn insert_grpc_status(headers: &mut HeaderMap, code: Code, message: &str) {
         status.extend(field(3, &[field(1, RETRY_INFO.as_bytes()), field(2, &field(1, &delay))].concat()));
     }
     headers.insert(GRPC_STATUS, HeaderValue::from(code as u16));
-    headers.insert("grpc-accept-encoding", HeaderValue::from_static("gzip"));
+    headers.insert("grpc-accept-encoding", HeaderValue::from_static("gzip,deflate,zstd,snappy,lz4"));
     let message = utf8_percent_encode(message.trim(), ESCAPED).to_string();
     for (name, value) in [("grpc-message", message), ("grpc-status-details-bin", STANDARD_NO_PAD.encode(status))] {
         headers.extend(HeaderValue::try_from(value).ok().map(|value| (HeaderName::from_static(name), value)));
@@ -168,7 +168,8 @@ mod tests {
             (write(OtlpError::TooLarge { limit: 1 }.into()), 413, 8, false),
             (write(OtlpError::TooManySeries { limit: 1 }.into()), 413, 8, false),
             (BodyError::TooLarge { limit: 1 }.into_response(), 413, 8, false),
-            (BodyError::Timeout { after: retry_after }.into_response(), 408, 4, false),
+            (BodyError::Timeout { after: retry_after }.into_response(), 503, 4, true),
+            (Refusal::from(BodyError::Timeout { after: retry_after }).into_response(), 503, 4, true),
             (write(WriteError::RateLimited { limit: 1.0, samples: 2, metadata: 0, retry_after }), 429, 8, true),
             (write(WriteError::NoRoom { retry_after }), 503, 14, true),
             (write(WriteError::Unavailable { text: text(), retry_after }), 503, 14, true),

@@ -9,11 +9,14 @@ use base64::engine::general_purpose::STANDARD;
 use meta::otlp::OtlpSettings;
 use meta::quotas::LABELS_KEPT_MAX;
 use model::number::write_float;
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::ops::Range;
 
-/// Encoded bytes of the attributes of one resource, scope, point or exemplar.
+/// Encoded bytes of the attributes of one scope, point or exemplar, and of one map in an attribute.
 pub(super) const ATTRIBUTES_BYTES_MAX: usize = 256 << 10;
+/// Encoded bytes of the attributes of one resource, which can hold a whole command line.
+const RESOURCE_BYTES_MAX: usize = 1 << 20;
 /// Levels of arrays and maps in an attribute value.
 pub(super) const NESTING_MAX: usize = 16;
 
@@ -42,6 +45,11 @@ impl LabelSet {
     /// Whether the label has a value.
     pub(super) fn has(&self, name: &str) -> bool {
         self.position(name).is_ok_and(|at| !self.labels[at].1.is_empty())
+    }
+
+    /// Whether any label has this value.
+    pub(super) fn has_value(&self, value: &[u8]) -> bool {
+        self.iter().any(|(_, known)| known.as_bytes() == value)
     }
 
     /// Sets a label to the concatenation of `parts`.
@@ -77,7 +85,7 @@ impl LabelSet {
 /// The attributes of one message, in the order sent.
 #[derive(Debug, Default)]
 pub(super) struct Attributes<'b> {
-    list: Vec<(&'b str, Range<usize>)>,
+    list: Vec<(Cow<'b, str>, Range<usize>)>,
     values: String,
     /// Label names as ranges of `names`, each with the position of its attribute.
     named: Vec<(Range<usize>, usize)>,
@@ -88,13 +96,22 @@ pub(super) struct Attributes<'b> {
 impl<'b> Attributes<'b> {
     /// Reads the attributes in field `number` of `message`.
     pub(super) fn read(&mut self, message: Wire<'b>, number: u32) -> Result<(), Stop> {
+        self.read_up_to(message, number, ATTRIBUTES_BYTES_MAX)
+    }
+
+    /// Reads the attributes of a resource.
+    pub(super) fn read_resource(&mut self, resource: Wire<'b>) -> Result<(), Stop> {
+        self.read_up_to(resource, 1, RESOURCE_BYTES_MAX)
+    }
+
+    fn read_up_to(&mut self, message: Wire<'b>, number: u32, bytes_max: usize) -> Result<(), Stop> {
         self.list.clear();
         self.values.clear();
         let mut bytes = 0;
         each_message(message, number, |attribute| {
             bytes += attribute.rest().len();
-            if bytes > ATTRIBUTES_BYTES_MAX || self.list.len() == LABELS_KEPT_MAX {
-                return Err(Invalid::TooManyAttributes.into());
+            if bytes > bytes_max || self.list.len() == LABELS_KEPT_MAX {
+                return Err(Invalid::TooManyAttributes { bytes_max }.into());
             }
             let ((key, value), start) = (key_value(attribute)?, self.values.len());
             self.push_value(value, 0)?;
@@ -103,8 +120,8 @@ impl<'b> Attributes<'b> {
         })
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&'b str, &str)> {
-        self.list.iter().map(|(key, value)| (*key, &self.values[value.clone()]))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.list.iter().map(|(key, value)| (&**key, &self.values[value.clone()]))
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {
@@ -130,7 +147,7 @@ impl<'b> Attributes<'b> {
             named.push((start..names.len(), at));
         }
         let names = names.as_str();
-        named.sort_unstable_by_key(|(name, at)| (&names[name.clone()], list[*at].0, *at));
+        named.sort_unstable_by_key(|(name, at)| (&names[name.clone()], &*list[*at].0, *at));
         labels.clear();
         for same in named.chunk_by(|a, b| names[a.0.clone()] == names[b.0.clone()]) {
             labels.set_with(&names[same[0].0.clone()], |text| {
@@ -174,7 +191,7 @@ impl<'b> Attributes<'b> {
         }
         match AnyValue::read(value)? {
             AnyValue::Empty => self.values.push_str(if depth == 0 { "" } else { "null" }),
-            AnyValue::Text(text) => self.push_text(utf8(text)?, depth),
+            AnyValue::Text(text) => self.push_text(&utf8(text), depth),
             AnyValue::Bytes(bytes) => self.push_text(&STANDARD.encode(bytes), depth),
             AnyValue::Bool(value) => self.values.push_str(if value { "true" } else { "false" }),
             AnyValue::Int(value) => _ = write!(self.values, "{value}"),
@@ -196,13 +213,16 @@ impl<'b> Attributes<'b> {
     }
 
     fn push_map(&mut self, map: Wire<'b>, depth: usize) -> Result<(), Stop> {
+        if map.rest().len() > ATTRIBUTES_BYTES_MAX {
+            return Err(Invalid::TooManyAttributes { bytes_max: ATTRIBUTES_BYTES_MAX }.into());
+        }
         let mut entries = Vec::new();
         each_message(map, 1, |entry| key_value(entry).map(|entry| entries.push(entry)))?;
-        entries.sort_by_key(|(key, _)| *key);
+        entries.sort_by(|a, b| a.0.cmp(&b.0));
         self.values.push('{');
         for (i, (key, value)) in entries.into_iter().enumerate() {
             self.values.push_str(if i == 0 { "" } else { "," });
-            self.push_text(key, depth);
+            self.push_text(&key, depth);
             self.values.push(':');
             self.push_value(value, depth)?;
         }
@@ -229,7 +249,7 @@ impl<'b> Attributes<'b> {
     }
 }
 
-fn key_value(mut attribute: Wire<'_>) -> Result<(&str, Wire<'_>), Stop> {
+fn key_value(mut attribute: Wire<'_>) -> Result<(Cow<'_, str>, Wire<'_>), Stop> {
     let (mut key, mut value) = (&[][..], Wire::new(&[]));
     while let Some((field, found)) = attribute.key()? {
         match field {
@@ -238,7 +258,7 @@ fn key_value(mut attribute: Wire<'_>) -> Result<(&str, Wire<'_>), Stop> {
             _ => attribute.skip(field, found)?,
         }
     }
-    Ok((utf8(key)?, value))
+    Ok((utf8(key), value))
 }
 
 enum AnyValue<'b> {

@@ -1,7 +1,8 @@
 //! Converts OTLP's JSON encoding to protobuf while parsing it, without building a tree.
 //!
 //! Numbers may be strings, IDs are hexadecimal, and unknown fields and nulls are ignored. As in the OpenTelemetry Collector, field
-//! names may also be in snake case and the temporality may be a name.
+//! names may also be in snake case and the temporality may be a name. Text is passed on as bytes, so invalid UTF-8 and lone
+//! surrogates are replaced later, as in protobuf.
 
 mod schema;
 
@@ -79,7 +80,7 @@ impl<'de> DeserializeSeed<'de> for Name {
     type Value = Option<Field>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Option<Field>, D::Error> {
-        deserializer.deserialize_str(self)
+        deserializer.deserialize_bytes(self)
     }
 }
 
@@ -90,12 +91,12 @@ impl Visitor<'_> for Name {
         f.write_str("a field name")
     }
 
-    fn visit_str<E>(self, name: &str) -> Result<Option<Field>, E> {
+    fn visit_bytes<E>(self, name: &[u8]) -> Result<Option<Field>, E> {
         let snake = |camel: &'static str| {
             camel.bytes().flat_map(|byte| byte.is_ascii_uppercase().then_some(b'_').into_iter().chain([byte.to_ascii_lowercase()]))
         };
-        let exact = self.0.iter().find(|field| field.name == name);
-        Ok(exact.or_else(|| self.0.iter().find(|field| snake(field.name).eq(name.bytes()))).copied())
+        let exact = self.0.iter().find(|field| field.name.as_bytes() == name);
+        Ok(exact.or_else(|| self.0.iter().find(|field| snake(field.name).eq(name.iter().copied()))).copied())
     }
 }
 
@@ -142,7 +143,6 @@ impl Value<'_> {
 
     fn text(&mut self, text: &str) -> Option<()> {
         match (self.kind()?, text) {
-            (Kind::Text, _) => put_bytes(self.begin(BYTES), text.as_bytes()),
             (Kind::Hex, _) => put_bytes(self.begin(BYTES), &hex::decode(text).ok().filter(|id| matches!(id.len(), 0 | 8 | 16))?),
             (Kind::Base64, _) => {
                 let text = text.trim_end_matches('=');
@@ -170,7 +170,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
+        if matches!(self.kind(), Some(Kind::Text)) { deserializer.deserialize_option(self) } else { deserializer.deserialize_any(self) }
     }
 }
 
@@ -196,6 +196,20 @@ impl<'de> Visitor<'de> for Value<'_> {
 
     fn visit_unit<E>(self) -> Result<(), E> {
         Ok(())
+    }
+
+    fn visit_none<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    /// Only text fields are read as options.
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_bytes(self)
+    }
+
+    fn visit_bytes<E: Error>(mut self, text: &[u8]) -> Result<(), E> {
+        put_bytes(self.begin(BYTES), text);
+        self.finish(Some(()), Unexpected::Bytes(text))
     }
 
     fn visit_bool<E: Error>(mut self, value: bool) -> Result<(), E> {

@@ -169,7 +169,7 @@ impl Lists {
     #[inline]
     fn push_attribute(&mut self, attribute: &[u8]) -> Result<(), Invalid> {
         if self.identity.len() + attribute.len() > ATTRIBUTES_BYTES_MAX {
-            return Err(Invalid::TooManyAttributes);
+            return Err(Invalid::TooManyAttributes { bytes_max: ATTRIBUTES_BYTES_MAX });
         }
         self.identity.extend_from_slice(&(attribute.len() as u32).to_le_bytes());
         self.identity.extend_from_slice(attribute);

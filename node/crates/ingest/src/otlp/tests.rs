@@ -1,8 +1,11 @@
 //! Requests are written as JSON, and their parts are rendered as lines of text.
 
 mod bounds;
+mod compressed;
 mod properties;
 mod recorded;
+mod repairs;
+mod stale;
 
 use super::*;
 use crate::admit::AdmitLimits;

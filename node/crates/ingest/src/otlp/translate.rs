@@ -3,7 +3,7 @@
 mod points;
 mod series;
 
-use super::attributes::{Attributes, LabelSet};
+use super::attributes::{ATTRIBUTES_BYTES_MAX, Attributes, LabelSet};
 use super::exemplars::Exemplars;
 use super::names::{NameType, metadata_unit, metric_name};
 use super::read::{CUMULATIVE, DELTA, Lists, Metric, Shape, each_message, field_of};
@@ -95,6 +95,13 @@ struct Context {
     times_ms: Option<(Timestamp, Timestamp)>,
 }
 
+impl Context {
+    /// Whether a label value comes from the resource or the scope.
+    fn has_value(&self, value: &[u8]) -> bool {
+        [&self.promoted, &self.identifying, &self.scope].iter().any(|labels| labels.has_value(value))
+    }
+}
+
 struct Translator<'t, 'g, 'b> {
     sink: &'t mut Sink<'g>,
     how: &'t Translation<'t>,
@@ -179,8 +186,10 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
     }
 
     fn read_resource(&mut self, resource: Wire<'b>) -> Result<(), Stop> {
-        let (attributes, settings) = (&mut self.resource_attributes, self.how.settings);
-        attributes.read(resource, 1)?;
+        self.resource_attributes.read_resource(resource)?;
+        // The buffers of ordinary attributes are too small to count.
+        self.spend(resource.rest().len().saturating_sub(ATTRIBUTES_BYTES_MAX))?;
+        let (attributes, settings) = (&self.resource_attributes, self.how.settings);
         let Context { promoted, identifying, .. } = &mut self.context;
         promoted.clear();
         attributes.set_in(promoted, settings, "", |key| settings.promotes(key))?;
@@ -210,7 +219,7 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
         let version = field_of(scope, 2)?.rest();
         self.spend(name.len() + version.len() + schema_url.len())?;
         for (label, value) in [("otel_scope_name", name), ("otel_scope_version", version), ("otel_scope_schema_url", schema_url)] {
-            self.context.scope.set(label, &[utf8(value)?]);
+            self.context.scope.set(label, &[&*utf8(value)]);
         }
         Ok(self.hash(resource_hash, &[scope.rest(), schema_url]))
     }
@@ -264,10 +273,10 @@ impl<'t, 'g, 'b> Translator<'t, 'g, 'b> {
             Shape::Summary => (NameType::Other, MetricKind::Summary),
         };
         let kind = if temporality == DELTA { MetricKind::Unknown } else { kind };
-        let (name, unit) = (utf8(name)?, utf8(unit)?);
-        let name = metric_name(name, unit, name_type, self.how.settings.translation_strategy).ok_or(Invalid::MetricName)?;
+        let (name, unit) = (utf8(name), utf8(unit));
+        let name = metric_name(&name, &unit, name_type, self.how.settings.translation_strategy).ok_or(Invalid::MetricName)?;
         let at = self.families.len();
-        self.families.push(Family::new(hash, name, kind, help, metadata_unit(unit)));
+        self.families.push(Family::new(hash, name, kind, help, metadata_unit(&unit)));
         self.family_by_hash.insert_unique(hash as u64, at, |at| self.families[*at].hash as u64);
         Ok(at)
     }

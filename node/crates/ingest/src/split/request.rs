@@ -4,6 +4,7 @@ use super::parts::Part;
 use crate::admit::{AdmitLimits, Refusal};
 use crate::decode::LabelBytes;
 use crate::known::{KnownSeries, Learned};
+use crate::otlp::Ending;
 use crate::twins::Twins;
 use crate::verdict::Rejections;
 use meta::relabel::Relabel;
@@ -59,6 +60,15 @@ pub struct Contents {
 /// The reason under which samples are counted that rules drop.
 pub const RELABEL: &str = "relabel";
 
+/// What the translation of an OTLP request finds beside its samples.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// What is stored differently than it was sent; the first few distinct messages.
+    pub warnings: Vec<String>,
+    /// The points whose series must be looked up and ended.
+    pub endings: Vec<Ending>,
+}
+
 /// A write request, ready for its shards.
 #[derive(Clone, Debug, Default)]
 pub struct SplitRequest {
@@ -76,6 +86,8 @@ pub struct SplitRequest {
     pub samples: u32,
     /// Data points of an OTLP request; 0 for other sources.
     pub points: u32,
+    /// Empty for sources other than OTLP.
+    pub findings: Findings,
     /// Families in the parts.
     pub metadata: u32,
     /// Admitted series, with samples or without.

@@ -3,12 +3,17 @@
 use super::labels::{as_stored, bytes_of, metric_name, texts_of};
 use super::parts::{Adding, Identified};
 use super::scratch::Scratch;
+use super::shorten::{shortened_values, with_values};
 use super::{Contents, SplitRequest, SplitRules, Splitter, Splitting};
-use crate::admit::Refusal;
+use crate::admit::{Refusal, admit_labels};
 use crate::decode::{LabelBytes, Version};
 use crate::known::{Entry, Key, Lookup};
+use crate::otlp::endings::{Ending, Selector};
+use crate::twins;
+use crate::verdict::REFUSALS_LISTED_MAX;
 use meta::relabel::Relabelled;
-use model::{Sample, Timestamp};
+use model::labels::quote;
+use model::{Labels, Sample, Timestamp};
 use std::ops::Range;
 use std::sync::Arc;
 use tsdb::metadata::{FamilyMetadata, MetricKind};
@@ -33,6 +38,20 @@ pub(crate) struct Observation<'a> {
     pub(crate) exemplars: &'a [PointExemplar],
     /// Valid labels in the encoding of rows.
     pub(crate) exemplar_labels: &'a [u8],
+}
+
+/// Where the labels of a series come from.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    /// A data point.
+    Point {
+        /// Whether a value comes from the resource or the scope, and may therefore be shortened.
+        is_inherited: &'a dyn Fn(&[u8]) -> bool,
+    },
+    /// A resource. Any value may be shortened.
+    TargetInfo,
+    /// A stored series.
+    Stored,
 }
 
 /// What became of a series whose labels were read.
@@ -112,20 +131,20 @@ impl Sink<'_> {
         self.splitting.request.refuse_for(self.ordinal, refusal.reason(), 1, text);
     }
 
-    /// Adds the series that [`Sink::find`] missed last. If `is_optional`, a series that the sender may not write is skipped instead of
-    /// failing the request.
+    /// Adds the series that [`Sink::find`] missed last. A series that the sender may not write fails the request if it
+    /// comes from a point, and is skipped otherwise.
     pub(crate) fn add<'l>(
         &mut self,
         labels: impl Iterator<Item = (&'l str, &'l str)>,
         observation: &Observation<'_>,
-        is_optional: bool,
+        origin: Origin<'_>,
     ) -> Added {
         self.ordinal += 1;
         let mut sent: Vec<LabelBytes<'l>> = std::mem::take(&mut self.labels);
         sent.extend(labels.map(|(name, value)| (name.as_bytes(), value.as_bytes())));
         let was_forbidden = self.splitting.request.forbidden.is_some();
-        let added = self.relabel_and_add(&mut sent, observation);
-        if is_optional && !was_forbidden {
+        let added = self.relabel_and_add(&mut sent, observation, origin);
+        if !matches!(origin, Origin::Point { .. }) && !was_forbidden {
             self.splitting.request.forbidden = None;
         }
         // Collecting an empty vector into one of the same layout keeps its allocation.
@@ -134,7 +153,7 @@ impl Sink<'_> {
         added
     }
 
-    fn relabel_and_add(&mut self, sent: &mut Vec<LabelBytes<'_>>, observation: &Observation<'_>) -> Added {
+    fn relabel_and_add(&mut self, sent: &mut Vec<LabelBytes<'_>>, observation: &Observation<'_>, origin: Origin<'_>) -> Added {
         let (relabel, count) = (self.splitting.rules.relabel, sent.len());
         let texts = if relabel.is_empty() { None } else { texts_of(sent, count) };
         match texts.as_deref().map_or(Relabelled::Unchanged, |texts| relabel.apply(texts)) {
@@ -143,7 +162,7 @@ impl Sink<'_> {
                 self.splitting.request.drop_series(observation.contents());
                 Added::No
             }
-            Relabelled::Unchanged => self.admit_and_add(sent, observation),
+            Relabelled::Unchanged => self.shorten_and_add(sent, observation, origin),
             Relabelled::Changed(edited) => {
                 let mut after = bytes_of(&edited.labels());
                 let renamed = metric_name(&after).filter(|name| Some(*name) != metric_name(sent)).map(<[u8]>::to_vec);
@@ -151,11 +170,64 @@ impl Sink<'_> {
                     // Metadata belongs to the new name, which the cache does not hold.
                     self.splitting.lookup.iter_mut().for_each(Lookup::forget_missed);
                 }
-                match (self.admit_and_add(&mut after, observation), renamed) {
+                match (self.shorten_and_add(&mut after, observation, origin), renamed) {
                     (Added::Yes, Some(name)) => Added::As(name),
                     (added, _) => added,
                 }
             }
+        }
+    }
+
+    /// Values are shortened after relabeling, so that rules see them whole and can drop them.
+    fn shorten_and_add(&mut self, labels: &mut Vec<LabelBytes<'_>>, observation: &Observation<'_>, origin: Origin<'_>) -> Added {
+        let values = shortened_values(labels, self.splitting.rules.admit, origin);
+        if values.is_empty() {
+            return self.admit_and_add(labels, observation);
+        }
+        if matches!(origin, Origin::TargetInfo) {
+            // A series in the cache gives no warning. Keeping one series of a resource out of it costs little.
+            self.splitting.lookup.iter_mut().for_each(Lookup::forget_missed);
+        }
+        let added = self.admit_and_add(&mut with_values(labels, &values), observation);
+        let warnings = &mut self.splitting.request.findings.warnings;
+        for (at, value) in &values {
+            if matches!(added, Added::No) || warnings.len() == REFUSALS_LISTED_MAX {
+                break;
+            }
+            let (name, bytes) = (quote(&String::from_utf8_lossy(labels[*at].0)), labels[*at].1.len());
+            let warning = format!("the value of label {name} is too long, and is shortened from {bytes} to {} bytes", value.len());
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
+        added
+    }
+
+    /// Selects the series that is stored for the sorted labels `sent`, with any value of the label `varying`. Returns `None` if such a
+    /// series is dropped or rejected.
+    pub(crate) fn selector(&self, sent: &[(&str, &str)], varying: Option<&'static str>, origin: Origin<'_>) -> Option<Selector> {
+        let rules = self.splitting.rules;
+        let relabelled = rules.relabel.apply(sent);
+        let whole = match &relabelled {
+            Relabelled::Dropped => return None,
+            Relabelled::Unchanged => bytes_of(sent),
+            Relabelled::Changed(edited) => bytes_of(&edited.labels()),
+        };
+        let values = shortened_values(&whole, rules.admit, origin);
+        let mut stored = with_values(&whole, &values);
+        admit_labels(&mut stored, whole.len(), rules.admit).ok()?;
+        let twin = if rules.follows_twins { twins::take_from(&mut stored) } else { None };
+        let replica = twin.map(|(_, replica)| replica.to_owned());
+        let count = stored.len();
+        let texts = texts_of(&mut stored, count)?;
+        let varying = varying.filter(|varying| texts.iter().any(|(name, _)| name == varying));
+        Some(Selector { labels: Labels::from_sorted(texts.into_iter().filter(|(name, _)| Some(*name) != varying)), varying, replica })
+    }
+
+    /// Notes a point whose series must be looked up and ended.
+    pub(crate) fn end(&mut self, ending: Ending) {
+        if !ending.selectors.is_empty() {
+            self.splitting.request.findings.endings.push(ending);
         }
     }
 
@@ -184,9 +256,9 @@ impl Sink<'_> {
     }
 
     /// Adds metadata for the family of the series `name`; `name` is the family itself unless `is_series_name`.
-    pub(crate) fn describe(&mut self, (name, is_series_name): (&[u8], bool), kind: MetricKind, help: &[u8], unit: &str) {
+    pub(crate) fn describe(&mut self, (name, is_series_name): (&[u8], bool), kind: MetricKind, help: &str, unit: &str) {
         let family = if is_series_name { super::family_of(name, kind) } else { name };
-        let (Ok(family), Ok(help)) = (std::str::from_utf8(family), std::str::from_utf8(help)) else { return };
+        let Ok(family) = std::str::from_utf8(family) else { return };
         let Some(metadata) = (FamilyMetadata { family, kind, help, unit }).bounded() else { return };
         self.metadata_bytes += family.len() + metadata.help.len() + metadata.unit.len() + 8;
         if self.metadata_bytes <= METADATA_BYTES_MAX {

@@ -2,9 +2,13 @@
 //!
 //! Each step runs with a limit that is reserved first. A step that reaches its limit runs again with a higher one, up to a maximum.
 
+mod export;
+
+pub use export::{Exported, write_otlp};
+
 use super::{RETRY_AFTER, Reservation, WriteError};
 use crate::IngestHandle;
-use crate::otlp::{EXPANDED_BYTES_MAX, Encoding, OtlpError, Translation, gzip, json};
+use crate::otlp::{EXPANDED_BYTES_MAX, Encoding, OtlpError, Translation, json};
 use bytes::Bytes;
 use meta::otlp::OtlpSettings;
 use meta::state::Limits;
@@ -54,7 +58,7 @@ impl Room {
         node: &IngestHandle,
         input: Bytes,
         limit: usize,
-        convert: fn(&[u8], usize) -> Result<Vec<u8>, OtlpError>,
+        convert: impl Fn(&[u8], usize) -> Result<Vec<u8>, OtlpError> + Copy + Send + 'static,
     ) -> Result<Bytes, WriteError> {
         let (mut limit, mut reserved) = (limit.min(REMOTE_WRITE_DECODED_BYTES_MAX), 0);
         loop {
@@ -80,9 +84,9 @@ impl OtlpRequest {
     /// [`WriteError::Otlp`] if the body is malformed or too large; the others may be retried.
     pub async fn decode(node: &IngestHandle, mut body: Bytes, encoding: Encoding, reservation: Reservation) -> Result<Self, WriteError> {
         let room = Room(Mutex::new(Some((reservation, body.len()))));
-        if encoding.is_gzip {
-            let claimed = gzip::claimed_bytes(&body);
-            body = room.convert(node, body, claimed, gzip::decompress).await?;
+        if let Some(compression) = encoding.compression {
+            let expected = compression.expected_bytes(&body);
+            body = room.convert(node, body, expected, move |body: &[u8], limit| compression.decompress(body, limit)).await?;
         }
         if encoding.is_json {
             // Protobuf is smaller than JSON, except for long lists of short numbers.

@@ -1,28 +1,6 @@
 //! Limits on size, nesting and amplification, and malformed bodies.
 
 use super::*;
-use flate2::Compression;
-use flate2::write::GzEncoder;
-use std::io::Write;
-
-fn compress(bytes: &[u8]) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(bytes).unwrap();
-    encoder.finish().unwrap()
-}
-
-#[test]
-fn gzip_stops_at_the_limit_whatever_the_trailer_claims() {
-    let body = compress(&[7; 10_000]);
-    assert_eq!((gzip::claimed_bytes(&body), gzip::decompress(&body, 10_000)), (10_000, Ok(vec![7; 10_000])));
-    let two_members = [body.clone(), compress(b"x")].concat();
-    assert_eq!(gzip::decompress(&two_members, gzip::claimed_bytes(&two_members)), Err(OtlpError::TooLarge { limit: 1 }));
-    assert_eq!(gzip::decompress(&two_members, 20_000).unwrap().len(), 10_001);
-    assert_eq!(gzip::claimed_bytes(&[0xff; 8]), 8 * 1032);
-    for damaged in [&body[..body.len() - 1], b"not gzip at all"] {
-        assert!(matches!(gzip::decompress(damaged, 20_000), Err(OtlpError::Gzip { .. })));
-    }
-}
 
 #[test]
 fn a_small_request_that_stands_for_many_labels_exceeds_the_budget() {

@@ -12,6 +12,14 @@ use tsdb::record::{Record, Value};
 
 /// The buckets of a series that takes all exemplars of its point.
 const ALL_BUCKETS: Option<(usize, usize)> = Some((0, usize::MAX));
+/// Examples of the series that a point without a recorded value may not name.
+const SUM: &[Member] = &[Member::Sum];
+const COUNT: &[Member] = &[Member::Count];
+const BUCKETS: &[Member] = &[Member::Bucket(f64::INFINITY)];
+const QUANTILES: &[Member] = {
+    use Member::Quantile;
+    &[Quantile(0.5), Quantile(0.75), Quantile(0.9), Quantile(0.95), Quantile(0.99), Quantile(0.999), Quantile(1.0), Quantile(0.0)]
+};
 
 impl<'b> Translator<'_, '_, 'b> {
     pub(super) fn point(&mut self, wire: Wire<'b>, metric: &Metric<'b>, family: usize, metric_hash: u128) -> Result<(), Stop> {
@@ -40,11 +48,28 @@ impl<'b> Translator<'_, '_, 'b> {
             }
         }
         let time_ms = point.timestamp_ms;
+        if point.is_stale {
+            self.end(&base, time_ms, &self.unnamed_series(&point, shape, is_native), is_native)?;
+        }
         if self.how.accepted_ms.contains(&time_ms) {
             let (first_ms, last_ms) = self.context.times_ms.unwrap_or((time_ms, time_ms));
             self.context.times_ms = Some((first_ms.min(time_ms), last_ms.max(time_ms)));
         }
         Ok(())
+    }
+
+    /// The kinds of series that a point without a recorded value may have had, beside those that it names.
+    fn unnamed_series(&self, point: &Point<'b>, shape: Shape, is_native: bool) -> Vec<&'static [Member]> {
+        let kinds = match shape {
+            // The Collector ends a scraped histogram with custom buckets by an exponential point, although it had explicit bounds.
+            _ if is_native => return vec![BUCKETS, COUNT, SUM],
+            Shape::Histogram | Shape::Exponential => {
+                [point.value.is_none().then_some(SUM), self.lists.bounds.is_empty().then_some(BUCKETS)]
+            }
+            Shape::Summary => [self.lists.quantiles.is_empty().then_some(QUANTILES), None],
+            Shape::Gauge | Shape::Sum => [None, None],
+        };
+        kinds.into_iter().flatten().collect()
     }
 
     fn classic_histogram(&mut self, base: &Base<'b>, point: &Point<'b>) -> Result<(), Stop> {
@@ -53,7 +78,8 @@ impl<'b> Translator<'_, '_, 'b> {
         }
         self.add(base, Member::Count, float(point, point.count as f64), None)?;
         let (mut buckets, mut below) = (0, 0u64);
-        while let (Some(&bound), Some(&count)) = (self.lists.bounds.get(buckets), self.lists.counts.get(buckets))
+        while let Some(&bound) = self.lists.bounds.get(buckets)
+            && let Some(count) = self.lists.counts.get(buckets).copied().or(point.is_stale.then_some(0))
             && bound != f64::INFINITY
         {
             below = below.saturating_add(count);

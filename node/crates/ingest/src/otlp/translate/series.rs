@@ -2,10 +2,13 @@
 
 use super::{Translator, is_identifying};
 use crate::decode::wire::Wire;
-use crate::otlp::Stop;
-use crate::split::sink::{Added, Observation};
+use crate::otlp::{Ending, Stop, utf8};
+use crate::split::sink::{Added, Observation, Origin};
+use model::Timestamp;
 use model::labels::METRIC_NAME;
+use model::limits::LABELS_BYTES_MAX;
 use model::number::DisplayFloat;
+use std::borrow::Cow;
 use std::fmt::Write;
 use tsdb::record::Record;
 
@@ -47,6 +50,29 @@ impl Member {
 }
 
 impl<'b> Translator<'_, '_, 'b> {
+    /// Notes that a point without a recorded value ends the stored series of each of `kinds`. A kind is a list of examples, of which
+    /// the first that relabeling keeps stands for all buckets or quantiles.
+    pub(super) fn end(&mut self, base: &Base<'b>, timestamp_ms: Timestamp, kinds: &[&[Member]], is_native: bool) -> Result<(), Stop> {
+        if kinds.is_empty() || !self.how.accepted_ms.contains(&timestamp_ms) {
+            return Ok(());
+        }
+        let mut ending = Ending { timestamp_ms, selectors: Vec::with_capacity(kinds.len()), is_native };
+        for examples in kinds {
+            for member in *examples {
+                self.build_labels(base, *member)?;
+                let is_inherited = |value: &[u8]| self.context.has_value(value);
+                let (labels, varying) = (self.labels.iter().collect::<Vec<_>>(), member.naming().1.map(|(name, _)| name));
+                if let Some(selector) = self.sink.selector(&labels, varying, Origin::Point { is_inherited: &is_inherited }) {
+                    ending.selectors.push(selector);
+                    break;
+                }
+            }
+        }
+        self.spend(ending.bytes())?;
+        self.sink.end(ending);
+        Ok(())
+    }
+
     /// Adds a sample, with the point's exemplars from the first to the last of `buckets`.
     #[inline]
     pub(super) fn add(&mut self, base: &Base<'b>, member: Member, record: Record, buckets: Option<(usize, usize)>) -> Result<(), Stop> {
@@ -58,7 +84,11 @@ impl<'b> Translator<'_, '_, 'b> {
         let exemplars = buckets.map_or(&[][..], |(first, last)| self.exemplars.of_buckets(first, last));
         let observation = Observation { record, exemplars, exemplar_labels: &self.exemplars.labels };
         let added = match known {
-            None => self.sink.add(self.labels.iter(), &observation, base.point.is_none()),
+            None => {
+                let is_inherited = |value: &[u8]| self.context.has_value(value);
+                let origin = if base.point.is_some() { Origin::Point { is_inherited: &is_inherited } } else { Origin::TargetInfo };
+                self.sink.add(self.labels.iter(), &observation, origin)
+            }
             Some(known) => {
                 if let Some(refusal) = self.sink.add_known(known, &observation) {
                     self.build_labels(base, member)?;
@@ -71,10 +101,10 @@ impl<'b> Translator<'_, '_, 'b> {
         match added {
             Added::Yes if !family.is_described => {
                 family.is_described = true;
-                self.sink.describe((family.name.as_bytes(), false), family.kind, family.help, &family.unit);
+                self.sink.describe((family.name.as_bytes(), false), family.kind, &help_text(family.help), &family.unit);
             }
             Added::As(name) if name != family.renamed => {
-                self.sink.describe((&name, true), family.kind, family.help, &family.unit);
+                self.sink.describe((&name, true), family.kind, &help_text(family.help), &family.unit);
                 family.renamed = name;
             }
             Added::Yes | Added::As(_) | Added::No => {}
@@ -130,4 +160,9 @@ impl<'b> Translator<'_, '_, 'b> {
         context.identifying.iter().for_each(|(name, value)| labels.set(name, &[value]));
         Ok(())
     }
+}
+
+/// The start of a description, which is longer than what metadata keeps.
+fn help_text(help: &[u8]) -> Cow<'_, str> {
+    utf8(help.get(..LABELS_BYTES_MAX).unwrap_or(help))
 }
