@@ -47,6 +47,7 @@ mod mimir;
 mod monitoring;
 mod oidc;
 mod otlp;
+mod otlp_senders;
 mod process;
 mod query;
 mod query_api;
