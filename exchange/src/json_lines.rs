@@ -61,6 +61,9 @@ pub enum JsonLineError {
     TooManyLabels,
 }
 
+/// Timestamps that were most likely written in seconds. As milliseconds they are in 1970 to 1973.
+pub const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
+
 /// Parses one line. Returns `None` if it is blank. Unknown fields are ignored. Memory is at most 16 times the length of the line.
 ///
 /// # Errors

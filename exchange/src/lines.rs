@@ -46,6 +46,12 @@ impl LineSplitter {
         self.is_closed = true;
     }
 
+    /// Returns the number of lines that [`LineSplitter::next_line`] has returned.
+    #[must_use]
+    pub fn lines(&self) -> u64 {
+        self.lines
+    }
+
     /// Returns the number, from 1, and the content of the next line, or `None` if it is not complete yet. Lines may be empty.
     ///
     /// # Errors

@@ -89,6 +89,11 @@ impl IndexReader {
         Ok(Self { input, symbols, position: offsets[1], end })
     }
 
+    /// Iterates over all label names and values of the block.
+    pub fn symbols(&self) -> impl Iterator<Item = &str> {
+        self.symbols.bounds.windows(2).map(|bounds| &self.symbols.text[bounds[0] as usize..bounds[1] as usize])
+    }
+
     fn read_series(&mut self, offset: u64) -> Result<SeriesEntry, BlockError> {
         let part = Part { name: "the series", offset };
         let (length, start) = self.input.length(part)?;

@@ -106,6 +106,8 @@ pub struct Parser {
     time_format: Option<Format>,
     metric_type: MetricType,
     is_after_eof: bool,
+    /// Whether the last timestamp was read as seconds.
+    has_seconds: bool,
     /// The text and the labels of the last series, which the next line often repeats.
     last_series: Option<(String, Labels)>,
 }
@@ -122,7 +124,14 @@ impl Parser {
     /// `format` gives the unit of timestamps. Without it, timestamps below 10^11 are seconds and the others are milliseconds.
     #[must_use]
     pub fn lenient(format: Option<Format>) -> Self {
-        Self { grammar: None, time_format: format, metric_type: MetricType::Unknown, is_after_eof: false, last_series: None }
+        Self {
+            grammar: None,
+            time_format: format,
+            metric_type: MetricType::Unknown,
+            is_after_eof: false,
+            has_seconds: false,
+            last_series: None,
+        }
     }
 
     /// Parses a line without its line feed. Returns `None` for a blank line, a comment and `# EOF`.
@@ -147,6 +156,12 @@ impl Parser {
     /// [`TextError::MissingEof`], only from a strict parser of OpenMetrics.
     pub fn finish(&self) -> Result<(), TextError> {
         if self.is(Format::OpenMetrics) && !self.is_after_eof { Err(TextError::MissingEof) } else { Ok(()) }
+    }
+
+    /// Whether the last timestamp of a sample was read as seconds, as OpenMetrics has them.
+    #[must_use]
+    pub fn has_seconds(&self) -> bool {
+        self.has_seconds
     }
 
     fn is(&self, format: Format) -> bool {
@@ -241,12 +256,13 @@ impl Parser {
         if cursor.is_at_end() { Ok(()) } else { Err(cursor.error("the end of the line")) }
     }
 
-    fn timestamp(&self, word: &str) -> Option<Timestamp> {
+    fn timestamp(&mut self, word: &str) -> Option<Timestamp> {
         if self.is(Format::Prometheus) {
             return word.parse().ok().filter(|_| word.starts_with(|first: char| first.is_ascii_digit()));
         }
         let number = float(word).filter(|number| number.is_finite())?;
-        if self.time_format.map_or(number.abs() >= SECONDS_MAX, |format| format == Format::Prometheus) {
+        self.has_seconds = self.time_format.map_or(number.abs() < SECONDS_MAX, |format| format == Format::OpenMetrics);
+        if !self.has_seconds {
             return Some(word.parse().unwrap_or(number as i64));
         }
         // Digits beyond the millisecond are cut off, but a product that falls short only by rounding keeps its millisecond.

@@ -1,8 +1,10 @@
 //! `flotilla tool import` and `flotilla tool export`.
 
 mod blocks;
+mod completeness;
 mod faults;
 mod files;
+mod mistakes;
 mod peers;
 
 use crate::cluster::now_ms;

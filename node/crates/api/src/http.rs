@@ -25,6 +25,7 @@ pub mod extract;
 pub mod health;
 mod host;
 pub mod json;
+pub(crate) mod mistake;
 pub(crate) mod openapi;
 pub mod params;
 mod request_target;

@@ -4,12 +4,13 @@
 //! transports.
 
 mod drain;
+mod explain;
 mod export;
 mod response;
 mod settings;
 
 pub use drain::drain_on_drop;
-pub use export::export;
+pub use explain::export;
 pub use response::finish;
 pub use settings::settings;
 

@@ -46,6 +46,9 @@ pub enum DecodeError {
     /// Version 2 whose first symbol is not the empty text.
     #[error("remote write request: the first symbol must be empty")]
     FirstSymbol,
+    /// A message of the other version, which has none of the announced version's fields.
+    #[error("the remote write request is not of the version that its Content-Type announces")]
+    OtherVersion,
     /// Not a message of the version that was announced.
     #[error("malformed remote write request at byte {offset}: {fault}")]
     Protobuf {

@@ -61,6 +61,9 @@ pub(crate) fn run(args: &ExportArgs) -> ExitCode {
         let (counts, has_gaps) = export(args, runtime, progress)?;
         progress.finish();
         progress.note(format_args!("Exported {} samples to {}.", HumanCount(counts.written), args.output.display()));
+        if counts == Counts::default() {
+            progress.warn("nothing was selected; check --workspace, --match, --start and --end");
+        }
         for (count, kind) in [(counts.omitted_histograms, "native histogram samples"), (counts.omitted_stale_markers, "stale markers")] {
             if count > 0 {
                 progress.warn(format_args!("{} {kind} were left out because the format cannot hold them; blocks can", HumanCount(count)));

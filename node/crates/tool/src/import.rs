@@ -6,14 +6,19 @@
 mod blocks;
 mod discover;
 mod files;
+mod input;
+mod labels;
+mod regroup;
 mod remote;
 mod replicas;
+mod selected;
 mod sender;
+mod skipped;
 mod spill;
 mod state;
 mod summary;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
 use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
@@ -26,10 +31,15 @@ use serde::Deserialize;
 use tokio::runtime::Runtime;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::transfer::{self, ConnectionArgs, Progress, Selection, SelectionArgs, TransferError, day_name, io_error};
+use crate::transfer::{self, ConnectionArgs, Progress, Selection, SelectionArgs, TimeRange, TransferError, day_name, io_error};
+use labels::LabelArgs;
+use selected::Selected;
 use sender::Sender;
 use state::{Position, StateFile};
-use summary::Summary;
+use summary::{Cause, LeftBehind, Summary};
+
+/// Part of the fingerprint. It changes with the order in which an import proceeds, so that older positions are not used.
+const ORDER_VERSION: u8 = 2;
 
 /// Arguments of `flotilla tool import`.
 #[derive(Debug, Args)]
@@ -42,9 +52,8 @@ pub(crate) struct ImportArgs {
     connection: ConnectionArgs,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Add a label to the series that lack it, as Prometheus adds its external labels. NAME= removes the label. Can be repeated.
-    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
-    labels: Vec<(String, String)>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Show what would be imported, and send no samples.
     #[arg(long)]
     dry_run: bool,
@@ -60,6 +69,9 @@ pub(crate) struct ImportArgs {
     /// Directory for the position of an interrupted import. Default: ~/.local/state/flotilla.
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
+    /// Directory for the temporary files in which samples are sorted. Default: TMPDIR, or /tmp.
+    #[arg(long, value_name = "DIR")]
+    tmp_dir: Option<PathBuf>,
     /// Print the summary as JSON.
     #[arg(long)]
     json: bool,
@@ -69,15 +81,6 @@ pub(crate) struct ImportArgs {
     files: files::FilesArgs,
     #[command(flatten)]
     remote: remote::RemoteArgs,
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("expected NAME=VALUE, such as cluster=eu, without quotes around the value")]
-struct NotALabel;
-
-fn parse_label(text: &str) -> Result<(String, String), NotALabel> {
-    let pair = text.split_once('=').filter(|(name, value)| !name.is_empty() && !value.starts_with('"'));
-    pair.map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or(NotALabel)
 }
 
 /// A successful response of the API.
@@ -109,10 +112,14 @@ struct RetentionRule {
 struct Survey<'a> {
     status: &'a Status,
     selection: &'a Selection,
+    selected: &'a Selected<'a>,
+    labels: &'a LabelArgs,
     progress: &'a Progress,
     skips_damage: bool,
     /// What was left out already.
     summary: Summary,
+    /// Kept apart from the summary, because a resumed import finds these again.
+    left_behind: Vec<LeftBehind>,
     /// Identifies the import: its target, its flags and the content of its sources.
     fingerprint: Xxh3,
 }
@@ -120,6 +127,17 @@ struct Survey<'a> {
 impl Survey<'_> {
     fn damaged(&mut self, error: TransferError) -> Result<(), TransferError> {
         self.summary.damaged(error, self.skips_damage, self.progress)
+    }
+
+    /// Records the selected part of a time range that is not read.
+    fn leave_behind(&mut self, source: String, cause: Cause, range: &TimeRange) {
+        let selected = self.selection.range();
+        let range = *range.start().max(selected.start())..=*range.end().min(selected.end());
+        if !range.is_empty() {
+            let left_behind = LeftBehind::new(source, cause, &range);
+            self.progress.warn(&left_behind);
+            self.left_behind.push(left_behind);
+        }
     }
 
     /// Warns of history that the retention period excludes. `subject` ends with a noun such as "samples".
@@ -148,11 +166,19 @@ impl Source {
         }
     }
 
-    fn send_day(&self, day: i64, selection: &Selection, sender: &mut Sender<'_>) -> Result<(), TransferError> {
+    /// Whether different series can get equal labels within `range`, which is part of one day.
+    fn may_collide(&self, range: &TimeRange, labels: &LabelArgs) -> bool {
         match self {
-            Self::Blocks(blocks) => blocks.send_day(day, selection, sender),
+            Self::Blocks(blocks) => blocks.may_collide(range, labels),
+            Self::Files(_) | Self::Remote(_) => !labels.is_empty(),
+        }
+    }
+
+    fn send_day(&self, day: i64, selected: &Selected<'_>, sender: &mut Sender<'_>) -> Result<(), TransferError> {
+        match self {
+            Self::Blocks(blocks) => blocks.send_day(day, selected, sender),
             Self::Files(runs) => runs.send_day(day, sender),
-            Self::Remote(remote) => remote.send_day(day, sender),
+            Self::Remote(remote) => remote.send_day(day, selected, sender),
         }
     }
 }
@@ -172,23 +198,31 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     let server = args.connection.server(progress)?;
     let status = runtime.block_on(server.get::<Reply<Status>>("import/status", &[]))?.data;
     let selection = args.selection.resolve(status.now_ms)?;
+    let (selected, tmp_dir) = (Selected::new(&selection), args.tmp_dir.clone().unwrap_or_else(std::env::temp_dir));
     let mut fingerprint = Xxh3::new();
-    (server.name(""), status.retention_ms, &status.retention_rules, &args.selection, &args.labels, args.skip_damaged)
+    (ORDER_VERSION, server.name(""), status.retention_ms, &status.retention_rules, &args.selection, &args.labels, args.skip_damaged)
         .hash(&mut fingerprint);
     let mut survey = Survey {
         status: &status,
         selection: &selection,
+        selected: &selected,
+        labels: &args.labels,
         progress,
         skips_damage: args.skip_damaged,
         summary: Summary::default(),
+        left_behind: Vec::new(),
         fingerprint,
     };
     progress.start(runtime);
-    let sources = open_sources(args, runtime, &mut survey)?;
+    let sources = open_sources(args, &tmp_dir, runtime, &mut survey)?;
     for rule in &status.retention_rules {
         progress.note(format_args!("The workspace refuses samples of {} that are older than {} days.", rule.selector, rule.days));
     }
     if args.dry_run {
+        // Only files have been read by now.
+        if matches!(sources[..], [Source::Files(_)]) {
+            selected.warn_unused(&args.labels, progress);
+        }
         progress.finish();
         return Ok(None);
     }
@@ -199,22 +233,30 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
         let (day, samples) = (day_name(position.day), HumanCount(summary.samples()));
         progress.note(format_args!("Resuming an interrupted import at {day}, after {samples} samples. Use --restart to start over."));
     }
+    let is_resumed = saved.is_some();
     let (position, summary) = saved.unwrap_or((Position::START, survey.summary));
     let settings = sender::Settings {
         labels: &args.labels,
+        tmp_dir: &tmp_dir,
         oldest_ms: status.oldest_ms,
         concurrency: args.concurrency.into(),
         skips_damage: args.skip_damaged,
     };
     let mut sender = Sender::new(server, runtime, progress, settings, state, summary);
-    let sent = send(&sources, &position, &selection, &mut sender, progress);
+    let sent = send(&sources, &position, &selected, &args.labels, &mut sender, progress);
     let finished = sender.finish(sent);
     progress.finish();
-    finished.map(Some)
+    let mut summary = finished?;
+    if !is_resumed {
+        selected.warn_unused(&args.labels, progress);
+    }
+    let gaps = sources.iter().filter_map(|source| if let Source::Remote(remote) = source { remote.gaps() } else { None });
+    summary.left_behind = survey.left_behind.into_iter().chain(gaps).collect();
+    Ok(Some(summary))
 }
 
 /// Recognizes the kind of each source. All directories become one source, and so do all files.
-fn open_sources(args: &ImportArgs, runtime: &Runtime, survey: &mut Survey<'_>) -> Result<Vec<Source>, TransferError> {
+fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &mut Survey<'_>) -> Result<Vec<Source>, TransferError> {
     let (mut directories, mut files, mut urls) = (Vec::new(), Vec::new(), Vec::new());
     for path in &args.sources {
         match path.to_str() {
@@ -229,7 +271,7 @@ fn open_sources(args: &ImportArgs, runtime: &Runtime, survey: &mut Survey<'_>) -
         sources.push(Source::Blocks(blocks::Blocks::open(&directories, &args.blocks, survey)?));
     }
     if !files.is_empty() {
-        sources.push(Source::Files(files::read(&files, &args.files, survey)?));
+        sources.push(Source::Files(files::read(&files, &args.files, tmp_dir, survey)?));
     }
     for url in urls {
         sources.push(Source::Remote(remote::Remote::open(url, &args.remote, args.connection.retry_for(), runtime.handle(), survey)?));
@@ -237,36 +279,65 @@ fn open_sources(args: &ImportArgs, runtime: &Runtime, survey: &mut Survey<'_>) -
     Ok(sources)
 }
 
+/// How many samples of a source are left.
+#[derive(Debug)]
+struct Estimate {
+    /// The source's own estimates for the days that are left.
+    days: BTreeMap<i64, u64>,
+    /// For the days so far: the sum of those estimates, and the samples that were found.
+    estimated: u64,
+    found: u64,
+    is_relative: bool,
+}
+
+impl Estimate {
+    /// The days so far show how far the estimates are off, through selectors for example.
+    fn left(&self) -> Option<u64> {
+        let scale = if self.found > 0 { self.found as f64 / self.estimated.max(1) as f64 } else { 1.0 };
+        let left = self.days.values().copied().fold(0, u64::saturating_add);
+        (self.found > 0 || !self.is_relative || left == 0).then_some((left as f64 * scale) as u64)
+    }
+}
+
+/// Sends one day of all sources after another, so that series from different sources can be merged.
 fn send(
     sources: &[Source],
     from: &Position,
-    selection: &Selection,
+    selected: &Selected<'_>,
+    labels: &LabelArgs,
     sender: &mut Sender<'_>,
     progress: &Progress,
 ) -> Result<(), TransferError> {
-    let days_left = |index: usize| sources[index].days().into_iter().filter(move |(day, _)| (index, *day) >= (from.source, from.day));
-    let estimate = |index: usize| days_left(index).map(|(_, samples)| samples).fold(0, u64::saturating_add);
+    let estimate = |(index, source): (usize, &Source)| {
+        let days = source.days().into_iter().filter(|(day, _)| (*day, index) >= (from.day, from.source)).collect();
+        Estimate { days, estimated: 0, found: 0, is_relative: matches!(source, Source::Remote(_)) }
+    };
+    let mut estimates: Vec<Estimate> = sources.iter().enumerate().map(estimate).collect();
     progress.restart(sender.samples(), None);
-    for (index, source) in sources.iter().enumerate() {
-        let later = (index + 1..sources.len()).map(estimate).fold(0, u64::saturating_add);
-        let (mut left, mut estimated, mut found) = (estimate(index), 0u64, 0);
-        for (day, samples) in days_left(index) {
-            // The days so far show how far the estimates are off, through selectors for example.
-            let scale = if found > 0 { found as f64 / estimated.max(1) as f64 } else { 1.0 };
-            let before = sender.samples();
-            let total = before.saturating_add((left as f64 * scale) as u64).saturating_add(later);
-            progress.set_total((found > 0 || !matches!(source, Source::Remote(_))).then_some(total));
-            progress.set_step(day_name(day));
+    for day in estimates.iter().flat_map(|estimate| estimate.days.keys().copied()).collect::<BTreeSet<_>>() {
+        let before = sender.samples();
+        progress.set_total(estimates.iter().try_fold(before, |total, estimate| Some(total.saturating_add(estimate.left()?))));
+        progress.set_step(day_name(day));
 
-            let after = from.after.clone().filter(|_| (index, day) == (from.source, from.day));
-            let is_whole = after.is_none();
-            sender.start_day(Position { source: index, day, after });
-            source.send_day(day, selection, sender)?;
-            sender.end_day()?;
-            left = left.saturating_sub(samples);
-            if is_whole && sender.samples() > before {
-                (estimated, found) = (estimated.saturating_add(samples), found + sender.samples() - before);
-            }
+        let today: Vec<(usize, u64)> =
+            estimates.iter_mut().enumerate().filter_map(|(index, estimate)| Some((index, estimate.days.remove(&day)?))).collect();
+        if today.iter().any(|(index, _)| sources[*index].may_collide(&selected.selection.range_on(day), labels)) {
+            sender.regroup_day()?;
+        }
+        for (index, _) in &today {
+            let after = from.after.clone().filter(|_| (*index, day) == (from.source, from.day));
+            sender.start_source(Position { source: *index, day, after });
+            sources[*index].send_day(day, selected, sender)?;
+            sender.end_source()?;
+        }
+        sender.end_day()?;
+        // The samples of a day are counted for all sources together.
+        if let [(index, samples)] = today[..]
+            && sender.samples() > before
+            && (from.after.is_none() || day != from.day)
+        {
+            let estimate = &mut estimates[index];
+            (estimate.estimated, estimate.found) = (estimate.estimated.saturating_add(samples), estimate.found + sender.samples() - before);
         }
     }
     Ok(())

@@ -25,12 +25,15 @@ use exchange::chunk::ChunkError;
 use exchange::frame::FrameError;
 use exchange::json_lines::JsonLineError;
 use exchange::lines::LineTooLong;
+use exchange::sniff::Content;
 use exchange::text::TextError;
 use model::Labels;
 use tokio::runtime::Runtime;
 
 /// Exit code of a run that reached the end but could not transfer everything.
 const EXIT_INCOMPLETE: u8 = 3;
+
+const UNKNOWN_FILE: &str = "unpack it, or name the directory of a block";
 
 /// Why an import or export stopped.
 #[derive(Debug, thiserror::Error)]
@@ -59,16 +62,18 @@ pub(crate) enum TransferError {
     Block(#[from] BlockError),
     #[error("{}: meta.json has the impossible time range from {min_time} to {max_time}", path.display())]
     BlockRange { path: PathBuf, min_time: i64, max_time: i64 },
-    #[error("{}: the directory contains no TSDB blocks", path.display())]
-    NoBlocks { path: PathBuf },
+    #[error("{}: the directory contains no TSDB blocks; {advice}", path.display())]
+    NoBlocks { path: PathBuf, advice: &'static str },
     #[error("{} and {} both contain blocks, which may belong to different tenants; name the directories to import", first.display(), second.display())]
     SeveralDirectories { first: PathBuf, second: PathBuf },
-    #[error("{}: the file is neither text nor text compressed with gzip; unpack it, or name the directory of a block", path.display())]
-    NotText { path: PathBuf },
+    #[error("{}: the file is neither text nor text compressed with gzip; {}", path.display(), mistake.map_or(UNKNOWN_FILE.to_owned(), |m| m.to_string()))]
+    NotText { path: PathBuf, mistake: Option<Mistake> },
+    #[error("{}: the file is cut off: its gzip stream ends after line {line}", path.display())]
+    GzipCut { path: PathBuf, line: u64 },
     #[error("{}: {source}", path.display())]
     LineTooLong { path: PathBuf, source: LineTooLong },
-    #[error("{}: line {line}: {source}", path.display())]
-    Line { path: PathBuf, line: u64, source: LineError },
+    #[error("{}: line {line}: {source}{}", path.display(), mistake.map(|mistake| format!("; {mistake}")).unwrap_or_default())]
+    Line { path: PathBuf, line: u64, source: LineError, mistake: Option<Mistake> },
     #[error("the time range is empty: it starts at {start} and ends at {end}")]
     EmptyRange { start: String, end: String },
     #[error("--start is required")]
@@ -88,6 +93,21 @@ pub(crate) enum LineError {
     Json(#[from] JsonLineError),
     #[error("the sample has no timestamp")]
     NoTimestamp,
+    #[error("the file ends without a line break or # EOF, so this line may be incomplete")]
+    Unterminated,
+}
+
+/// The likely reason why a file cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Mistake {
+    #[error("this looks like {0}: {advice}", advice = .0.advice())]
+    Format(Content),
+    #[error("this looks like {0}: check --format, and keep each format in a file of its own")]
+    WrongReader(Content),
+    #[error("the file looks cut off: copy it again, or end it with a line break if it is complete")]
+    Cut,
+    #[error("a scrape has no timestamps: send it through an agent, or add the time to each line")]
+    Scrape,
 }
 
 pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> TransferError {

@@ -69,7 +69,7 @@ fn thanos_bucket_with_ha_replicas(tool: &Tool) {
     write_thanos_block(&bucket, "ha", &first, thanos("downsampled", "0", 300_000));
     fs::write(write_thanos_block(&bucket, "ha", &first, thanos("deleted", "0", 0)).join("deletion-mark.json"), "{}").unwrap();
 
-    let run = tool.import(&["thanos"]).expect(0, &["it is downsampled", "it is marked for deletion", "Merging 2 HA replicas"]);
+    let run = tool.import(&["thanos"]).expect(3, &["it is downsampled", "it is marked for deletion", "Merging 2 HA replicas"]);
     assert_eq!((run.counts(), &run.summary()["deduplicated"]), ([59, 0, 0], &json!(21)));
     let of = |cluster, times: Vec<i64>| content_of(&Labels::from_pairs([("__name__", "ha"), ("cluster", cluster)]), &floats(times));
     let want = of("eu", [&first, &second[10..19]].concat()).into_iter().chain(of("us", second));

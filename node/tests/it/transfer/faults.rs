@@ -116,6 +116,6 @@ async fn broken_stream_fails_an_export_and_is_read_again_by_an_import() {
     let node = Single::start(&["--storage.retention=14d"]);
     let (tool, flaky) = (Tool::new(&node.url), format!("{url}/flaky"));
     let run = tool.import(&[&flaky, "--source-token=source", "--source-header=X-Tenant: a"]);
-    assert_eq!(run.expect(0, &["has samples from before"]).counts(), [2, 0, 0]);
+    assert_eq!(run.expect(3, &["has samples from before", "older than the workspace's retention"]).counts(), [2, 0, 0]);
     tool.import(&[&flaky, "--token=source", "--source-header=X-Tenant: a"]).expect(1, &["/flaky/api/v1/read: 401"]);
 }

@@ -20,13 +20,13 @@ fn text_files_are_imported_and_exported() {
 fn files_as_people_save_them(tool: &Tool) {
     let [a, b] = [midnight(2) + 1500, midnight(9)];
     let open_metrics =
-        format!("# TYPE t counter\nt_total{{p=\"ü😀\"}} 1 {}.5 # {{id=\"x\"}} 1\nt_total{{p=\"ü😀\"}} NaN {}", a / 1000, b / 1000);
+        format!("# TYPE t counter\nt_total{{p=\"ü😀\"}} 1 {}.5 # {{id=\"x\"}} 1\nt_total{{p=\"ü😀\"}} NaN {}\n", a / 1000, b / 1000);
     let windows = format!("\u{feff}{}\r\n\r\n", open_metrics.replace('\n', "\r\n"));
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(windows.as_bytes()).unwrap();
     let json = json!({"metric": {"__name__": "t_total", "p": "ü😀"}, "values": [1, "NaN"], "timestamps": [a, b]});
     let files = [
-        format!("{open_metrics}\n# EOF\n").into_bytes(),
+        format!("{open_metrics}# EOF").into_bytes(),
         open_metrics.replace('\n', "\r").into_bytes(),
         open_metrics.into_bytes(),
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),

@@ -17,7 +17,7 @@ fn program(name: &str, tool: &Tool) -> Command {
     command
 }
 
-fn promtool(tool: &Tool, args: &[&str]) -> String {
+pub(super) fn promtool(tool: &Tool, args: &[&str]) -> String {
     let output = program("promtool", tool).arg("tsdb").args(args).output().unwrap();
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()

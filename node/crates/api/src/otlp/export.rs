@@ -52,7 +52,7 @@ impl IntoResponse for ExportError {
 
 /// Stores the points of an export request, if all its series are in `writes`. Points that are rejected permanently make a partial
 /// success.
-pub async fn export(
+pub(super) async fn export(
     node: &ApiHandle,
     transport: Transport,
     workspace: &Arc<Workspace>,

@@ -4,6 +4,7 @@ use crate::ApiHandle;
 use crate::access::discard_body;
 use crate::http::error::{ApiError, BodyError, ErrorType};
 use crate::http::extract::{ReadLimits, read_frames};
+use crate::http::mistake::{Head, Reader, hint};
 use crate::http::params::Params;
 use crate::http::respond;
 use axum::body::{Body, BodyDataStream};
@@ -80,6 +81,7 @@ impl IntoResponse for Failure {
 /// Answers an import request of a caller who may write the series in `scope`.
 pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Workspace, scope: &Scope, request: Request<Body>) -> Response {
     let (head, body) = request.into_parts();
+    let (start, body) = Head::watch(body);
     let mut body = body.into_data_stream();
     let result = match endpoint {
         ImportEndpoint::Chunks => Box::pin(chunks(node, workspace, scope, &head, &mut body)).await,
@@ -88,7 +90,13 @@ pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Work
     };
     result.unwrap_or_else(|failure| {
         discard_body(body, BODY_LIMITS);
-        failure.into_response()
+        let reader = if endpoint == ImportEndpoint::Chunks { Reader::Frames } else { Reader::Lines };
+        match (hint(reader, &head.headers, start.bytes()), failure) {
+            (Some(hint), Failure::Import(error)) if error.is_malformed() => {
+                ApiError::bad_data(format_args!("{error}; {hint}")).into_response()
+            }
+            (_, failure) => failure.into_response(),
+        }
     })
 }
 

@@ -9,6 +9,7 @@ use crate::twins;
 use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
+use exchange::json_lines::SECONDS;
 use meta::relabel::{Relabel, Relabelled};
 use meta::retention::RetentionRule;
 use model::generation::GenerationList;
@@ -34,8 +35,6 @@ const STEP_WEIGHT: usize = 4 << 20;
 const SERIES_WEIGHT: usize = 64;
 /// How far beyond the limit for future samples the router leaves the decision to the shard's clock.
 const FUTURE_MARGIN_MS: i64 = 3_600_000;
-/// Expired timestamps that were most likely written in seconds. They get their own reason, because expired samples alone are not an error.
-const SECONDS: std::ops::Range<Timestamp> = 100_000_000..100_000_000_000;
 
 /// What one step is encoded by.
 #[derive(Debug)]
@@ -197,6 +196,7 @@ impl<'a> Encoder<'a> {
     fn retained<'r>(&mut self, labels: &Labels, run: Run<'r>) -> Run<'r> {
         let first_of = |run: Run<'_>| run.first_ms().unwrap_or_default();
         let (expired, run) = run.split(self.admit.oldest_ms);
+        // These get their own reason, because expired samples alone are not an error.
         let in_seconds = expired.split(SECONDS.end).0.split(SECONDS.start).1;
         self.summary.refuse("timestamp_in_seconds", in_seconds.len(), || {
             format!("timestamp {} of series {labels} is in 1970 to 1973: timestamps are in milliseconds, not seconds", first_of(in_seconds))

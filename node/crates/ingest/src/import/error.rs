@@ -33,6 +33,24 @@ pub enum ImportError {
         /// What is wrong with it.
         source: JsonLineError,
     },
+    /// The last line is incomplete.
+    #[error("line {line}: {source}; the body ends within this line, so it looks cut off")]
+    CutLine {
+        /// The number of the line, from 1.
+        line: u64,
+        /// What is wrong with it.
+        source: JsonLineError,
+    },
+    /// Two series that cover the same time get the same labels.
+    #[error("line {line}: extra_label gives {series} the labels of the other series in line {earlier}, so their samples would be mixed")]
+    Collision {
+        /// The number of the line, from 1.
+        line: u64,
+        /// The number of the other series' line.
+        earlier: u64,
+        /// The labels of the series in the line.
+        series: String,
+    },
     /// A line is too long.
     #[error(transparent)]
     LineTooLong(#[from] LineTooLong),
@@ -81,6 +99,12 @@ impl ImportError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::OldBinaries | Self::NoRoom | Self::Unavailable { .. })
+    }
+
+    /// Whether the input does not have the expected format.
+    #[must_use]
+    pub fn is_malformed(&self) -> bool {
+        matches!(self, Self::Frame(_) | Self::Line { .. } | Self::CutLine { .. } | Self::LineTooLong(_) | Self::Gzip { .. })
     }
 
     pub(super) fn unavailable(reason: impl Display) -> Self {

@@ -3,10 +3,14 @@
 use super::ImportError;
 use super::encode::Encoder;
 use super::source::{Feed, PIECE_WEIGHT};
+use crate::admit::series_text;
+use crate::split::bytes_of;
 use bytes::Bytes;
-use exchange::json_lines::{Line, parse_line};
+use exchange::json_lines::{JsonLineError, Line, parse_line};
 use exchange::lines::LineSplitter;
 use flate2::write::MultiGzDecoder;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Write;
 use tsdb::chunk::Samples;
 
@@ -14,6 +18,18 @@ use tsdb::chunk::Samples;
 pub const LINE_BYTES_MAX: usize = 10 << 20;
 /// Bytes of plain input that are split into lines at once. The decompressor returns even less for each call.
 const SLICE_BYTES: usize = 256 << 10;
+
+/// Series that are remembered to detect collisions, in about 2 MiB. Exports list the series of a metric together.
+const CLAIMS_MAX: usize = 28_000;
+
+/// The last series that got a set of labels through `extra_label`.
+struct Claim {
+    /// The hash of its own labels.
+    origin: u64,
+    line: u64,
+    start_ms: i64,
+    end_ms: i64,
+}
 
 /// How a stream of lines is read.
 #[derive(Clone, Debug, Default)]
@@ -37,12 +53,24 @@ pub(super) struct Lines {
     /// The number of the last line that was read.
     line: u64,
     extra_labels: Vec<(String, String)>,
+    /// By the hash of the labels that `extra_labels` leave unchanged.
+    claims: HashMap<u64, Claim>,
 }
 
 impl Lines {
     pub(super) fn new(LineOptions { is_gzip, extra_labels }: LineOptions) -> Self {
         let (gzip, splitter) = (is_gzip.then(|| MultiGzDecoder::new(Vec::new())), LineSplitter::new(LINE_BYTES_MAX));
-        Self { input: Vec::new(), consumed: 0, is_closed: false, is_drained: false, gzip, splitter, line: 0, extra_labels }
+        Self {
+            input: Vec::new(),
+            consumed: 0,
+            is_closed: false,
+            is_drained: false,
+            gzip,
+            splitter,
+            line: 0,
+            extra_labels,
+            claims: HashMap::new(),
+        }
     }
 
     pub(super) fn push(&mut self, piece: Bytes) {
@@ -87,6 +115,29 @@ impl Lines {
         Ok(Some(length))
     }
 
+    /// Fails if the extra labels replace all that distinguishes a series from a recent one with samples in the same time range.
+    fn claim(&mut self, Line { labels, samples }: &Line) -> Result<(), ImportError> {
+        let times = || samples.iter().map(|sample| sample.timestamp_ms).filter(|_| !self.extra_labels.is_empty());
+        let (Some(start_ms), Some(end_ms)) = (times().min(), times().max()) else { return Ok(()) };
+        let (mut kept, mut origin) = (DefaultHasher::new(), DefaultHasher::new());
+        labels.iter().filter(|(name, _)| self.extra_labels.iter().all(|(extra, _)| extra != name)).for_each(|pair| pair.hash(&mut kept));
+        labels.hash(&mut origin);
+        if self.claims.len() == CLAIMS_MAX {
+            self.claims.clear();
+        }
+        let new = || Claim { origin: origin.finish(), line: self.line, start_ms, end_ms };
+        let claim = self.claims.entry(kept.finish()).or_insert_with(new);
+        if claim.origin == origin.finish() {
+            (claim.start_ms, claim.end_ms) = (claim.start_ms.min(start_ms), claim.end_ms.max(end_ms));
+        } else if claim.start_ms <= end_ms && start_ms <= claim.end_ms {
+            let series = series_text(&bytes_of(&labels.iter().collect::<Vec<_>>()));
+            return Err(ImportError::Collision { line: self.line, earlier: claim.line, series });
+        } else {
+            *claim = new();
+        }
+        Ok(())
+    }
+
     fn feed_line(&self, encoder: &mut Encoder<'_>, line: &Line) -> Result<(), ImportError> {
         let extra = self.extra_labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let own = line.labels.iter().filter(|(name, _)| self.extra_labels.iter().all(|(extra, _)| extra != name));
@@ -108,7 +159,14 @@ impl Feed for Lines {
                 continue;
             };
             self.line = number;
-            if let Some(line) = parse_line(text).map_err(|source| ImportError::Line { line: number, source })? {
+            let damaged = |source| match source {
+                JsonLineError::Syntax { .. } if self.is_drained && !text.trim_ascii_end().ends_with(b"}") => {
+                    ImportError::CutLine { line: number, source }
+                }
+                source => ImportError::Line { line: number, source },
+            };
+            if let Some(line) = parse_line(text).map_err(damaged)? {
+                self.claim(&line)?;
                 self.feed_line(encoder, &line)?;
             }
         }

@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use exchange::block::{ChunkReader, IndexReader, Meta, SeriesEntry, Tombstones};
 use indicatif::HumanCount;
+use model::Labels;
 use model::time::format_time;
-use model::{Labels, Timestamp};
 
-use super::summary::EXPIRED;
-use super::{Sender, Survey, discover, replicas};
+use super::sender::BlockSeries;
+use super::skipped::{self, Skipped, external_labels};
+use super::summary::{Cause, EXPIRED};
+use super::{LabelArgs, Selected, Sender, Survey, discover, replicas};
 use crate::transfer::{DAY_MS, Merge, Selection, Series, TimeRange, TransferError, day_of};
 
 /// A longer time range in `meta.json` is taken as damage, because each of its days would be read.
@@ -20,14 +22,6 @@ const BLOCK_DURATION_MS_MAX: i64 = 100 * 366 * DAY_MS;
 #[derive(Debug, Args, Hash)]
 #[command(next_help_heading = "Blocks")]
 pub(super) struct BlocksArgs {
-    /// External labels of Thanos blocks that distinguish HA replicas. They are removed, and the replicas are merged.
-    #[arg(
-        long = "replica-label",
-        value_name = "A,B,C",
-        value_delimiter = ',',
-        default_value = "replica,prometheus_replica,rule_replica,ruler_replica,thanos_ruler_replica,receive_replica,__replica__"
-    )]
-    replica_labels: Vec<String>,
     /// Do not add the external labels of Thanos and Mimir blocks to their series.
     #[arg(long)]
     no_external_labels: bool,
@@ -49,34 +43,46 @@ pub(super) struct Blocks {
     /// By their external labels without replica labels. Within a group they are sorted by replica and time.
     groups: BTreeMap<Labels, Vec<Block>>,
     adds_external_labels: bool,
+    /// The external labels that distinguish groups.
+    varying: BTreeSet<String>,
 }
 
 impl Blocks {
     pub(super) fn open(directories: &[&Path], args: &BlocksArgs, survey: &mut Survey<'_>) -> Result<Self, TransferError> {
-        let mut blocks = Self { groups: BTreeMap::new(), adds_external_labels: !args.no_external_labels };
-        let mut seen = BTreeSet::new();
+        let mut blocks = Self { groups: BTreeMap::new(), adds_external_labels: !args.no_external_labels, varying: BTreeSet::new() };
+        let (mut seen, mut imported, mut skipped) = (BTreeSet::new(), Vec::new(), Vec::new());
         args.hash(&mut survey.fingerprint);
         for directory in directories {
-            let paths = discover::blocks(directory)?;
+            let found = discover::find(directory)?;
             let mut metas = Vec::new();
-            for path in &paths {
-                match read_meta(path, survey) {
+            for path in &found.blocks {
+                match read_meta(path, &mut skipped, survey) {
                     Ok(meta) => metas.extend(meta.map(|meta| (path, meta))),
                     Err(error) => survey.damaged(error)?,
                 }
             }
-            if discover::has_wal(directory) {
-                warn_wal(directory, metas.iter().map(|(_, meta)| meta.max_time).max(), survey);
+            for log in &found.logs {
+                let own = metas.iter().filter(|(path, _)| path.starts_with(&log.directory));
+                skipped::report_log(log, own.map(|(_, meta)| meta.max_time).max(), survey);
             }
-            if paths.is_empty() {
-                return Err(TransferError::NoBlocks { path: directory.to_path_buf() });
+            for path in &found.unreadable {
+                survey.leave_behind(path.display().to_string(), Cause::Unreadable, &(i64::MIN..=i64::MAX));
             }
+            let deeper = |path: &PathBuf| Some(Skipped { meta: Meta::read(path).ok()?, path: path.clone(), cause: Cause::Subdirectory });
+            skipped.extend(found.deeper.iter().filter_map(deeper));
             metas.retain(|(path, _)| seen.insert(path.canonicalize().unwrap_or_else(|_| (*path).clone())));
             describe(directory, &metas, survey);
-            metas.iter().for_each(|(path, meta)| blocks.add(path, meta, args, survey));
+            metas.iter().for_each(|(path, meta)| blocks.add(path, meta, survey));
+            imported.extend(metas.into_iter().map(|(_, meta)| meta));
         }
+        skipped::report_blocks(&skipped, &imported, survey);
+        // Blocks outside the selected time count too, so that the labels do not depend on --start and --end.
+        let all: BTreeSet<Labels> = imported.iter().map(|meta| split_labels(meta, survey.labels).0).collect();
+        let varies = |(name, value): &(&str, &str)| all.iter().any(|other| other.get(name) != Some(*value));
+        blocks.varying = all.iter().flatten().filter(varies).map(|(name, _)| name.to_owned()).collect();
         for (external, group) in &mut blocks.groups {
             group.sort_by(|a, b| (&a.replica, a.range.start(), &a.path).cmp(&(&b.replica, b.range.start(), &b.path)));
+            warn_overlapping_directories(group, survey);
             let replicas = group.chunk_by(|a, b| a.replica == b.replica).count();
             if blocks.adds_external_labels && !external.is_empty() {
                 survey.progress.note(format_args!("Adding the external labels {external} to the series of their blocks."));
@@ -88,7 +94,7 @@ impl Blocks {
         Ok(blocks)
     }
 
-    fn add(&mut self, path: &Path, meta: &Meta, args: &BlocksArgs, survey: &mut Survey<'_>) {
+    fn add(&mut self, path: &Path, meta: &Meta, survey: &mut Survey<'_>) {
         let tombstones = std::fs::metadata(path.join("tombstones")).map_or(0, |metadata| metadata.len());
         (&meta.ulid, meta.stats.num_samples, tombstones).hash(&mut survey.fingerprint);
         let range = selected_range(meta, survey.selection);
@@ -99,12 +105,9 @@ impl Blocks {
         if meta.max_time <= survey.status.oldest_ms && survey.selection.includes_all(&(meta.min_time..=meta.max_time - 1)) {
             return survey.summary.refuse(EXPIRED, meta.stats.num_samples.max(1), || format!("the block {}", path.display()));
         }
-        let labels = meta.thanos.iter().flat_map(|thanos| &thanos.labels).flatten().map(|(name, value)| (name.as_str(), value.as_str()));
-        let (replica, external): (Vec<_>, Vec<_>) = labels.partition(|(name, _)| args.replica_labels.iter().any(|label| label == name));
-        // Names such as `__org_id__` and `__compactor_shard_id__` are internal to Mimir.
-        let external = Labels::from_pairs(external.into_iter().filter(|(name, _)| !name.starts_with("__")));
+        let (external, replica) = split_labels(meta, survey.labels);
         let samples_per_ms = meta.stats.num_samples as f64 / (meta.max_time - meta.min_time) as f64;
-        let block = Block { path: path.to_owned(), range, samples_per_ms, replica: Labels::from_pairs(replica) };
+        let block = Block { path: path.to_owned(), range, samples_per_ms, replica };
         self.groups.entry(external).or_default().push(block);
     }
 
@@ -121,11 +124,57 @@ impl Blocks {
         days
     }
 
-    pub(super) fn send_day(&self, day: i64, selection: &Selection, sender: &mut Sender<'_>) -> Result<(), TransferError> {
-        let range = selection.range_on(day);
+    /// Whether different series of a day can get equal labels. The symbols of the indexes usually show that they cannot.
+    pub(super) fn may_collide(&self, range: &TimeRange, args: &LabelArgs) -> bool {
+        let groups = || self.groups.iter().filter(|(_, group)| group.iter().any(|block| block.overlaps(range)));
+        let added = |external: &Labels| args.apply(if self.adds_external_labels { external.clone() } else { Labels::empty() });
+        let added: BTreeSet<Labels> = groups().map(|(external, _)| added(external)).collect();
+        let removes_moved = args.changes.iter().any(|(name, value)| name.starts_with("external_") && value.is_empty());
+        if removes_moved || added.len() < groups().count() {
+            return true;
+        }
+        let pairs: BTreeSet<(&str, &str)> = added.iter().flatten().collect();
+        let texts: BTreeSet<&str> = pairs.iter().flat_map(|(name, value)| [*name, *value]).collect();
+        groups().any(|(external, group)| {
+            let is_thanos = is_thanos(external, group);
+            let blocks = group.iter().filter(|block| block.overlaps(range) && (is_thanos || !pairs.is_empty() || !args.is_empty()));
+            // A damaged index is reported when its series are read.
+            blocks.filter_map(|block| IndexReader::open(&block.path).ok()).any(|index| {
+                let found: BTreeSet<&str> = index.symbols().filter(|symbol| texts.contains(symbol)).collect();
+                pairs.iter().any(|(name, value)| found.contains(name) && found.contains(value))
+                    || index.symbols().any(|symbol| !symbol.is_empty() && args.removes(symbol, is_thanos))
+            })
+        })
+    }
+
+    /// Adds the external labels to those of a series. Its own value stays, as in remote write. If the external value distinguishes
+    /// groups of blocks, it moves to the label `external_NAME`.
+    fn with_external(&self, own: &Labels, external: &Labels, sender: &mut Sender<'_>) -> Labels {
+        if !self.adds_external_labels || external.is_empty() {
+            return own.clone();
+        }
+        let mut moved = Vec::new();
+        for (name, value) in external.iter().filter(|(name, value)| own.get(name).is_some_and(|own| own != *value)) {
+            let mut other = format!("external_{name}");
+            while own.get(&other).or(external.get(&other)).is_some() {
+                other.insert_str(0, "external_");
+            }
+            let is_moved = self.varying.contains(name);
+            sender.note_once(name, || {
+                let fate = if is_moved { format!(", and get the external one as {other}") } else { String::new() };
+                format!("Series such as {own} keep their own value of the external label {name}{fate}.")
+            });
+            moved.extend(is_moved.then_some((other, value)));
+        }
+        Labels::from_pairs(external.iter().chain(moved.iter().map(|(name, value)| (name.as_str(), *value))).chain(own))
+    }
+
+    pub(super) fn send_day(&self, day: i64, selected: &Selected<'_>, sender: &mut Sender<'_>) -> Result<(), TransferError> {
+        let range = selected.selection.range_on(day);
         for (external, group) in &self.groups {
+            let is_thanos = is_thanos(external, group);
             let (mut indexes, mut readers) = (Vec::new(), Vec::new());
-            for block in group.iter().filter(|block| block.range.start() <= range.end() && block.range.end() >= range.start()) {
+            for block in group.iter().filter(|block| block.overlaps(&range)) {
                 match IndexReader::open(&block.path).and_then(|index| Ok((index, Tombstones::read(&block.path)?))) {
                     Ok((index, tombstones)) => {
                         indexes.push(index.map(|entry| Ok(entry.map(|entry| (entry.labels.clone(), entry))?)));
@@ -142,18 +191,47 @@ impl Blocks {
                         continue;
                     }
                 };
-                let labels = if self.adds_external_labels && !external.is_empty() {
-                    Labels::from_pairs(own.iter().chain(external))
-                } else {
-                    own.clone()
-                };
-                if selection.matches(&labels) && sender.start_series([external.clone(), own]) {
+                let labels = self.with_external(&own, external, sender);
+                if selected.matches(&labels) && sender.start_series([external.clone(), own.clone()]) {
                     let series = read_series(labels, &entries, &mut readers, &range, sender)?;
-                    sender.push(series)?;
+                    sender.push(series, Some(BlockSeries { own: &own, external, is_thanos }))?;
                 }
             }
         }
         Ok(())
+    }
+}
+
+impl Block {
+    fn overlaps(&self, range: &TimeRange) -> bool {
+        self.range.start() <= range.end() && self.range.end() >= range.start()
+    }
+}
+
+/// Thanos requires external labels on its blocks. Prometheus writes none, and Mimir only internal ones.
+fn is_thanos(external: &Labels, group: &[Block]) -> bool {
+    !external.is_empty() || group.iter().any(|block| !block.replica.is_empty())
+}
+
+/// Returns the external labels that belong to the series of a block, and those that name its HA replica.
+fn split_labels(meta: &Meta, args: &LabelArgs) -> (Labels, Labels) {
+    let all = external_labels(meta);
+    // Names such as `__org_id__` and `__compactor_shard_id__` are internal to Mimir.
+    (all.filtered(|name| !args.is_external_replica(name) && !name.starts_with("__")), all.filtered(|name| args.is_external_replica(name)))
+}
+
+/// Warns if directories that no label tells apart cover the same time. `group` is sorted by replica and time.
+fn warn_overlapping_directories(group: &[Block], survey: &Survey<'_>) {
+    let overlaps = |pair: &&[Block]| {
+        pair[0].replica == pair[1].replica && pair[0].path.parent() != pair[1].path.parent() && pair[0].overlaps(&pair[1].range)
+    };
+    if let Some([first, second]) = group.windows(2).find(overlaps) {
+        survey.progress.warn(format_args!(
+            "{} and {} cover the same time, and their series with equal labels become one; if they come from different servers or \
+             tenants, import each with its own --label or --workspace, and only one server of an HA pair",
+            first.path.display(),
+            second.path.display()
+        ));
     }
 }
 
@@ -202,20 +280,26 @@ fn read_series(
 }
 
 /// Returns `None` for a block that is skipped, and says why.
-fn read_meta(path: &Path, survey: &Survey<'_>) -> Result<Option<Meta>, TransferError> {
-    let skip = |reason: &str| {
+fn read_meta(path: &Path, skipped: &mut Vec<Skipped>, survey: &Survey<'_>) -> Result<Option<Meta>, TransferError> {
+    let mut skip = |reason: &str, meta: Option<Meta>, cause: Cause| {
         survey.progress.note(format_args!("Skipping {}: {reason}.", path.display()));
+        skipped.extend(meta.map(|meta| Skipped { path: path.to_owned(), meta, cause }));
         Ok(None)
     };
+    let is_downsampled = |meta: &Meta| meta.thanos.as_ref().is_some_and(|thanos| thanos.downsample.resolution != 0);
     if discover::is_marked_for_deletion(path) {
-        return skip("it is marked for deletion");
+        // The deletion of a block starts with its `meta.json`.
+        let meta = Meta::read(path).ok();
+        let cause = if meta.as_ref().is_some_and(is_downsampled) { Cause::Downsampled } else { Cause::MarkedForDeletion };
+        return skip("it is marked for deletion", meta, cause);
     }
     let meta = Meta::read(path)?;
     if meta.compaction.deletable {
-        return skip("it is marked for deletion");
+        // Prometheus sets this on blocks that have no samples left.
+        return skip("it is marked for deletion", None, Cause::MarkedForDeletion);
     }
-    if meta.thanos.as_ref().is_some_and(|thanos| thanos.downsample.resolution != 0) {
-        return skip("it is downsampled, and only raw samples can be imported");
+    if is_downsampled(&meta) {
+        return skip("it is downsampled, and only raw samples can be imported", Some(meta), Cause::Downsampled);
     }
     if !meta.max_time.checked_sub(meta.min_time).is_some_and(|duration_ms| (1..=BLOCK_DURATION_MS_MAX).contains(&duration_ms)) {
         return Err(TransferError::BlockRange { path: path.to_owned(), min_time: meta.min_time, max_time: meta.max_time });
@@ -240,13 +324,4 @@ fn describe(directory: &Path, metas: &[(&PathBuf, Meta)], survey: &Survey<'_>) {
     if expired > 0 {
         survey.warn_expired(format_args!("{name} has, in {expired} of its blocks, samples"));
     }
-}
-
-fn warn_wal(directory: &Path, blocks_end_ms: Option<Timestamp>, survey: &Survey<'_>) {
-    let samples = blocks_end_ms.map_or("all samples".to_owned(), |end_ms| format!("samples from {} on", format_time(end_ms)));
-    survey.progress.warn(format_args!(
-        "{}: {samples} are only in the write-ahead log (WAL) and are not imported; import a snapshot or the URL of the running Prometheus \
-         to include them",
-        directory.display()
-    ));
 }

@@ -10,41 +10,90 @@ use crate::transfer::{TransferError, io_error};
 /// Levels of directories above the blocks that are searched, as in `data/snapshots/NAME/BLOCK`.
 const DEPTH_MAX: usize = 3;
 
-/// Returns `directory` if it is a block, or else the blocks in it or in exactly one directory below it.
-pub(super) fn blocks(directory: &Path) -> Result<Vec<PathBuf>, TransferError> {
-    if directory.join("meta.json").exists() { Ok(vec![directory.to_owned()]) } else { search(directory, DEPTH_MAX) }
+/// Bytes of the header of a file of head chunks.
+const HEAD_CHUNKS_HEADER_BYTES: u64 = 8;
+
+/// What a directory holds.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    /// The blocks to import, which are all in one directory.
+    pub(super) blocks: Vec<PathBuf>,
+    /// Blocks in directories below that one.
+    pub(super) deeper: Vec<PathBuf>,
+    /// Directories below that one that cannot be listed.
+    pub(super) unreadable: Vec<PathBuf>,
+    pub(super) logs: Vec<Log>,
 }
 
-fn search(directory: &Path, depth: usize) -> Result<Vec<PathBuf>, TransferError> {
-    let entries = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>, _>>());
-    let mut children = entries.map_err(io_error(directory))?;
-    // Prometheus gives `.tmp` suffixes to blocks that it is writing or deleting.
-    children.retain(|child| child.is_dir() && !name(child).contains(".tmp") && name(child) != "lost+found");
-    children.sort();
-    let (mut blocks, others): (Vec<_>, Vec<_>) =
-        children.into_iter().partition(|child| is_ulid(name(child)) || child.join("meta.json").exists());
-    if !blocks.is_empty() || depth == 1 {
-        return Ok(blocks);
+/// A directory with samples in a write-ahead log or in head chunks.
+#[derive(Debug)]
+pub(super) struct Log {
+    pub(super) directory: PathBuf,
+    /// Such samples can be older than the end of the blocks.
+    pub(super) has_out_of_order_samples: bool,
+}
+
+/// Finds `directory` if it is a block, or else the blocks in it or in exactly one directory below it.
+pub(super) fn find(directory: &Path) -> Result<Found, TransferError> {
+    let mut found = Found::default();
+    if directory.join("meta.json").exists() {
+        found.blocks.push(directory.to_owned());
+    } else {
+        found.search(directory, DEPTH_MAX, false)?;
     }
-    let parent = |blocks: &[PathBuf]| blocks.first().and_then(|block| block.parent()).map(Path::to_owned);
-    for child in others {
-        let found = search(&child, depth - 1)?;
-        if let (Some(first), Some(second)) = (parent(&blocks), parent(&found)) {
-            return Err(TransferError::SeveralDirectories { first, second });
+    if found.blocks.is_empty() && found.logs.is_empty() {
+        let is_victoria_metrics = ["indexdb", "data/indexdb", "data/small"].iter().any(|name| directory.join(name).exists());
+        let advice = if is_victoria_metrics {
+            "it looks like the storage of VictoriaMetrics, so export JSON lines from the running server"
+        } else {
+            "name a directory whose blocks are at most three levels below it, or name the text files in it"
+        };
+        return Err(TransferError::NoBlocks { path: directory.to_owned(), advice });
+    }
+    Ok(found)
+}
+
+impl Found {
+    fn search(&mut self, directory: &Path, depth: usize, is_below_blocks: bool) -> Result<(), TransferError> {
+        let entries = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>, _>>());
+        if is_below_blocks && entries.is_err() {
+            self.unreadable.push(directory.to_owned());
+            return Ok(());
         }
-        blocks.extend(found);
+        let mut children = entries.map_err(io_error(directory))?;
+        // Prometheus gives `.tmp` suffixes to blocks that it is writing or deleting. A broken link to a block is damage.
+        children.retain(|child| (child.is_dir() || is_ulid(name(child))) && !name(child).contains(".tmp") && name(child) != "lost+found");
+        children.sort();
+        let (blocks, mut others): (Vec<_>, Vec<_>) =
+            children.into_iter().partition(|child| is_ulid(name(child)) || child.join("meta.json").exists());
+        self.logs.extend(log(directory));
+        let has_blocks = !blocks.is_empty();
+        if is_below_blocks {
+            self.deeper.extend(blocks);
+        } else if has_blocks {
+            if let Some(first) = self.blocks.first().and_then(|block| block.parent()) {
+                return Err(TransferError::SeveralDirectories { first: first.to_owned(), second: directory.to_owned() });
+            }
+            self.blocks = blocks;
+        }
+        // The snapshots of a data directory are copies of it.
+        others.retain(|child| depth > 1 && !(has_blocks && name(child) == "snapshots"));
+        others.iter().try_for_each(|child| self.search(child, depth - 1, is_below_blocks || has_blocks))
     }
-    Ok(blocks)
 }
 
 fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-/// Whether `directory` has a write-ahead log with content.
-pub(super) fn has_wal(directory: &Path) -> bool {
-    let mut segments = ["wal", "wbl"].into_iter().flat_map(|log| fs::read_dir(directory.join(log))).flatten().flatten();
-    segments.any(|segment| segment.metadata().is_ok_and(|metadata| metadata.len() > 0))
+fn log(directory: &Path) -> Option<Log> {
+    let has_more_than = |name: &str, bytes: u64| {
+        let mut files = fs::read_dir(directory.join(name)).into_iter().flatten().flatten();
+        files.any(|file| file.metadata().is_ok_and(|metadata| metadata.len() > bytes))
+    };
+    let has_out_of_order_samples = has_more_than("wbl", 0);
+    (has_out_of_order_samples || has_more_than("wal", 0) || has_more_than("chunks_head", HEAD_CHUNKS_HEADER_BYTES))
+        .then(|| Log { directory: directory.to_owned(), has_out_of_order_samples })
 }
 
 /// Whether Thanos or Mimir has marked the block for deletion. Mimir also keeps its marks in one directory per tenant.

@@ -2,29 +2,30 @@
 //!
 //! All files are read before anything is sent, so a damaged line stops the import before it has changed anything.
 
-use std::fs::File;
 use std::hash::Hash;
-use std::io::{self, Cursor, Read};
-use std::path::{Path, PathBuf};
+use std::io::Read;
+use std::path::Path;
 
 use clap::{Args, ValueEnum};
-use exchange::json_lines;
+use exchange::json_lines::{self, SECONDS};
 use exchange::lines::LineSplitter;
+use exchange::sniff::{Content, is_json, sniff};
 use exchange::text::{Entry, Format, Parser};
-use flate2::read::MultiGzDecoder;
 use indicatif::HumanCount;
 use model::time::format_time;
 use model::{Labels, Sample};
 
 use super::Survey;
+use super::input::{self, PIECE_BYTES};
 use super::spill::{Runs, Spill};
-use super::summary::{EXPIRED, IN_FUTURE};
-use crate::transfer::{DAY_MS, LineError, TransferError, io_error};
+use super::summary::{Cause, EXPIRED, IN_FUTURE, IN_SECONDS};
+use crate::transfer::{DAY_MS, LineError, Mistake, TransferError, io_error};
 
 /// Bytes of a line. VictoriaMetrics exports up to millions of samples of a series in one line.
 const LINE_BYTES_MAX: usize = 256 << 20;
 
-const PIECE_BYTES: u64 = 256 << 10;
+/// From here on, a timestamp in milliseconds has all its 13 digits, so a cut cannot have shortened it.
+const WHOLE_MS_MIN: i64 = 1_000_000_000_000;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Files")]
@@ -32,9 +33,6 @@ pub(super) struct FilesArgs {
     /// Format of the files. By default it is recognized, and timestamps in text are seconds below 10^11 and milliseconds above.
     #[arg(long, value_name = "FORMAT")]
     format: Option<FileFormat>,
-    /// Directory for the temporary file in which samples are sorted by day. Default: TMPDIR, or /tmp.
-    #[arg(long, value_name = "DIR")]
-    tmp_dir: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, ValueEnum)]
@@ -48,15 +46,16 @@ enum FileFormat {
 }
 
 /// Reads all files and sorts their samples by day and series.
-pub(super) fn read(paths: &[&Path], args: &FilesArgs, survey: &mut Survey<'_>) -> Result<Runs, TransferError> {
-    let mut spill = Spill::create(args.tmp_dir.clone().unwrap_or_else(std::env::temp_dir))?;
+pub(super) fn read(paths: &[&Path], args: &FilesArgs, tmp_dir: &Path, survey: &mut Survey<'_>) -> Result<Runs, TransferError> {
+    let mut spill = Spill::create(tmp_dir.to_owned())?;
     args.format.hash(&mut survey.fingerprint);
     for path in paths {
         survey.progress.set_step(format!("reading {}", path.display()));
         let time_format =
             args.format.map(|format| if format == FileFormat::Openmetrics { Format::OpenMetrics } else { Format::Prometheus });
         let is_json = args.format.map(|format| format == FileFormat::JsonLines);
-        FileReader { path, survey, spill: &mut spill, parser: Parser::lenient(time_format), is_json, found: Found::default() }.read()?;
+        let found = Found { needs_eof: args.format == Some(FileFormat::Openmetrics), ..Found::default() };
+        FileReader { path, survey, spill: &mut spill, parser: Parser::lenient(time_format), is_json, content: None, found }.read()?;
     }
     spill.finish()
 }
@@ -68,7 +67,16 @@ struct Found {
     range: Option<(i64, i64)>,
     expired: u64,
     in_future: u64,
+    in_seconds: u64,
     exemplars: u64,
+    /// The range of all samples, selected or not.
+    whole_range: Option<(i64, i64)>,
+    /// Whether samples follow the last `# EOF`.
+    lacks_eof: bool,
+    /// Whether the file is known to be OpenMetrics, through `--format` or an earlier `# EOF`.
+    needs_eof: bool,
+    /// Whether a cut was reported as damage.
+    is_cut: bool,
 }
 
 struct FileReader<'a, 'b> {
@@ -78,18 +86,29 @@ struct FileReader<'a, 'b> {
     parser: Parser,
     /// `None` until a line shows the format.
     is_json: Option<bool>,
+    /// What the start of the file looks like.
+    content: Option<Content>,
     found: Found,
 }
 
 impl FileReader<'_, '_> {
     fn read(mut self) -> Result<(), TransferError> {
-        let mut input = open(self.path)?;
+        let mut input = input::open(self.path)?;
         let (mut lines, mut piece) = (LineSplitter::new(LINE_BYTES_MAX), Vec::new());
         let mut has_cr_line_ends = None;
         loop {
             piece.clear();
-            let is_at_end = input.by_ref().take(PIECE_BYTES).read_to_end(&mut piece).map_err(io_error(self.path))? == 0;
+            let is_at_end = input.text.by_ref().take(PIECE_BYTES).read_to_end(&mut piece).map_err(io_error(self.path))? == 0;
             self.survey.fingerprint.update(&piece);
+            if has_cr_line_ends.is_none() {
+                self.content = sniff(&piece);
+            }
+            if is_at_end && input.is_cut.get() {
+                self.found.is_cut = true;
+                self.survey.damaged(TransferError::GzipCut { path: self.path.to_owned(), line: lines.lines() })?;
+                self.describe();
+                return Ok(());
+            }
             // Otherwise a file that starts with a comment would be read as one long comment.
             if *has_cr_line_ends.get_or_insert_with(|| piece.contains(&b'\r') && !piece.trim_ascii_end().contains(&b'\n')) {
                 piece.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
@@ -103,8 +122,11 @@ impl FileReader<'_, '_> {
             while let Some((line, text)) =
                 lines.next_line().map_err(|source| TransferError::LineTooLong { path: self.path.to_owned(), source })?
             {
-                if let Err(source) = self.read_line(line, text) {
-                    self.survey.damaged(TransferError::Line { path: self.path.to_owned(), line, source })?;
+                // Only a line without a line break is left at the end.
+                if let Err(source) = self.read_line(line, text, is_at_end) {
+                    let mistake = self.mistake(&source, text, is_at_end);
+                    self.found.is_cut |= mistake == Some(Mistake::Cut);
+                    self.survey.damaged(TransferError::Line { path: self.path.to_owned(), line, source, mistake })?;
                 }
             }
             self.spill.flush_if_full()?;
@@ -116,33 +138,63 @@ impl FileReader<'_, '_> {
         }
     }
 
-    fn read_line(&mut self, line: u64, text: &[u8]) -> Result<(), LineError> {
-        let is_comment = matches!(text.trim_ascii_start().first(), None | Some(b'#'));
-        if !is_comment && self.is_json.unwrap_or_else(|| looks_like_json(text)) {
+    fn read_line(&mut self, line: u64, text: &[u8], is_unterminated: bool) -> Result<(), LineError> {
+        let trimmed = text.trim_ascii();
+        let is_comment = matches!(trimmed.first(), None | Some(b'#'));
+        if !is_comment && self.is_json.unwrap_or_else(|| is_json(text)) {
             if let Some(parsed) = json_lines::parse_line(text)? {
                 self.is_json = Some(true);
                 self.add(line, &parsed.labels, &parsed.samples);
             }
         } else if let Some(Entry::Sample(sample)) = self.parser.parse_line(text)? {
-            self.is_json = Some(false);
-            self.found.exemplars += u64::from(sample.has_exemplar);
             let timestamp_ms = sample.timestamp_ms.ok_or(LineError::NoTimestamp)?;
+            if is_unterminated && (self.parser.has_seconds() || timestamp_ms < WHOLE_MS_MIN) {
+                return Err(LineError::Unterminated);
+            }
+            (self.is_json, self.found.lacks_eof) = (Some(false), true);
+            self.found.exemplars += u64::from(sample.has_exemplar);
             self.add(line, &sample.labels, &[Sample { timestamp_ms, value: sample.value }]);
+        } else if trimmed.strip_prefix(b"#").is_some_and(|rest| rest.trim_ascii() == b"EOF") {
+            (self.found.lacks_eof, self.found.needs_eof) = (false, true);
+            return Ok(());
+        } else if is_unterminated && !trimmed.is_empty() && self.found.lacks_eof && self.parser.has_seconds() {
+            return Err(LineError::Unterminated);
+        }
+        if is_unterminated && !trimmed.is_empty() && self.is_json != Some(true) {
+            self.survey.progress.warn(format_args!("{} does not end with a line break, so it may be cut off", self.path.display()));
         }
         Ok(())
     }
 
+    /// Guesses why a line cannot be read. Until a line has been read, the start of the file tells more than the line.
+    fn mistake(&self, error: &LineError, text: &[u8], is_unterminated: bool) -> Option<Mistake> {
+        let is_first = self.found.whole_range.is_none();
+        match (self.content.filter(|_| is_first).or_else(|| sniff(text)), error) {
+            (Some(content @ Content::Text), LineError::Json(_)) | (Some(content @ Content::JsonLines), LineError::Text(_)) => {
+                Some(Mistake::WrongReader(content))
+            }
+            (Some(content), _) if is_first && !matches!(content, Content::Text | Content::JsonLines) => Some(Mistake::Format(content)),
+            _ if is_unterminated => Some(Mistake::Cut),
+            (_, LineError::NoTimestamp) if is_first => Some(Mistake::Scrape),
+            _ => None,
+        }
+    }
+
     fn add(&mut self, line: u64, labels: &Labels, samples: &[Sample]) {
-        let Survey { selection, status, summary, .. } = &mut *self.survey;
-        if !selection.matches(labels) {
+        let Survey { selection, selected, status, summary, .. } = &mut *self.survey;
+        samples.iter().for_each(|sample| extend(&mut self.found.whole_range, sample.timestamp_ms));
+        if !selected.matches(labels) {
             return;
         }
         for sample in samples.iter().filter(|sample| selection.range().contains(&sample.timestamp_ms)) {
             let time_ms = sample.timestamp_ms;
             let example = || format!("{}: line {line}: {labels} at {}", self.path.display(), format_time(time_ms));
             self.found.samples += 1;
-            self.found.range = Some(self.found.range.map_or((time_ms, time_ms), |(start, end)| (start.min(time_ms), end.max(time_ms))));
-            if time_ms < status.oldest_ms {
+            extend(&mut self.found.range, time_ms);
+            if time_ms < status.oldest_ms && SECONDS.contains(&time_ms) {
+                self.found.in_seconds += 1;
+                summary.refuse(IN_SECONDS, 1, example);
+            } else if time_ms < status.oldest_ms {
                 self.found.expired += 1;
                 summary.refuse(EXPIRED, 1, example);
             } else if time_ms > status.now_ms + DAY_MS {
@@ -155,15 +207,33 @@ impl FileReader<'_, '_> {
         }
     }
 
-    fn describe(&self) {
-        let (name, progress, found) = (self.path.display(), self.survey.progress, &self.found);
+    fn describe(&mut self) {
+        let name = self.path.display();
+        if self.found.lacks_eof && self.parser.has_seconds() && !self.found.is_cut {
+            if self.found.needs_eof {
+                self.survey.leave_behind(name.to_string(), Cause::MissingEof, &(i64::MIN..=i64::MAX));
+            } else {
+                self.survey.progress.warn(format_args!("{name} does not end with # EOF; if it is OpenMetrics, it is cut off"));
+            }
+        }
+        let (progress, found) = (self.survey.progress, &self.found);
         let Some((start_ms, end_ms)) = found.range else {
-            return progress.warn(format_args!("{name} has no samples to import"));
+            let unselected = found.whole_range.map(|(start_ms, end_ms)| {
+                let unit = if SECONDS.contains(&end_ms) { ", so its timestamps look like seconds instead of milliseconds" } else { "" };
+                let (start, end) = (format_time(start_ms), format_time(end_ms));
+                format!(": --match, --start and --end select none of its samples, which are from {start} to {end}{unit}")
+            });
+            return progress.warn(format_args!("{name} has no samples to import{}", unselected.unwrap_or_default()));
         };
         let (format, samples) = (if self.is_json == Some(true) { "JSON lines" } else { "text" }, HumanCount(found.samples));
         progress.note(format_args!("{name}: {format} with {samples} samples, from {} to {}", format_time(start_ms), format_time(end_ms)));
         if found.expired > 0 {
             self.survey.warn_expired(format_args!("{name} has {} samples", HumanCount(found.expired)));
+        }
+        if found.in_seconds > 0 {
+            let fix = if self.is_json == Some(true) { "multiply them by 1000" } else { "use --format openmetrics" };
+            let samples = HumanCount(found.in_seconds);
+            progress.warn(format_args!("{name} has {samples} samples whose timestamps look like seconds instead of milliseconds; {fix}"));
         }
         if found.in_future > 0 {
             progress
@@ -175,58 +245,6 @@ impl FileReader<'_, '_> {
     }
 }
 
-/// Text can also start with `{"name"`, but no colon follows there. Arrays and indented documents count as JSON, for a clearer error.
-fn looks_like_json(line: &[u8]) -> bool {
-    match line.trim_ascii() {
-        [b'{'] | [b'[', ..] => true,
-        [b'{', rest @ ..] if rest.trim_ascii_start().starts_with(b"\"") => {
-            rest.split(|byte| *byte == b'"').nth(2).is_some_and(|after_key| after_key.trim_ascii_start().starts_with(b":"))
-        }
-        _ => false,
-    }
-}
-
-/// Opens a file as UTF-8. Compression and encoding are recognized by the first bytes.
-fn open(path: &Path) -> Result<Box<dyn Read>, TransferError> {
-    let peek = |mut input: Box<dyn Read>| -> Result<(Vec<u8>, Box<dyn Read>), TransferError> {
-        let mut head = Vec::new();
-        input.by_ref().take(512).read_to_end(&mut head).map_err(io_error(path))?;
-        Ok((head.clone(), Box::new(Cursor::new(head).chain(input))))
-    };
-    let (mut head, mut input) = peek(Box::new(File::open(path).map_err(io_error(path))?))?;
-    if head.starts_with(b"\x1f\x8b") {
-        (head, input) = peek(Box::new(MultiGzDecoder::new(input)))?;
-    }
-    let unit = match head[..] {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => u16::from_be_bytes,
-        _ if head.contains(&0) => return Err(TransferError::NotText { path: path.to_owned() }),
-        _ => return Ok(input),
-    };
-    Ok(Box::new(Utf16 { input, unit, decoded: Cursor::default() }))
-}
-
-/// Converts UTF-16, in which Windows PowerShell saves redirected output, to UTF-8.
-struct Utf16 {
-    input: Box<dyn Read>,
-    unit: fn([u8; 2]) -> u16,
-    decoded: Cursor<String>,
-}
-
-impl Read for Utf16 {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.decoded.position() == self.decoded.get_ref().len() as u64 {
-            let mut bytes = Vec::new();
-            self.input.by_ref().take(PIECE_BYTES).read_to_end(&mut bytes)?;
-            if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&(self.unit)(*last))) {
-                // The second half of a surrogate pair.
-                self.input.by_ref().take(2).read_to_end(&mut bytes)?;
-            }
-            let (pairs, rest) = bytes.as_chunks();
-            let text = char::decode_utf16(pairs.iter().map(|pair| (self.unit)(*pair))).collect::<Result<String, _>>();
-            let text = text.ok().filter(|_| rest.is_empty()).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "invalid UTF-16"))?;
-            self.decoded = Cursor::new(text);
-        }
-        self.decoded.read(out)
-    }
+fn extend(range: &mut Option<(i64, i64)>, time_ms: i64) {
+    *range = Some(range.map_or((time_ms, time_ms), |(start, end)| (start.min(time_ms), end.max(time_ms))));
 }

@@ -14,7 +14,8 @@ use reqwest::Url;
 use reqwest::header::{HeaderName, HeaderValue};
 use tokio::runtime::Handle;
 
-use super::{Reply, Sender, Survey};
+use super::summary::{Cause, LeftBehind};
+use super::{Reply, Selected, Sender, Survey};
 use crate::transfer::{RequestError, Selection, Series, Server, TimeRange, TransferError, credentials, day_of};
 
 /// How often a stream is requested before its breaking off stops the import.
@@ -90,7 +91,10 @@ impl Remote {
 
         let expired = (*wanted.start()).max(0)..=end_ms.min(status.oldest_ms - 1);
         match remote.has_samples(&expired) {
-            Ok(true) => survey.warn_expired(format_args!("{name} has samples")),
+            Ok(true) => {
+                survey.warn_expired(format_args!("{name} has samples"));
+                survey.leave_behind(name, Cause::Retention, &(i64::MIN..=*expired.end()));
+            }
             Ok(false) => {}
             Err(_) => survey.warn_expired(format_args!("{name} may have samples")),
         }
@@ -108,13 +112,18 @@ impl Remote {
         Ok(false)
     }
 
+    /// Returns the range that was read, if the server has reported that it lacks samples.
+    pub(super) fn gaps(&self) -> Option<LeftBehind> {
+        self.server.has_gaps().then(|| LeftBehind::new(self.server.name("read"), Cause::MissingInSource, &self.selection.range()))
+    }
+
     pub(super) fn days(&self) -> BTreeMap<i64, u64> {
         let range = self.selection.range();
         (day_of(*range.start())..=day_of(*range.end())).filter(|_| !range.is_empty()).map(|day| (day, 1)).collect()
     }
 
     /// Asks for one metric at a time if the server lists their names, because Mimir limits the chunks of a query.
-    pub(super) fn send_day(&self, day: i64, sender: &mut Sender<'_>) -> Result<(), TransferError> {
+    pub(super) fn send_day(&self, day: i64, selected: &Selected<'_>, sender: &mut Sender<'_>) -> Result<(), TransferError> {
         let (range, selectors) = (self.selection.range_on(day), self.selection.selectors());
         let names = self.metric_names(&range);
         for (index, selector) in selectors.iter().enumerate() {
@@ -128,7 +137,7 @@ impl Remote {
                 },
             );
             for query in queries {
-                self.send_query(&range, &query, &selectors[..index], sender)?;
+                self.send_query(&range, &query, &selectors[..index], selected, sender)?;
             }
         }
         Ok(())
@@ -148,17 +157,22 @@ impl Remote {
         range: &TimeRange,
         query: &[Matcher],
         earlier: &[Vec<Matcher>],
+        selected: &Selected<'_>,
         sender: &mut Sender<'_>,
     ) -> Result<(), TransferError> {
         let mut attempts = 1;
         let mut stream = self.server.read(&self.runtime, range, query)?;
         while let Some(next) = stream.next() {
+            if let Ok((labels, _)) = &next {
+                // The server has selected the series. This only notes which selectors have matched.
+                selected.matches(labels);
+            }
             match next {
                 Ok((labels, _)) if earlier.iter().any(|selector| selector.iter().all(|matcher| matcher.matches_labels(&labels))) => {}
                 Ok((labels, chunks)) => {
                     let mut series = Series { labels, chunks };
                     series.trim(range, &[])?;
-                    sender.push(series)?;
+                    sender.push(series, None)?;
                 }
                 Err(TransferError::Request { source: RequestError::Broken(_), .. }) if attempts < STREAM_ATTEMPTS => {
                     attempts += 1;

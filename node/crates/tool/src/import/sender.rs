@@ -1,18 +1,20 @@
 //! Gathers series into requests, keeps several in flight, and saves the position as they are acknowledged in order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::path::Path;
 
 use bytes::Bytes;
 use exchange::frame;
 use indicatif::HumanCount;
+use model::Labels;
 use model::time::format_time;
-use model::{Labels, LabelsBuilder};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
+use super::regroup::{Part, Regrouper, can_join};
 use super::state::{Position, SeriesKey, StateFile};
-use super::summary::EXPIRED;
-use super::{Reply, Summary};
+use super::summary::{COLLISION, EXPIRED};
+use super::{LabelArgs, Reply, Summary};
 use crate::transfer::{Progress, Series, Server, TransferError};
 
 /// Size at which a request is sent. With one more chunk of the largest size it stays below the server's 16 MiB.
@@ -23,12 +25,21 @@ const REQUEST_SAMPLES_TARGET: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings<'a> {
-    /// Each is added to the series that lack it, or removed if its value is empty.
-    pub(super) labels: &'a [(String, String)],
+    pub(super) labels: &'a LabelArgs,
+    pub(super) tmp_dir: &'a Path,
     /// Chunks that end before this time are refused without being sent.
     pub(super) oldest_ms: i64,
     pub(super) concurrency: usize,
     pub(super) skips_damage: bool,
+}
+
+/// Where a series of a block comes from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockSeries<'a> {
+    /// The labels in the index.
+    pub(super) own: &'a Labels,
+    pub(super) external: &'a Labels,
+    pub(super) is_thanos: bool,
 }
 
 /// A request in flight.
@@ -54,6 +65,10 @@ pub(super) struct Sender<'a> {
     current: Option<SeriesKey>,
     /// The series of this day up to this one were sent before an interruption.
     resume_after: Option<SeriesKey>,
+    /// Holds the series of a day on which labels may collide, until the day ends.
+    regrouper: Option<Regrouper>,
+    /// The subjects of the messages that are shown only once.
+    noted: BTreeSet<String>,
     body: Vec<u8>,
     body_samples: u64,
     /// What was left out since the last request.
@@ -83,6 +98,8 @@ impl<'a> Sender<'a> {
             position: Position::START,
             current: None,
             resume_after: None,
+            regrouper: None,
+            noted: BTreeSet::new(),
             body: Vec::new(),
             body_samples: 0,
             left_out: Summary::default(),
@@ -97,13 +114,63 @@ impl<'a> Sender<'a> {
         self.submitted
     }
 
-    pub(super) fn start_day(&mut self, position: Position) {
+    /// Holds back all series until [`Sender::end_day`]. After an interruption, the whole day is read again.
+    pub(super) fn regroup_day(&mut self) -> Result<(), TransferError> {
+        self.regrouper = Some(Regrouper::create(self.settings.tmp_dir.to_owned())?);
+        Ok(())
+    }
+
+    /// Starts one day of one source.
+    pub(super) fn start_source(&mut self, position: Position) {
         (self.resume_after, self.current) = (position.after.clone(), None);
         self.position = position;
     }
 
+    pub(super) fn end_source(&mut self) -> Result<(), TransferError> {
+        self.current = None;
+        if self.regrouper.is_some() {
+            return Ok(());
+        }
+        self.submit(Some(Position { source: self.position.source + 1, day: self.position.day, after: None }))
+    }
+
     pub(super) fn end_day(&mut self) -> Result<(), TransferError> {
-        self.submit(Some(Position { source: self.position.source, day: self.position.day + 1, after: None }))
+        let Some(regrouper) = self.regrouper.take() else { return Ok(()) };
+        let mut held: Option<Part> = None;
+        regrouper.finish(|part| {
+            self.left_out.deduplicated += part.deduplicated;
+            match held.as_mut().filter(|first| first.series.labels == part.series.labels) {
+                Some(first) => self.join(first, part),
+                None => held.replace(part).map_or(Ok(()), |done| self.send(done.series)),
+            }
+        })?;
+        held.map_or(Ok(()), |done| self.send(done.series))?;
+        self.submit(Some(Position { source: 0, day: self.position.day + 1, after: None }))
+    }
+
+    /// Adds the samples of `other` to `first`, which has the same labels, or refuses them if the two would be mixed.
+    fn join(&mut self, first: &mut Part, mut other: Part) -> Result<(), TransferError> {
+        let both = format!("{} and {} both become {}", first.origin, other.origin, first.series.labels);
+        if can_join(&first.series, &other.series)? {
+            self.note_once("=joined", || {
+                format!("warning: {both}; series that do not differ at any time are joined, and only these are named")
+            });
+            first.series.chunks.append(&mut other.series.chunks);
+        } else {
+            let message =
+                format!("{both}, so the second is refused; keep a label that tells them apart, or merge HA replicas with --replica-label");
+            self.note_once("=collision", || format!("warning: {message}"));
+            self.left_out.refuse(COLLISION, other.series.sample_count(), || message);
+        }
+        Ok(())
+    }
+
+    /// Prints a line, unless one about `subject` was printed before.
+    pub(super) fn note_once(&mut self, subject: &str, message: impl FnOnce() -> String) {
+        if !self.noted.contains(subject) {
+            self.noted.insert(subject.to_owned());
+            self.progress.note(message());
+        }
     }
 
     /// Announces the next series, in ascending order, and returns false if it was sent before an interruption.
@@ -121,8 +188,35 @@ impl<'a> Sender<'a> {
         self.left_out.damaged(error, self.settings.skips_damage, self.progress)
     }
 
-    pub(super) fn push(&mut self, Series { labels, mut chunks }: Series) -> Result<(), TransferError> {
-        let labels = relabel(labels, self.settings.labels);
+    /// Removes the replica labels of a series, applies `--label`, and sends it.
+    pub(super) fn push(&mut self, Series { labels, chunks }: Series, block: Option<BlockSeries<'_>>) -> Result<(), TransferError> {
+        let (args, is_thanos) = (self.settings.labels, block.is_some_and(|block| block.is_thanos));
+        let is_replica = |name: &str| args.is_series_replica(name, is_thanos);
+        if let Some((name, _)) = labels.iter().find(|(name, _)| args.is_external_replica(name)) {
+            if is_replica(name) {
+                self.note_once("=merged", || {
+                    format!("Removing the replica label {name} from series such as {labels}, and merging their replicas.")
+                });
+            } else if !args.removes(name, is_thanos) {
+                self.note_once("=kept", || {
+                    format!("Series such as {labels} keep the label {name}. If it names an HA replica, add it to --replica-label.")
+                });
+            }
+        }
+        let Some(regrouper) = self.regrouper.as_mut().filter(|_| !chunks.is_empty()) else {
+            return self.send(Series { labels: args.apply(labels), chunks });
+        };
+        let own = block.map_or(&labels, |block| block.own).filtered(|name| !is_replica(name));
+        let external = block.map(|block| block.external).filter(|external| !external.is_empty());
+        let origin = external.map_or_else(|| own.to_string(), |external| format!("{own} of the blocks {external}"));
+        let series = Series { labels: args.apply(labels.filtered(|name| !is_replica(name))), chunks };
+        regrouper.add(series, &origin, &labels.filtered(is_replica))
+    }
+
+    fn send(&mut self, Series { labels, mut chunks }: Series) -> Result<(), TransferError> {
+        if chunks.is_empty() {
+            return Ok(());
+        }
         for chunk in chunks.extract_if(.., |chunk| chunk.max_time_ms < self.settings.oldest_ms) {
             self.left_out.refuse(EXPIRED, chunk.sample_count() as u64, || format!("{labels} at {}", format_time(chunk.min_time_ms)));
         }
@@ -199,17 +293,4 @@ impl<'a> Sender<'a> {
         }
         Ok(self.acknowledged)
     }
-}
-
-fn relabel(labels: Labels, changes: &[(String, String)]) -> Labels {
-    if changes.is_empty() {
-        return labels;
-    }
-    let mut builder = LabelsBuilder::from_labels(&labels);
-    for (name, value) in changes {
-        if value.is_empty() || builder.get(name).is_empty() {
-            builder.set(name, value);
-        }
-    }
-    builder.build()
 }

@@ -18,7 +18,7 @@ use super::Sender;
 use crate::transfer::{FrameSeries, Merge, Series, TransferError, day_of, io_error};
 
 /// Size of samples and labels at which the buffer is written. Spare capacity can double it.
-const BUFFER_BYTES_TARGET: usize = 48 << 20;
+pub(super) const BUFFER_BYTES_TARGET: usize = 48 << 20;
 
 /// Memory of a buffered series besides its labels and samples.
 const SERIES_OVERHEAD_BYTES: usize = 192;
@@ -55,9 +55,7 @@ pub(super) struct Spill {
 
 impl Spill {
     pub(super) fn create(directory: PathBuf) -> Result<Self, TransferError> {
-        let file = tempfile::tempfile_in(&directory).map_err(io_error(&directory))?;
-        let runs = Runs { directory, file, size: 0, days: BTreeMap::new() };
-        Ok(Self { runs, series: Vec::new(), positions: HashMap::new(), last: 0, bytes: 0 })
+        Ok(Self { runs: Runs::create(directory)?, series: Vec::new(), positions: HashMap::new(), last: 0, bytes: 0 })
     }
 
     pub(super) fn add(&mut self, labels: &Labels, sample: Sample) {
@@ -94,25 +92,39 @@ impl Spill {
                 days.entry(day_of(samples[0].timestamp_ms)).or_default().push((labels, samples));
             }
         }
-        let Runs { directory, file, size, days: index } = &mut self.runs;
-        let (mut writer, mut frames, mut encoder) = (BufWriter::new(file), Vec::new(), Encoder::default());
+        let mut encoder = Encoder::default();
         for (day, series) in days {
-            let (start, day) = (*size, index.entry(day).or_default());
-            for (labels, samples) in series {
+            let encoded = series.into_iter().map(|(labels, samples)| {
                 samples.iter().for_each(|sample| encoder.push_float(sample.timestamp_ms, sample.value));
-                frames.clear();
-                frame::write_series(&mut frames, 0, labels, &encoder.finish());
-                writer.write_all(&frames).map_err(io_error(directory))?;
-                *size += frames.len() as u64;
-                day.samples += samples.len() as u64;
-            }
-            day.runs.push(start..*size);
+                Series { labels: labels.clone(), chunks: encoder.finish() }
+            });
+            self.runs.append(day, encoded)?;
         }
-        writer.flush().map_err(io_error(directory))
+        Ok(())
     }
 }
 
 impl Runs {
+    pub(super) fn create(directory: PathBuf) -> Result<Self, TransferError> {
+        let file = tempfile::tempfile_in(&directory).map_err(io_error(&directory))?;
+        Ok(Self { directory, file, size: 0, days: BTreeMap::new() })
+    }
+
+    /// Appends one run of a day. `run` is sorted by labels.
+    pub(super) fn append(&mut self, day: i64, run: impl Iterator<Item = Series>) -> Result<(), TransferError> {
+        let (start, day) = (self.size, self.days.entry(day).or_default());
+        let (mut writer, mut frames) = (BufWriter::new(&self.file), Vec::new());
+        for series in run {
+            frames.clear();
+            frame::write_series(&mut frames, 0, &series.labels, &series.chunks);
+            writer.write_all(&frames).map_err(io_error(&self.directory))?;
+            self.size += frames.len() as u64;
+            day.samples += series.sample_count();
+        }
+        day.runs.push(start..self.size);
+        writer.flush().map_err(io_error(&self.directory))
+    }
+
     pub(super) fn days(&self) -> BTreeMap<i64, u64> {
         self.days.iter().map(|(number, day)| (*number, day.samples)).collect()
     }
@@ -121,14 +133,14 @@ impl Runs {
         for series in self.series(day) {
             let series = series?;
             if sender.start_series([Labels::empty(), series.labels.clone()]) {
-                sender.push(series)?;
+                sender.push(series, None)?;
             }
         }
         Ok(())
     }
 
     /// Iterates over the series of a day in the order of their labels.
-    fn series(&self, day: i64) -> impl Iterator<Item = Result<Series, TransferError>> {
+    pub(super) fn series(&self, day: i64) -> impl Iterator<Item = Result<Series, TransferError>> {
         let runs = self.days.get(&day).into_iter().flat_map(|day| &day.runs).map(|run| self.read(run.clone()));
         Merge::new(runs.collect()).map(|merged| {
             merged.map(|(labels, parts)| Series { labels, chunks: parts.into_iter().flat_map(|(_, chunks)| chunks).collect() })

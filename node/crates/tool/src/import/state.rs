@@ -12,7 +12,7 @@ use super::Summary;
 /// The order of series within a day: by the external labels of their block, then by their own labels.
 pub(super) type SeriesKey = [Labels; 2];
 
-/// Everything before this position has been acknowledged.
+/// Everything before this position, by day and then by source, has been acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Position {
     pub(super) source: usize,

@@ -4,15 +4,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use indicatif::HumanCount;
+use model::time::format_time;
 use serde::{Deserialize, Serialize};
 
-use crate::transfer::{Progress, TransferError};
+use crate::transfer::{Mistake, Progress, TimeRange, TransferError};
 
 /// The server's reason for samples that are older than the retention period.
 pub(super) const EXPIRED: &str = "greater_than_max_sample_age";
 
 /// The server's reason for samples that are ahead of its clock.
 pub(super) const IN_FUTURE: &str = "too_far_in_future";
+
+/// The server's reason for timestamps that were most likely written in seconds.
+pub(super) const IN_SECONDS: &str = "timestamp_in_seconds";
+
+/// The reason for a series that would be mixed with another one.
+pub(super) const COLLISION: &str = "label_collision";
 
 /// Damaged parts that are named. Further ones are only counted.
 const DAMAGE_WARNINGS_MAX: u64 = 100;
@@ -37,6 +44,65 @@ pub(super) struct Summary {
     /// Lines, chunks and blocks. The number of their samples is unknown.
     #[serde(default)]
     damaged_parts: u64,
+    /// Selected time ranges that were not read. The number of their samples is unknown.
+    #[serde(default)]
+    pub(super) left_behind: Vec<LeftBehind>,
+}
+
+/// Why a time range of a source was not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Cause {
+    Downsampled,
+    MarkedForDeletion,
+    Subdirectory,
+    Unreadable,
+    WriteAheadLog,
+    Retention,
+    MissingInSource,
+    MissingEof,
+}
+
+/// Samples that a source has and the import does not read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LeftBehind {
+    source: String,
+    cause: Cause,
+    /// Both times are inclusive, and `None` where the range is open.
+    start: Option<String>,
+    end: Option<String>,
+}
+
+impl LeftBehind {
+    pub(super) fn new(source: String, cause: Cause, range: &TimeRange) -> Self {
+        let time = |time_ms: i64| (time_ms != i64::MIN && time_ms != i64::MAX).then(|| format_time(time_ms));
+        Self { source, cause, start: time(*range.start()), end: time(*range.end()) }
+    }
+}
+
+impl fmt::Display for LeftBehind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let range = match (&self.start, &self.end) {
+            (Some(start), Some(end)) => format!(" from {start} to {end}"),
+            (Some(start), None) => format!(" from {start} on"),
+            (None, Some(end)) => format!(" up to {end}"),
+            (None, None) => String::new(),
+        };
+        let cause = match self.cause {
+            Cause::Downsampled => "exist only downsampled, and only raw samples can be imported",
+            Cause::MarkedForDeletion => "are only in blocks that are marked for deletion; remove the marks from your copy to include them",
+            Cause::Subdirectory => "are in blocks below the imported directory; name this directory to include them",
+            Cause::Unreadable => "may be in this directory, which cannot be read",
+            Cause::WriteAheadLog => {
+                "are only in the write-ahead log (WAL) and the head chunks; import a snapshot or the URL of the running Prometheus to \
+                 include them"
+            }
+            Cause::Retention => "are older than the workspace's retention",
+            Cause::MissingInSource => "are incomplete, as the source server reports",
+            Cause::MissingEof => "may be missing: OpenMetrics ends with # EOF and this file does not, so it looks cut off",
+        };
+        write!(f, "{}: samples{range} {cause}", self.source)
+    }
 }
 
 impl Summary {
@@ -50,7 +116,7 @@ impl Summary {
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.conflicting == 0 && self.refused_samples() == 0 && self.damaged_parts == 0
+        self.conflicting == 0 && self.refused_samples() == 0 && self.damaged_parts == 0 && self.left_behind.is_empty()
     }
 
     pub(super) fn refuse(&mut self, reason: &str, samples: u64, example: impl FnOnce() -> String) {
@@ -64,7 +130,10 @@ impl Summary {
     /// Counts and reports a damaged part if `is_skipped`, and returns its error otherwise.
     pub(super) fn damaged(&mut self, error: TransferError, is_skipped: bool, progress: &Progress) -> Result<(), TransferError> {
         if !is_skipped {
-            progress.note("Use --skip-damaged to import everything that can be read.");
+            // Skipping does not help with a file of another format.
+            if !matches!(error, TransferError::Line { mistake: Some(Mistake::Format(_) | Mistake::WrongReader(_)), .. }) {
+                progress.note("Use --skip-damaged to import everything that can be read.");
+            }
             return Err(error);
         }
         self.damaged_parts += 1;
@@ -108,6 +177,7 @@ impl fmt::Display for Summary {
             ("Duplicates from HA replicas", self.deduplicated),
             ("Damaged lines, chunks or blocks", self.damaged_parts),
         ];
-        optional.into_iter().filter(|(_, count)| *count > 0).try_for_each(|(name, count)| row(f, name, count))
+        optional.into_iter().filter(|(_, count)| *count > 0).try_for_each(|(name, count)| row(f, name, count))?;
+        self.left_behind.iter().try_for_each(|range| writeln!(f, "Left behind: {range}"))
     }
 }

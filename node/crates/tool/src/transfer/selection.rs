@@ -103,6 +103,17 @@ impl Selection {
         self.selectors.is_empty() || self.selectors.iter().any(|matchers| matchers.iter().all(|matcher| matcher.matches_labels(labels)))
     }
 
+    /// Whether a series that has these labels, and any others, can be selected.
+    pub(crate) fn may_match_with(&self, labels: &Labels) -> bool {
+        let allows = |matcher: &Matcher| labels.get(&matcher.name).is_none() || matcher.matches_labels(labels);
+        self.selectors.is_empty() || self.selectors.iter().any(|matchers| matchers.iter().all(allows))
+    }
+
+    /// Returns the selectors of `--match`.
+    pub(crate) fn given(&self) -> &[Vec<Matcher>] {
+        &self.selectors
+    }
+
     /// Whether every sample of every series within `range` is selected.
     pub(crate) fn includes_all(&self, range: &TimeRange) -> bool {
         self.selectors.is_empty() && self.range().contains(range.start()) && self.range().contains(range.end())

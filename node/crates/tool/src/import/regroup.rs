@@ -1,0 +1,126 @@
+//! Brings together the series of a day that get equal labels, so that none are mixed unnoticed.
+//!
+//! Adding or removing a label changes the order of series. They are therefore sorted again, in a temporary file.
+
+use std::path::PathBuf;
+
+use exchange::chunk::Samples;
+use model::Labels;
+
+use super::replicas;
+use super::spill::{BUFFER_BYTES_TARGET, Runs};
+use crate::transfer::{Series, TransferError};
+
+/// Two labels that are appended to the final labels for sorting. Their names sort after all others.
+const ORIGIN: &str = "\u{10ffff}1";
+const REPLICA: &str = "\u{10ffff}2";
+
+/// The series of one day.
+#[derive(Debug)]
+pub(super) struct Regrouper {
+    runs: Runs,
+    buffer: Vec<Series>,
+    bytes: usize,
+}
+
+/// The samples of one series of the source, with its replicas merged.
+#[derive(Debug)]
+pub(super) struct Part {
+    /// Describes the series as the source has it, without replica labels.
+    pub(super) origin: String,
+    /// It has the final labels.
+    pub(super) series: Series,
+    pub(super) deduplicated: u64,
+}
+
+impl Regrouper {
+    pub(super) fn create(directory: PathBuf) -> Result<Self, TransferError> {
+        Ok(Self { runs: Runs::create(directory)?, buffer: Vec::new(), bytes: 0 })
+    }
+
+    /// Adds a series that has its final labels.
+    pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: &Labels) -> Result<(), TransferError> {
+        let replica = replica.to_string();
+        let labels = Labels::from_pairs(labels.iter().chain([(ORIGIN, origin), (REPLICA, replica.as_str())]));
+        self.bytes +=
+            size_of::<Series>() + labels.heap_bytes() + chunks.iter().map(|chunk| size_of_val(chunk) + chunk.data.len()).sum::<usize>();
+        self.buffer.push(Series { labels, chunks });
+        if self.bytes >= BUFFER_BYTES_TARGET { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<(), TransferError> {
+        self.bytes = 0;
+        self.buffer.sort_by(|a, b| a.labels.cmp(&b.labels));
+        self.runs.append(0, self.buffer.drain(..))
+    }
+
+    /// Calls `each` for every part. Parts with equal labels follow each other.
+    pub(super) fn finish(mut self, mut each: impl FnMut(Part) -> Result<(), TransferError>) -> Result<(), TransferError> {
+        self.flush()?;
+        let mut current: Option<Part> = None;
+        for sorted in self.runs.series(0) {
+            let Series { labels: key, chunks } = sorted?;
+            let origin = key.get(ORIGIN).unwrap_or_default();
+            let series = Series { labels: key.filtered(|name| name != ORIGIN && name != REPLICA), chunks };
+            match current.as_mut().filter(|part| part.origin == origin && part.series.labels == series.labels) {
+                Some(part) => part.deduplicated += replicas::fill_gaps(&mut part.series, series)?,
+                None => current.replace(Part { origin: origin.to_owned(), series, deduplicated: 0 }).map_or(Ok(()), &mut each)?,
+            }
+        }
+        current.map_or(Ok(()), each)
+    }
+}
+
+/// Whether two series can be one: in the time that both cover, they have the same samples.
+pub(super) fn can_join(a: &Series, b: &Series) -> Result<bool, TransferError> {
+    let start = |series: &Series| series.chunks.iter().map(|chunk| chunk.min_time_ms).min().unwrap_or(i64::MAX);
+    let end = |series: &Series| series.chunks.iter().map(|chunk| chunk.max_time_ms).max().unwrap_or(i64::MIN);
+    let overlap = start(a).max(start(b))..=end(a).min(end(b));
+    if overlap.is_empty() {
+        return Ok(true);
+    }
+    let within = |samples: Samples| {
+        let floats = samples.floats.iter().map(|sample| (sample.timestamp_ms, sample.value.to_bits()));
+        let histograms = samples.histograms.iter().map(|(time_ms, histogram)| (*time_ms, histogram.sum.to_bits()));
+        floats.chain(histograms).filter(|(time_ms, _)| overlap.contains(time_ms)).collect::<Vec<_>>()
+    };
+    Ok(within(a.samples()?) == within(b.samples()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Sample;
+
+    fn series(pairs: &[(&str, &str)], times: &[i64], value: f64) -> Series {
+        let floats = times.iter().map(|time| Sample { timestamp_ms: time * 1000, value }).collect();
+        Series { labels: Labels::from_pairs(pairs.iter().copied()), chunks: Samples { floats, ..Samples::default() }.encode() }
+    }
+
+    #[test]
+    fn replicas_meet_across_runs_and_other_origins_stay_apart() {
+        let (short, long) = (&[("a", "1")], &[("a", "1"), ("b", "2")]);
+        let mut regrouper = Regrouper::create(std::env::temp_dir()).unwrap();
+        for (replica, times) in [("p1", &[1, 11, 21, 31, 41][..]), ("p0", &[0, 10, 40])] {
+            let replica = Labels::from_pairs([("replica", replica)]);
+            regrouper.add(series(long, times, 1.0), "long", &replica).unwrap();
+            regrouper.add(series(short, times, 1.0), "short", &replica).unwrap();
+            regrouper.flush().unwrap();
+        }
+        regrouper.add(series(short, &[5], 1.0), "other", &Labels::empty()).unwrap();
+        let mut parts = Vec::new();
+        let each = |part: Part| {
+            parts.push((part.origin, part.series.labels.len(), part.series.sample_count(), part.deduplicated));
+            Ok(())
+        };
+        regrouper.finish(each).unwrap();
+        assert_eq!(parts, [("long".to_owned(), 2, 5, 3), ("other".to_owned(), 1, 1, 0), ("short".to_owned(), 1, 5, 3)]);
+    }
+
+    #[test]
+    fn series_join_only_if_they_agree_where_they_overlap() {
+        let joins = |times: &[i64], value| can_join(&series(&[], &[10, 20, 30], 1.0), &series(&[], times, value)).unwrap();
+        assert!(joins(&[31, 40], 2.0) && joins(&[20, 30, 40], 1.0));
+        assert!(!joins(&[20, 30], 2.0) && !joins(&[15], 1.0) && !joins(&[5, 35], 1.0));
+    }
+}
