@@ -154,7 +154,8 @@ impl Notifier {
                 }
                 None => Box::pin(self.send_request(session, id, request)).await?,
             };
-            sent.receiver_data = response.check(message.protocol).map_err(|rejection| response.error(message.explain(rejection, &response.body)))?;
+            sent.receiver_data =
+                response.check(message.protocol).map_err(|rejection| response.error(message.explain(rejection, &response.body)))?;
         }
         Ok(sent)
     }
