@@ -32,7 +32,7 @@ fn statement(effect: &str, action: &str, resource: &str) -> Value {
 /// Sends a request, again for as long as the node is unavailable.
 async fn send(who: &Caller, method: Method, path: &str, body: &str) -> (u16, String) {
     eventually_async(path, || async {
-        let response = who.client.request(method.clone(), format!("{}{path}", who.urls[0])).body(body.to_owned()).send().await.unwrap();
+        let response = who.client.request(method.clone(), format!("{}{path}", who.urls[0])).body(body.to_owned()).send().await.ok()?;
         Some((response.status().as_u16(), response.text().await.unwrap())).filter(|(status, _)| *status != 503)
     })
     .await

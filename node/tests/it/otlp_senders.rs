@@ -94,7 +94,7 @@ async fn long_damaged_compressed_and_large_requests_are_stored() {
     let answer = export(&caller, 0, "identity", request(&resource, &gauge("jvm")).replace("HALF", r"ab\ud83d")).await;
     let warning = "the value of label \"process_command_args\" is too long, and is shortened from 2593 to 2048 bytes";
     assert_eq!(answer, json!({"partialSuccess": {"rejectedDataPoints": "0", "errorMessage": warning}}));
-    assert_eq!(count(&caller, "target_info{job='jvm', note='ab\u{fffd}', process_command_args=~'a+[.]{3}[0-9a-f]{16}'}", t).await, 1);
+    assert_eq!(count(&caller, r"target_info{job='jvm', note='ab\ufffd', process_command_args=~'a+[.]{3}[0-9a-f]{16}'}", t).await, 1);
 
     // The padding makes the body expand beyond the first estimate of its size.
     let padded = |via: &str, bytes: usize| request(&[], &gauge(via)) + &" ".repeat(bytes);

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Child, Command};
 
+/// No two groups have the same labels and receiver, because Alertmanager lists such groups in a random order.
 const CONFIG: &str = "
 route:
   receiver: z
@@ -21,7 +22,7 @@ route:
   - {matchers: [to=both], receiver: a, continue: true}
   - {matchers: [to=both, c=1], receiver: b, group_by: ['...']}
   - {matchers: [to=muted], receiver: a, mute_time_intervals: [always]}
-  - {matchers: [to=ungrouped], group_by: []}
+  - {matchers: [to=ungrouped], receiver: b, group_by: []}
 receivers: [{name: z}, {name: b, labels: {team: x}}, {name: a}]
 inhibit_rules: [{source_matchers: [alertname=Source], target_matchers: [alertname=Target], equal: [a]}]
 time_intervals: [{name: always, time_intervals: [{years: ['2000:2999']}]}]
