@@ -49,7 +49,7 @@ x-loader: &loader
   depends_on:
     node1:
       condition: service_healthy
-  volumes: ["./docker/alerting:/etc/flotilla/alerting:ro"]
+  volumes: ["./deploy/compose/alerting:/etc/flotilla/alerting:ro"]
 
 services:
   node1:
@@ -104,7 +104,7 @@ services:
       REPLICA: "agent"
     ports: ["127.0.0.1:9090:9090"]
     volumes:
-      - ./docker/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ./deploy/compose/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - agent:/prometheus
 
   agent-b:
@@ -112,7 +112,7 @@ services:
     environment:
       REPLICA: "agent-b"
     volumes:
-      - ./docker/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ./deploy/compose/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - agent-b:/prometheus
 
   # Reports the CPUs and the memory of the host, but the network and the file systems of its own container.
@@ -130,7 +130,7 @@ services:
     restart: unless-stopped
     ports: ["127.0.0.1:3000:3000"]
     volumes:
-      - ./docker/grafana/provisioning:/etc/grafana/provisioning:ro
+      - ./deploy/compose/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./deploy/helm/flotilla/files/dashboards:/var/lib/grafana/dashboards:ro
       - grafana:/var/lib/grafana
 

@@ -126,7 +126,7 @@ class Containers(unittest.TestCase):
 
     def check_data_sources(self):
         """Each of Grafana's data sources has the metric from which the dashboards list their jobs."""
-        sources = yaml.safe_load((ROOT / "docker/grafana/provisioning/datasources/flotilla.yml").read_text())["datasources"]
+        sources = yaml.safe_load((ROOT / "deploy/compose/grafana/provisioning/datasources/flotilla.yml").read_text())["datasources"]
         for source in sources:
             command = ["flotilla", "health", f"{source['url']}/api/v1/query?query=1"]
             self.compose("exec", "node1", *command)

@@ -203,10 +203,9 @@ fn one_rustls_provider_is_in_the_tree() {
 
 #[test]
 fn docker_is_given_every_crate() {
-    let given = include_str!("../../../.dockerignore");
-    // The layers are inside the directory of `node`.
-    for row in TABLE.iter().filter(|row| row.name == "node" || !LAYERS.contains(&row.name)) {
-        let mut folders = given.lines().filter_map(|line| line.strip_prefix('!')?.rsplit('/').next());
-        assert!(folders.any(|folder| folder == row.name), "cargo cannot read the workspace without {}", row.name);
+    let given: Vec<_> = include_str!("../../../.dockerignore").lines().filter_map(|line| line.strip_prefix('!')).collect();
+    let members = include_str!("../../../Cargo.toml").lines().find(|line| line.starts_with("members")).unwrap();
+    for member in members.split('"').skip(1).step_by(2) {
+        assert!(given.iter().any(|folder| member.starts_with(folder)), "cargo cannot read the workspace without {member}");
     }
 }
