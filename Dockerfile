@@ -30,7 +30,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-
 ENV CARGO_TARGET_DIR=/target
 WORKDIR /src
 
-# This stage runs after every change, but its result changes only with the manifests, the lock file and third_party.
+# This stage runs after every change, but its result changes only with the manifests and the lock file.
 FROM toolchain AS skeleton
 COPY . .
 RUN scripts/cargo-skeleton /skeleton
@@ -44,8 +44,8 @@ COPY ui/package.json ui/package-lock.json ui/
 # The script installs the locked packages before it runs any command.
 RUN scripts/npm-ui --version
 COPY . .
-# Cargo compares modification times. The sources must be newer than the skeleton's build, and the patched dependencies older.
-RUN find . -path ./ui -prune -o -type f -exec touch {} + && find third_party -type f -exec touch --date=2000-01-01 {} + && \
+# Cargo compares modification times. The sources must be newer than the skeleton's build.
+RUN find . -path ./ui -prune -o -type f -exec touch {} + && \
     scripts/with-ui scripts/with-rocksdb cargo build --release --locked --package node --bin flotilla
 
 FROM runtime

@@ -47,7 +47,7 @@ class Files(unittest.TestCase):
         run(ROOT / "scripts/cargo-skeleton", skeleton)
         self.assertIn("librocksdb-sys", tree(skeleton))
         self.assertEqual(tree(skeleton), tree(ROOT))
-        sources = {path.read_text() for path in skeleton.rglob("*.rs") if "third_party" not in path.parts}
+        sources = {path.read_text() for path in skeleton.rglob("*.rs")}
         self.assertEqual(len(sources), 1, "a change of the code must not change the skeleton")
 
 

@@ -81,8 +81,10 @@ fn matches_vector(sample: &Sample) -> Result<bool, AuthError> {
 }
 
 #[test]
+#[ignore = "needs FLOTILLA_CONFORMANCE"]
 fn awss_own_vectors_verify() {
-    let vectors = samples(include_str!("../../tests/data/sigv4_vectors.json"));
+    let folder = std::path::PathBuf::from(std::env::var("FLOTILLA_CONFORMANCE").unwrap());
+    let vectors = samples(&std::fs::read_to_string(folder.join("sigv4/vectors.json")).unwrap());
     assert!(vectors.len() > 70);
     let mut unsigned_tokens = 0;
     for vector in vectors {
