@@ -20,7 +20,7 @@ NODES ?= 3
 HTTP_PORT ?= 9480
 DATA ?= data
 UP_FLAGS ?= --log.level=warn
-IMAGE ?= flotilla:0.1.0
+IMAGE ?= flotilla:0.2.0
 PEERS := $(abspath $(CARGO_TARGET_DIR))/peers
 BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
