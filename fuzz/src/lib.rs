@@ -1,4 +1,4 @@
-//! Targets for coverage-guided fuzzing of the parsers. `docs/internals/testing.md` describes how to run them.
+//! Targets for coverage-guided fuzzing of the parsers. `docs/internals/fuzzing.md` describes how to run them.
 //!
 //! libFuzzer ignores arguments that start with two dashes, so the program takes its own in that form:
 //!

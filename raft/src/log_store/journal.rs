@@ -1,7 +1,7 @@
 //! Whether a sync that succeeded can be believed.
 //!
 //! ext4 may answer with success a sync during which its journal was aborted, by an error or a shutdown, though the bytes are gone at the next mount:
-//! `docs/internals/replication.md`. An abort lasts until then, so a journal that works after a sync has worked during it.
+//! `docs/internals/log.md`. An abort lasts until then, so a journal that works after a sync has worked during it.
 
 use rustix::io::Errno;
 use std::fs::File;
