@@ -112,7 +112,7 @@ settings! {
     CLUSTER_SCALE_SAMPLES = "cluster.scale_samples", "cluster.scale-samples", "N", "200000", "Average samples per second and shard above which a workspace gets more shards. 0 disables this threshold.";
     CLUSTER_SCALE_SERIES = "cluster.scale_series", "cluster.scale-series", "N", "1000000", "Series in memory per shard above which a workspace gets more shards. 0 disables this threshold.";
     STORAGE_RETENTION = "storage.retention", "storage.retention", "DURATION", "150d", "Retention period of new workspaces.";
-    STORAGE_MEMORY = "storage.memory", "storage.memory", "BYTES", "", "Memory budget for heads, caches, memtables and writes in progress. Default: a quarter of the machine's memory.";
+    STORAGE_MEMORY = "storage.memory", "storage.memory", "BYTES", "", "Memory budget for heads, caches, memtables and writes in progress. Default: a quarter of the machine's memory or of the cgroup's memory limit, whichever is lower.";
     STORAGE_MIN_FREE = "storage.min_free", "storage.min-free", "BYTES", "1GiB", "Free disk space below which the node rejects writes. It still serves queries.";
     STORAGE_ENCRYPTION_KEY_FILE = "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File with the key for encryption at rest, as 64 hexadecimal digits. Must be the same on all nodes and set before the first start. Default: no encryption.";
     STORAGE_KEY_PROBE_INTERVAL = "storage.key_probe_interval", "storage.key-probe-interval", "DURATION", "1m", "Interval at which this node checks that AWS KMS or Vault can still unwrap data keys with each external key. 0 disables the check.";
