@@ -1,5 +1,5 @@
 # Two ways to an image:
-#   docker build -t flotilla:0.1.0 .    compiles in a container; needs BuildKit
+#   docker build -t flotilla:0.2.0 .    compiles in a container; needs BuildKit
 #   make image                          copies the binary that make has built (the stage `prebuilt`)
 # Both images must be of the same Debian release, because the binary needs the C library that it was linked with, or a newer one.
 ARG BASE_IMAGE=debian:12.12-slim
@@ -30,7 +30,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-
 ENV CARGO_TARGET_DIR=/target
 WORKDIR /src
 
-# This stage runs after every change, but its result changes only with the manifests, the lock file and third_party.
+# This stage runs after every change, but its result changes only with the manifests and the lock file.
 FROM toolchain AS skeleton
 COPY . .
 RUN scripts/cargo-skeleton /skeleton
@@ -44,8 +44,8 @@ COPY ui/package.json ui/package-lock.json ui/
 # The script installs the locked packages before it runs any command.
 RUN scripts/npm-ui --version
 COPY . .
-# Cargo compares modification times. The sources must be newer than the skeleton's build, and the patched dependencies older.
-RUN find . -path ./ui -prune -o -type f -exec touch {} + && find third_party -type f -exec touch --date=2000-01-01 {} + && \
+# Cargo compares modification times. The sources must be newer than the skeleton's build.
+RUN find . -path ./ui -prune -o -type f -exec touch {} + && \
     scripts/with-ui scripts/with-rocksdb cargo build --release --locked --package node --bin flotilla
 
 FROM runtime
