@@ -22,11 +22,12 @@ ENTRYPOINT ["flotilla"]
 CMD ["serve", "--bootstrap"]
 
 FROM runtime AS prebuilt
+COPY LICENSE NOTICE THIRD_PARTY_LICENSES /usr/share/doc/flotilla/
 COPY flotilla /usr/local/bin/flotilla
 RUN flotilla version || { echo "The binary does not run on the base image. Use docker build, which compiles it in a container." >&2; exit 1; }
 
 FROM ${BUILD_IMAGE} AS toolchain
-RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev nodejs npm
+RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev nodejs npm python3
 ENV CARGO_TARGET_DIR=/target
 WORKDIR /src
 
@@ -47,7 +48,9 @@ COPY . .
 # Cargo compares modification times. The sources must be newer than the skeleton's build.
 RUN find . -path ./ui -prune -o -type f -exec touch {} + && \
     scripts/with-ui scripts/with-rocksdb cargo build --release --locked --package node --bin flotilla
+RUN scripts/third_party_licenses.py >THIRD_PARTY_LICENSES
 
 FROM runtime
+COPY --from=build /src/LICENSE /src/NOTICE /src/THIRD_PARTY_LICENSES /usr/share/doc/flotilla/
 COPY --from=build /target/release/flotilla /usr/local/bin/flotilla
 RUN flotilla version

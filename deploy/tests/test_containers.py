@@ -54,10 +54,13 @@ class Files(unittest.TestCase):
 class Containers(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
+        # This may download packages, which is impossible once the test is in the engine's network namespace.
+        cls.licenses = Path(cls.enterClassContext(tempfile.TemporaryDirectory()), "licenses")
+        cls.licenses.write_text(run(ROOT / "scripts/third_party_licenses.py").stdout)
         cls.engine = cls.enterClassContext(Engine())
         cls.services = services()
         cls.image = cls.services["node1"]["image"]
-        cls.engine.run(ROOT / "scripts/image", BINARY, cls.image)
+        cls.engine.run(ROOT / "scripts/image", BINARY, cls.image, cls.licenses)
 
     def compose(self, *arguments):
         return self.engine.run(*COMPOSE, *arguments).stdout
@@ -74,10 +77,20 @@ class Containers(unittest.TestCase):
         docker("stop", "--timeout=60", container)
         self.assertEqual(docker("wait", container).stdout.strip(), "0")
 
+    def test_the_image_has_the_licences(self):
+        def read(name):
+            return self.engine.docker("run", "--rm", "--entrypoint=cat", self.image, f"/usr/share/doc/flotilla/{name}").stdout
+
+        for name in ("LICENSE", "NOTICE"):
+            self.assertEqual(read(name), (ROOT / name).read_text())
+        licenses = read("THIRD_PARTY_LICENSES")
+        for line in ("librocksdb-sys: rocksdb/LICENSE.Apache", "object_store: NOTICE.txt", "react: LICENSE"):
+            self.assertIn(line, licenses.splitlines())
+
     def test_a_binary_for_a_newer_c_library_is_refused(self):
         binary = self.engine.folder / "newer"
         binary.write_bytes(Path("/usr/bin/true").read_bytes().replace(b"GLIBC_2.", b"GLIBC_9."))
-        built = self.engine.run(ROOT / "scripts/image", binary, "refused", check=False)
+        built = self.engine.run(ROOT / "scripts/image", binary, "refused", self.licenses, check=False)
         self.assertNotEqual(built.returncode, 0)
         self.assertRegex(built.stderr, r"\d The binary does not run on the base image")
         self.assertEqual(self.engine.docker("images", "--quiet", "refused").stdout, "")
