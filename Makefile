@@ -61,6 +61,7 @@ install:
 lint: install ## Check format, lints and documentation; changes nothing
 	cargo fmt --all --check
 	scripts/lint-python
+	scripts/lint-release
 	scripts/npm-ui run lint
 	$(BUILD_ENV) cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(BUILD_ENV) cargo doc --release --locked --workspace --no-deps
