@@ -13,16 +13,14 @@ import argparse
 import hashlib
 import json
 import signal
-import sys
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from live import free_address, running
-from rules import OPENER
-from sidebyside import BenchmarkError, Json, Server, select_servers
+from launcher import OPENER, BenchmarkError, Server, run_main, running, single_node
+from sidebyside import select_servers
 
 DAY_S = 86400
 SAMPLE_INTERVAL_S = 1800
@@ -56,14 +54,6 @@ def call(url: str, body: bytes | None = None, method: str | None = None) -> byte
                 reason = error.read().decode(errors="replace")[:500]
                 raise BenchmarkError(f"{request.get_method()} {url}: {error.code} {reason}") from error
         time.sleep(0.05)
-
-
-def single_node(binary: str, *flags: str) -> Json:
-    """Returns an entry of a servers file for one Flotilla node on free ports."""
-    web, rpc = free_address(), free_address()
-    addresses = [f"--web.listen-address={web}", f"--rpc.listen-address={rpc}", f"--initial-nodes={rpc}"]
-    command = [binary, "serve", "--bootstrap", "--data={dir}/data", "--log.level=warn", *addresses, *flags]
-    return {"start": [command], "api": f"http://{web}/api/v1", "ready": f"http://{web}/-/ready"}
 
 
 def day_lines(day: int, pods: int) -> bytes:
@@ -145,16 +135,11 @@ def main() -> None:
     args = parser.parse_args()
     if args.days < 1 or args.pods < 8:
         parser.error("the queries need at least 1 day and 8 pods")
-    # The servers have their own sessions and get no signals from the terminal. Exiting by exception stops them.
-    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     rows = {}
-    try:
-        specs = select_servers(args.servers, args.only) if args.servers else {"flotilla": single_node(args.flotilla)}
-        for name, spec in specs.items():
-            with running(name, spec) as server:
-                rows[name] = measure(name, server, args)
-    except (BenchmarkError, OSError) as error:
-        sys.exit(f"aged.py: {error}")
+    specs = select_servers(args.servers, args.only) if args.servers else {"flotilla": single_node(args.flotilla)}
+    for name, spec in specs.items():
+        with running(name, spec) as server:
+            rows[name] = measure(name, server, args)
     if args.out:
         args.out.write_text(json.dumps(rows, indent=1))
     print(f"{args.days * args.pods * SERIES_PER_POD:,} series".ljust(36) + "".join(name.rjust(18) for name in rows))
@@ -163,4 +148,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -7,9 +7,10 @@ dashboard queries and compares: same series, same timestamps, values within 1e-9
 Needs `prometheus` and `prometheus-node-exporter` in the PATH. Everything listens on 127.0.0.1 and ends with the script. Exit 1 if any
 query differs. Query times lie between two scrapes: Prometheus 2.x and 3.x differ about a sample on a window's left edge.
 """
-import argparse, os, shutil, sys, tempfile, time
+import argparse, os, pathlib, shutil, sys, tempfile, time
 
 import local
+from launcher import local_cluster, run_main, running
 
 QUERIES = [
     "up",
@@ -71,15 +72,12 @@ def main():
             "remote_write:\n"
             "- {url: 'http://127.0.0.1:19580/api/v1/write'}\n"
         )
+    cluster = local_cluster(a.flotilla, 3, 19580, "--log.level=warn")
+    exporter = ["prometheus-node-exporter", "--web.listen-address=127.0.0.1:19191"]
+    prometheus = ["prometheus", f"--config.file={config}", "--storage.tsdb.path={dir}/data", "--web.listen-address=127.0.0.1:19190"]
+    peers = {"start": [exporter, prometheus], "ready": "http://127.0.0.1:19190/-/ready"}
     try:
-        with open(os.path.join(directory, "log"), "ab") as log, local.Processes(log) as processes:
-            processes.start(a.flotilla, "up", "--nodes", "3", "--data", os.path.join(directory, "flotilla"), "--http-port", "19580",
-                            "--log.level=warn")
-            local.wait_ready("http://127.0.0.1:19580")
-            processes.start("prometheus-node-exporter", "--web.listen-address=127.0.0.1:19191")
-            processes.start("prometheus", f"--config.file={config}", f"--storage.tsdb.path={directory}/prometheus",
-                            "--web.listen-address=127.0.0.1:19190")
-            local.wait_ready("http://127.0.0.1:19190")
+        with running("flotilla", cluster, pathlib.Path(directory, "flotilla")), running("prometheus", peers, pathlib.Path(directory, "prometheus")):
             began = time.time()
             time.sleep(a.minutes * 60)
             time.sleep(20)  # what is scraped last has to arrive
@@ -90,4 +88,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -11,9 +11,9 @@ The exit code is 1 if a restored sample reads back wrong.
 import argparse
 import contextlib
 import json
+import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.error
@@ -23,12 +23,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from sidebyside import HERE, BenchmarkError, Json, Server, bad_samples, is_ready
+from launcher import OPENER, BenchmarkError, Json, Server, local_cluster, node_urls, run_main, running
+from sidebyside import HERE, bad_samples
 
 DAY_S = 86400
 NODES = 3
 BODY_BYTES = 2 << 20
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def run(command: list[str]) -> Any:
@@ -80,25 +80,17 @@ class Benchmark:
     def __init__(self, args: argparse.Namespace, store: Path) -> None:
         self.args = args
         self.store = store
-        self.urls = [f"http://127.0.0.1:{args.port + 2 * node}" for node in range(NODES)]
+        self.urls = node_urls(NODES, args.port)
         self.start_s = (int(time.time()) // DAY_S - args.days - 1) * DAY_S
         self.history = {"instances": args.instances, "start": self.start_s, "steps": args.days * DAY_S // args.interval, "interval": args.interval}
 
     @contextlib.contextmanager
     def cluster(self) -> Iterator[Server]:
-        if is_ready(f"{self.urls[0]}/-/healthy"):
-            raise BenchmarkError(f"{self.urls[0]} is in use; choose another --port")
-        flags = [f"--nodes={NODES}", f"--http-port={self.args.port}", "--data={dir}", "--self-metrics.interval=0"]
-        command = [self.args.flotilla, "up", *flags, f"--backup.url=file://{self.store}"]
-        with tempfile.TemporaryDirectory() as directory:
-            server = Server({"start": [command], "ready": f"{self.urls[0]}/api/v1/query?query=up"}, Path(directory))
-            try:
-                server.start()
-                # An import waits for the feature level that backups need too.
-                post(f"{self.urls[0]}/api/v1/import/chunks", b"", {})
-                yield server
-            finally:
-                server.stop(signal.SIGKILL)
+        spec = local_cluster(self.args.flotilla, NODES, self.args.port, "--self-metrics.interval=0", f"--backup.url=file://{self.store}")
+        with running("flotilla", spec | {"ready": f"{self.urls[0]}/api/v1/query?query=up"}) as server:
+            # An import waits for the feature level that backups need too.
+            post(f"{self.urls[0]}/api/v1/import/chunks", b"", {})
+            yield server
 
     def ctl(self, *words: str) -> Any:
         return run([self.args.flotilla, "ctl", "--json", f"--url={self.urls[0]}", *words])
@@ -118,7 +110,7 @@ class Benchmark:
         while time.monotonic() - since < self.args.settle:
             time.sleep(0.5)
             with contextlib.suppress(FileNotFoundError):
-                if (now := sum(path.stat().st_size for path in server.directory.glob("node-1/chunkdb/rocks/*.sst"))) != size:
+                if (now := sum(path.stat().st_size for path in server.directory.glob("data/node-1/chunkdb/rocks/*.sst"))) != size:
                     size, since = now, time.monotonic()
         return size
 
@@ -151,7 +143,8 @@ class Benchmark:
             self.write_p99(start_s)
             result["p99_ms"] = self.write_p99(start_s + self.args.seconds)
             result["p99_during_backup_ms"] = self.write_p99_during_backups(start_s + 2 * self.args.seconds)
-            kept.replace(self.store)
+            shutil.rmtree(self.store)
+            kept.rename(self.store)
             headers = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
             days = [(self.start_s + day * DAY_S) * 1000 for day in range(self.args.days)]
             streams = [post(f"{self.urls[0]}/api/v1/read", read_request(day, day + DAY_S * 1000 - 1), headers) for day in days]
@@ -177,9 +170,6 @@ class Benchmark:
 
 
 def main() -> None:
-    # The servers have their own sessions and get no signals from the terminal. Exiting by exception stops them.
-    for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(signal_number, lambda number, _frame: sys.exit(128 + number))
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("flotilla", help="the binary")
@@ -192,13 +182,10 @@ def main() -> None:
     add("--live-instances", type=int, default=50, help="instances in the live writes (default: %(default)s)")
     add("--rate", type=int, default=50000, help="live samples per second (default: %(default)s)")
     add("--seconds", type=int, default=12, help="scrapes, one second apart, in each latency measurement (default: %(default)s)")
-    try:
-        with tempfile.TemporaryDirectory(prefix="backup-") as directory:
-            (store := Path(directory) / "store").mkdir()
-            print(json.dumps(Benchmark(parser.parse_args(), store).measure()))
-    except (BenchmarkError, OSError) as error:
-        sys.exit(f"backup.py: {error}")
+    with tempfile.TemporaryDirectory(prefix="backup-") as directory:
+        (store := Path(directory) / "store").mkdir()
+        print(json.dumps(Benchmark(parser.parse_args(), store).measure()))
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -8,9 +8,10 @@ Everything listens on 127.0.0.1 from --port on and ends with the script. No samp
 2.x and 3.x differ about a sample on the left edge of a window. Flotilla is asked three times, twice on one node, where the second answer
 may come from its result cache, and once on another. Exit 1 if a query differs without a cause named in dashboards.txt, or fails.
 """
-import argparse, json, os, shutil, subprocess, sys, tempfile, time
+import argparse, contextlib, json, os, pathlib, shutil, subprocess, sys, tempfile, time
 
 import dashboards_data, local
+from launcher import local_cluster, node_urls, run_main, running
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -29,16 +30,14 @@ def queries(path):
 class Servers:
     """Both servers, ready."""
 
-    def __init__(self, a, directory, processes):
+    def __init__(self, a, directory, stack):
         self.prometheus = f"http://127.0.0.1:{a.port}"
-        first = a.port + 1
-        self.flotilla = [f"http://127.0.0.1:{first + 2 * i}" for i in range(a.nodes)]
-        processes.start(a.prometheus, "--config.file=/dev/null", "--web.enable-remote-write-receiver", f"--storage.tsdb.path={directory}/prometheus",
-                        f"--web.listen-address=127.0.0.1:{a.port}")
-        processes.start(a.flotilla, "up", "--nodes", a.nodes, "--http-port", first, "--data", f"{directory}/flotilla",
-                        "--limits.late-window=48h", "--self-metrics.interval=0", "--log.level=warn")
-        for base in [self.prometheus, *self.flotilla]:
-            local.wait_ready(base)
+        self.flotilla = node_urls(a.nodes, a.port + 1)
+        prometheus = [a.prometheus, "--config.file=/dev/null", "--web.enable-remote-write-receiver", "--storage.tsdb.path={dir}/data",
+                      f"--web.listen-address=127.0.0.1:{a.port}"]
+        cluster = local_cluster(a.flotilla, a.nodes, a.port + 1, "--limits.late-window=48h", "--self-metrics.interval=0", "--log.level=warn")
+        for name, spec in (("prometheus", {"start": [prometheus], "ready": f"{self.prometheus}/-/ready"}), ("flotilla", cluster)):
+            stack.enter_context(running(name, spec, pathlib.Path(directory, name)))
 
 
 def fill(a, servers, directory, log, start, steps):
@@ -97,8 +96,8 @@ def main():
     # Most windows lie within the data, where both versions extrapolate alike.
     start, end = first + 23 + 4200, first + 23 + ((steps - 1) * interval // 60 - 1) * 60
     try:
-        with open(os.path.join(directory, "log"), "ab") as log, local.Processes(log) as processes:
-            servers = Servers(a, directory, processes)
+        with open(os.path.join(directory, "log"), "ab") as log, contextlib.ExitStack() as stack:
+            servers = Servers(a, directory, stack)
             fill(a, servers, directory, log, first, steps)
             sys.exit(0 if compare(servers, a.queries, start, end, step) else 1)
     finally:
@@ -107,4 +106,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

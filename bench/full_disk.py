@@ -12,8 +12,10 @@ With --out-of-space the reserve is switched off, so that the file system itself 
 is room.
 At the end every acknowledged sample is read back, bit for bit, on every node. One line per fact; exit 1 if one does not hold.
 """
-import argparse, json, os, pathlib, shutil, signal, struct, subprocess, sys, tempfile, threading, time, urllib.error, urllib.request
+import argparse, json, os, pathlib, shutil, struct, subprocess, sys, tempfile, time, urllib.error, urllib.request
 from concurrent.futures import ThreadPoolExecutor
+
+from launcher import local_cluster, run_main, running
 
 MIB = 1 << 20
 STEP_S = 15
@@ -86,21 +88,13 @@ class Cluster:
         self.ports = [args.port + 2 * i for i in range(3)]
         data = directory / "data"
         self.disks = [Disk(directory / f"disk-{n}", data / f"node-{n}", args.disk_mib) for n in (1, 2, 3)]
-        self.events = []
-        self.log = open(directory / "log", "ab")
         min_free = 0 if args.out_of_space else args.min_free_mib * MIB
-        self.up = subprocess.Popen(
-            [args.flotilla, "up", "--nodes", "3", "--data", data, "--http-port", str(args.port), "--limits.late-window=48h",
-             f"--storage.min-free={min_free}", "--storage.memory=128MiB", "--query.timeout=30s", "--log.level=info"],
-            stdout=subprocess.PIPE, stderr=self.log, text=True)
-        threading.Thread(target=self.listen, daemon=True).start()
-
-    def listen(self):
-        for line in self.up.stdout:
-            self.events.append(line.strip())
+        self.spec = local_cluster(args.flotilla, 3, args.port, "--limits.late-window=48h", f"--storage.min-free={min_free}",
+                                  "--storage.memory=128MiB", "--query.timeout=30s", "--log.level=info")
+        self.up = None
 
     def deaths(self):
-        return [line for line in self.events if "died" in line]
+        return [line for line in self.up.output().splitlines() if ": died, " in line]
 
     def check(self, what, holds, detail=""):
         self.failed |= not holds
@@ -290,25 +284,26 @@ def main():
     try:
         cluster = Cluster(args, directory)
         load = Load(cluster, args, directory)
-        cluster.wait_ready()
-        written = load.write()
-        cluster.check("room: nothing failed for good", written["samples_failed"] == 0, summary(written))
-        if args.out_of_space:
-            out_of_space(cluster, load, args, cluster.disks[:1], "one out of space")
-            out_of_space(cluster, load, args, cluster.disks, "all out of space")
-        else:
-            one_full(cluster, load, args)
-            all_full(cluster, load, args)
-            cluster.check("no process died", not cluster.deaths(), str(cluster.deaths()))
-        cluster.wait_ready()
-        load.verify("every acknowledged sample is there", cluster.ports)
-        for port in cluster.ports:
-            broken = [line for line in cluster.get(port, "/metrics")[1].splitlines() if line.startswith("flotilla_invariant_violations_total") and not line.endswith(" 0")]
-            cluster.check(f"no rule was broken, node on {port}", not broken, str(broken or ""))
+        with running("flotilla", cluster.spec, directory) as server:
+            (cluster.up,) = server.processes
+            written = load.write()
+            cluster.check("room: nothing failed for good", written["samples_failed"] == 0, summary(written))
+            if args.out_of_space:
+                out_of_space(cluster, load, args, cluster.disks[:1], "one out of space")
+                out_of_space(cluster, load, args, cluster.disks, "all out of space")
+            else:
+                one_full(cluster, load, args)
+                all_full(cluster, load, args)
+                cluster.check("no process died", not cluster.deaths(), str(cluster.deaths()))
+            cluster.wait_ready()
+            load.verify("every acknowledged sample is there", cluster.ports)
+            for port in cluster.ports:
+                broken = [line for line in cluster.get(port, "/metrics")[1].splitlines() if line.startswith("flotilla_invariant_violations_total") and not line.endswith(" 0")]
+                cluster.check(f"no rule was broken, node on {port}", not broken, str(broken or ""))
+            cluster.up.child.terminate()
+            cluster.check("stops gracefully", cluster.up.child.wait(60) == 0)
     finally:
         if cluster:
-            cluster.up.send_signal(signal.SIGTERM)
-            cluster.check("stops gracefully", cluster.up.wait(60) == 0)
             for disk in cluster.disks:
                 disk.unmount()
         if os.environ.get("KEEP") is None:
@@ -319,4 +314,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

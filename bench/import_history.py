@@ -13,17 +13,15 @@ import contextlib
 import json
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from sidebyside import HERE, READY_TIMEOUT_S, BenchmarkError, Json, Server, Workload, bad_samples, is_ready, select_servers
+from launcher import OPENER, BenchmarkError, Json, Server, run_main, running
+from sidebyside import HERE, Workload, bad_samples, select_servers
 
 DAY_S = 86400
 VERIFY_EVERY = 97
@@ -50,18 +48,8 @@ class Row:
 
 
 def post(url: str) -> bytes:
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, data=b"", timeout=120) as response:
+    with OPENER.open(url, data=b"", timeout=120) as response:
         return bytes(response.read())
-
-
-def wait_for_queries(server: Server) -> None:
-    """Waits until every node answers a query, so that no measurement includes the first elections."""
-    deadline = time.monotonic() + READY_TIMEOUT_S
-    for url in server.spec["write"].split(","):
-        while not is_ready(f"{url.removesuffix('/write')}/query?query=up"):
-            if time.monotonic() > deadline:
-                raise BenchmarkError(f"{url} answers no query after {READY_TIMEOUT_S} s")
-            time.sleep(0.05)
 
 
 class Benchmark:
@@ -90,19 +78,11 @@ class Benchmark:
         load = {"tsload": self.args.tsload, "connections": 4, "batch": 2000, "verify_every": VERIFY_EVERY}
         return Workload(argparse.Namespace(**shape, **load, jitter_ms=0, churn=0))
 
-    @contextlib.contextmanager
-    def running(self, name: str) -> Iterator[Server]:
+    def running(self, name: str) -> contextlib.AbstractContextManager[Server]:
         print(f"running {name}", file=sys.stderr, flush=True)
-        server = Server(self.specs[name], Path(tempfile.mkdtemp(dir=self.directory)))
-        try:
-            server.start()
-            wait_for_queries(server)
-            yield server
-        except BenchmarkError as error:
-            raise BenchmarkError(f"{name}: {error}\nend of the server's log:\n{server.log_tail()}") from error
-        finally:
-            server.stop(signal.SIGKILL)
-            shutil.rmtree(server.directory, ignore_errors=True)
+        # Every node must answer a query, so that no measurement includes the first elections.
+        ready = ",".join(f"{url.removesuffix('/write')}/query?query=up" for url in self.specs[name]["write"].split(","))
+        return running(name, self.specs[name] | {"ready": ready})
 
     @staticmethod
     def write(workload: Workload, server: Server) -> Json:
@@ -199,16 +179,10 @@ def compare(args: argparse.Namespace, directory: Path) -> None:
 
 
 def main() -> None:
-    # The servers have their own sessions and get no signals from the terminal. Exiting by exception stops them.
-    for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(signal_number, lambda number, _frame: sys.exit(128 + number))
     args = parse_arguments()
-    try:
-        with tempfile.TemporaryDirectory(prefix="import-history-") as directory:
-            compare(args, Path(directory))
-    except (BenchmarkError, OSError) as error:
-        sys.exit(f"import_history.py: {error}")
+    with tempfile.TemporaryDirectory(prefix="import-history-") as directory:
+        compare(args, Path(directory))
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -6,15 +6,11 @@ reads back on every node what was acknowledged, bit for bit. With --graceful the
 
 Prints tsload's lines; exit 1 if a request failed for good or a sample is missing, wrong or was never sent.
 """
-import argparse, json, os, pathlib, shutil, signal, subprocess, sys, tempfile, time
+import argparse, json, os, pathlib, signal, subprocess, sys, tempfile, time
 
-import local
+from launcher import local_cluster, run_main, running
 
 PORT = 19680
-
-
-def ready(port):
-    local.wait_ready(f"http://127.0.0.1:{port}", 60)
 
 
 def main():
@@ -29,19 +25,15 @@ def main():
     p.add_argument("--graceful", action="store_true", help="stop nodes with SIGTERM")
     p.add_argument("--rate", default="0", help="samples a second; 0 for as many as go")
     a = p.parse_args()
-    directory = pathlib.Path(tempfile.mkdtemp(prefix="kill-"))
+    kept = pathlib.Path(tempfile.mkdtemp(prefix="kill-")) if "KEEP" in os.environ else None
     end = int(time.time()) // 60 * 60 - 60
     data = ["--profile", a.profile, "--instances", a.instances, "--start", str(end - a.steps * 15 + 7), "--steps", str(a.steps)]
     ports = [PORT, PORT + 2, PORT + 4]
-    log = open(directory / "log", "ab")
-    up = subprocess.Popen([a.flotilla, "up", "--nodes", "3", "--data", str(directory / "data"), "--http-port", str(PORT),
-                           "--limits.late-window=24h", "--log.level=error"], stdout=log, stderr=log)
+    cluster = local_cluster(a.flotilla, 3, PORT, "--limits.late-window=24h", "--log.level=error")
     failed = False
-    try:
-        for port in ports:
-            ready(port)
-        urls = ",".join(f"http://127.0.0.1:{port}/api/v1/write" for port in ports)
-        acks = str(directory / "acks")
+    with running("flotilla", cluster, kept) as server:
+        urls = cluster["write"]
+        acks = str(server.directory / "acks")
         write = subprocess.Popen([a.tsload, "write", *data, "--url", urls, "--connections", "6", "--rate", a.rate, "--acks", acks],
                                  stdout=subprocess.PIPE, text=True)
         kills, turn = 0, 0
@@ -49,29 +41,23 @@ def main():
         while write.poll() is None:
             victims = [1, 2, 3] if a.all else [turn % 3 + 1]
             for node in victims:
-                os.kill(int((directory / "data" / f"node-{node}" / "pid").read_text()), signal.SIGTERM if a.graceful else signal.SIGKILL)
+                os.kill(server.node_pid(node), signal.SIGTERM if a.graceful else signal.SIGKILL)
             kills += len(victims)
             turn += 1
             time.sleep(0.5)
-            for node in victims:
-                ready(ports[node - 1])
+            server.wait_ready()
             time.sleep(1)
         written = json.loads(write.stdout.read())
         print(f"{kills} kills;", json.dumps(written), flush=True)
         failed |= written["samples_failed"] > 0 or kills == 0
         for port in ports:
-            ready(port)
+            server.wait_ready()
             verify = subprocess.run([a.tsload, "verify", *data, "--url", f"http://127.0.0.1:{port}/api/v1", "--every", a.every, "--acks", acks],
                                     capture_output=True, text=True)
             print(f"node on {port}:", verify.stdout.strip(), flush=True)
             failed |= verify.returncode != 0
-    finally:
-        up.send_signal(signal.SIGTERM)
-        up.wait(60)
-        if os.environ.get("KEEP") is None:
-            shutil.rmtree(directory, ignore_errors=True)
     sys.exit(1 if failed else 0)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -19,18 +19,15 @@ import math
 import os
 import re
 import shutil
-import signal
-import socket
 import sys
 import tempfile
 import threading
 import time
-import urllib.request
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from sidebyside import HERE, BenchmarkError, Json, Server, read_proc, select_servers
+from launcher import OPENER, BenchmarkError, Json, Server, free_address, read_proc, run_main, running
+from sidebyside import HERE, select_servers
 
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 SAMPLE = re.compile(r"^([a-zA-Z_:][\w:]*)(\{.*\})? (\S+)$", re.MULTILINE)
@@ -39,34 +36,14 @@ DELIVERED_MIN = 0.9
 RSS_READINGS = 50
 
 
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
 def scrape(url: str) -> dict[tuple[str, str], str]:
     """Returns the values of a metrics page by metric name and label text."""
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30) as response:
+    with OPENER.open(url, timeout=30) as response:
         return {(name, labels): value for name, labels, value in SAMPLE.findall(response.read().decode())}
 
 
 def parse_labels(text: str) -> dict[str, str]:
     return {name: json.loads(f'"{value}"', strict=False) for name, value in LABEL.findall(text)}
-
-
-@contextlib.contextmanager
-def running(name: str, spec: Json) -> Iterator[Server]:
-    """Runs a server in a new directory, and removes both afterwards."""
-    server = Server(spec, Path(tempfile.mkdtemp(prefix="live-")))
-    try:
-        try:
-            server.start()
-        except BenchmarkError as error:
-            raise BenchmarkError(f"{name}: {error}\nend of its log:\n{server.log_tail()}") from error
-        yield server
-    finally:
-        server.stop(signal.SIGKILL)
-        shutil.rmtree(server.directory, ignore_errors=True)
 
 
 def record(exporter: str, seconds: int, path: Path) -> None:
@@ -261,14 +238,8 @@ def compare(args: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    # The servers have their own sessions and get no signals from the terminal. Exiting by exception stops them.
-    for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(signal_number, lambda number, _frame: sys.exit(128 + number))
-    try:
-        compare(parse_arguments())
-    except (BenchmarkError, OSError) as error:
-        sys.exit(f"live.py: {error}")
+    compare(parse_arguments())
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -1,47 +1,8 @@
-"""What the scripts of this folder share: local processes that end with the script, and the comparison of two servers' answers."""
-import json, signal, subprocess, time, urllib.error, urllib.parse, urllib.request
-from typing import IO, Any, Self
+"""The comparison of two servers' answers."""
+import json, urllib.error, urllib.parse, urllib.request
+from typing import Any
 
 TOLERANCE = 1e-9
-
-
-def wait_ready(base: str, seconds: float = 120) -> None:
-    """Waits until the server at `base` is ready."""
-    deadline = time.time() + seconds
-    last: object = None
-    while time.time() < deadline:
-        try:
-            if urllib.request.urlopen(base + "/-/ready", timeout=2).status == 200:
-                return
-        except urllib.error.HTTPError as error:
-            last = error.read()
-        except OSError as error:
-            last = error
-        time.sleep(0.05)
-    raise SystemExit(f"not ready in {seconds} s: {base}: {last}")
-
-
-class Processes:
-    """Processes that write to one log; leaving the `with` block ends them, the last one started first."""
-
-    def __init__(self, log: IO[Any]) -> None:
-        self.log = log
-        self.running: list[subprocess.Popen[bytes]] = []
-
-    def start(self, *command: object) -> None:
-        self.running.append(subprocess.Popen([str(part) for part in command], stdout=self.log, stderr=self.log))
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for process in reversed(self.running):
-            process.send_signal(signal.SIGTERM)
-        for process in self.running:
-            try:
-                process.wait(60)
-            except subprocess.TimeoutExpired:
-                process.kill()
 
 
 def ask(base: str, query: str, end: float, start: float | None = None, step: float | None = None) -> dict[str, Any]:

@@ -5,7 +5,12 @@ The rule files are all different. Each has one rule that is evaluated once an ho
 are the cost of holding definitions and not that of evaluating them. Every file is read back from another node.
 
 The written bytes are the larger of two counts: the nodes' write calls (`wchar`), and their disk writes plus all traffic on the loopback
-interface. Run it on a quiet machine. The exit code is 1 if a file is refused or differs, or if the nodes write more than the goal.
+interface. The exit code is 1 if a file is refused or differs, or if the nodes write more than the goal.
+
+The loopback count covers the whole interface, so any other local traffic on the machine spoils it. To avoid that, give the benchmark
+a network namespace of its own. As root, -r is not needed:
+
+    unshare -n -r sh -c 'ip link set lo up && exec bench/meta_state.py'
 """
 
 import argparse
@@ -14,7 +19,6 @@ import http.client
 import json
 import random
 import sys
-import tempfile
 import time
 import urllib.error
 import urllib.request
@@ -22,12 +26,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-import local
+from launcher import OPENER, Server, local_cluster, node_urls, run_main, running
 
 # The limit of a workspace allows 41 files of 600 kB.
 LARGE_FILES_PER_WORKSPACE = 25
 RETRY_S = 60
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def call(url: str, body: dict[str, str] | None = None) -> Any:
@@ -78,7 +81,7 @@ def counters(pids: list[int]) -> dict[str, int]:
     }
 
 
-def measure(args: argparse.Namespace, urls: list[str], data: Path) -> dict[str, Any]:
+def measure(args: argparse.Namespace, urls: list[str], server: Server) -> dict[str, Any]:
     large = [args.file_bytes] * args.files
     plan = [large[start : start + LARGE_FILES_PER_WORKSPACE] for start in range(0, args.files, LARGE_FILES_PER_WORKSPACE)]
     plan += [[args.workspace_bytes]] * args.workspaces
@@ -87,7 +90,7 @@ def measure(args: argparse.Namespace, urls: list[str], data: Path) -> dict[str, 
         list(pool.map(lambda number: fill_workspace(urls, number, plan[number]), range(len(plan))))
     load_s = time.monotonic() - began
     time.sleep(args.settle)
-    pids = [int((data / f"node-{node + 1}" / "pid").read_text()) for node in range(args.nodes)]
+    pids = [server.node_pid(node + 1) for node in range(args.nodes)]
     before = counters(pids)
     time.sleep(args.seconds)
     rates = {name: (value - before[name]) / args.seconds / 1e6 for name, value in counters(pids).items()}
@@ -113,16 +116,13 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=60, help="the length of the measurement; nodes report their time once a minute")
     parser.add_argument("--goal", type=float, default=1.0, help="in MB/s for all nodes together")
     args = parser.parse_args()
-    urls = [f"http://127.0.0.1:{args.port + 2 * node}" for node in range(args.nodes)]
-    with tempfile.TemporaryDirectory() as directory, local.Processes(sys.stderr) as processes:
-        flags = ["--self-metrics.interval=0", "--cluster.initial-shards=1", "--log.level=error"]
-        processes.start(args.flotilla, "up", f"--nodes={args.nodes}", f"--http-port={args.port}", f"--data={directory}", *flags)
-        for url in urls:
-            local.wait_ready(url)
-        result = measure(args, urls, Path(directory))
+    flags = ["--self-metrics.interval=0", "--cluster.initial-shards=1", "--log.level=error"]
+    with running("flotilla", local_cluster(args.flotilla, args.nodes, args.port, *flags)) as server:
+        result = measure(args, node_urls(args.nodes, args.port), server)
+        sys.stderr.write(server.log.read_text(errors="replace"))
     print(json.dumps(result))
     return int(result["idle_mb_per_s"] >= args.goal)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_main(main)

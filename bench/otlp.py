@@ -11,17 +11,14 @@ import argparse
 import gzip
 import http.client
 import json
-import signal
 import struct
-import sys
-import tempfile
 import time
 import urllib.parse
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-from sidebyside import HERE, BenchmarkError, Json, Server
+from launcher import BenchmarkError, Json, run_main, running
+from sidebyside import HERE
 
 INTERVAL_S = 15
 COUNTERS, GAUGES, HISTOGRAMS = 20, 20, 4
@@ -128,10 +125,8 @@ def measure(name: str, spec: Json, bodies: list[list[bytes]], args: argparse.Nam
     """Returns the CPU seconds per million samples."""
     samples: int = args.instances * args.steps * SAMPLES_PER_EXPORT
     url = spec["api"].removesuffix("/api/v1") + PATHS[name]
-    with tempfile.TemporaryDirectory() as directory:
-        server = Server(spec, Path(directory))
+    with running(name, spec) as server:
         try:
-            server.start()
             cpu_before, started = server.cpu_seconds(), time.monotonic()
             with ThreadPoolExecutor(CONNECTIONS) as pool:
                 list(pool.map(lambda own: send(url, own, args.gzip), bodies))
@@ -140,10 +135,8 @@ def measure(name: str, spec: Json, bodies: list[list[bytes]], args: argparse.Nam
             cost, peak = (server.cpu_seconds() - cpu_before) / samples * 1e6, server.memory_mib("VmHWM")
             if (found := stored_samples(spec["api"], first_s, first_s + (args.steps - 1) * INTERVAL_S)) != samples:
                 raise BenchmarkError(f"{found} of {samples} samples were read back")
-        except (BenchmarkError, OSError) as error:
-            raise BenchmarkError(f"{name}: {error}\n{server.log_tail()}") from error
-        finally:
-            server.stop(signal.SIGKILL)
+        except OSError as error:
+            raise BenchmarkError(str(error)) from error
     print(f"{name}: {cost:.3f} CPU s per million samples, {samples / seconds:,.0f} samples/s, peak memory {peak:.0f} MiB")
     return cost
 
@@ -168,15 +161,11 @@ def main() -> int:
     first_s = int(time.time()) - 60 - args.steps * INTERVAL_S
     bodies = build_requests(args, first_s)
     print(f"{args.instances * args.steps * SAMPLES_PER_EXPORT:,} samples in {sum(map(len, bodies)):,} requests")
-    try:
-        peer, own = (measure(name, servers[name], bodies, args, first_s) for name in PATHS)
-    except BenchmarkError as error:
-        print(error, file=sys.stderr)
-        return 1
+    peer, own = (measure(name, servers[name], bodies, args, first_s) for name in PATHS)
     if peer > 0:
         print(f"flotilla-1 / victoria-metrics: {own / peer:.2f}")
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_main(main)

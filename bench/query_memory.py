@@ -8,18 +8,15 @@ repeated meanwhile. The exit code is 1 if a request fails, an answer differs, or
 import argparse
 import hashlib
 import json
-import signal
 import subprocess
-import sys
-import tempfile
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-from sidebyside import HERE, Json, Server
+from launcher import Json, Server, run_main, running, single_node
+from sidebyside import HERE
 
 STEP_S = 15
 STEPS = 240
@@ -92,20 +89,12 @@ def main() -> int:
     add("--storage-memory", default="512MiB")
     add("--peak-mib", type=int, default=1536, help="the target")
     args = parser.parse_args()
-    http, rpc = (f"127.0.0.1:{port}" for port in (args.port, args.port + 1))
-    command = [args.flotilla, "serve", "--bootstrap", f"--initial-nodes={rpc}", "--data={dir}/data", "--log.level=warn"]
-    command += [f"--web.listen-address={http}", f"--rpc.listen-address={rpc}", f"--storage.memory={args.storage_memory}"]
-    with tempfile.TemporaryDirectory() as directory:
-        server = Server({"start": [command], "ready": f"http://{http}/-/ready"}, Path(directory))
-        try:
-            server.start()
-            result = measure(args, server, f"http://{http}")
-        finally:
-            server.stop(signal.SIGKILL)
+    with running("flotilla", single_node(args.flotilla, f"--storage.memory={args.storage_memory}", port=args.port)) as server:
+        result = measure(args, server, f"http://127.0.0.1:{args.port}")
     print(json.dumps(result))
     are_answered = all(len(result[kind]) == 1 and not result[kind][0].startswith("error") for kind in ("answers", "small_answers"))
     return 0 if are_answered and result["peak_mib"] <= args.peak_mib else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_main(main)

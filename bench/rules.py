@@ -13,28 +13,24 @@ import argparse
 import contextlib
 import json
 import math
-import signal
-import socket
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 import urllib.parse
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from sidebyside import BenchmarkError, Json, Server, is_ready
+from launcher import OPENER, BenchmarkError, Json, Server, local_cluster, node_urls, run_main, running, wait_for
 
 SCRAPE_INTERVAL_S = 30
 RULES_PER_GROUP = 10
 GROUP_WAIT_S = 5
 FAULTY_SHARE = 0.02
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 # A metric name with sorted labels.
 Series = tuple[str, tuple[tuple[str, str], ...]]
@@ -55,43 +51,11 @@ def metric(urls: list[str], name: str) -> float:
     return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith((name + " ", name + "{")))
 
 
-def wait_for(condition: Callable[[], bool], seconds: float) -> bool:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
-    return True
-
-
-@contextlib.contextmanager
-def running(command: list[str], url: str) -> Iterator[Server]:
-    def is_free() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", urllib.parse.urlsplit(url).port)) != 0
-
-    # The nodes of an earlier cluster end a moment after their supervisor.
-    if not wait_for(is_free, 10):
-        raise BenchmarkError(f"{url} is in use; choose another --port")
-    with tempfile.TemporaryDirectory() as directory:
-        server = Server({"start": [command], "ready": f"{url}/-/ready"}, Path(directory))
-        try:
-            server.start()
-            yield server
-        except BenchmarkError as error:
-            raise BenchmarkError(f"{error}\n{server.log_tail()}") from error
-        finally:
-            server.stop(signal.SIGKILL)
-
-
 @contextlib.contextmanager
 def flotilla(args: argparse.Namespace, nodes: int) -> Iterator[tuple[Server, list[str]]]:
-    urls = [f"http://127.0.0.1:{args.port + 2 * node}" for node in range(nodes)]
-    flags = [f"--nodes={nodes}", f"--http-port={args.port}", "--data={dir}", "--self-metrics.interval=0"]
-    with running([args.flotilla, "up", *flags, f"--rules.evaluation-interval={args.interval}s"], urls[0]) as server:
-        if not wait_for(lambda: all(is_ready(f"{url}/-/ready") for url in urls), 60):
-            raise BenchmarkError("not all nodes are ready")
-        yield server, urls
+    flags = ["--self-metrics.interval=0", f"--rules.evaluation-interval={args.interval}s"]
+    with running("flotilla", local_cluster(args.flotilla, nodes, args.port, *flags)) as server:
+        yield server, node_urls(nodes, args.port)
 
 
 def write(args: argparse.Namespace, url: str, families: list[Json], instances: int, times: range) -> None:
@@ -183,7 +147,8 @@ def measure_cpu(args: argparse.Namespace) -> Json:
         node, (ours,) = stack.enter_context(flotilla(args, 1))
         flags = [f"--config.file={config.name}", "--storage.tsdb.path={dir}", f"--web.listen-address=127.0.0.1:{args.port + 2}"]
         flags += ["--web.enable-remote-write-receiver", "--web.enable-lifecycle"]
-        servers = {"flotilla": (node, ours), "prometheus": (stack.enter_context(running([args.prometheus, *flags], theirs)), theirs)}
+        peer = stack.enter_context(running("prometheus", {"start": [[args.prometheus, *flags]], "ready": f"{theirs}/-/ready"}))
+        servers = {"flotilla": (node, ours), "prometheus": (peer, theirs)}
 
         now = int(time.time())
         for url in (ours, theirs):
@@ -298,14 +263,10 @@ def main() -> int:
     for command, measure in ((cpu, measure_cpu), (groups, measure_groups), (alerts, measure_alerts)):
         command.set_defaults(measure=measure)
     args = parser.parse_args()
-    try:
-        result = args.measure(args)
-    except (BenchmarkError, OSError) as error:
-        print(f"rules.py: {error}", file=sys.stderr)
-        return 1
+    result = args.measure(args)
     print(json.dumps(result))
     return 0 if result["ok"] else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_main(main)

@@ -3,7 +3,7 @@
 
 The servers file maps each name to its commands and URLs:
 
-    {"NAME": {"start": [["PROGRAM", "--data={dir}", ...], ...], "write": "URL[,URL...]", "api": "http://.../api/v1", "ready": "URL"}}
+    {"NAME": {"start": [["PROGRAM", "--data={dir}", ...], ...], "write": "URL[,URL...]", "api": "http://.../api/v1", "ready": "URL[,URL...]"}}
 
 Each command in "start" is one process, and {dir} is a new directory in $TMPDIR. CPU time and memory are totals over these
 processes and their descendants. Query results are compared with those of the first server.
@@ -12,125 +12,25 @@ The exit code is 1 if a server cannot be run, rejects a sample or fails a query.
 """
 
 import argparse
-import contextlib
-import http.client
 import json
 import math
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.parse
 import urllib.request
-from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from launcher import BenchmarkError, Json, Server, is_free, prepared, run_main
+
 HERE = Path(__file__).resolve().parent
-READY_TIMEOUT_S = 120
-STOP_TIMEOUT_S = 60
 RELATIVE_TOLERANCE = 1e-9
-LOG_LINES_SHOWN = 20
-
-Json = dict[str, Any]
-
-
-class BenchmarkError(Exception):
-    """The benchmark cannot continue. The message is for the user."""
-
-
-def read_proc(pid: int, name: str) -> str:
-    """Returns a file of /proc/PID, or an empty string if the process has exited."""
-    try:
-        return Path(f"/proc/{pid}/{name}").read_text(errors="replace")
-    except OSError:
-        return ""
-
-
-def stat_fields(pid: int) -> list[str]:
-    """Returns the fields of /proc/PID/stat that follow the command name."""
-    return read_proc(pid, "stat").rpartition(")")[2].split()
-
-
-def is_ready(url: str) -> bool:
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=2) as response:
-            return bool(response.status == 200)
-    except (OSError, http.client.HTTPException):
-        return False
-
-
-class Server:
-    """The processes and the data directory of one entry of the servers file."""
-
-    def __init__(self, spec: Json, directory: Path) -> None:
-        self.spec = spec
-        self.directory = directory
-        self.log = directory / "server.log"
-        self.processes: list[subprocess.Popen[bytes]] = []
-
-    def start(self) -> float:
-        """Starts the processes and returns the seconds until the server is ready."""
-        with self.log.open("ab") as log:
-            for command in self.spec["start"]:
-                words = [word.replace("{dir}", str(self.directory)) for word in command]
-                self.processes.append(subprocess.Popen(words, stdout=log, stderr=log, start_new_session=True))
-        started = time.monotonic()
-        while not is_ready(self.spec["ready"]):
-            self.check_running()
-            if time.monotonic() - started > READY_TIMEOUT_S:
-                raise BenchmarkError(f"{self.spec['ready']} is not ready after {READY_TIMEOUT_S} s")
-            time.sleep(0.05)
-        return time.monotonic() - started
-
-    def check_running(self) -> None:
-        for process, command in zip(self.processes, self.spec["start"], strict=True):
-            if (status := process.poll()) is not None:
-                raise BenchmarkError(f"{command[0]} " + (f"exited with status {status}" if status >= 0 else f"got signal {-status}"))
-
-    def stop(self, signal_number: signal.Signals) -> None:
-        for process in self.processes:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal_number)
-        for process in self.processes:
-            try:
-                process.wait(STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                os.killpg(process.pid, signal.SIGKILL)
-                process.wait()
-        self.processes = []
-
-    def pids(self) -> list[int]:
-        """Returns the processes and all their descendants."""
-        children = defaultdict(list)
-        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-            if fields := stat_fields(pid):
-                children[int(fields[1])].append(pid)
-        found, pending = [], [process.pid for process in self.processes]
-        while pending:
-            found.append(pending.pop())
-            pending += children[found[-1]]
-        return found
-
-    def cpu_seconds(self) -> float:
-        """Returns the user and system time so far."""
-        return sum(int(ticks) for pid in self.pids() for ticks in stat_fields(pid)[11:13]) / os.sysconf("SC_CLK_TCK")
-
-    def memory_mib(self, field: str) -> float:
-        lines = (line for pid in self.pids() for line in read_proc(pid, "status").splitlines())
-        return sum(int(line.split()[1]) for line in lines if line.startswith(field)) / 1024
-
-    def disk_bytes(self) -> int:
-        """Counts allocated blocks, because the length of a sparse or preallocated file is not its cost."""
-        return sum(path.stat().st_blocks * 512 for path in self.directory.rglob("*") if path.is_file())
-
-    def log_tail(self) -> str:
-        return "\n".join(self.log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]) or "(empty)"
 
 
 class Workload:
@@ -200,17 +100,11 @@ def measure(name: str, server: Server, workload: Workload) -> Json:
 
 def run_server(name: str, spec: Json, workload: Workload) -> Json:
     """Measures a server in a new directory, and stops it in every case."""
-    server = Server(spec, Path(tempfile.mkdtemp(prefix="sidebyside-")))
-    try:
+    kept = Path(tempfile.mkdtemp(prefix="sidebyside-")) if workload.args.keep_data else None
+    if kept:
+        print(f"the data of {name} is in {kept}", file=sys.stderr)
+    with prepared(name, spec, kept) as server:
         return measure(name, server, workload)
-    except BenchmarkError as error:
-        raise BenchmarkError(f"{name}: {error}\nend of the server's log:\n{server.log_tail()}") from error
-    finally:
-        server.stop(signal.SIGKILL)
-        if workload.args.keep_data:
-            print(f"the data of {name} is in {server.directory}", file=sys.stderr)
-        else:
-            shutil.rmtree(server.directory, ignore_errors=True)
 
 
 def check_spec(name: str, spec: Any) -> None:
@@ -223,16 +117,15 @@ def check_spec(name: str, spec: Any) -> None:
             raise BenchmarkError(f"{name}: start must be a list of commands, each a list of strings")
         if not shutil.which(command[0]):
             raise BenchmarkError(f"{name}: {command[0]} is not on the PATH; use `make compare`, or choose other servers with --only")
-    for url in [spec["ready"], spec["api"], *str(spec["write"]).split(",")]:
+    for url in [*str(spec["ready"]).split(","), spec["api"], *str(spec["write"]).split(",")]:
         try:
             address = urllib.parse.urlsplit(str(url))
             if address.scheme != "http" or not address.hostname:
                 raise ValueError("expected http://HOST:PORT/PATH")
-            socket.create_connection((address.hostname, address.port or 80), timeout=2).close()
+            if is_free(url):
+                continue
         except ValueError as error:
             raise BenchmarkError(f"{name}: invalid URL {url!r}: {error}") from error
-        except OSError:
-            continue
         # The load would go to whatever listens there.
         raise BenchmarkError(f"{name}: {address.netloc} is already in use")
 
@@ -370,14 +263,8 @@ def compare(args: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    # The servers have their own sessions and get no signals from the terminal. Exiting by exception stops them.
-    for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(signal_number, lambda number, _frame: sys.exit(128 + number))
-    try:
-        compare(parse_arguments())
-    except (BenchmarkError, OSError) as error:
-        sys.exit(f"sidebyside.py: {error}")
+    compare(parse_arguments())
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -30,10 +30,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from aged import DAY_S, IMAGES, Figures, call, day_lines, single_node
-from live import running
-from rules import wait_for
-from sidebyside import HERE, BenchmarkError, Server
+from aged import DAY_S, IMAGES, Figures, call, day_lines
+from launcher import BenchmarkError, Server, run_main, running, single_node, wait_for
+from sidebyside import HERE
 
 MONTH_DAYS = 30
 STEP_DAYS = 5
@@ -279,14 +278,9 @@ def main() -> None:
     args = parser.parse_args()
     if args.months <= BASE_MONTH or args.pods < 1:
         parser.error(f"--months must be more than {BASE_MONTH}, and --pods at least 1")
-    # The node has its own session and gets no signals from the terminal. Exiting by exception stops it.
-    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
-    try:
-        with tempfile.TemporaryDirectory(prefix="years-") as folder, ThreadingHTTPServer(("127.0.0.1", 0), Webhook) as webhook:
-            threading.Thread(target=webhook.serve_forever, daemon=True).start()
-            results = run(args, Path(folder), f"http://127.0.0.1:{webhook.server_port}/")
-    except (BenchmarkError, OSError, subprocess.CalledProcessError) as error:
-        sys.exit(f"years.py: {error}")
+    with tempfile.TemporaryDirectory(prefix="years-") as folder, ThreadingHTTPServer(("127.0.0.1", 0), Webhook) as webhook:
+        threading.Thread(target=webhook.serve_forever, daemon=True).start()
+        results = run(args, Path(folder), f"http://127.0.0.1:{webhook.server_port}/")
     if args.out:
         args.out.write_text(json.dumps(results, indent=1))
     if missed := report(results[BASE_MONTH], results[args.months], args.months):
@@ -294,4 +288,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -1,12 +1,11 @@
-"""Processes, ports and local clusters for the deployment tests. Everything listens on loopback addresses only."""
+"""Commands, requests and local clusters for the deployment tests. Everything listens on loopback addresses only."""
 
 import contextlib
 import json
 import os
 import shlex
-import signal
-import socket
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.error
@@ -14,23 +13,13 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+from launcher import Process, free_address, serve_command
+
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = os.environ["FLOTILLA_BINARY"]
 # The conda prefix. Terraform's providers are in its folder `plugins`.
 TOOLS = Path(os.environ["FLOTILLA_DEPLOY_TOOLS"])
-
-_given_ports = set()
-
-
-def free_port():
-    """Returns a port that is free on 127.0.0.1 and that no earlier call has returned."""
-    while True:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            port = probe.getsockname()[1]
-        if port not in _given_ports:
-            _given_ports.add(port)
-            return port
 
 
 def wait_for(what, condition, timeout=120):
@@ -76,35 +65,6 @@ def query(url, expression, workspace="default", **options):
     return json.loads(body)["data"]["result"]
 
 
-class Process:
-    """A background process in its own process group. Its output is appended to `log`."""
-
-    def __init__(self, command, log, **options):
-        self.log = Path(log)
-        with self.log.open("ab") as output:
-            self.child = subprocess.Popen(
-                [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0, **options
-            )
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.stop()
-
-    def is_running(self):
-        return self.child.poll() is None
-
-    def output(self):
-        return self.log.read_text(errors="replace")
-
-    def stop(self, number=signal.SIGKILL):
-        """Sends a signal to the process group, and returns the exit status."""
-        if self.is_running():
-            os.killpg(self.child.pid, number)
-        return self.child.wait(timeout=90)
-
-
 class Cluster(contextlib.AbstractContextManager):
     """Nodes n1, n2, ... without access control, each with the `serve` flags in `flags`. Entering waits until all are ready."""
 
@@ -112,8 +72,8 @@ class Cluster(contextlib.AbstractContextManager):
         self._temporary = tempfile.TemporaryDirectory(prefix="flotilla-deploy-")
         self.folder = Path(self._temporary.name)
         self.flags = list(flags)
-        self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(nodes)]
-        self.rpc_addresses = [f"127.0.0.1:{free_port()}" for _ in range(nodes)]
+        self.urls = [f"http://{free_address()}" for _ in range(nodes)]
+        self.rpc_addresses = [free_address() for _ in range(nodes)]
         self.processes = {}
 
     def __enter__(self):
@@ -135,9 +95,8 @@ class Cluster(contextlib.AbstractContextManager):
     def start(self, index, flags=()):
         """Starts the node with this zero-based index, on the data that it had before."""
         name = f"n{index + 1}"
-        command = [BINARY, "serve", "--data", self.folder / name, "--node-name", name]
-        command += ["--web.listen-address", self.urls[index].removeprefix("http://"), "--rpc.listen-address", self.rpc_addresses[index]]
-        command += ["--bootstrap"] if len(self.urls) == 1 else ["--initial-nodes", ",".join(self.rpc_addresses)]
+        web, rpc = self.urls[index].removeprefix("http://"), self.rpc_addresses[index]
+        command = [*serve_command(BINARY, self.folder / name, web, rpc, self.rpc_addresses), f"--node-name={name}"]
         environment = {"PATH": os.environ["PATH"]}
         self.processes[index] = Process([*command, *self.flags, *flags], self.folder / f"{name}.log", env=environment)
 
