@@ -52,3 +52,13 @@ pub use matcher::{MatchOp, Matcher};
 pub use sample::Sample;
 pub use thinning::{Gist, Thinning, WindowRow};
 pub use time::Timestamp;
+
+#[cfg(test)]
+mod tests {
+    /// Fails if cargo does not run rustc through `scripts/rustc-overflow-checks`.
+    #[test]
+    #[should_panic(expected = "attempt to add with overflow")]
+    fn unit_tests_have_overflow_checks() {
+        std::hint::black_box(std::hint::black_box(i64::MAX) + 1);
+    }
+}
