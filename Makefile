@@ -1,9 +1,10 @@
 # Builds go to $CARGO_TARGET_DIR, by default outside the repository, so that every clone and every run shares them.
-# One profile, release, for everything: docs/internals/testing.md.
+# CONTRIBUTING.md describes the build profile and the features.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
+export PYTHONDONTWRITEBYTECODE := 1
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/flotilla/target
 # ccache stands in for the C and C++ compilers of RocksDB where it is installed; a folder that is missing does no harm.
 export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
@@ -14,6 +15,9 @@ endif
 
 # Prefix for commands that compile: it points cargo at the built web UI and the prebuilt RocksDB, if they can be had.
 BUILD_ENV := scripts/with-ui scripts/with-rocksdb
+# Selects the features that `cargo test --workspace` selects, so that the builds share their crates. `--examples` makes cargo count
+# dev-dependencies. Only jepsen has an example, which is not needed.
+TEST_FEATURES := --workspace --exclude jepsen --examples
 
 RELEASE := $(abspath $(CARGO_TARGET_DIR))/release
 NODES ?= 3
@@ -31,11 +35,12 @@ FUZZ_SECONDS ?= 120
 help: ## Show what can be made
 	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
 
-run: build ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA= and UP_FLAGS= change it
+run: install ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA= and UP_FLAGS= change it
+	$(BUILD_ENV) cargo build --release --locked $(TEST_FEATURES) --bin flotilla
 	@exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
 
 test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
-	@$(BUILD_ENV) scripts/run_tests.py
+	@$(BUILD_ENV) scripts/run_tests.py $(TEST_FLAGS)
 
 test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR
 	@$(BUILD_ENV) scripts/run_tests.py conformance
@@ -49,21 +54,22 @@ test-deploy: build ## Test the Helm chart and the other files in ./deploy with r
 check: lint ## Lint, and run the tests that start no cluster
 	@$(BUILD_ENV) scripts/run_tests.py fast
 
-build: install ## Build the flotilla binary
+build: install ## Build the flotilla binary to install, without the features that tests need
 	$(BUILD_ENV) cargo build --release --locked --package node --bin flotilla
 
 tools: install ## Build flotilla with the test harnesses jepsen and sim and the load generator tsload
-	$(BUILD_ENV) cargo build --release --locked --workspace --bins
+	$(BUILD_ENV) cargo build --release --locked --workspace --examples --bins
 
 install:
 	@scripts/install
 
 lint: install ## Check format, lints and documentation; changes nothing
 	cargo fmt --all --check
+	scripts/check-features
 	scripts/lint-python
 	scripts/npm-ui run lint
 	$(BUILD_ENV) cargo clippy --release --locked --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(BUILD_ENV) cargo doc --release --locked --workspace --no-deps
+	RUSTDOCFLAGS="-D warnings" $(BUILD_ENV) cargo doc --release --locked --workspace --no-deps --lib --bin flotilla --examples
 
 fmt: ## Format all code
 	cargo fmt --all
