@@ -39,7 +39,7 @@ FROM toolchain AS build
 COPY scripts/with-rocksdb scripts/rocksdb scripts/rocksdb-cxx scripts/
 COPY --from=skeleton /skeleton .
 RUN scripts/with-rocksdb cargo build --release --locked --package node --bin flotilla
-COPY scripts/npm-ui scripts/
+COPY scripts/npm-ui scripts/nodejs scripts/
 COPY ui/package.json ui/package-lock.json ui/
 # The script installs the locked packages before it runs any command.
 RUN scripts/npm-ui --version

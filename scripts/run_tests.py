@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds and runs the tests of the workspace. The last line is `tests: N passed, M failed, K skipped`.
 
-A test that needs something is marked `#[ignore = "needs ..."]`. It runs if that is available and counts as skipped otherwise.
+A test that needs something is marked `#[ignore = "needs A, B"]`. It runs if all of that is available and counts as skipped otherwise.
 A test that is ignored for another reason is the subprocess of another test, and is not counted.
 """
 
@@ -9,20 +9,18 @@ import argparse
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
-from collections.abc import Callable
 from dataclasses import dataclass, field
-from functools import cache
 from pathlib import Path
 from typing import TextIO
 
+from requirements import CONFORMANCE, Requirements
+
 ROOT = Path(__file__).resolve().parent.parent
 CARGO_TEST = ["cargo", "test", "--release", "--locked", "--workspace"]
-CONFORMANCE = "needs FLOTILLA_CONFORMANCE"
-# The exit status of scripts/seaweedfs on a machine without a conda client.
-NO_CONDA_CLIENT = 3
+# The tests of these codecs are integration tests, which scripts/rustc-overflow-checks does not cover.
+CARGO_TEST_OVERFLOW = ["cargo", "test", "--profile", "overflow-checks", "--locked", "--package", "exchange", "--test", "it"]
 # Packages whose integration tests start processes and take most of the time.
 SLOW_PACKAGES = {"node", "jepsen", "sim"}
 
@@ -34,9 +32,11 @@ class Program:
     path: str
     package: Path
     is_integration: bool
+    has_overflow_checks: bool
 
     def __str__(self) -> str:
-        return f"{self.package.name} ({'integration' if self.is_integration else 'unit'})"
+        kind = "integration" if self.is_integration else "unit"
+        return f"{self.package.name} ({kind}{', overflow checks' if self.has_overflow_checks else ''})"
 
     def output(self, *arguments: str) -> str:
         return subprocess.run([self.path, *arguments], cwd=self.package, check=True, capture_output=True, text=True).stdout
@@ -61,9 +61,17 @@ class Results:
     """Counts tests, and copies their output to the terminal and a log."""
 
     log: TextIO
+    requirements: Requirements
     passed: int = 0
     failed: list[str] = field(default_factory=list)
-    skipped: list[str] = field(default_factory=list)
+    # The names of tests, by the requirement that they lack.
+    skipped: dict[str, list[str]] = field(default_factory=dict)
+
+    def can_run(self, tests: list[str], needs: list[str]) -> bool:
+        """Returns whether the requirements are met, and counts the tests as skipped if not."""
+        if missing := self.requirements.first_missing(needs):
+            self.skipped.setdefault(missing, []).extend(tests)
+        return not missing
 
     def run(self, title: str, command: list[str], directory: Path) -> None:
         self.write(f"== {title}\n")
@@ -83,47 +91,40 @@ class Results:
         self.log.write(text)
         print(text, end="", flush=True)
 
-
-def set_up_clients() -> bool:
-    python = subprocess.run([ROOT / "scripts/clients"], stdout=subprocess.PIPE, text=True, check=False)
-    if python.returncode != 0:
-        sys.exit("the clients for tests could not be set up")
-    os.environ |= {"FLOTILLA_CLIENTS": python.stdout.strip(), "AWS_EC2_METADATA_DISABLED": "true"}
-    return True
-
-
-def set_up_seaweedfs() -> bool:
-    weed = subprocess.run([ROOT / "scripts/seaweedfs"], stdout=subprocess.PIPE, text=True, check=False)
-    if weed.returncode not in (0, NO_CONDA_CLIENT):
-        sys.exit("SeaweedFS could not be set up")
-    os.environ["SEAWEEDFS_PROGRAM"] = weed.stdout.strip()
-    return weed.returncode == 0
-
-
-REQUIREMENTS: dict[str, Callable[[], bool]] = {
-    # Some of these tests also run a real client over the data.
-    CONFORMANCE: lambda: bool(os.environ.get("FLOTILLA_CONFORMANCE")) and set_up_clients(),
-    "needs FLOTILLA_CLIENTS": set_up_clients,
-    "needs SeaweedFS": set_up_seaweedfs,
-    "needs Azurite": lambda: bool(os.environ.get("AZURITE_PROGRAM")),
-    "needs loop devices": lambda: subprocess.run([ROOT / "scripts/probe-loop-devices"], capture_output=True, check=False).returncode == 0,
-}
+    def summarize(self, may_skip: bool) -> None:
+        if not self.passed:
+            self.failed.append("no test passed")
+        for name, versions in self.requirements.versions.items():
+            if versions:
+                self.write(f"versions of {name}: {', '.join(versions)}\n")
+        skipped = 0
+        for name, tests in self.skipped.items():
+            is_failure = not may_skip and name != CONFORMANCE
+            if is_failure:
+                self.failed += [f"{test} (needs {name})" for test in tests]
+            else:
+                skipped += len(tests)
+                self.log.writelines(f"skipped: {test} (needs {name})\n" for test in tests)
+            count = "1 test that needs" if len(tests) == 1 else f"{len(tests)} tests that need"
+            self.write(f"{'cannot run' if is_failure else 'skipped'} {count} {name}: {self.requirements.advice[name]}\n")
+        self.write("".join(f"FAILED: {name}\n" for name in self.failed))
+        if self.failed or skipped:
+            print(f"the whole output is in {self.log.name}")
+        self.write(f"tests: {self.passed} passed, {len(self.failed)} failed, {skipped} skipped\n")
 
 
-@cache
-def is_available(reason: str) -> bool:
-    if reason not in REQUIREMENTS:
-        sys.exit(f"a test is ignored with {reason!r}; the known requirements are {sorted(REQUIREMENTS)}")
-    return REQUIREMENTS[reason]()
-
-
-def build() -> list[Program]:
-    built = subprocess.run([*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE, check=False)
+def build(command: list[str]) -> list[Program]:
+    built = subprocess.run([*command, "--no-run", "--message-format=json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if built.returncode != 0:
         sys.exit("the tests could not be built")
     artifacts = [message for message in map(json.loads, built.stdout.splitlines()) if message.get("executable")]
     programs = [
-        Program(artifact["executable"], Path(artifact["manifest_path"]).parent, artifact["target"]["kind"] == ["test"])
+        Program(
+            artifact["executable"],
+            Path(artifact["manifest_path"]).parent,
+            artifact["target"]["kind"] == ["test"],
+            artifact["profile"]["overflow_checks"],
+        )
         for artifact in artifacts
         if artifact["profile"]["test"]
     ]
@@ -133,19 +134,23 @@ def build() -> list[Program]:
 def run_program(program: Program, selection: str, results: Results) -> None:
     if selection == "fast" and program.is_integration and program.package.name in SLOW_PACKAGES:
         return
-    runnable = []
+    plain: list[str] = []
+    with_data: list[str] = []
     for name, reason in program.tests().items():
-        if (selection == "conformance" and reason != CONFORMANCE) or (reason and not reason.startswith("needs ")):
+        if reason and not reason.startswith("needs "):
             continue
-        if reason is None or is_available(reason):
-            runnable.append(name)
-        else:
-            results.skipped.append(f"{program}: {name} ({reason})")
-    if runnable:
-        # The tests of `node` mostly wait for clusters. Those of `jepsen` measure recovery times, so they keep one core each.
-        is_waiting = program.is_integration and program.package.name == "node"
-        threads = [f"--test-threads={2 * len(os.sched_getaffinity(0))}"] if is_waiting else []
-        results.run(str(program), [program.path, *threads, "--include-ignored", "--exact", *runnable], program.package)
+        needs = reason.removeprefix("needs ").split(", ") if reason else []
+        if (selection != "conformance" or CONFORMANCE in needs) and results.can_run([f"{program}: {name}"], needs):
+            (with_data if CONFORMANCE in needs else plain).append(name)
+    # The tests of `node` mostly wait for clusters. Those of `jepsen` measure recovery times, so they keep one core each.
+    is_waiting = program.is_integration and program.package.name == "node"
+    threads = [f"--test-threads={2 * len(os.sched_getaffinity(0))}"] if is_waiting else []
+    command = [program.path, *threads, "--include-ignored", "--exact"]
+    if plain:
+        results.run(str(program), [*command, *plain], program.package)
+    if with_data:
+        data = f"{CONFORMANCE}={results.requirements.conformance}"
+        results.run(f"{program}, conformance", ["env", data, *command, *with_data], program.package)
 
 
 def browser_tests(report: Path) -> dict[str, list[str]]:
@@ -156,11 +161,9 @@ def browser_tests(report: Path) -> dict[str, list[str]]:
 
 
 def run_browser_tests(target: Path, results: Results) -> None:
-    if os.environ.get("UI_ASSETS") and not shutil.which("chromium"):
-        subprocess.run([ROOT / "scripts/packages", "chromium"], check=False)
-    if not (os.environ.get("UI_ASSETS") and shutil.which("chromium") and is_available("needs FLOTILLA_CLIENTS")):
-        sources = "".join(path.read_text(encoding="utf-8") for path in sorted((ROOT / "ui/tests").glob("*.spec.ts")))
-        results.skipped += [f"ui: {title} (needs Node.js and Chromium)" for title in re.findall(r'^test\("(.+?)",', sources, re.MULTILINE)]
+    sources = "".join(path.read_text(encoding="utf-8") for path in sorted((ROOT / "ui/tests").glob("*.spec.ts")))
+    titles = [f"ui: {title}" for title in re.findall(r'^test\("(.+?)",', sources, re.MULTILINE)]
+    if not results.can_run(titles, ["Chromium", "FLOTILLA_CLIENTS"]):
         return
     report = target.resolve() / "test-ui.json"
     report.unlink(missing_ok=True)
@@ -176,22 +179,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     explanation = "fast: without the tests that start clusters; conformance: only the tests that read FLOTILLA_CONFORMANCE"
     parser.add_argument("selection", nargs="?", default="all", choices=["all", "fast", "conformance"], help=explanation)
-    selection = parser.parse_args().selection
+    parser.add_argument("--no-skips", action="store_true", help="count a test that lacks anything but the conformance data as failed")
+    arguments = parser.parse_args()
+    selection = arguments.selection
     target = Path(os.environ.setdefault("CARGO_TARGET_DIR", str(Path.home() / ".cache/flotilla/target")))
-    programs = build()
+    programs = build(CARGO_TEST) + (build(CARGO_TEST_OVERFLOW) if selection == "all" else [])
     with open(target / f"test-{selection}.log", "w", encoding="utf-8") as log:
-        results = Results(log)
+        results = Results(log, Requirements())
         for program in programs:
             run_program(program, selection, results)
         if selection == "all":
             run_browser_tests(target, results)
             results.run("documentation examples", [*CARGO_TEST, "--doc", "--no-fail-fast"], ROOT)
-        if not results.passed:
-            results.failed.append("no test passed")
-        results.write("".join(f"skipped: {name}\n" for name in results.skipped) + "".join(f"FAILED: {name}\n" for name in results.failed))
-        if results.failed:
-            print(f"the whole output is in {log.name}")
-        results.write(f"tests: {results.passed} passed, {len(results.failed)} failed, {len(results.skipped)} skipped\n")
+        results.summarize(may_skip=not arguments.no_skips)
     sys.exit(1 if results.failed else 0)
 
 

@@ -1,4 +1,4 @@
-"""Debian's aws-cli, unmodified: what one node makes is read back through another.
+"""The AWS CLI, unmodified: what one node makes is read back through another.
 
 usage: aws_cli.py URL URL URL, with the root's key in the environment; AWS_CLI names the program
 """
@@ -32,6 +32,8 @@ def main():
     a, b, c = sys.argv[1:]
     with tempfile.TemporaryDirectory() as home:
         env = environment(home, common.root_key())
+        version = subprocess.run([os.environ["AWS_CLI"], "--version"], env=env, capture_output=True, text=True, timeout=60).stdout
+        service_error = 255 if version.startswith("aws-cli/1.") else 254
 
         def aws(url, command, *arguments, service="amp"):
             done = run(url, env, service, command, *arguments)
@@ -40,7 +42,7 @@ def main():
 
         def refused(url, command, *arguments, code, env=env):
             done = run(url, env, "amp", command, *arguments)
-            assert done.returncode == 254 and f"({code})" in done.stderr, (command, done)
+            assert done.returncode == service_error and f"({code})" in done.stderr, (command, done)
             return done.stderr
 
         def file(name, data):

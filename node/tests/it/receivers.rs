@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 #[test]
-#[ignore = "needs FLOTILLA_CLIENTS"]
+#[ignore = "needs FLOTILLA_CLIENTS, user namespaces"]
 fn payloads_equal_those_of_alertmanager_and_failures_are_retried_alike() {
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::start_with(1, &dir, &["--web.external-url=http://flotilla.test"]);

@@ -219,7 +219,7 @@ fn shape(value: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs FLOTILLA_CLIENTS"]
+#[ignore = "needs FLOTILLA_CLIENTS, user namespaces"]
 async fn every_answer_of_api_v2_equals_that_of_alertmanager() {
     let (dir, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_ports(1)));
     let _reference = alertmanager(dir.path(), &address);

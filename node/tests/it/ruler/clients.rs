@@ -11,13 +11,13 @@ fn run_on_one_node(script: &str) {
 }
 
 #[test]
-#[ignore = "needs FLOTILLA_CONFORMANCE"]
+#[ignore = "needs FLOTILLA_CONFORMANCE, FLOTILLA_CLIENTS"]
 fn the_node_mixin_gives_the_series_and_alerts_of_prometheus() {
     run_on_one_node("rules_node_mixin.py");
 }
 
 #[test]
-#[ignore = "needs FLOTILLA_CLIENTS"]
+#[ignore = "needs FLOTILLA_CLIENTS, user namespaces"]
 fn rules_from_boto3_are_validated_and_send_their_alerts_to_a_real_alertmanager() {
     run_on_one_node("rules_amp.py");
 }
