@@ -438,7 +438,7 @@ mod tests {
     fn every_power_of_ten_and_of_two_is_laid_out_as_the_standard_library_has_it() {
         let tens = (-30..40).flat_map(|e| [1.0, 9.999_999_999_999_999, 1.25].map(|m| format!("{m}e{e}").parse::<f64>().unwrap()));
         let twos = (-1074..1024).map(|e| 2f64.powi(e));
-        for value in tens.chain(twos).flat_map(|v| [v, -v, f64::from_bits(v.to_bits() + 1), f64::from_bits(v.to_bits() - 1)]) {
+        for value in tens.chain(twos).flat_map(|v| [v, -v, f64::from_bits(v.to_bits() + 1), f64::from_bits(v.to_bits().wrapping_sub(1))]) {
             assert!(all_are_as_expected(value), "{} {} {}", written(value), format_float(value), DisplayGeneral(value));
         }
     }

@@ -48,7 +48,7 @@ fn postings_have_their_bytes() {
 proptest! {
     #[test]
     fn postings_come_back(lists in vec((1u32..70_000, vec(any::<u16>(), 1..90)), 1..8)) {
-        let lists: Vec<RoaringBitmap> = lists.iter().map(|(step, sids)| sids.iter().map(|sid| u32::from(*sid) * step / 16).collect()).collect();
+        let lists: Vec<RoaringBitmap> = lists.iter().map(|(step, sids)| sids.iter().map(|sid| u32::from(*sid).wrapping_mul(*step) / 16).collect()).collect();
         let mut page = Vec::new();
         lists.iter().for_each(|sids| put_postings(&mut page, sids.iter().rev().collect()));
         let mut reader = Reader::new(&page);
