@@ -16,8 +16,10 @@ struct Row {
 const NETWORK: &[&str] = &["tokio", "hyper", "axum", "tonic", "reqwest", "rustls", "socket2", "mio"];
 
 /// The crates that make up the process, lowest first. Each may import [`LIBRARIES`] in addition to what its row allows.
-const LAYERS: &[&str] =
-    &["base", "meta", "notify", "tool", "cluster", "storage", "limits", "ingest", "query", "control", "rules", "backup", "api", "node"];
+const LAYERS: &[&str] = &[
+    "base", "meta", "egress", "notify", "tool", "cluster", "storage", "limits", "ingest", "query", "control", "rules", "backup", "api",
+    "node",
+];
 const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "alerting", "exchange"];
 
 const TABLE: &[Row] = &[
@@ -33,7 +35,8 @@ const TABLE: &[Row] = &[
     Row { name: "exchange", may_import: &["model"], never: &["rocksdb", "openraft"] },
     Row { name: "base", may_import: &[], never: &[] },
     Row { name: "meta", may_import: &[], never: &["axum"] },
-    Row { name: "notify", may_import: &["base"], never: &[] },
+    Row { name: "egress", may_import: &["base"], never: &["lettre"] },
+    Row { name: "notify", may_import: &["base", "egress"], never: &[] },
     Row { name: "tool", may_import: &["base"], never: &[] },
     Row { name: "cluster", may_import: &["base", "meta"], never: &[] },
     Row { name: "storage", may_import: &["base", "meta", "cluster"], never: &[] },
@@ -41,7 +44,7 @@ const TABLE: &[Row] = &[
     Row { name: "ingest", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
-    Row { name: "rules", may_import: &["base", "meta", "notify", "cluster", "storage", "limits", "ingest", "query"], never: &[] },
+    Row { name: "rules", may_import: &["base", "meta", "egress", "notify", "cluster", "storage", "limits", "ingest", "query"], never: &[] },
     Row { name: "backup", may_import: &["base", "meta", "cluster", "storage", "ingest", "control", "rules"], never: &["aws-lc-rs"] },
     Row {
         name: "api",

@@ -1,10 +1,12 @@
 //! Signs requests to SNS with the credentials in a workspace's configuration, or with the node's.
 
 use crate::SendError;
-use crate::http::{Pools, Response, Session, parse_url};
+use crate::http::{Response, Session, parse_url};
 use crate::topics::Destination;
 use alerting::receivers::{AwsCredentials, AwsRole, HttpConfig, Protocol, Request, Secret, without_secrets, xml_element};
 use auth::sigv4::{Service, Signer, amz_date};
+use egress::{ConnectError, Pools};
+use model::Clock;
 use url::Position;
 
 #[derive(Clone)]
@@ -35,8 +37,9 @@ pub(crate) async fn publish_as_node(
     pools: &Pools,
     request: &Request,
     destination: Destination,
-    now_ms: i64,
+    clock: &dyn Clock,
 ) -> Result<Response, SendError> {
+    let now_ms = clock.now_ms();
     let credentials = destination.provider.credentials().await.map_err(|error| {
         // The cause names the node's files and roles, which the workspace must not see.
         tracing::warn!(%error, "no AWS credentials for a notification to SNS");
@@ -48,7 +51,7 @@ pub(crate) async fn publish_as_node(
         session_token: credentials.session_token.as_ref().map(|token| token.expose().into()),
     };
     let request = Request { url: destination.url.into(), ..request.clone() };
-    let session = Session { pools, workspace: "", config: &HttpConfig { follow_redirects: false, ..HttpConfig::default() } };
+    let session = Session { pools, clock, workspace: "", config: &HttpConfig { follow_redirects: false, ..HttpConfig::default() } };
     let response = session.send(&request, &signature(&request, &key, &destination.region, Service::Sns, now_ms)?).await?;
     let xml = String::from_utf8_lossy(&response.body);
     if let Some(message) = xml_element(&xml, "Message") {
@@ -67,7 +70,7 @@ async fn assume_role(session: Session<'_>, role: &AwsRole, key: &Key, region: &s
     let response = session.send(&request, &signature(&request, key, region, Service::Sts, now_ms)?).await?;
     response.check(Protocol::Aws)?;
     let xml = String::from_utf8_lossy(&response.body);
-    let element = |name| xml_element(&xml, name).ok_or(SendError::Interrupted);
+    let element = |name| xml_element(&xml, name).ok_or(ConnectError::Interrupted);
     Ok(Key {
         id: element("AccessKeyId")?.to_owned(),
         secret: element("SecretAccessKey")?.into(),

@@ -1,60 +1,21 @@
 //! Why a delivery failed.
 
-use crate::policy::Denial;
 use alerting::receivers::Rejection;
-use rustls::{AlertDescription, CertificateError};
-use std::io;
+use egress::ConnectError;
 use std::time::Duration;
-
-const CIPHERS: &str = "the server may require a client certificate, or offer no supported version and cipher suite: TLS 1.2 or 1.3 with \
-                       ECDHE and AES-GCM or ChaCha20-Poly1305";
 
 /// The failure of one attempt. Workspaces read these messages, so none contains a URL, a credential, or more of a response than its error field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The egress policy allows no address of the host.
-    #[error("the egress policy denies the connection: {0}")]
-    Denied(#[from] Denial),
+    /// The connection could not be opened, or ended early.
+    #[error(transparent)]
+    Connection(#[from] ConnectError),
     /// A setting cannot be used, usually after its template was expanded.
     #[error("{setting} is not valid")]
     Invalid {
         /// The setting.
         setting: &'static str,
     },
-    /// The host has no address.
-    #[error("cannot resolve the host name")]
-    Resolve,
-    /// No address of the host accepted a connection.
-    #[error("cannot connect: {0}")]
-    Connect(io::ErrorKind),
-    /// The proxy cannot be reached, or does not speak HTTP.
-    #[error("cannot use the proxy in --egress.proxy: {cause}")]
-    Proxy {
-        /// The failure of the connection to the proxy.
-        cause: Box<SendError>,
-    },
-    /// The proxy did not open the tunnel.
-    #[error("the proxy answered CONNECT with status code {status}{}", match status {
-        403 => "; if it allows hosts by name, the operator must list this one in --egress.proxy-hosts",
-        407 => "; check the credentials in --egress.proxy",
-        _ => "",
-    })]
-    ProxyRefused {
-        /// The HTTP status.
-        status: u16,
-    },
-    /// The host has no address that the policy could check, and the proxy may not resolve it.
-    #[error("cannot resolve the host name, and --egress.proxy-hosts does not allow the proxy to resolve it")]
-    ProxyResolve,
-    /// The TLS handshake failed.
-    #[error("TLS handshake failed: {reason}")]
-    Tls {
-        /// The error of the TLS library.
-        reason: String,
-    },
-    /// The connection ended early, or the server speaks another protocol.
-    #[error("the connection ended without a valid response")]
-    Interrupted,
     /// The attempt took too long.
     #[error("no response within {0:?}")]
     Timeout(Duration),
@@ -122,7 +83,8 @@ impl SendError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Denied(_) | Self::Moved { .. } | Self::Invalid { .. } | Self::TopicNotAllowed { .. } => false,
+            Self::Connection(cause) => cause.is_retriable(),
+            Self::Moved { .. } | Self::Invalid { .. } | Self::TopicNotAllowed { .. } => false,
             Self::Rejected(rejection) => rejection.is_retriable || matches!(rejection.status, 408 | 429),
             Self::Credentials { cause, .. } => matches!(**cause, Self::Rejected(_)) || cause.is_retriable(),
             _ => true,
@@ -153,54 +115,4 @@ impl SendError {
             _ => "other",
         }
     }
-
-    /// Finds the cause in the chain of a library's error. The library's own messages may quote the address or the peer.
-    pub(crate) fn from_chain(error: &(dyn std::error::Error + 'static)) -> Self {
-        let mut next = Some(error);
-        while let Some(error) = next {
-            if let Some(own) = error.downcast_ref::<Self>() {
-                return own.clone();
-            }
-            if let Some(tls) = error.downcast_ref::<rustls::Error>() {
-                return Self::Tls { reason: describe(tls) };
-            }
-            // `io::Error::source` skips the error that it wraps.
-            next = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-                Some(wrapped) => Some(wrapped),
-                None => error.source(),
-            };
-        }
-        Self::Interrupted
-    }
-
-    /// Like [`Self::from_chain`], for an error during a TLS handshake. Some servers close the connection instead of sending an alert.
-    pub(crate) fn from_handshake(error: &(dyn std::error::Error + 'static)) -> Self {
-        match Self::from_chain(error) {
-            Self::Interrupted => Self::Tls { reason: format!("the server closed the connection; {CIPHERS}") },
-            cause => cause,
-        }
-    }
-}
-
-/// Adds the likely cause to the library's message.
-fn describe(error: &rustls::Error) -> String {
-    use rustls::Error as E;
-    let text = error.to_string();
-    let hint = match error {
-        E::InvalidCertificate(CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName) => {
-            return "the certificate is not valid for the server name".to_owned();
-        }
-        E::AlertReceived(
-            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity,
-        )
-        | E::PeerIncompatible(_) => CIPHERS,
-        // rustls passes these two errors of webpki on without a variant of its own.
-        E::InvalidCertificate(_) if text.contains("CaUsedAsEndEntity") || text.contains("UnsupportedCertVersion") => {
-            "the server's certificate is marked as a CA or has version 1, so it must itself be in tls_config.ca"
-        }
-        E::InvalidCertificate(CertificateError::UnknownIssuer) => "put the certificate of the server or of its CA in tls_config.ca",
-        E::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => "the server does not speak TLS on this port",
-        _ => return text,
-    };
-    format!("{text}; {hint}")
 }

@@ -1,13 +1,13 @@
 //! Delivers messages, one attempt at a time.
 
-use crate::connector::{Connector, RpcAddresses};
-use crate::http::{Pools, Response, Session, parse_url};
+use crate::http::{Response, Session, parse_url};
 use crate::oauth2::Tokens;
 use crate::slots::Slots;
 use crate::topics::Topics;
-use crate::{Policy, SendError, aws, smtp};
+use crate::{SendError, aws, smtp};
 use alerting::receivers::{Authentication, AwsSigning, Content, HttpMessage, Message, Protocol, Receiver, Request};
 use base::config::{ProxyConfig, SnsConfig};
+use egress::{Connector, Policy, Pools, RpcAddresses};
 use model::Clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -63,8 +63,8 @@ impl Notifier {
         let connector = Arc::new(Connector::Checked { policy, rpc_addresses });
         let proxy = proxy.map(Arc::new);
         Self {
-            pools: Pools::new(Arc::clone(&connector), proxy.clone(), Arc::clone(&clock)),
-            operator_pools: Pools::new(Arc::new(Connector::Unchecked), proxy, Arc::clone(&clock)),
+            pools: Pools::new(Arc::clone(&connector), proxy.clone()),
+            operator_pools: Pools::new(Arc::new(Connector::Unchecked), proxy),
             operator_pause: Mutex::default(),
             connector,
             slots: Slots::default(),
@@ -135,7 +135,9 @@ impl Notifier {
         let _slot = self.slots.acquire(workspace, &server).await;
         let delivery = Box::pin(async {
             match &message.content {
-                Content::Http(http) => self.send_requests(Session { pools, workspace, config: &http.client }, &message.id, http).await,
+                Content::Http(http) => {
+                    self.send_requests(Session { pools, clock: &*self.clock, workspace, config: &http.client }, &message.id, http).await
+                }
                 Content::Mail(mail) => smtp::send(&self.connector, mail).await.map(|()| Sent::default()),
             }
         });
@@ -150,7 +152,7 @@ impl Notifier {
                 Some(AwsSigning::Workspace(own)) => Box::pin(aws::publish(session, request, own, self.clock.now_ms())).await?,
                 Some(AwsSigning::Node { topic_arn }) => {
                     let destination = self.topics.destination(session.workspace, topic_arn)?;
-                    Box::pin(aws::publish_as_node(&self.operator_pools, request, destination, self.clock.now_ms())).await?
+                    Box::pin(aws::publish_as_node(&self.operator_pools, request, destination, &*self.clock)).await?
                 }
                 None => Box::pin(self.send_request(session, id, request)).await?,
             };

@@ -6,6 +6,7 @@ use alerting::receivers::{HttpConfig, OAuth2, Protocol, Request, Secret};
 use base::client::escape;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use egress::ConnectError;
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -71,7 +72,7 @@ async fn fetch(session: Session<'_>, client: &OAuth2) -> Result<(Secret, Duratio
     response.check(Protocol::Plain).map_err(|rejection| response.error(rejection))?;
     let reply: Value =
         serde_json::from_slice(&response.body).unwrap_or_else(|_| url::form_urlencoded::parse(&response.body).into_owned().collect());
-    let token = reply["access_token"].as_str().filter(|token| !token.is_empty()).ok_or(SendError::Interrupted)?;
+    let token = reply["access_token"].as_str().filter(|token| !token.is_empty()).ok_or(ConnectError::Interrupted)?;
     let kind = reply["token_type"].as_str().filter(|kind| !kind.is_empty() && !kind.eq_ignore_ascii_case("bearer")).unwrap_or("Bearer");
     let lifetime_s = reply["expires_in"].as_u64().or_else(|| reply["expires_in"].as_str()?.parse().ok()).unwrap_or(LIFETIME_MAX_S);
     Ok((format!("{kind} {token}").into(), Duration::from_secs(lifetime_s.min(LIFETIME_MAX_S))))

@@ -1,11 +1,11 @@
 //! Submits a mail to an SMTP server over a connection from the connector.
 
-use crate::connector::Connector;
 use crate::smtp_tls::{self, Encrypted};
-use crate::{SendError, mime, tls};
+use crate::{SendError, mime};
 use alerting::receivers::{Mail, SmtpServer, without_secrets};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use egress::{ConnectError, Connector, Handshake};
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream};
 use lettre::transport::smtp::commands::{Ehlo, Starttls};
@@ -41,10 +41,10 @@ async fn submit(connector: &Connector, mail: &Mail) -> Result<(), SendError> {
     let owned = mail.clone();
     let prepare = move || {
         let SmtpServer { is_tls_implicit, is_tls_required, tls, host, .. } = &owned.server;
-        let tls = (*is_tls_implicit || *is_tls_required).then(|| tls::for_smtp(tls, host)).transpose()?;
+        let tls = (*is_tls_implicit || *is_tls_required).then(|| smtp_tls::handshake(tls, host)).transpose()?;
         mime::encode(&owned).map(|encoded| (encoded, tls))
     };
-    let ((envelope, message), tls) = base::task::blocking(prepare).await.map_err(|_| SendError::Interrupted)??;
+    let ((envelope, message), tls) = base::task::blocking(prepare).await.map_err(|_| ConnectError::Interrupted)??;
     let hello = ClientId::Domain(server.hello.clone());
     let (mut connection, is_private) = Box::pin(open(connector, server, &hello, tls)).await?;
     if !server.username.is_empty() {
@@ -60,7 +60,7 @@ async fn open(
     connector: &Connector,
     server: &SmtpServer,
     hello: &ClientId,
-    tls: Option<tls::Handshake>,
+    tls: Option<Handshake>,
 ) -> Result<(AsyncSmtpConnection, bool), SendError> {
     let greet = async |stream: Box<dyn AsyncTokioStream>| {
         AsyncSmtpConnection::connect_with_transport(stream, hello).await.map_err(failed("the connection"))
@@ -108,7 +108,7 @@ async fn authenticate(
     let reply = match offered.split_whitespace().find(is_usable) {
         Some("CRAM-MD5") => {
             let challenge = connection.command("AUTH CRAM-MD5\r\n").await.map_err(failed("AUTH"))?;
-            let challenge = BASE64_STANDARD.decode(challenge.first_word().unwrap_or_default()).map_err(|_| SendError::Interrupted)?;
+            let challenge = BASE64_STANDARD.decode(challenge.first_word().unwrap_or_default()).map_err(|_| ConnectError::Interrupted)?;
             let digest = hex::encode(hmac_md5(server.secret.expose().as_bytes(), &challenge));
             connection.command(format!("{}\r\n", BASE64_STANDARD.encode(format!("{user} {digest}")))).await
         }
@@ -124,7 +124,7 @@ fn failed(step: &'static str) -> impl Fn(lettre::transport::smtp::Error) -> Send
     move |error| match error.status() {
         Some(code) => SendError::Smtp { step, code: code.into(), text: error.source().map(ToString::to_string).unwrap_or_default() },
         None if error.is_client() && step == "the mail" => SendError::SmtpFeature { feature: "SMTPUTF8, which a non-ASCII address needs" },
-        None => SendError::from_chain(&error),
+        None => ConnectError::from_chain(&error).into(),
     }
 }
 

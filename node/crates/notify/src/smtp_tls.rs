@@ -1,8 +1,10 @@
-//! SMTP over this crate's TLS client. lettre's own client takes neither a certificate verifier nor an open connection.
+//! SMTP over the TLS client of `egress`. lettre's own client takes neither a certificate verifier nor an open connection.
 
 use crate::SendError;
-use crate::tls::Handshake;
+use alerting::receivers::TlsConfig;
+use egress::{ConnectError, Handshake};
 use lettre::transport::smtp::client::AsyncTokioStream;
+use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -10,6 +12,13 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
+
+/// Prepares the handshake with `host`. Blocks.
+pub(crate) fn handshake(config: &TlsConfig, host: &str) -> Result<Handshake, SendError> {
+    let name = if config.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &config.server_name };
+    let name = ServerName::try_from(name.to_owned()).map_err(|_| SendError::Invalid { setting: "smarthost or tls_config.server_name" })?;
+    Ok(Handshake::new(config, name)?)
+}
 
 /// An encrypted connection as a transport for lettre.
 #[derive(Debug)]
@@ -27,7 +36,7 @@ impl Encrypted {
 
     /// Starts TLS after the reply to `STARTTLS`. lettre expects a greeting on every transport, which the server does not repeat.
     pub(crate) async fn upgraded(stream: std::net::TcpStream, tls: Handshake) -> Result<Self, SendError> {
-        let stream = TcpStream::from_std(stream).map_err(|error| SendError::Connect(error.kind()))?;
+        let stream = TcpStream::from_std(stream).map_err(|error| ConnectError::Connect(error.kind()))?;
         Ok(Self { prefix: b"220 ready\r\n", stream: tls.run(stream).await? })
     }
 }
@@ -36,7 +45,7 @@ impl Encrypted {
 /// so no plain text can pass as encrypted.
 pub(crate) fn duplicate(stream: TcpStream) -> Result<(TcpStream, std::net::TcpStream), SendError> {
     let both = stream.into_std().and_then(|stream| Ok((TcpStream::from_std(stream.try_clone()?)?, stream)));
-    both.map_err(|error| SendError::Connect(error.kind()))
+    both.map_err(|error| ConnectError::Connect(error.kind()).into())
 }
 
 impl AsyncTokioStream for Encrypted {

@@ -8,11 +8,12 @@ mod servers;
 mod sns;
 mod tls;
 
-use crate::{Notifier, Parts, Policy};
+use crate::{Notifier, Parts};
 use alerting::receivers::{DEFAULT_TEMPLATES, Findings, Global, Message, Notification, Receiver, render};
 use alerting::template::TemplateSet;
 use alerting::template::notification::{Alert, Data, KeyValues};
 use base::config::{Address, EgressConfig, ProxyConfig};
+use egress::Policy;
 use model::clock::SystemClock;
 use std::sync::Arc;
 

@@ -97,7 +97,7 @@ impl RulesHandle {
 }
 
 fn notifier(node: Arc<ClusterHandle>) -> Notifier {
-    let (policy, clock) = (notify::Policy::new(&node.config().egress), Arc::clone(node.clock()));
+    let (policy, clock) = (egress::Policy::new(&node.config().egress), Arc::clone(node.clock()));
     let proxy = node.config().egress.proxy.clone();
     let sns = node.config().aws.sns.clone();
     let rpc_addresses = move || {

@@ -3,6 +3,7 @@
 use super::servers::{Certificate, Server};
 use super::{local_notifier, message};
 use crate::SendError;
+use egress::ConnectError;
 
 async fn send(server: &Server, settings: &str) -> Result<(), SendError> {
     let settings = format!("from: 'Älerts <from@a.test>', smarthost: '{}', {settings}", server.address);
@@ -55,7 +56,7 @@ async fn tls_starts_at_once_or_with_starttls_and_is_required_by_default() {
     send(&upgrading, &tls).await.unwrap();
     assert_eq!(upgrading.log()[..4], ["EHLO localhost", "STARTTLS", "EHLO localhost", "MAIL FROM:<from@a.test>"]);
     let wrong_name = send(&upgrading, &format!("to: a@b.test, tls_config: {{{identity}, {ca}}}")).await;
-    assert!(matches!(wrong_name, Err(SendError::Tls { .. })), "{wrong_name:?}");
+    assert!(matches!(wrong_name, Err(SendError::Connection(ConnectError::Tls { .. }))), "{wrong_name:?}");
     let plain = Server::smtp(None, None, "PLAIN").await;
     assert!(matches!(send(&plain, "to: a@b.test, auth_username: u, auth_password: p").await, Err(SendError::SmtpFeature { .. })));
     assert_eq!(plain.log(), ["EHLO localhost"]);

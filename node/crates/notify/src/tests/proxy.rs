@@ -2,8 +2,8 @@
 
 use super::servers::{Certificate, Server, header, response};
 use super::{message, notifier_with};
-use crate::{Denial, SendError};
 use base::config::{HostPattern, ProxyConfig};
+use egress::{ConnectError, Denial};
 
 fn config(proxy: &Server) -> ProxyConfig {
     ProxyConfig::parse(&format!("http://u:hunter2@{}", proxy.address)).unwrap()
@@ -23,7 +23,7 @@ async fn the_proxy_gets_a_checked_address_and_the_receiver_none_of_its_credentia
     let listing = ProxyConfig { hosts: vec![HostPattern::Name("localhost".to_owned())], ..config(&proxy) };
     for proxy in [config(&proxy), listing] {
         let denied = notifier_with(&[], 1, Some(proxy.clone())).send("w", &webhook).await;
-        assert_eq!(denied, Err(SendError::Denied(Denial::Default("loopback"))));
+        assert_eq!(denied, Err(ConnectError::Denied(Denial::Default("loopback")).into()));
         notifier_with(&["127.0.0.1/32"], 1, Some(proxy)).send("w", &webhook).await.unwrap();
     }
     assert_eq!(targets(&proxy), [format!("127.0.0.1:{port}"), format!("localhost:{port}")]);

@@ -3,12 +3,13 @@
 use super::servers::{Certificate, Server, header, response};
 use super::{local_notifier, message, notifier};
 use crate::slots::SERVER_SLOTS;
-use crate::{Denial, SendError, Sent};
+use crate::{SendError, Sent};
 use alerting::receivers::{Content, Message};
+use egress::{ConnectError, Denial};
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOPBACK: SendError = SendError::Denied(Denial::Default("loopback"));
+const LOOPBACK: SendError = SendError::Connection(ConnectError::Denied(Denial::Default("loopback")));
 
 fn ok(_: &str) -> String {
     response(200, "", "")
@@ -33,7 +34,7 @@ async fn loopback_gets_no_connection_in_any_spelling_unless_it_is_allowed() {
         assert_eq!(default.send("w", &mail).await, Err(LOOPBACK));
     }
     let with_rpc = notifier(&["127.0.0.0/8"], port);
-    assert_eq!(with_rpc.post_json("w", &url("127.0.0.1"), Vec::new()).await, Err(SendError::Denied(Denial::RpcPort)));
+    assert_eq!(with_rpc.post_json("w", &url("127.0.0.1"), Vec::new()).await, Err(ConnectError::Denied(Denial::RpcPort).into()));
     assert!(server.connections() == 0 && !LOOPBACK.is_retriable());
     for host in hosts {
         assert_eq!(allowing.post_json("w", &url(host), Vec::new()).await, Ok(()), "{host}");
@@ -210,7 +211,7 @@ async fn https_uses_the_inline_certificates() {
     assert_eq!(header(&server.log()[0], "authorization"), Some("Basic dTpwQA=="));
     let wrong_name = send(format!("{identity}, {ca}")).await.unwrap_err();
     assert_eq!(wrong_name.to_string(), "TLS handshake failed: the certificate is not valid for the server name");
-    assert!(matches!(send(format!("{identity}, server_name: receiver.test")).await, Err(SendError::Tls { .. })));
+    assert!(matches!(send(format!("{identity}, server_name: receiver.test")).await, Err(SendError::Connection(ConnectError::Tls { .. }))));
     assert!(send(format!("{ca}, server_name: receiver.test")).await.is_err());
     assert_eq!(server.log().len(), 2);
 }

@@ -2,8 +2,9 @@
 
 use super::message;
 use super::servers::{Server, header, response};
-use crate::{Notifier, Parts, Policy, SendError};
+use crate::{Notifier, Parts, SendError};
 use base::config::{CredentialSource, EgressConfig, SecretText, SnsConfig, TopicGrant};
+use egress::Policy;
 use model::clock::SystemClock;
 use std::sync::Arc;
 

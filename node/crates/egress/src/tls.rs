@@ -1,19 +1,20 @@
 //! Builds TLS clients from a workspace's `tls_config`. These functions may read the system's CA certificates, so they block.
 
-use crate::SendError;
+use crate::ConnectError;
 use alerting::receivers::{TlsConfig, TlsVersion};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use std::fmt;
 use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-const BAD_CA: SendError = SendError::Invalid { setting: "tls_config.ca" };
-const BAD_CERTIFICATE: SendError = SendError::Invalid { setting: "tls_config.cert or tls_config.key" };
-const BAD_SETTINGS: SendError = SendError::Invalid { setting: "tls_config" };
+const BAD_CA: ConnectError = ConnectError::Invalid { setting: "tls_config.ca" };
+const BAD_CERTIFICATE: ConnectError = ConnectError::Invalid { setting: "tls_config.cert or tls_config.key" };
+const BAD_SETTINGS: ConnectError = ConnectError::Invalid { setting: "tls_config" };
 
 /// Read once, because there are hundreds of files.
 static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
@@ -23,7 +24,7 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
 });
 
 /// Without a `config`, the client trusts no server. That suffices for `http` URLs.
-pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, SendError> {
+pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, ConnectError> {
     let provider = base::tls::provider();
     let schemes = provider.signature_verification_algorithms.supported_schemes();
     let is_wanted = |version| {
@@ -49,21 +50,33 @@ pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, SendErr
 }
 
 /// A handshake with one server, ready to run.
-pub(crate) struct Handshake {
+pub struct Handshake {
     connector: TlsConnector,
     name: ServerName<'static>,
 }
 
 impl Handshake {
-    pub(crate) async fn run(self, stream: TcpStream) -> Result<TlsStream<TcpStream>, SendError> {
-        self.connector.connect(self.name, stream).await.map_err(|error| SendError::from_handshake(&error))
+    /// Prepares a handshake that sends and verifies `name`. Blocks.
+    ///
+    /// # Errors
+    /// A setting of `config` cannot be used.
+    pub fn new(config: &TlsConfig, name: ServerName<'static>) -> Result<Self, ConnectError> {
+        Ok(Self { connector: Arc::new(client(Some(config))?).into(), name })
+    }
+
+    /// Starts TLS on an open connection.
+    ///
+    /// # Errors
+    /// The handshake failed.
+    pub async fn run(self, stream: TcpStream) -> Result<TlsStream<TcpStream>, ConnectError> {
+        self.connector.connect(self.name, stream).await.map_err(|error| ConnectError::from_handshake(&error))
     }
 }
 
-pub(crate) fn for_smtp(config: &TlsConfig, host: &str) -> Result<Handshake, SendError> {
-    let name = if config.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &config.server_name };
-    let name = ServerName::try_from(name.to_owned()).map_err(|_| SendError::Invalid { setting: "smarthost or tls_config.server_name" })?;
-    Ok(Handshake { connector: Arc::new(client(Some(config))?).into(), name })
+impl fmt::Debug for Handshake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handshake").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {

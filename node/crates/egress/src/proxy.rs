@@ -3,7 +3,7 @@
 //! A proxy that resolves a name may get another address than this node did. So the proxy is given an address that has passed the egress
 //! policy, and a name only if the operator lists it or has chosen the URL.
 
-use crate::SendError;
+use crate::ConnectError;
 use crate::connector::Connector;
 use base::config::ProxyConfig;
 use base64::Engine;
@@ -19,7 +19,7 @@ const HEADERS_MAX: usize = 64;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects to `host` under the policy of `connector`, through the proxy unless the host is exempt.
-pub(crate) async fn connect(connector: &Connector, proxy: Option<&ProxyConfig>, host: &str, port: u16) -> Result<TcpStream, SendError> {
+pub(crate) async fn connect(connector: &Connector, proxy: Option<&ProxyConfig>, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
     let Some(proxy) = proxy.filter(|proxy| !proxy.bypass.iter().any(|pattern| pattern.matches(host))) else {
         return connector.connect(host, port).await;
     };
@@ -28,16 +28,16 @@ pub(crate) async fn connect(connector: &Connector, proxy: Option<&ProxyConfig>, 
         Connector::Unchecked => vec![name],
         Connector::Checked { .. } if proxy.hosts.iter().any(|pattern| pattern.matches(host)) => {
             let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, connector.addresses(host, port)).await;
-            targets(Some(name), lookup.unwrap_or(Err(SendError::Resolve)))?
+            targets(Some(name), lookup.unwrap_or(Err(ConnectError::Resolve)))?
         }
         Connector::Checked { .. } => targets(None, connector.addresses(host, port).await)?,
     };
-    let mut failure = SendError::Resolve;
+    let mut failure = ConnectError::Resolve;
     for target in targets {
         match tunnel(proxy, &target).await {
             Ok(stream) => return Ok(stream),
             // The proxy may reach another address of the host.
-            Err(error @ SendError::ProxyRefused { .. }) => failure = error,
+            Err(error @ ConnectError::ProxyRefused { .. }) => failure = error,
             Err(error) => return Err(error),
         }
     }
@@ -45,24 +45,24 @@ pub(crate) async fn connect(connector: &Connector, proxy: Option<&ProxyConfig>, 
 }
 
 /// Returns what the proxy is asked to connect to. `listed` is the name and port if the proxy may resolve the name.
-fn targets(listed: Option<String>, allowed: Result<Vec<SocketAddr>, SendError>) -> Result<Vec<String>, SendError> {
+fn targets(listed: Option<String>, allowed: Result<Vec<SocketAddr>, ConnectError>) -> Result<Vec<String>, ConnectError> {
     match (listed, allowed) {
-        (Some(name), Ok(_) | Err(SendError::Resolve)) => Ok(vec![name]),
+        (Some(name), Ok(_) | Err(ConnectError::Resolve)) => Ok(vec![name]),
         (None, Ok(addresses)) => Ok(addresses.iter().map(ToString::to_string).collect()),
-        (None, Err(SendError::Resolve)) => Err(SendError::ProxyResolve),
+        (None, Err(ConnectError::Resolve)) => Err(ConnectError::ProxyResolve),
         (_, Err(error)) => Err(error),
     }
 }
 
-async fn tunnel(proxy: &ProxyConfig, target: &str) -> Result<TcpStream, SendError> {
-    let failed = |cause| SendError::Proxy { cause: Box::new(cause) };
+async fn tunnel(proxy: &ProxyConfig, target: &str) -> Result<TcpStream, ConnectError> {
+    let failed = |cause| ConnectError::Proxy { cause: Box::new(cause) };
     let mut stream = Connector::Unchecked.connect(proxy.address.host(), proxy.address.port()).await.map_err(failed)?;
     let authorization =
         proxy.credentials.as_ref().map(|user| format!("Proxy-Authorization: Basic {}\r\n", BASE64_STANDARD.encode(user.expose())));
     let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{}\r\n", authorization.unwrap_or_default());
-    match exchange(&mut stream, &request).await.ok_or_else(|| failed(SendError::Interrupted))? {
+    match exchange(&mut stream, &request).await.ok_or_else(|| failed(ConnectError::Interrupted))? {
         200..300 => Ok(stream),
-        status => Err(SendError::ProxyRefused { status }),
+        status => Err(ConnectError::ProxyRefused { status }),
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn only_a_listed_name_goes_to_the_proxy_if_the_node_cannot_resolve_it() {
-        assert_eq!(targets(Some("a.test:443".to_owned()), Err(SendError::Resolve)), Ok(vec!["a.test:443".to_owned()]));
-        assert_eq!(targets(None, Err(SendError::Resolve)), Err(SendError::ProxyResolve));
+        assert_eq!(targets(Some("a.test:443".to_owned()), Err(ConnectError::Resolve)), Ok(vec!["a.test:443".to_owned()]));
+        assert_eq!(targets(None, Err(ConnectError::Resolve)), Err(ConnectError::ProxyResolve));
     }
 }

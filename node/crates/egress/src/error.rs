@@ -1,0 +1,115 @@
+//! Why a connection failed.
+
+use crate::policy::Denial;
+use rustls::{AlertDescription, CertificateError};
+use std::io;
+
+const CIPHERS: &str = "the server may require a client certificate, or offer no supported version and cipher suite: TLS 1.2 or 1.3 with \
+                       ECDHE and AES-GCM or ChaCha20-Poly1305";
+
+/// The failure of a connection. Workspaces read these messages, so none contains a URL, a credential or a part of a response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConnectError {
+    /// The egress policy allows no address of the host.
+    #[error("the egress policy denies the connection: {0}")]
+    Denied(#[from] Denial),
+    /// The URL or a TLS setting cannot be used.
+    #[error("{setting} is not valid")]
+    Invalid {
+        /// The setting.
+        setting: &'static str,
+    },
+    /// The host has no address.
+    #[error("cannot resolve the host name")]
+    Resolve,
+    /// No address of the host accepted a connection.
+    #[error("cannot connect: {0}")]
+    Connect(io::ErrorKind),
+    /// The proxy cannot be reached, or does not speak HTTP.
+    #[error("cannot use the proxy in --egress.proxy: {cause}")]
+    Proxy {
+        /// The failure of the connection to the proxy.
+        cause: Box<ConnectError>,
+    },
+    /// The proxy did not open the tunnel.
+    #[error("the proxy answered CONNECT with status code {status}{}", match status {
+        403 => "; if it allows hosts by name, the operator must list this one in --egress.proxy-hosts",
+        407 => "; check the credentials in --egress.proxy",
+        _ => "",
+    })]
+    ProxyRefused {
+        /// The HTTP status.
+        status: u16,
+    },
+    /// The host has no address that the policy could check, and the proxy may not resolve it.
+    #[error("cannot resolve the host name, and --egress.proxy-hosts does not allow the proxy to resolve it")]
+    ProxyResolve,
+    /// The TLS handshake failed.
+    #[error("TLS handshake failed: {reason}")]
+    Tls {
+        /// The error of the TLS library.
+        reason: String,
+    },
+    /// The connection ended early, or the server speaks another protocol.
+    #[error("the connection ended without a valid response")]
+    Interrupted,
+}
+
+impl ConnectError {
+    /// Returns whether another attempt can succeed.
+    #[must_use]
+    pub fn is_retriable(&self) -> bool {
+        !matches!(self, Self::Denied(_) | Self::Invalid { .. })
+    }
+
+    /// Finds the cause in the chain of a library's error. The library's own messages may quote the address or the peer.
+    #[must_use]
+    pub fn from_chain(error: &(dyn std::error::Error + 'static)) -> Self {
+        let mut next = Some(error);
+        while let Some(error) = next {
+            if let Some(own) = error.downcast_ref::<Self>() {
+                return own.clone();
+            }
+            if let Some(tls) = error.downcast_ref::<rustls::Error>() {
+                return Self::Tls { reason: describe(tls) };
+            }
+            // `io::Error::source` skips the error that it wraps.
+            next = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+                Some(wrapped) => Some(wrapped),
+                None => error.source(),
+            };
+        }
+        Self::Interrupted
+    }
+
+    /// Like [`Self::from_chain`], for an error during a TLS handshake. Some servers close the connection instead of sending an alert.
+    pub(crate) fn from_handshake(error: &(dyn std::error::Error + 'static)) -> Self {
+        match Self::from_chain(error) {
+            Self::Interrupted => Self::Tls { reason: format!("the server closed the connection; {CIPHERS}") },
+            cause => cause,
+        }
+    }
+}
+
+/// Adds the likely cause to the library's message.
+fn describe(error: &rustls::Error) -> String {
+    use rustls::Error as E;
+    let text = error.to_string();
+    let hint = match error {
+        E::InvalidCertificate(CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName) => {
+            return "the certificate is not valid for the server name".to_owned();
+        }
+        E::AlertReceived(
+            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity,
+        )
+        | E::PeerIncompatible(_) => CIPHERS,
+        // rustls passes these two errors of webpki on without a variant of its own.
+        E::InvalidCertificate(_) if text.contains("CaUsedAsEndEntity") || text.contains("UnsupportedCertVersion") => {
+            "the server's certificate is marked as a CA or has version 1, so it must itself be in tls_config.ca"
+        }
+        E::InvalidCertificate(CertificateError::UnknownIssuer) => "put the certificate of the server or of its CA in tls_config.ca",
+        E::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => "the server does not speak TLS on this port",
+        _ => return text,
+    };
+    format!("{text}; {hint}")
+}

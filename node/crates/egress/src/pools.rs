@@ -1,0 +1,122 @@
+//! Pools of HTTP connections that a connector opens.
+
+use crate::{ConnectError, Connector, proxy, tls};
+use alerting::receivers::TlsConfig;
+use axum::body::Body;
+use axum::http::{Request, Response, Uri};
+use base::config::ProxyConfig;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::Full;
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use model::lru::ByteLru;
+use parking_lot::Mutex;
+use rustls::pki_types::ServerName;
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+const IDLE_CONNECTIONS_PER_HOST: usize = 8;
+const POOLS_BYTES_MAX: u64 = 16 << 20;
+/// What a pool is assumed to cost in addition to its certificates.
+const POOL_BYTES: usize = 32 << 10;
+const BAD_URL: ConnectError = ConnectError::Invalid { setting: "the URL" };
+
+type Pool = Client<HttpsConnector<Dial>, Full<Bytes>>;
+
+/// Workspaces share no connections.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct PoolKey {
+    /// The ID of the workspace, or empty for the operator.
+    pub workspace: String,
+    /// `None` for `http` URLs.
+    pub tls: Option<TlsConfig>,
+    /// Whether HTTP/2 is offered in the TLS handshake.
+    pub offers_http2: bool,
+}
+
+/// The connection pools of one connector.
+pub struct Pools {
+    dial: Dial,
+    pools: Mutex<ByteLru<PoolKey, Pool>>,
+}
+
+impl Pools {
+    /// Creates empty pools. Does no I/O.
+    #[must_use]
+    pub fn new(connector: Arc<Connector>, proxy: Option<Arc<ProxyConfig>>) -> Self {
+        Self { dial: Dial { connector, proxy }, pools: Mutex::new(ByteLru::new(POOLS_BYTES_MAX)) }
+    }
+
+    /// Sends one request. It follows no redirect, and the caller limits the time and the size of the response.
+    ///
+    /// # Errors
+    /// No connection could be opened, or it ended before the head of the response.
+    pub async fn send(&self, key: PoolKey, request: Request<Full<Bytes>>) -> Result<Response<Body>, ConnectError> {
+        let is_tls = request.uri().scheme_str() == Some("https");
+        let failed = |error: hyper_util::client::legacy::Error| {
+            if error.is_connect() && is_tls { ConnectError::from_handshake(&error) } else { ConnectError::from_chain(&error) }
+        };
+        let pool = self.get(key).await?;
+        Ok(pool.request(request).await.map_err(failed)?.map(Body::new))
+    }
+
+    async fn get(&self, key: PoolKey) -> Result<Pool, ConnectError> {
+        if let Some(pool) = self.pools.lock().get(&key) {
+            return Ok(pool.clone());
+        }
+        let config = key.tls.clone();
+        let config = base::task::blocking(move || tls::client(config.as_ref())).await.map_err(|_| ConnectError::Interrupted)??;
+        let mut builder = HttpsConnectorBuilder::new().with_tls_config(config).https_or_http();
+        if let Some(name) = key.tls.as_ref().map(|tls| tls.server_name.clone()).filter(|name| !name.is_empty()) {
+            let name = ServerName::try_from(name).map_err(|_| ConnectError::Invalid { setting: "tls_config.server_name" })?;
+            builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
+        }
+        let (builder, dial) = (builder.enable_http1(), self.dial.clone());
+        let connector = if key.offers_http2 { builder.enable_http2().wrap_connector(dial) } else { builder.wrap_connector(dial) };
+        let pool = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST)
+            .build(connector);
+        let bytes = POOL_BYTES + key.tls.as_ref().map_or(0, |tls| 2 * (tls.ca.len() + tls.cert.len() + tls.key.expose().len()));
+        self.pools.lock().insert(key, pool.clone(), bytes as u64);
+        Ok(pool)
+    }
+}
+
+impl fmt::Debug for Pools {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pools").field("connector", &self.dial.connector).finish_non_exhaustive()
+    }
+}
+
+/// Adapts the connector to hyper.
+#[derive(Clone)]
+struct Dial {
+    connector: Arc<Connector>,
+    proxy: Option<Arc<ProxyConfig>>,
+}
+
+impl tower::Service<Uri> for Dial {
+    type Response = TokioIo<TcpStream>;
+    type Error = ConnectError;
+    type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let dial = self.clone();
+        Box::pin(async move {
+            let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+            proxy::connect(&dial.connector, dial.proxy.as_deref(), uri.host().ok_or(BAD_URL)?, port).await.map(TokioIo::new)
+        })
+    }
+}
