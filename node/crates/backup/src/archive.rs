@@ -1,18 +1,15 @@
 //! Finds the backups in a store, and reads the objects of one.
 
 use crate::error::{BackupError, Result};
-use crate::format::documents::{BlockEntry, Manifest, Settings, WorkspaceEntry};
-use crate::format::envelope::Keys;
-use crate::format::{block, names};
-use crate::store::{Store, compute};
-use bytes::Bytes;
+use crate::format::documents::{Manifest, Settings, WorkspaceEntry};
+use crate::format::names;
+use crate::store::Store;
 use futures::{FutureExt, StreamExt};
 use meta::state::WorkspaceRecord;
-use model::Labels;
 use model::seal::DataKey;
+use objects::format::envelope::Keys;
 use std::collections::BTreeSet;
 use storage::StorageHandle;
-use tsdb::chunk::Samples;
 
 /// Stands for the backups of a cluster whose folder cannot be listed.
 pub const UNLISTED: &str = "-";
@@ -43,7 +40,7 @@ pub(crate) async fn ids(of_cluster: &Store) -> Result<BTreeSet<String>> {
 }
 
 pub(crate) async fn manifest(of_cluster: &Store, id: &str) -> Result<Manifest> {
-    of_cluster.document(&Keys::default(), &names::manifest(id)).await
+    Ok(of_cluster.document(&Keys::default(), &names::manifest(id)).await?)
 }
 
 /// Reads manifests, and leaves out those that do not exist.
@@ -104,8 +101,8 @@ pub async fn exists(store: &Store, cluster: &str, id: &str) -> Result<bool> {
         return Ok(false);
     }
     match store.within(cluster).get(&names::manifest(id)).await {
-        Err(error @ BackupError::Damaged { .. }) => Ok(!error.is_missing()),
-        read => read.map(|_| true),
+        Err(error) if error.is_damage() => Ok(!error.is_missing()),
+        read => Ok(read.map(|_| true)?),
     }
 }
 
@@ -149,22 +146,6 @@ impl Archive {
     }
 
     pub(crate) async fn settings(&self, entry: &WorkspaceEntry) -> Result<Settings> {
-        self.store.document(&self.keys, &entry.settings).await
+        Ok(self.store.document(&self.keys, &entry.settings).await?)
     }
-}
-
-/// Checks and decodes one block of the segment `name`.
-pub(crate) async fn read_block(keys: Keys, name: String, segment: Bytes, entry: BlockEntry) -> Result<Vec<(Labels, Samples)>> {
-    compute(move || {
-        let name = names::block(&name, entry.offset);
-        let sealed = segment.get(entry.offset as usize..entry.offset.saturating_add(entry.bytes) as usize);
-        let payload = keys.open(&name, sealed.ok_or_else(|| BackupError::malformed(&name, "truncated"))?)?;
-        let series = block::read(&payload).map_err(|error| BackupError::malformed(&name, error))?;
-        let samples: usize = series.iter().map(|(_, samples)| samples.ts.len() + samples.records.len()).sum();
-        if samples as u64 != entry.samples {
-            return Err(BackupError::malformed(&name, format_args!("{samples} samples instead of {}", entry.samples)));
-        }
-        Ok(series)
-    })
-    .await
 }

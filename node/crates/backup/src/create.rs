@@ -3,9 +3,8 @@
 mod shards;
 
 use crate::archive::key_purpose;
-use crate::error::{BackupError, Fault, Result};
+use crate::error::{BackupError, Result};
 use crate::format::documents::{Identities, Listing, Manifest, Settings, WorkspaceEntry};
-use crate::format::envelope::Keys;
 use crate::format::names;
 use crate::jobs::{Attempt, ROUND};
 use crate::store::Store;
@@ -17,6 +16,7 @@ use meta::backup::{CatalogChange, Job, LeftOut, Omissions, Progress, StoredBacku
 use meta::command::AuditCommand;
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, MetaState};
+use objects::format::envelope::Keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -144,10 +144,10 @@ async fn read_silences(
 /// Reads a listing that another node may have written.
 async fn read_back(store: &Store, name: &str) -> Result<Listing> {
     match store.document(&Keys::default(), name).await {
-        Err(BackupError::Damaged { fault: Fault::Missing, .. }) => {
+        Err(error) if error.is_missing() => {
             Err(BackupError::refused(format_args!("object {name} was uploaded but is missing: all nodes must share one backup store")))
         }
-        read => read,
+        read => Ok(read?),
     }
 }
 

@@ -1,23 +1,7 @@
 //! Why a backup, or work on one, has stopped.
 
+use objects::ObjectError;
 use std::fmt::Display;
-
-/// What is wrong with an object.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
-    /// The store does not have it.
-    #[error("is missing")]
-    Missing,
-    /// Its bytes have changed, or belong to another object.
-    #[error("is damaged: wrong checksum")]
-    Checksum,
-    /// Its checksum is right, but the key does not fit.
-    #[error("is damaged: it cannot be decrypted with the backup's keys")]
-    Authentication,
-    /// Its contents are not what the format or its directory says.
-    #[error("is damaged: {0}")]
-    Malformed(String),
-}
 
 /// Why an operation has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,32 +12,9 @@ pub enum BackupError {
         /// The node's name.
         node: String,
     },
-    /// The store refused, or did not answer in time.
-    #[error("backup store: cannot {operation} {object}: {cause}")]
-    Store {
-        /// What was tried.
-        operation: &'static str,
-        /// On which object or folder.
-        object: String,
-        /// What the store said.
-        cause: String,
-    },
-    /// An object is damaged or missing.
-    #[error("object {object} {fault}")]
-    Damaged {
-        /// Its name.
-        object: String,
-        /// What is wrong with it.
-        fault: Fault,
-    },
-    /// A newer release wrote the object.
-    #[error("object {object} has format version {found}, which this binary cannot read: use a newer version of flotilla")]
-    UnknownFormat {
-        /// Its name.
-        object: String,
-        /// Its version.
-        found: u8,
-    },
+    /// The store failed, or an object cannot be read. Convert with `From`, which turns an aborted task into [`Self::Unavailable`].
+    #[error(transparent)]
+    Object(ObjectError),
     /// A key cannot be unwrapped.
     #[error("cannot unwrap the key of {owner}: {cause}")]
     Key {
@@ -104,17 +65,29 @@ impl BackupError {
         Self::Refused { reason: reason.to_string() }
     }
 
-    pub(crate) fn damaged(object: &str, fault: Fault) -> Self {
-        Self::Damaged { object: object.to_owned(), fault }
+    /// Whether an object is damaged or missing.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        matches!(self, Self::Object(error) if error.is_damage())
     }
 
     /// Whether the store says that the object does not exist.
     pub(crate) const fn is_missing(&self) -> bool {
-        matches!(self, Self::Damaged { fault: Fault::Missing, .. })
+        matches!(self, Self::Object(error) if error.is_missing())
     }
 
-    pub(crate) fn malformed(object: &str, detail: impl Display) -> Self {
-        Self::damaged(object, Fault::Malformed(detail.to_string()))
+    /// Whether the store refused, or did not answer in time.
+    pub(crate) const fn is_store_failure(&self) -> bool {
+        matches!(self, Self::Object(ObjectError::Store { .. }))
+    }
+}
+
+impl From<ObjectError> for BackupError {
+    fn from(error: ObjectError) -> Self {
+        match error {
+            ObjectError::Aborted { reason } => Self::Unavailable { reason },
+            error => Self::Object(error),
+        }
     }
 }
 

@@ -123,7 +123,7 @@ impl Removal<'_> {
             return Ok(true);
         };
         self.lost += began.elapsed();
-        let first = self.failed.get_or_insert(error);
+        let first = self.failed.get_or_insert(error.into());
         if self.lost >= self.attempt.node.config().backup.timeout { Err(first.clone()) } else { Ok(false) }
     }
 }

@@ -5,10 +5,10 @@
 use crate::archive;
 use crate::error::{BackupError, Result};
 use crate::format::documents::{Listing, Manifest};
-use crate::format::envelope::Keys;
 use crate::jobs::Attempt;
 use crate::store::Store;
 use meta::backup::{CATALOG_MAX, CatalogChange, StoredBackup};
+use objects::format::envelope::Keys;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A backup whose manifest exists, or may exist.
@@ -35,7 +35,7 @@ impl Inventory {
             let mut stored = catalog.get(&id).cloned().unwrap_or_default();
             match &manifest {
                 Ok(manifest) => stored = manifest.stored(stored),
-                Err(error @ BackupError::Damaged { .. }) => drop(stored.note_damage(&error.to_string())),
+                Err(error) if error.is_damage() => drop(stored.note_damage(&error.to_string())),
                 Err(_) => {}
             }
             inventory.backups.insert(id, Found { manifest, stored });

@@ -2,7 +2,7 @@
 
 use crate::error::{BackupError, Result};
 use crate::format::names;
-use crate::store::Store;
+use crate::store::{self, Store};
 use crate::{create, forget, metrics, restore, upload, verify};
 use cluster::ClusterHandle;
 use cluster::meta_client::propose;
@@ -67,7 +67,7 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) async fn begin(node: &Arc<RulesHandle>, job: &Job) -> Result<Self> {
-        Ok(Self { node: Arc::clone(node), store: Store::open_for_job(node.config()).await?, job: job.clone() })
+        Ok(Self { node: Arc::clone(node), store: store::open_for_job(node.config()).await?, job: job.clone() })
     }
 
     /// This cluster's folder. No job writes or deletes outside it.
@@ -106,7 +106,10 @@ impl Attempt {
 
 /// Turns a damaged object into `None` and a line of `progress`. Other errors stay.
 pub(crate) fn note_damage<T>(progress: &mut Progress, read: Result<T>) -> Result<Option<T>> {
-    let Err(error @ BackupError::Damaged { .. }) = read else { return read.map(Some) };
+    let error = match read {
+        Err(error) if error.is_damage() => error,
+        read => return read.map(Some),
+    };
     let message = error.to_string();
     tracing::error!(%error, "the backup is damaged");
     if progress.damaged.len() < DAMAGED_MAX && !progress.damaged.contains(&message) {
@@ -155,7 +158,7 @@ pub(crate) async fn while_leading(node: &ClusterHandle, job: &Job, shard: ShardI
 /// Fails the job at an error that will not pass, and records one that may.
 pub(crate) async fn report(node: &ClusterHandle, job: &Job, error: BackupError) {
     let is_restore = matches!(job.task, Task::Restore(_));
-    let may_pass = matches!(error, BackupError::Unavailable { .. }) || (is_restore && matches!(error, BackupError::Store { .. }));
+    let may_pass = matches!(error, BackupError::Unavailable { .. }) || (is_restore && error.is_store_failure());
     let problem = error.to_string();
     if error == BackupError::Ended || (may_pass && job.error.as_ref() == Some(&problem)) {
         return;

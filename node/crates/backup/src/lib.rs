@@ -5,8 +5,8 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | `format` | The stored format: names, the envelope, documents and blocks |
-//! | [`store`] | Folders and S3 buckets |
+//! | `format` | The documents of a backup and their names. Days are in the format of [`objects`]. |
+//! | [`store`] | Opening the configured store |
 //! | [`archive`] | Finding and reading backups |
 //! | [`jobs`] | Starting and running jobs, and the schedule |
 //! | `upload`, `create` | A backup: the objects of one shard, and the manifest |
@@ -32,5 +32,5 @@ mod upload;
 mod verify;
 
 pub use create::pending_shards;
-pub use error::{BackupError, Fault};
+pub use error::BackupError;
 pub use format::documents::{Manifest, WorkspaceEntry};

@@ -9,9 +9,9 @@ mod settings;
 
 pub use request::{Request, resolve};
 
-use crate::archive::{Archive, read_block};
+use crate::archive::Archive;
 use crate::error::{BackupError, Result};
-use crate::format::documents::{DayDirectory, Extras};
+use crate::format::documents::Extras;
 use crate::format::names;
 use crate::jobs::{Attempt, note_damage, now_ms};
 use base::scope::Scope;
@@ -23,6 +23,8 @@ use meta::backup::{BackupCommand, Cursor, Progress, Restore};
 use meta::gap::{Gap, GapCause};
 use model::limits::FUTURE_MS_MAX;
 use model::{Labels, Sample, Timestamp};
+use objects::ObjectError;
+use objects::format::day::{DayDirectory, read_block};
 use plan::{Item, Range, Target};
 use rules::RulesHandle;
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,12 +123,13 @@ impl Restoration<'_> {
     }
 
     /// Turns a damaged object into `None` if the operator has asked to skip such objects.
-    fn tolerate<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
+    fn tolerate<T>(&mut self, read: std::result::Result<T, impl Into<BackupError>>) -> Result<Option<T>> {
+        let read: Result<T> = read.map_err(Into::into);
         if self.parameters.skips_damaged { note_damage(&mut self.progress, read) } else { read.map(Some) }
     }
 
     /// As [`Self::tolerate`], for an object with samples in `range`. Skipping it leaves a gap.
-    async fn tolerate_gap<T>(&mut self, target: &Target, range: Range, read: Result<T>) -> Result<Option<T>> {
+    async fn tolerate_gap<T>(&mut self, target: &Target, range: Range, read: std::result::Result<T, ObjectError>) -> Result<Option<T>> {
         let found = self.tolerate(read)?;
         if found.is_none() {
             self.add_gap(&target.id, Gap::new(range, GapCause::DamagedBackup)).await?;
@@ -201,7 +204,7 @@ async fn import_block(
     id: String,
     range: (Timestamp, Timestamp),
     skips_future: bool,
-    read: impl Future<Output = Result<Vec<(Labels, Samples)>>>,
+    read: impl Future<Output = std::result::Result<Vec<(Labels, Samples)>, ObjectError>>,
 ) -> Result<Skipped> {
     let mut series = read.await?;
     let Some(workspace) = node.meta().workspace(&id) else { return Ok(Skipped::default()) };

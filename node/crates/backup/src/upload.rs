@@ -1,21 +1,21 @@
 //! Uploads the shards that this node leads, one at a time.
 
-mod day;
 mod extras;
 
 use crate::archive::workspace_keys;
 use crate::create::pending_shards;
 use crate::error::{BackupError, Result};
-use crate::format::documents::{DayDirectory, DayEntry, Listing};
-use crate::format::envelope::Keys;
+use crate::format::documents::Listing;
 use crate::format::names;
 use crate::jobs::{self, Attempt, ROUND};
 use crate::store::{Store, compute, pace};
-use day::DayEncoder;
 use futures::FutureExt;
 use meta::backup::{BackupCommand, Job, UploadedShard};
 use meta::state::WorkspaceRecord;
 use model::ShardId;
+use objects::DayEncoder;
+use objects::format::day::{DayDirectory, DayEntry};
+use objects::format::envelope::Keys;
 use rules::RulesHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,14 +1,15 @@
 //! Reads, decrypts and decodes every object of a backup.
 
-use crate::archive::{self, Archive, read_block, workspace_keys};
+use crate::archive::{self, Archive, workspace_keys};
 use crate::error::{BackupError, Result};
-use crate::format::documents::{DayDirectory, DayEntry, Extras, Identities, Listing, WorkspaceEntry};
-use crate::format::envelope::Keys;
+use crate::format::documents::{Extras, Identities, Listing, WorkspaceEntry};
 use crate::format::names;
 use crate::inventory::Inventory;
 use crate::jobs::{Attempt, ROUND, note_damage};
 use crate::store::pace;
 use meta::backup::{CatalogChange, Progress};
+use objects::format::day::{DayDirectory, DayEntry, read_block};
+use objects::format::envelope::Keys;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -37,7 +38,7 @@ pub(crate) async fn run(attempt: &Attempt, backup: &str) -> Result<()> {
     let mut damage = Damage::default();
     let verified = verify(attempt, backup, &mut damage).await;
     // Damage that was found before another error is recorded too. Without any, a store that has just failed is not asked again.
-    if attempt.has_catalog() && (damage.places > 0 || !matches!(verified, Err(BackupError::Store { .. }))) {
+    if attempt.has_catalog() && (damage.places > 0 || !verified.as_ref().is_err_and(BackupError::is_store_failure)) {
         record(attempt, backup, &damage, matches!(verified, Ok(()) | Err(BackupError::Incomplete { .. }))).await?;
     }
     verified
@@ -80,8 +81,11 @@ async fn record(attempt: &Attempt, backup: &str, damage: &Damage, is_intact: boo
 }
 
 impl Verification<'_> {
-    fn note<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
-        if let Err(error @ BackupError::Damaged { .. }) = &read {
+    fn note<T>(&mut self, read: std::result::Result<T, impl Into<BackupError>>) -> Result<Option<T>> {
+        let read: Result<T> = read.map_err(Into::into);
+        if let Err(error) = &read
+            && error.is_damage()
+        {
             self.damage.places += 1;
             self.damage.first.get_or_insert_with(|| error.to_string());
             self.recent.get_or_insert_with(|| error.to_string());

@@ -14,13 +14,13 @@ use axum::response::Response;
 use axum::routing::MethodFilter;
 use backup::archive::{self, Listed, UNLISTED};
 use backup::restore::{self, Request};
-use backup::store::Store;
-use backup::{BackupError, jobs};
+use backup::{BackupError, jobs, store};
 use cluster::meta_client::{newest, propose};
 use meta::backup::{BackupCommand, Job, JobState, Task};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_BACKUP, MetaCommand, MetaResponse, MetaState};
 use model::time::format_time;
+use objects::ObjectError;
 use serde_json::{Value, json};
 use std::fmt::Display;
 
@@ -81,8 +81,10 @@ impl From<BackupError> for ApiError {
         let error_type = match error {
             E::NotConfigured { .. } | E::Refused { .. } | E::Ended => ErrorType::BadData,
             E::NotFound { .. } => ErrorType::NotFound,
-            E::Damaged { .. } | E::UnknownFormat { .. } | E::Incomplete { .. } | E::Key { .. } => ErrorType::Execution,
-            E::Store { .. } | E::Unavailable { .. } => ErrorType::Unavailable,
+            E::Object(ObjectError::Damaged { .. } | ObjectError::UnknownFormat { .. }) | E::Incomplete { .. } | E::Key { .. } => {
+                ErrorType::Execution
+            }
+            E::Object(ObjectError::Store { .. } | ObjectError::Aborted { .. }) | E::Unavailable { .. } => ErrorType::Unavailable,
         };
         Self::new(error_type, error)
     }
@@ -92,7 +94,7 @@ impl From<BackupError> for ApiError {
 pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, query: &str) -> Result<Response, ApiError> {
     let params = Params::new(query, None)?;
     let data = match endpoint {
-        BackupEndpoint::List => list::shown(node, &archive::list(&Store::open(node.config()).await?).await?),
+        BackupEndpoint::List => list::shown(node, &archive::list(&store::open(node.config()).await?).await?),
         BackupEndpoint::Jobs => {
             let meta = node.meta().get();
             meta.backup.jobs.iter().map(|job| shown(&meta, job)).collect()
@@ -124,7 +126,7 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
             workspace => Ok(Task::Create { workspace, is_scheduled: false }),
         };
     }
-    let (store, meta) = (Store::open(node.config()).await?, node.meta().get());
+    let (store, meta) = (store::open(node.config()).await?, node.meta().get());
     let catalog = &meta.backup.catalog;
     match endpoint {
         BackupEndpoint::Restore => {

@@ -3,10 +3,10 @@
 use super::Folders;
 use crate::error::BackupError;
 use crate::format::documents::Listing;
-use crate::format::envelope::Keys;
 use crate::format::names;
 use crate::inventory::Found;
 use crate::store::Store;
+use objects::format::envelope::Keys;
 use std::collections::BTreeSet;
 
 /// A backup is taken to refer only to days that were last written before this time after its start.
@@ -31,7 +31,7 @@ impl References {
         let listings: Vec<(&String, Option<&String>)> = match &*manifest {
             Ok(manifest) => manifest.workspaces.iter().flat_map(|one| one.listings.iter().map(|name| (name, Some(&one.id)))).collect(),
             // The operator may have a copy of the manifest.
-            Err(BackupError::Damaged { .. }) => {
+            Err(error) if error.is_damage() => {
                 folders.get(id).into_iter().flatten().filter(|(name, _)| names::is_listing(name)).map(|(name, _)| (name, None)).collect()
             }
             Err(error) => {
@@ -43,12 +43,12 @@ impl References {
         for (name, workspace) in listings {
             match store.document::<Listing>(&Keys::default(), name).await {
                 Ok(listing) => self.stems.extend(listing.days.into_iter().map(|day| day.stem)),
-                Err(error @ BackupError::Damaged { .. }) => {
+                Err(error) if error.is_damage() => {
                     has_new_damage |= stored.note_damage(&error.to_string());
                     self.unknown.insert((id.to_owned(), workspace.cloned()));
                 }
                 Err(error) => {
-                    self.unreadable.get_or_insert(error);
+                    self.unreadable.get_or_insert(error.into());
                     break;
                 }
             }

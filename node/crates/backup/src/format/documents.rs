@@ -1,7 +1,5 @@
 //! The documents of a backup: JSON, compressed with LZ4, in an envelope. Readers ignore fields that they do not know.
 
-use super::envelope::{Keys, compress, decompress};
-use crate::error::{BackupError, Result};
 use alerting::alertmanager::silence::Silence;
 use auth::audit::{Details, Record};
 use meta::MetaState;
@@ -11,7 +9,7 @@ use meta::ceilings::Ceilings;
 use meta::gap::Gap;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
-use serde::de::DeserializeOwned;
+use objects::format::day::DayEntry;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -108,36 +106,6 @@ pub(crate) struct Listing {
     pub(crate) extras: Vec<(String, u64)>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct DayEntry {
-    /// Days since 1970.
-    pub(crate) day: u16,
-    pub(crate) stem: String,
-    /// The size of the directory and the segments.
-    pub(crate) bytes: u64,
-    pub(crate) samples: u64,
-    /// The first and the last timestamp, if there are samples.
-    pub(crate) range: Option<(Timestamp, Timestamp)>,
-}
-
-/// Where the blocks of a day object are. Encrypted with the workspace's key.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct DayDirectory {
-    /// The blocks of each segment. They follow each other without gaps.
-    pub(crate) segments: Vec<Vec<BlockEntry>>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct BlockEntry {
-    pub(crate) offset: u64,
-    pub(crate) bytes: u64,
-    pub(crate) samples: u64,
-    /// The first and the last timestamp.
-    pub(crate) range: (Timestamp, Timestamp),
-    /// The lowest and the highest metric name.
-    pub(crate) metrics: (String, String),
-}
-
 /// Exemplars and metadata of a shard. Encrypted with the workspace's key.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Extras {
@@ -168,29 +136,4 @@ impl Listing {
     pub(crate) fn bytes(&self) -> u64 {
         self.days.iter().map(|day| day.bytes).chain(self.extras.iter().map(|(_, bytes)| *bytes)).sum()
     }
-}
-
-impl DayDirectory {
-    pub(crate) fn entry(&self, day: u16, stem: String, own_bytes: u64) -> DayEntry {
-        let blocks = || self.segments.iter().flatten();
-        let range = blocks().map(|block| block.range).reduce(hull);
-        let bytes = own_bytes + blocks().map(|block| block.bytes).sum::<u64>();
-        DayEntry { day, stem, bytes, samples: blocks().map(|block| block.samples).sum(), range }
-    }
-}
-
-/// The smallest range that contains both.
-pub(crate) fn hull(a: (Timestamp, Timestamp), b: (Timestamp, Timestamp)) -> (Timestamp, Timestamp) {
-    (a.0.min(b.0), a.1.max(b.1))
-}
-
-pub(crate) fn encode(keys: &Keys, name: &str, document: &impl Serialize) -> Vec<u8> {
-    let mut payload = Vec::new();
-    compress(&serde_json::to_vec(document).expect("documents have only text and number keys"), &mut payload);
-    keys.seal(name, payload)
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(keys: &Keys, name: &str, sealed: &[u8]) -> Result<T> {
-    let json = decompress(&keys.open(name, sealed)?).ok_or_else(|| BackupError::malformed(name, "invalid compression"))?;
-    serde_json::from_slice(&json).map_err(|error| BackupError::malformed(name, error))
 }

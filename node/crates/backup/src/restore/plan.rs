@@ -3,11 +3,12 @@
 use super::{Restoration, retention};
 use crate::archive::workspace_keys;
 use crate::error::Result;
-use crate::format::documents::{Listing, Settings, hull};
-use crate::format::envelope::Keys;
+use crate::format::documents::{Listing, Settings};
 use meta::backup::Cursor;
 use meta::gap::{Gap, GapCause};
 use model::Timestamp;
+use objects::format::day::hull;
+use objects::format::envelope::Keys;
 
 /// The rank of exemplars and metadata. They come after all days, because an exemplar needs its series.
 const EXTRAS_RANK: u32 = 1 << 17;

@@ -56,7 +56,7 @@ fn sufficient_days(target: &Target, started_ms: Timestamp, now_ms: Timestamp) ->
 mod tests {
     use super::*;
     use crate::format::documents::Settings;
-    use crate::format::envelope::Keys;
+    use objects::format::envelope::Keys;
     use serde_json::json;
 
     const NOW_MS: i64 = 1000 * DAY_MS;

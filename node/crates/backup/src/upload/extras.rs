@@ -1,9 +1,10 @@
 //! Encodes the exemplars and the metadata of a shard.
 
-use crate::format::documents::{self, Extras, StoredExemplar, StoredFamily};
-use crate::format::envelope::Keys;
+use crate::format::documents::{Extras, StoredExemplar, StoredFamily};
 use crate::format::names;
 use model::Labels;
+use objects::format::document;
+use objects::format::envelope::Keys;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tsdb::rows::labels_of;
@@ -34,7 +35,7 @@ impl Objects<'_> {
         if std::mem::take(&mut self.bytes) > 0 {
             // A restore reads objects in the order of their names, and the exemplars of a series must stay in order.
             let name = names::of_backup(self.backup, &format!("extras-{:06}", self.finished.len()));
-            let sealed = documents::encode(self.keys, &name, &std::mem::take(&mut self.open));
+            let sealed = document::encode(self.keys, &name, &std::mem::take(&mut self.open));
             self.finished.push((name, sealed));
         }
     }

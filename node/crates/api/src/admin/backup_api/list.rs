@@ -4,7 +4,7 @@ use crate::ApiHandle;
 use crate::admin::restore_api;
 use backup::archive::Listed;
 use backup::expiry::Policy;
-use backup::{BackupError, Manifest, jobs};
+use backup::{Manifest, jobs};
 use meta::backup::{BackupState, JobState, Task, Verification};
 use model::time::format_time;
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ fn contents(manifest: &Manifest) -> Value {
 
 fn damage(state: &BackupState, listed: &Listed) -> Option<String> {
     match &listed.manifest {
-        Err(error @ BackupError::Damaged { .. }) => Some(error.to_string()),
+        Err(error) if error.is_damage() => Some(error.to_string()),
         _ => state.catalog.backups.get(&listed.id)?.damage.clone(),
     }
 }

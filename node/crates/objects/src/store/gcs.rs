@@ -1,8 +1,9 @@
 //! Buckets of Google Cloud Storage.
 
+use super::StoreConfig;
 use super::crypto::Ring;
 use super::transport::{OpenError, Retries, Transport};
-use base::config::{BackupConfig, read_text};
+use base::config::read_text;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ struct ServiceAccountKey {
 }
 
 /// Reads files. Requests carry a token that the key has signed, so no other server is involved.
-pub(super) fn open(bucket: &str, config: &BackupConfig, retries: &Retries) -> Result<GoogleCloudStorage, OpenError> {
+pub(super) fn open(bucket: &str, config: &StoreConfig, retries: &Retries) -> Result<GoogleCloudStorage, OpenError> {
     let path = config.gcs_key_file.as_ref().ok_or("no credentials are configured")?;
     let text = read_text(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     // The parser's errors can quote the key.

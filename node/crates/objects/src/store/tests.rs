@@ -42,19 +42,16 @@ impl Server {
         Self { url, requests }
     }
 
-    fn config(&self, timeout_seconds: u64) -> BackupConfig {
+    fn config(&self, timeout_seconds: u64) -> StoreConfig {
         let credentials = Some(CredentialSource::Keys("KEY".to_owned(), SecretText::new("secret".to_owned())));
-        BackupConfig {
-            keep_deleted: Duration::ZERO,
-            location: None,
+        StoreConfig {
+            name: "backup",
             endpoint: Some(self.url.clone()),
             ca_file: None,
             s3: S3Config { region: "r".to_owned(), credentials, is_virtual_hosted: false, sse_kms_key: None },
             gcs_key_file: None,
             azure: None,
-            interval: None,
-            keep: 1,
-            rate: 0,
+            count_written: |_| {},
             timeout: Duration::from_secs(timeout_seconds),
         }
     }
@@ -68,12 +65,12 @@ impl Server {
     }
 }
 
-fn open(service: BucketService, name: &str, config: &BackupConfig) -> Result<Store> {
+fn open(service: BucketService, name: &str, config: &StoreConfig) -> Result<Store> {
     let location = BackupLocation::Bucket { service, name: name.to_owned(), prefix: String::new() };
     Store::open_at(&location, config, &Retries::new(config.timeout))
 }
 
-fn s3(config: &BackupConfig) -> Store {
+fn s3(config: &StoreConfig) -> Store {
     open(BucketService::S3, "bucket", config).unwrap()
 }
 
@@ -167,7 +164,7 @@ async fn a_request_to_gcs_has_a_token_that_the_service_account_signed() {
     let openssl = |args: &str| Command::new("openssl").args(args.split(' ')).current_dir(dir.path()).output().unwrap().stdout;
     openssl("genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048 -out key.pem");
     let (pem, file) = (fs::read_to_string(dir.path().join("key.pem")).unwrap(), dir.path().join("key.json"));
-    let config = BackupConfig { gcs_key_file: Some(file.clone()), ..server.config(60) };
+    let config = StoreConfig { gcs_key_file: Some(file.clone()), ..server.config(60) };
     let key = json!({"type": "service_account", "client_email": "a@example.org", "private_key_id": "1", "private_key": pem});
     for unusable in [json!(key.to_string()), json!({"type": "external_account"})] {
         fs::write(&file, unusable.to_string()).unwrap();
@@ -191,7 +188,7 @@ async fn an_azure_workload_identity_is_exchanged_at_the_configured_authority() {
     let (server, dir) = (Server::start(|_| stored()).await, tempfile::tempdir().unwrap());
     let (token_file, client_id, tenant_id) = (dir.path().join("token"), "client".to_owned(), "tenant".to_owned());
     let credentials = AzureCredentials::WorkloadIdentity { token_file, client_id, tenant_id, authority: entra.url.clone() };
-    let config = BackupConfig { azure: Some(AzureConfig { account: "account".to_owned(), credentials }), ..server.config(60) };
+    let config = StoreConfig { azure: Some(AzureConfig { account: "account".to_owned(), credentials }), ..server.config(60) };
     assert!(open(BucketService::Azure, "container", &config).unwrap_err().to_string().contains("/token: No such file"));
     fs::write(dir.path().join("token"), "federated").unwrap();
     open(BucketService::Azure, "container", &config).unwrap().put("a/b", b"abc".to_vec()).await.unwrap();
@@ -211,8 +208,8 @@ async fn temporary_files_are_removed_only_from_the_own_folder_and_only_if_confir
     std::os::unix::fs::symlink(dir.path().join("other"), dir.path().join("own/link")).unwrap();
     let store = Store::open_at(&BackupLocation::Folder(dir.path().into()), &config, &Retries::new(Duration::ZERO)).unwrap().within("own");
     let exists = |name: &str| dir.path().join(name).exists();
-    assert_eq!(store.remove_temporary_files(async { Err(BackupError::Ended) }).await, Err(BackupError::Ended));
+    assert_eq!(store.remove_temporary_files(async { Err("ended") }).await, Err("ended"));
     assert_eq!(temporary.map(exists), [true; 2]);
-    store.remove_temporary_files(async { Ok(()) }).await.unwrap();
+    store.remove_temporary_files(async { Ok::<(), &str>(()) }).await.unwrap();
     assert_eq!((temporary.map(exists), others.map(exists), exists("own/days")), ([false; 2], [true; 3], false));
 }

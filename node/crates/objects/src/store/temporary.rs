@@ -4,7 +4,6 @@
 //! single request, which leaves nothing behind.
 
 use super::Store;
-use crate::error::Result;
 use base::task;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -16,7 +15,10 @@ impl Store {
     /// Removes the temporary files below this folder. One that cannot be found or removed is logged and left for the next call.
     ///
     /// `confirm` runs between the search and the removal. It must fail if an upload can have started since the call began.
-    pub(crate) async fn remove_temporary_files(&self, confirm: impl Future<Output = Result<()>>) -> Result<()> {
+    ///
+    /// # Errors
+    /// Only the error of `confirm`.
+    pub async fn remove_temporary_files<E>(&self, confirm: impl Future<Output = Result<(), E>>) -> Result<(), E> {
         let Some(root) = &self.directory else { return Ok(()) };
         let (mut directories, mut files) = (vec![root.join(&self.folder)], Vec::new());
         while files.len() < FILES_MAX
@@ -41,7 +43,7 @@ impl Store {
         let limited = async { tokio::time::timeout(self.timeout, task::blocking(move || work(&path))).await?? };
         let result: io::Result<T> = limited.await;
         if let Some(error) = result.as_ref().err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
-            tracing::warn!(path = shown, %error, "cannot remove temporary files from the backup store");
+            tracing::warn!(path = shown, %error, "cannot remove temporary files from the {} store", self.name);
         }
         result.ok()
     }

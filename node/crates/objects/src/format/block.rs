@@ -10,7 +10,7 @@
 //!
 //! A series may occur more than once, also in other blocks. Its timestamps never repeat.
 
-use super::documents::{BlockEntry, hull};
+use super::day::{BlockEntry, hull};
 use super::envelope::{compress, decompress};
 use model::Labels;
 use model::labels::METRIC_NAME;

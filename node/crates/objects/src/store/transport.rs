@@ -1,11 +1,10 @@
 //! Connects `object_store` to the project's HTTP client, and decides which failures it retries.
 
-use super::OBJECT_BYTES_MAX;
 use super::s3::Signer;
+use super::{OBJECT_BYTES_MAX, StoreConfig};
 use axum::http::{Request, Response, StatusCode};
 use base::aws;
 use base::client::{ClientError, HttpClient, Trust};
-use base::config::BackupConfig;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use object_store::client::{self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
@@ -90,7 +89,7 @@ pub(super) struct Transport {
 
 impl Transport {
     /// Creates a transport that reaches only the servers of `endpoints`. Reads files.
-    pub(super) fn new(config: &BackupConfig, endpoints: &[&str], retries: &Retries, signer: Option<Signer>) -> Result<Self, OpenError> {
+    pub(super) fn new(config: &StoreConfig, endpoints: &[&str], retries: &Retries, signer: Option<Signer>) -> Result<Self, OpenError> {
         let urls = endpoints.iter().map(|url| Url::parse(url).map_err(|error| format!("{url}: {error}"))).collect::<Result<Vec<_>, _>>()?;
         let client = if urls.iter().all(|url| url.scheme() == "http") {
             HttpClient::plain(config.timeout, OBJECT_BYTES_MAX)?

@@ -9,7 +9,7 @@
 //! The key is HKDF-SHA-256 of the data key and the salt. It encrypts one payload, so the nonce is zero. The tag also covers the header
 //! and the name.
 
-use crate::error::{BackupError, Fault, Result};
+use crate::error::{Fault, ObjectError, Result};
 use model::seal::DataKey;
 use rand::RngExt;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -25,10 +25,12 @@ const ENCRYPTED_HEADER_BYTES: usize = 6 + 4 + 32;
 
 /// Data keys by number. The last one encrypts. Without keys, envelopes are plain.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keys(Arc<Vec<DataKey>>);
+pub struct Keys(Arc<Vec<DataKey>>);
 
 impl Keys {
-    pub(crate) fn new(keys: Vec<DataKey>) -> Self {
+    /// Takes the keys in the order of their numbers.
+    #[must_use]
+    pub fn new(keys: Vec<DataKey>) -> Self {
         Self(Arc::new(keys))
     }
 
@@ -54,14 +56,14 @@ impl Keys {
     /// Returns the payload. With keys, a plain envelope is refused.
     pub(crate) fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>> {
         let is_intact = |(body, stored): &(&[u8], &[u8; 32])| checksum(name, body).as_ref() == &stored[..];
-        let (body, _) = sealed.split_last_chunk::<32>().filter(is_intact).ok_or_else(|| BackupError::damaged(name, Fault::Checksum))?;
-        let refused = || BackupError::damaged(name, Fault::Authentication);
+        let (body, _) = sealed.split_last_chunk::<32>().filter(is_intact).ok_or_else(|| ObjectError::damaged(name, Fault::Checksum))?;
+        let refused = || ObjectError::damaged(name, Fault::Authentication);
         match body.strip_prefix(MAGIC) {
             Some([VERSION, PLAIN, payload @ ..]) if self.0.is_empty() => Ok(payload.to_vec()),
             Some([VERSION, ENCRYPTED, ..]) => self.decrypt(name, body).ok_or_else(refused),
             Some([VERSION, ..]) => Err(refused()),
-            Some([found, ..]) => Err(BackupError::UnknownFormat { object: name.to_owned(), found: *found }),
-            _ => Err(BackupError::malformed(name, "not a backup object")),
+            Some([found, ..]) => Err(ObjectError::UnknownFormat { object: name.to_owned(), found: *found }),
+            _ => Err(ObjectError::malformed(name, "not a backup object")),
         }
     }
 

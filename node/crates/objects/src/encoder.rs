@@ -4,7 +4,7 @@
 //! That is harmless: such an entry gives the day a new version, and no later backup asks for the old one.
 
 use crate::format::block::BlockWriter;
-use crate::format::documents::{BlockEntry, DayDirectory};
+use crate::format::day::{BlockEntry, DayDirectory};
 use crate::format::envelope::Keys;
 use crate::format::names;
 use model::Labels;
@@ -22,8 +22,9 @@ const STEP_BLOCKS: usize = 8;
 /// Bytes of metric names that are sorted at once.
 const SORT_BYTES: usize = 16 << 20;
 
+/// Turns one day of a shard into the segments and the directory of a day object.
 #[derive(Debug)]
-pub(super) struct DayEncoder {
+pub struct DayEncoder {
     shard: Arc<Shard>,
     range: TimeRange,
     keys: Keys,
@@ -38,7 +39,9 @@ pub(super) struct DayEncoder {
 }
 
 impl DayEncoder {
-    pub(super) fn new(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
+    /// Prepares the day object `stem`. Reads nothing.
+    #[must_use]
+    pub fn new(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
         Self {
             shard,
             range: TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() },
@@ -53,12 +56,17 @@ impl DayEncoder {
         }
     }
 
-    pub(super) fn is_done(&self) -> bool {
+    /// Whether all series have been encoded.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
         self.ids.as_ref().is_some_and(Vec::is_empty)
     }
 
     /// Encodes the next series. Blocks.
-    pub(super) fn step(&mut self) -> Result<(), ReadError> {
+    ///
+    /// # Errors
+    /// The shard cannot be read.
+    pub fn step(&mut self) -> Result<(), ReadError> {
         let view = self.shard.read_view();
         let name_of = |labels: Labels| Some(Labels::from_sorted(labels.get(METRIC_NAME).map(|name| (METRIC_NAME, name))));
         let mut ids = match self.ids.take() {
@@ -105,11 +113,13 @@ impl DayEncoder {
     }
 
     /// The names and bytes of the segments that have been finished since the last call.
-    pub(super) fn take_segments(&mut self) -> Vec<(String, Vec<u8>)> {
+    pub fn take_segments(&mut self) -> Vec<(String, Vec<u8>)> {
         std::mem::take(&mut self.finished)
     }
 
-    pub(super) fn into_directory(self) -> DayDirectory {
+    /// The directory, which is complete once [`Self::is_done`].
+    #[must_use]
+    pub fn into_directory(self) -> DayDirectory {
         self.directory
     }
 }

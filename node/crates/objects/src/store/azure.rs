@@ -1,13 +1,14 @@
 //! Containers of Azure Blob Storage.
 
+use super::StoreConfig;
 use super::crypto::Ring;
 use super::transport::{OpenError, Retries, Transport};
-use base::config::{AzureConfig, AzureCredentials, BackupConfig};
+use base::config::{AzureConfig, AzureCredentials};
 use object_store::azure::{MicrosoftAzure, MicrosoftAzureBuilder};
 use std::sync::Arc;
 
 /// Reads files.
-pub(super) fn open(container: &str, config: &BackupConfig, retries: &Retries) -> Result<MicrosoftAzure, OpenError> {
+pub(super) fn open(container: &str, config: &StoreConfig, retries: &Retries) -> Result<MicrosoftAzure, OpenError> {
     let AzureConfig { account, credentials } = config.azure.as_ref().ok_or("no credentials are configured")?;
     let endpoint = config.endpoint.clone().unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
     let builder = MicrosoftAzureBuilder::new().with_account(account).with_container_name(container).with_endpoint(endpoint.clone());

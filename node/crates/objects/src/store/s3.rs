@@ -1,10 +1,10 @@
 //! Buckets of S3.
 
+use super::StoreConfig;
 use super::crypto::Ring;
 use super::transport::{Failure, OpenError, Retries, Transport};
 use axum::http::{HeaderValue, Method, Request};
 use base::aws::{self, Provider};
-use base::config::BackupConfig;
 use base::task;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -15,7 +15,7 @@ use object_store::client::HttpRequestBody;
 use std::sync::Arc;
 
 /// Reads files.
-pub(super) fn open(bucket: &str, config: &BackupConfig, retries: &Retries) -> Result<AmazonS3, OpenError> {
+pub(super) fn open(bucket: &str, config: &StoreConfig, retries: &Retries) -> Result<AmazonS3, OpenError> {
     let s3 = &config.s3;
     let provider = Provider::of(s3.credentials.as_ref().ok_or("no credentials are configured")?);
     let mut endpoint = config.endpoint.clone().unwrap_or_else(|| aws::endpoint("s3", &s3.region));

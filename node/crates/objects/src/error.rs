@@ -1,0 +1,87 @@
+//! Why an object cannot be read or written.
+
+use std::fmt::Display;
+
+/// What is wrong with an object.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    /// The store does not have it.
+    #[error("is missing")]
+    Missing,
+    /// Its bytes have changed, or belong to another object.
+    #[error("is damaged: wrong checksum")]
+    Checksum,
+    /// Its checksum is right, but the key does not fit.
+    #[error("is damaged: it cannot be decrypted with the backup's keys")]
+    Authentication,
+    /// Its contents are not what the format or its directory says.
+    #[error("is damaged: {0}")]
+    Malformed(String),
+}
+
+/// Why an operation on a store or an object has no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectError {
+    /// The store refused, or did not answer in time.
+    #[error("{store} store: cannot {operation} {object}: {cause}")]
+    Store {
+        /// The name of the store.
+        store: &'static str,
+        /// What was tried.
+        operation: &'static str,
+        /// On which object or folder.
+        object: String,
+        /// What the store said.
+        cause: String,
+    },
+    /// An object is damaged or missing.
+    #[error("object {object} {fault}")]
+    Damaged {
+        /// Its name.
+        object: String,
+        /// What is wrong with it.
+        fault: Fault,
+    },
+    /// A newer release wrote the object.
+    #[error("object {object} has format version {found}, which this binary cannot read: use a newer version of flotilla")]
+    UnknownFormat {
+        /// Its name.
+        object: String,
+        /// Its version.
+        found: u8,
+    },
+    /// The thread that did the work has not finished it.
+    #[error("{reason}")]
+    Aborted {
+        /// Why.
+        reason: String,
+    },
+}
+
+impl ObjectError {
+    pub(crate) fn aborted(reason: impl Display) -> Self {
+        Self::Aborted { reason: reason.to_string() }
+    }
+
+    pub(crate) fn damaged(object: &str, fault: Fault) -> Self {
+        Self::Damaged { object: object.to_owned(), fault }
+    }
+
+    /// Whether the object is damaged or missing.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged { .. })
+    }
+
+    /// Whether the store says that the object does not exist.
+    #[must_use]
+    pub const fn is_missing(&self) -> bool {
+        matches!(self, Self::Damaged { fault: Fault::Missing, .. })
+    }
+
+    pub(crate) fn malformed(object: &str, detail: impl Display) -> Self {
+        Self::damaged(object, Fault::Malformed(detail.to_string()))
+    }
+}
+
+pub(crate) type Result<T> = std::result::Result<T, ObjectError>;

@@ -1,0 +1,9 @@
+//! The stored format of days, version 1. `docs/internals/backup.md` specifies it. Later releases must read everything that this one writes.
+
+pub(crate) mod block;
+pub mod day;
+pub mod document;
+pub mod envelope;
+pub mod names;
+#[cfg(test)]
+mod tests;

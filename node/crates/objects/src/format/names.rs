@@ -1,0 +1,79 @@
+//! The names of day objects, relative to the folder of their cluster.
+
+use model::Timestamp;
+use model::time::format_time;
+use rand::RngExt;
+use tsdb::shard::DayVersion;
+use tsdb::store::Day;
+
+/// The folder of all day objects.
+pub const DAYS: &str = "days";
+
+/// Makes the objects of one attempt distinct, so that two nodes never write different bytes under one name.
+#[must_use]
+pub fn unique() -> String {
+    format!("{:016x}", rand::rng().random::<u64>())
+}
+
+/// Whether `text` is exactly so many hexadecimal digits.
+#[must_use]
+pub fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The folder of a shard's day objects.
+#[must_use]
+pub fn days_of(workspace: &str, shard: u64) -> String {
+    format!("{DAYS}/{workspace}/{shard}")
+}
+
+/// What the stems of all day objects with the same samples begin with.
+#[must_use]
+pub fn day_version(folder: &str, day: Day, DayVersion { index, time_ms }: DayVersion) -> String {
+    let time = format_time(day.first_ms());
+    let (index, time_ms) = if model::planted::is(model::planted::Bug::BackupKeepsStaleDay) { (0, 0) } else { (index, time_ms) };
+    format!("{folder}/{}_{index}_{time_ms}_", time.split('T').next().unwrap_or_default())
+}
+
+/// A new stem for a [`day_version`].
+#[must_use]
+pub fn new_stem(day_version: &str) -> String {
+    format!("{day_version}{}", unique())
+}
+
+/// The day object that a file belongs to.
+#[must_use]
+pub fn stem_of(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(stem, _)| stem)
+}
+
+/// The workspace and the time of the version of the day object that a file belongs to. `None` for any other name.
+#[must_use]
+pub fn day_of(name: &str) -> Option<(&str, Timestamp)> {
+    let [DAYS, workspace, _, file] = stem_of(name).split('/').collect::<Vec<_>>()[..] else { return None };
+    let [_, _, time_ms, random] = file.split('_').collect::<Vec<_>>()[..] else { return None };
+    Some((workspace, time_ms.parse().ok().filter(|_| is_hex(random, 16))?))
+}
+
+/// The object that locates the blocks of a day.
+#[must_use]
+pub fn directory(stem: &str) -> String {
+    format!("{stem}.directory")
+}
+
+/// An object with blocks of a day.
+#[must_use]
+pub fn segment(stem: &str, number: usize) -> String {
+    format!("{stem}.{number}")
+}
+
+/// An empty object that keeps new backups from referring to a day object.
+#[must_use]
+pub fn damage_marker(stem: &str) -> String {
+    format!("{stem}.damaged")
+}
+
+/// The name to which the envelope of a block is bound.
+pub(crate) fn block(segment: &str, offset: u64) -> String {
+    format!("{segment}@{offset}")
+}

@@ -1,0 +1,254 @@
+//! An object store: a folder or a bucket, with a time limit on every operation.
+
+mod azure;
+mod crypto;
+mod gcs;
+mod s3;
+mod temporary;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod walk;
+
+use crate::error::{Fault, ObjectError, Result};
+use crate::format::document;
+use crate::format::envelope::Keys;
+use base::config::{AzureConfig, BackupLocation, BucketService, S3Config};
+use base::task;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt::{self, Display};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use transport::Retries;
+
+/// Bytes of an object that are read. Segments and documents are far smaller.
+const OBJECT_BYTES_MAX: usize = 128 << 20;
+/// Characters of a store's error that are kept.
+const CAUSE_CHARS_MAX: usize = 1000;
+
+/// How to reach a store.
+#[derive(Clone, Debug)]
+pub struct StoreConfig {
+    /// What messages call the store. It is also the section of its settings, such as `backup`.
+    pub name: &'static str,
+    /// The URL of the server, or `None` for that of the cloud provider.
+    pub endpoint: Option<String>,
+    /// CAs that verify the server, or `None` for those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// The settings for `s3://`.
+    pub s3: S3Config,
+    /// The key of the service account for `gs://`.
+    pub gcs_key_file: Option<PathBuf>,
+    /// The settings for `az://`.
+    pub azure: Option<AzureConfig>,
+    /// The time allowed for one operation.
+    pub timeout: Duration,
+    /// Receives the size of each object that has been written.
+    pub count_written: fn(u64),
+}
+
+/// A folder of the store. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Store {
+    name: &'static str,
+    objects: Arc<dyn ObjectStore>,
+    /// Empty, or ends with a slash.
+    folder: String,
+    timeout: Duration,
+    retries: Retries,
+    count_written: fn(u64),
+    /// The root of a folder store.
+    directory: Option<Arc<PathBuf>>,
+}
+
+impl Store {
+    /// Opens the root of a store. It sends nothing. Each later operation is retried for `retry_period`.
+    ///
+    /// # Errors
+    /// The folder does not exist, or a CA or key file cannot be used.
+    pub async fn open(location: BackupLocation, config: StoreConfig, retry_period: Duration) -> Result<Self> {
+        let (name, timeout, retries) = (config.name, config.timeout, Retries::new(retry_period));
+        let opened = tokio::time::timeout(timeout, task::blocking(move || Self::open_at(&location, &config, &retries))).await;
+        opened.map_err(|_| failed(name, "open", "the store", no_answer(name, timeout)))?.map_err(ObjectError::aborted)?
+    }
+
+    fn open_at(location: &BackupLocation, config: &StoreConfig, retries: &Retries) -> Result<Self> {
+        let root = |objects: Arc<dyn ObjectStore>| Self {
+            name: config.name,
+            objects,
+            folder: String::new(),
+            timeout: config.timeout,
+            retries: retries.clone(),
+            count_written: config.count_written,
+            directory: None,
+        };
+        match location {
+            // The folder is not created: one that is absent is most likely a volume that is not mounted.
+            BackupLocation::Folder(path) => match LocalFileSystem::new_with_prefix(path) {
+                Ok(folder) => {
+                    let store = root(Arc::new(folder.with_fsync(true).with_automatic_cleanup(true)));
+                    Ok(Self { directory: Some(Arc::new(path.clone())), ..store })
+                }
+                Err(error) => Err(failed(config.name, "open", &path.display().to_string(), error)),
+            },
+            BackupLocation::Bucket { service, name, prefix } => {
+                let store = match service {
+                    BucketService::S3 => s3::open(name, config, retries).map(|bucket| root(Arc::new(bucket))),
+                    BucketService::Gcs => gcs::open(name, config, retries).map(|bucket| root(Arc::new(bucket))),
+                    BucketService::Azure => azure::open(name, config, retries).map(|container| root(Arc::new(container))),
+                };
+                let store = store.map_err(|error| failed(config.name, "open", name, error))?;
+                Ok(if prefix.is_empty() { store } else { store.within(prefix) })
+            }
+        }
+    }
+
+    /// The folder of this name in this one.
+    #[must_use]
+    pub fn within(&self, folder: &str) -> Self {
+        Self { folder: format!("{}{folder}/", self.folder), ..self.clone() }
+    }
+
+    fn path(&self, name: &str) -> Path {
+        Path::from(format!("{}{name}", self.folder))
+    }
+
+    async fn limited<T>(&self, operation: &'static str, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
+        match tokio::time::timeout(self.timeout, work).await {
+            Ok(Ok(result)) => Ok(result),
+            Ok(Err(object_store::Error::NotFound { .. })) if matches!(operation, "read" | "delete") => {
+                Err(ObjectError::damaged(name, Fault::Missing))
+            }
+            Ok(Err(error)) => Err(failed(self.name, operation, name, error)),
+            Err(_) => {
+                let last = self.retries.last_failure().map(|failure| format!("; last failure: {failure}")).unwrap_or_default();
+                Err(failed(self.name, operation, name, no_answer(self.name, self.timeout) + &last))
+            }
+        }
+    }
+
+    /// Writes an object, which is durable and complete or absent. Returns its size.
+    ///
+    /// # Errors
+    /// The store refused, or did not answer in time.
+    pub async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<u64> {
+        let size = bytes.len() as u64;
+        self.limited("write", name, Box::pin(self.objects.put(&self.path(name), bytes.into()))).await?;
+        (self.count_written)(size);
+        Ok(size)
+    }
+
+    /// Reads a whole object.
+    ///
+    /// # Errors
+    /// The store failed, or the object is missing or too large.
+    pub async fn get(&self, name: &str) -> Result<Bytes> {
+        let read = Box::pin(async {
+            let object = self.objects.get(&self.path(name)).await?;
+            if object.meta.size > OBJECT_BYTES_MAX as u64 { Ok(None) } else { object.bytes().await.map(Some) }
+        });
+        self.limited("read", name, read).await?.ok_or_else(|| ObjectError::malformed(name, "too large"))
+    }
+
+    /// Deletes an object if it exists.
+    ///
+    /// # Errors
+    /// The store refused, or did not answer in time.
+    pub async fn delete(&self, name: &str) -> Result<()> {
+        match self.limited("delete", name, Box::pin(self.objects.delete(&self.path(name)))).await {
+            Err(ObjectError::Damaged { .. }) => Ok(()),
+            deleted => deleted,
+        }
+    }
+
+    /// Starts to list all objects below `folder`, in any order.
+    pub fn list<'a>(&'a self, folder: &'a str) -> Objects<'a> {
+        let stream = match &self.directory {
+            Some(root) => walk::files(Arc::clone(root), self.path(folder)),
+            None => self.objects.list(Some(&self.path(folder))),
+        };
+        Objects { store: self, folder, stream }
+    }
+
+    /// The names of the folders directly in this one.
+    ///
+    /// # Errors
+    /// The store refused, or did not answer in time.
+    pub async fn folders(&self) -> Result<Vec<String>> {
+        let listing = Box::pin(async {
+            match &self.directory {
+                Some(root) => Ok(walk::entries(Arc::clone(root), self.path("")).await?.folders),
+                None => Ok(self.objects.list_with_delimiter(Some(&self.path(""))).await?.common_prefixes),
+            }
+        });
+        let folders = self.limited("list", "the folders", listing).await?;
+        Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
+    /// Writes a document and returns its size.
+    ///
+    /// # Errors
+    /// The store refused, or did not answer in time.
+    pub async fn put_document<T: Serialize + Send + 'static>(&self, keys: &Keys, name: &str, document: T) -> Result<u64> {
+        let (keys, bound) = (keys.clone(), name.to_owned());
+        self.put(name, compute(move || Ok(document::encode(&keys, &bound, &document))).await?).await
+    }
+
+    /// Reads a document.
+    ///
+    /// # Errors
+    /// The store failed, or the object is missing, damaged or of a newer format.
+    pub async fn document<T: DeserializeOwned + Send + 'static>(&self, keys: &Keys, name: &str) -> Result<T> {
+        let (sealed, keys, name) = (self.get(name).await?, keys.clone(), name.to_owned());
+        compute(move || document::decode(&keys, &name, &sealed)).await
+    }
+}
+
+/// A listing in progress.
+pub struct Objects<'a> {
+    store: &'a Store,
+    folder: &'a str,
+    stream: BoxStream<'static, object_store::Result<ObjectMeta>>,
+}
+
+impl fmt::Debug for Objects<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Objects").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}
+
+impl Objects<'_> {
+    /// The name and the size of the next object.
+    ///
+    /// # Errors
+    /// The store refused, or did not answer in time.
+    pub async fn next(&mut self) -> Result<Option<(String, u64)>> {
+        let stream = &mut self.stream;
+        let object = self.store.limited("list", self.folder, async { stream.next().await.transpose() }).await?;
+        Ok(object.map(|object| {
+            let name: &str = object.location.as_ref();
+            (name.strip_prefix(&self.store.folder).unwrap_or(name).to_owned(), object.size)
+        }))
+    }
+}
+
+/// Runs `work` on a thread that gives way to writes.
+pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    task::evaluating(work).await.map_err(ObjectError::aborted)?
+}
+
+fn failed(store: &'static str, operation: &'static str, object: &str, cause: impl Display) -> ObjectError {
+    ObjectError::Store { store, operation, object: object.to_owned(), cause: cause.to_string().chars().take(CAUSE_CHARS_MAX).collect() }
+}
+
+fn no_answer(store: &str, timeout: Duration) -> String {
+    format!("no answer within {timeout:?} (--{store}.timeout)")
+}
