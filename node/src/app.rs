@@ -308,7 +308,7 @@ fn open<H: Host>(
     let (identity, fatal) = (RwLock::new(identity), host.fatal());
     let parts = ClusterParts { config, clock, identity, raft_identity, groups, fatal, peers, shares, exposition, reserve_spent };
     let machines = rules::group::Machines::default();
-    let storage_parts = StorageParts { keys, db, horizon, control_machines: machines.opener() };
+    let storage_parts = StorageParts { keys, db, horizon, control_machines: rules::group::opener(&machines) };
     let storage = Arc::new(StorageHandle::new(Arc::new(ClusterHandle::new(parts)), storage_parts));
     let limits = Arc::new(LimitsHandle::new(storage));
     let (ingest, query) = (IngestHandle::new(Arc::clone(&limits)), QueryHandle::new(Arc::clone(&limits)));

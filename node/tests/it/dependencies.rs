@@ -17,8 +17,23 @@ const NETWORK: &[&str] = &["tokio", "hyper", "axum", "tonic", "reqwest", "rustls
 
 /// The crates that make up the process, lowest first. Each may import [`LIBRARIES`] in addition to what its row allows.
 const LAYERS: &[&str] = &[
-    "base", "meta", "egress", "notify", "tool", "objects", "cluster", "storage", "limits", "ingest", "query", "control", "rules", "backup",
-    "api", "node",
+    "base",
+    "meta",
+    "egress",
+    "notify",
+    "tool",
+    "objects",
+    "cluster",
+    "storage",
+    "control_groups",
+    "limits",
+    "ingest",
+    "query",
+    "control",
+    "rules",
+    "backup",
+    "api",
+    "node",
 ];
 const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "alerting", "exchange"];
 
@@ -41,11 +56,16 @@ const TABLE: &[Row] = &[
     Row { name: "objects", may_import: &["base"], never: &["aws-lc-rs"] },
     Row { name: "cluster", may_import: &["base", "meta"], never: &[] },
     Row { name: "storage", may_import: &["base", "meta", "objects", "cluster"], never: &[] },
+    Row { name: "control_groups", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
     Row { name: "limits", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
     Row { name: "ingest", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
-    Row { name: "rules", may_import: &["base", "meta", "egress", "notify", "cluster", "storage", "limits", "ingest", "query"], never: &[] },
+    Row {
+        name: "rules",
+        may_import: &["base", "meta", "egress", "notify", "cluster", "storage", "control_groups", "limits", "ingest", "query"],
+        never: &[],
+    },
     Row {
         name: "backup",
         may_import: &["base", "meta", "objects", "cluster", "storage", "ingest", "control", "rules"],

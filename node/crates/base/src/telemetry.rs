@@ -20,8 +20,27 @@ use crate::config::{LogConfig, LogFormat, LogLevel};
 const CHATTY_TARGET: &str = "openraft";
 /// Our crates; what libraries say is logged from one level above.
 pub const OWN_TARGETS: &[&str] = &[
-    "flotilla", "node", "api", "rules", "notify", "tool", "control", "query", "ingest", "limits", "storage", "cluster", "meta", "base",
-    "raft", "tsdb", "promql", "backup", "egress", "objects",
+    "flotilla",
+    "node",
+    "api",
+    "rules",
+    "notify",
+    "tool",
+    "control",
+    "query",
+    "ingest",
+    "limits",
+    "storage",
+    "cluster",
+    "meta",
+    "base",
+    "raft",
+    "tsdb",
+    "promql",
+    "backup",
+    "egress",
+    "objects",
+    "control_groups",
 ];
 
 /// Sends what is traced to standard error, one line each, with the name of the node.

@@ -1,8 +1,8 @@
-//! The control groups, and the rule evaluator and Alertmanager that run on their leaders.
+//! The rule evaluator and Alertmanager, which run on the leaders of control groups.
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | [`group`] | The replicated state of control groups, their leadership, and requests to their leaders |
+//! | [`group`] | The replicated state of a workspace, its leader, and the requests to it |
 //! | [`evaluator`] | Schedules and evaluates rule groups |
 //! | [`alertmanager`] | Takes alerts and silences, and dispatches notifications |
 //! | [`builtin`] | Installs the alert rules about the cluster itself, and evaluates them locally during an outage |

@@ -1,6 +1,5 @@
 //! Takes one rule group through its slots, on the leader: waits for a slot, has a node evaluate it, and commits the result.
 
-mod placement;
 mod retire;
 
 use super::commit::commit;
@@ -15,9 +14,9 @@ use crate::group::{CallError, Leader, execute_on};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Change;
+use control_groups::Placement;
 use meta::service::DefinitionVersion;
 use model::{StoreId, WorkspaceId};
-use placement::Placement;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +55,7 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(node: Arc<RulesHandle>, leader: Arc<Leader>, id: GroupId, orders: watch::Receiver<Order>) -> Self {
-        let placement = Placement::new(leader.workspace(), &id);
+        let placement = Placement::new(&format!("{}/{};{}", leader.workspace(), id.namespace, id.name));
         let sent = Sent::default();
         Self { node, leader, id, orders, placement, may_have_written: true, continuity: None, committed_version: None, overruns: 0, sent }
     }

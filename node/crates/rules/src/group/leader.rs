@@ -1,111 +1,22 @@
-//! The leadership of one workspace for one Raft term.
+//! The rule evaluator and the Alertmanager of one workspace for one Raft term.
 
-use super::CallError;
-use super::machine::Machine;
-use super::state::{Command, Entry, WorkspaceState, decode, encode};
-use crate::{alertmanager, evaluator};
-use base::task::{Tasks, isolated};
-use cluster::time::ClusterTime;
-use cluster::view::MetaView;
+use super::state::Command;
+use super::{CallError, WorkspaceState};
+use crate::{RulesHandle, alertmanager, evaluator};
+use control_groups::{Leadership, Parts};
 use futures::future::BoxFuture;
-use meta::LEVEL_CLOCK;
-use model::{ShardId, Timestamp};
-use parking_lot::Mutex;
-use raft::{Group, ProposeError};
-use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-/// How long the leader may take to apply what is committed.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The workspaces that this node leads.
-pub(crate) type Leaders = Mutex<BTreeMap<String, Arc<Leader>>>;
-
-/// The leadership of a control group for one term.
-#[derive(Clone, Debug)]
-pub(super) struct Term {
-    pub(super) group: Group,
-    pub(super) machine: Arc<Machine>,
-    pub(super) number: u64,
-    pub(super) time: Arc<ClusterTime>,
-    pub(super) meta: MetaView,
-}
-
-impl Term {
-    /// Confirms the leadership with a quorum, and waits until everything that is committed has been applied.
-    pub(super) async fn confirm(&self) -> Result<(), CallError> {
-        let index = self.group.read_barrier().await.map_err(CallError::unavailable)?;
-        self.group.wait_applied(index, Instant::now() + APPLY_TIMEOUT).await.map_err(CallError::unavailable)?;
-        if self.group.status().term == self.number { Ok(()) } else { Err(CallError::unavailable("the leader has changed")) }
-    }
-
-    pub(super) async fn propose<T: DeserializeOwned>(&self, workspace: &str, command: Command) -> Result<T, CallError> {
-        let time_ms = self.time.now().map_err(CallError::unavailable)?;
-        // Also while the workspace's time is still ahead of the entry's.
-        let newest_ms = self.machine.read(|group| group.workspaces.get(workspace).map_or(time_ms, |state| state.time_ms.max(time_ms)));
-        let safe_ms = Some(self.meta.safe_ms(time_ms)).filter(|_| !self.meta.trusts(newest_ms) && self.meta.get().level >= LEVEL_CLOCK);
-        let payload = encode(&Entry { workspace: workspace.to_owned(), time_ms, safe_ms, command }).map_err(CallError::malformed)?;
-        // An entry that cannot be decoded would halt every replica.
-        decode::<Entry>(&payload).map_err(CallError::malformed)?;
-        match self.group.propose(payload, Some(self.number)).await {
-            Ok(outcome) => decode(&outcome).map_err(CallError::malformed),
-            Err(ProposeError::TooLarge { bytes, max }) => Err(CallError::TooLarge { bytes, bytes_max: max }),
-            Err(error) => Err(CallError::unavailable(error)),
-        }
-    }
-}
-
-/// The right to change the state of one workspace during one term.
-///
-/// All entries of earlier terms were applied before it was created. Its proposals are committed in this term or not at all.
+/// The leadership of one workspace, and what the rule evaluator and Alertmanager keep in memory while it lasts.
 #[derive(Debug)]
 pub struct Leader {
-    workspace: String,
-    term: Term,
-    ended: CancellationToken,
+    leadership: Leadership<WorkspaceState>,
     evaluator: evaluator::Volatile,
     alertmanager: alertmanager::Volatile,
 }
 
 impl Leader {
-    pub(super) fn new(workspace: String, term: Term, ended: CancellationToken) -> Self {
-        Self { workspace, term, ended, evaluator: evaluator::Volatile::default(), alertmanager: alertmanager::Volatile::default() }
-    }
-
-    /// The ID of the workspace.
-    #[must_use]
-    pub fn workspace(&self) -> &str {
-        &self.workspace
-    }
-
-    /// The control group.
-    #[must_use]
-    pub fn group(&self) -> ShardId {
-        self.term.group.shard()
-    }
-
-    /// The Raft term, which serves as a fencing token.
-    #[must_use]
-    pub fn term(&self) -> u64 {
-        self.term.number
-    }
-
-    /// Cancelled when the leadership ends, the workspace is deleted, or one of its tasks panics.
-    #[must_use]
-    pub fn ended(&self) -> &CancellationToken {
-        &self.ended
-    }
-
-    /// Runs `work` in the background. A panic ends this leadership, and the supervisor starts the workspace again from its replicated state.
-    pub(crate) fn spawn(&self, tasks: &Tasks, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        tasks.spawn(name, cancel_on_panic(name, self.ended.clone(), Box::pin(work)));
-    }
-
     /// What the rule evaluator keeps in memory during this term.
     #[must_use]
     pub fn evaluator(&self) -> &evaluator::Volatile {
@@ -118,43 +29,12 @@ impl Leader {
         &self.alertmanager
     }
 
-    /// The cluster time, but never earlier than the newest entry.
-    ///
-    /// # Errors
-    /// This node's clock disagrees with the majority.
-    pub fn now(&self) -> Result<Timestamp, CallError> {
-        let now_ms = self.term.time.now().map_err(CallError::unavailable)?;
-        Ok(self.read(|state| state.time_ms).max(now_ms))
-    }
-
-    /// Reads the applied state. The whole group waits until `read` returns, so it must be brief and must not call [`Leader::now`] or itself.
-    pub fn read<T>(&self, read: impl FnOnce(&WorkspaceState) -> T) -> T {
-        self.term.machine.read(|group| match group.workspaces.get(&self.workspace) {
-            Some(state) => read(state),
-            None => read(&WorkspaceState::default()),
-        })
-    }
-
-    /// Returns a receiver that is notified whenever an entry of this workspace has been applied.
-    #[must_use]
-    pub fn watch(&self) -> watch::Receiver<()> {
-        self.term.machine.watch(&self.workspace)
-    }
-
-    /// Passes a read barrier. A [`Leader::read`] after it sees everything that was acknowledged before the call.
-    ///
-    /// # Errors
-    /// This node no longer leads.
-    pub async fn confirm(&self) -> Result<(), CallError> {
-        self.term.confirm().await
-    }
-
     /// Commits a command of the rule evaluator.
     ///
     /// # Errors
     /// After [`CallError::Unavailable`] the command may still take effect.
     pub async fn propose_evaluator(&self, command: evaluator::Command) -> Result<evaluator::Outcome, CallError> {
-        self.term.propose(&self.workspace, Command::Evaluator(command)).await
+        self.propose(Command::Evaluator(command)).await
     }
 
     /// Commits a command of Alertmanager.
@@ -162,26 +42,43 @@ impl Leader {
     /// # Errors
     /// After [`CallError::Unavailable`] the command may still take effect.
     pub async fn propose_alertmanager(&self, command: alertmanager::Command) -> Result<alertmanager::Outcome, CallError> {
-        self.term.propose(&self.workspace, Command::Alertmanager(command)).await
+        self.propose(Command::Alertmanager(command)).await
     }
 }
 
-async fn cancel_on_panic(name: &'static str, ended: CancellationToken, work: BoxFuture<'static, ()>) {
-    if isolated(name, work).await.is_none() {
-        ended.cancel();
+impl control_groups::Leader for Leader {
+    type State = WorkspaceState;
+}
+
+impl From<Leadership<WorkspaceState>> for Leader {
+    fn from(leadership: Leadership<WorkspaceState>) -> Self {
+        Self { leadership, evaluator: evaluator::Volatile::default(), alertmanager: alertmanager::Volatile::default() }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl Deref for Leader {
+    type Target = Leadership<WorkspaceState>;
 
-    #[tokio::test]
-    async fn only_a_panic_of_a_task_ends_the_leadership() {
-        let ended = CancellationToken::new();
-        cancel_on_panic("task", ended.clone(), Box::pin(async {})).await;
-        assert!(!ended.is_cancelled());
-        cancel_on_panic("task", ended.clone(), Box::pin(async { panic!("as asked") })).await;
-        assert!(ended.is_cancelled());
+    fn deref(&self) -> &Self::Target {
+        &self.leadership
     }
+}
+
+/// Runs the rule evaluator and the Alertmanager of the workspaces that this node leads. Runs until dropped.
+pub fn run_leaders(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+    let (cluster, machines, leaders) = (Arc::clone(node.cluster()), node.machines().clone(), Arc::clone(node.workspace_leaders()));
+    Box::pin(control_groups::run_leaders(Parts { cluster, machines, leaders, start: Box::new(move |leader| start(&node, leader)) }))
+}
+
+fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>) {
+    spawn(node, "rule evaluator", leader, evaluator::run(Arc::clone(node), Arc::clone(leader)));
+    spawn(node, "alertmanager log", leader, alertmanager::log_failures(Arc::clone(node), Arc::clone(leader)));
+    spawn(node, "alertmanager", leader, alertmanager::run(Arc::clone(node), Arc::clone(leader)));
+}
+
+fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Future<Output = ()> + Send + 'static) {
+    let ended = leader.ended().clone();
+    leader.spawn(node.tasks(), name, async move {
+        ended.run_until_cancelled(work).await;
+    });
 }

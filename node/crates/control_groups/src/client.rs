@@ -1,18 +1,17 @@
-//! Sends requests to the leader of a workspace's control group, and tasks to any node.
+//! Sends requests to the leader of a workspace's control group, or to a given node.
 
-use super::state::{decode, encode};
-use crate::{RulesHandle, alertmanager, evaluator};
+use crate::state::{decode, encode};
 use bytes::Bytes;
-use cluster::meta_client;
 use cluster::peers::{header, request};
+use cluster::{ClusterHandle, meta_client};
 use meta::{MetaCommand, MetaResponse};
 use model::{ShardId, StoreId};
 use proto::node::RulesRequest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
-use std::sync::Arc;
 use std::time::Duration;
+use storage::StorageHandle;
 use tokio::time::Instant;
 
 /// How long a request looks for the leader.
@@ -56,27 +55,22 @@ pub enum CallError {
 }
 
 impl CallError {
-    pub(crate) fn unavailable(reason: impl Display) -> Self {
+    /// Returns [`Self::Unavailable`].
+    pub fn unavailable(reason: impl Display) -> Self {
         Self::Unavailable { reason: reason.to_string() }
     }
 
-    pub(crate) fn malformed(reason: impl Display) -> Self {
+    /// Returns [`Self::Malformed`].
+    pub fn malformed(reason: impl Display) -> Self {
         Self::Malformed { reason: reason.to_string() }
     }
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-enum Message {
-    Evaluator(evaluator::Request),
-    Alertmanager(alertmanager::Request),
-    Task(evaluator::Task),
 }
 
 /// Gives the workspace a control group unless it has one. Storing a definition does this too.
 ///
 /// # Errors
 /// See [`CallError`].
-pub async fn ensure_control_group(node: &RulesHandle, workspace: &str) -> Result<(), CallError> {
+pub async fn ensure_control_group(node: &ClusterHandle, workspace: &str) -> Result<(), CallError> {
     if control_group(node, workspace).is_ok() {
         return Ok(());
     }
@@ -90,53 +84,21 @@ pub async fn ensure_control_group(node: &RulesHandle, workspace: &str) -> Result
     }
 }
 
-/// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
-///
-/// # Errors
-/// See [`CallError`].
-pub async fn call_evaluator(
-    node: &Arc<RulesHandle>,
-    workspace: &str,
-    request: evaluator::Request,
-) -> Result<evaluator::Response, CallError> {
-    call(node, workspace, &Message::Evaluator(request)).await
-}
-
-/// Sends a request to the Alertmanager of a workspace. The request is repeated while its outcome is unknown.
-///
-/// # Errors
-/// See [`CallError`].
-pub async fn call_alertmanager(
-    node: &Arc<RulesHandle>,
-    workspace: &str,
-    request: alertmanager::Request,
-) -> Result<alertmanager::Response, CallError> {
-    call(node, workspace, &Message::Alertmanager(request)).await
-}
-
-/// Runs a task on `store`, which may be this node. Makes one attempt.
-///
-/// # Errors
-/// The node did not respond within `timeout`. The task may have run.
-pub async fn execute_on(
-    node: &Arc<RulesHandle>,
-    store: StoreId,
-    workspace: &str,
-    task: evaluator::Task,
-    timeout: Duration,
-) -> Result<evaluator::TaskResult, CallError> {
-    if store == node.store_id() {
-        return tokio::time::timeout(timeout, evaluator::execute(node, workspace, task)).await.map_err(CallError::unavailable);
-    }
-    send(node, store, workspace, encode(&Message::Task(task)).map_err(CallError::malformed)?, timeout).await
-}
-
-fn control_group(node: &RulesHandle, workspace: &str) -> Result<ShardId, CallError> {
+fn control_group(node: &ClusterHandle, workspace: &str) -> Result<ShardId, CallError> {
     let known = node.meta().workspace(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
     known.record.control_group.map(ShardId).ok_or(CallError::NotAssigned)
 }
 
-async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
+/// Sends a message to the leader of a workspace, and repeats it while its outcome is unknown. For `serve`, see [`send`].
+///
+/// # Errors
+/// See [`CallError`].
+pub async fn call<T: DeserializeOwned, F: Future<Output = Bytes>>(
+    node: &StorageHandle,
+    workspace: &str,
+    message: &impl Serialize,
+    serve: impl Fn(Bytes) -> F + Copy,
+) -> Result<T, CallError> {
     if control_group(node, workspace).is_err() {
         // Another node may have assigned the group a moment ago.
         meta_client::newest(node).await.map_err(CallError::unavailable)?;
@@ -149,7 +111,7 @@ async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, mes
         let timeout = ATTEMPT_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
         let leader = node.leaders().leader(node, &node.meta().get(), group, attempt);
         let result = match leader {
-            Some(store) => send(node, store, workspace, payload.clone(), timeout).await,
+            Some(store) => send(node, store, workspace, payload.clone(), timeout, serve).await,
             None => Err(CallError::unavailable("its replicas are not known")),
         };
         let is_unavailable = matches!(result, Err(CallError::Unavailable { .. }));
@@ -165,16 +127,23 @@ async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, mes
     }
 }
 
-async fn send<T: DeserializeOwned>(
-    node: &Arc<RulesHandle>,
+/// Makes one attempt to send an encoded message to `store`.
+///
+/// If that is this node, `serve` takes the place of the RPC. It returns an encoded `Result<T, CallError>`.
+///
+/// # Errors
+/// See [`CallError`].
+pub async fn send<T: DeserializeOwned, F: Future<Output = Bytes>>(
+    node: &ClusterHandle,
     store: StoreId,
     workspace: &str,
     payload: Bytes,
     timeout: Duration,
+    serve: impl FnOnce(Bytes) -> F,
 ) -> Result<T, CallError> {
     let reply = async {
         if store == node.store_id() {
-            return Ok(serve_remote(node, workspace, &payload).await);
+            return Ok(serve(payload).await);
         }
         let address = node.others().remove(&store).ok_or_else(|| CallError::unavailable(format_args!("node {store} is not known")))?;
         let mut client = node.peers().client(&address).map_err(CallError::unavailable)?;
@@ -185,22 +154,4 @@ async fn send<T: DeserializeOwned>(
     let reply =
         tokio::time::timeout(timeout, reply).await.map_err(|_| CallError::unavailable(format_args!("node {store} timed out")))??;
     decode::<Result<T, CallError>>(&reply).map_err(CallError::malformed)?
-}
-
-/// Serves an encoded message and returns the encoded result.
-pub async fn serve_remote(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Bytes {
-    let failed = |error: CallError| encode(&Err::<(), _>(error)).unwrap_or_default();
-    Box::pin(serve(node, workspace, payload)).await.unwrap_or_else(failed)
-}
-
-async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {
-    fn reply<T: Serialize>(response: T) -> Result<Bytes, CallError> {
-        encode(&Ok::<T, CallError>(response)).map_err(CallError::malformed)
-    }
-    let leader = || node.workspace_leaders().lock().get(workspace).cloned().ok_or_else(|| CallError::unavailable("it has no leader"));
-    match decode(payload).map_err(CallError::malformed)? {
-        Message::Evaluator(request) => reply(evaluator::serve(node, &leader()?, request).await?),
-        Message::Alertmanager(request) => reply(alertmanager::serve(node, &leader()?, request).await?),
-        Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
-    }
 }

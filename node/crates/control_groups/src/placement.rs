@@ -1,36 +1,40 @@
-//! Chooses the node that evaluates a group, by rendezvous hashing. A group changes its node only if that node fails or a new one joins.
+//! Chooses the node for a recurring task, by rendezvous hashing. A task changes its node only if that node fails or a new one joins.
 
-use crate::RulesHandle;
-use crate::evaluator::GroupId;
+use cluster::ClusterHandle;
 use model::StoreId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// How long a node is the last choice for a group after it has failed at it.
+/// How long a node is the last choice for a task after it has failed at it.
 const AVOID_FOR: Duration = Duration::from_secs(60);
 
+/// The choice of a node for one task, such as a rule group.
 #[derive(Debug)]
-pub(super) struct Placement {
+pub struct Placement {
     seed: u64,
-    /// When each node last failed at this group.
+    /// When each node last failed at this task.
     failures: BTreeMap<StoreId, Instant>,
 }
 
 impl Placement {
-    pub(super) fn new(workspace: &str, GroupId { namespace, name }: &GroupId) -> Self {
-        Self { seed: xxh3_64(format!("{workspace}/{namespace};{name}").as_bytes()), failures: BTreeMap::new() }
+    /// `key` identifies the task in the cluster. All nodes rank the candidates for one key alike.
+    #[must_use]
+    pub fn new(key: &str) -> Self {
+        Self { seed: xxh3_64(key.as_bytes()), failures: BTreeMap::new() }
     }
 
-    pub(super) fn choose(&mut self, node: &RulesHandle) -> StoreId {
+    /// Returns a node that is neither silent, unfit nor draining, or else this node.
+    pub fn choose(&mut self, node: &ClusterHandle) -> StoreId {
         self.failures.retain(|_, failed| failed.elapsed() < AVOID_FOR);
         let (meta, unfit) = (node.meta().get(), node.liveness().unfit.read().clone());
         let is_live = |store: &StoreId| !node.is_silent(store.0) && !unfit.contains(store) && !meta.is_draining(*store);
         self.best(meta.stores.keys().copied().map(StoreId).filter(is_live)).unwrap_or(node.store_id())
     }
 
-    pub(super) fn avoid(&mut self, store: StoreId) {
+    /// Makes a node that has failed at the task the last choice for a while.
+    pub fn avoid(&mut self, store: StoreId) {
         self.failures.insert(store, Instant::now());
     }
 
@@ -48,7 +52,7 @@ mod tests {
     fn groups_are_spread_and_move_only_off_a_failed_node() {
         let mut chosen = BTreeMap::<StoreId, usize>::new();
         for group in 0..300 {
-            let mut placement = Placement::new("w", &GroupId { namespace: "n".to_owned(), name: group.to_string() });
+            let mut placement = Placement::new(&format!("w/n;{group}"));
             let before = placement.best((1..=3).map(StoreId)).unwrap();
             *chosen.entry(before).or_default() += 1;
             placement.avoid(StoreId(3));

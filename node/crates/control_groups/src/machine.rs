@@ -1,8 +1,7 @@
 //! Binds the state of a control group to its log and its checkpoints.
 
-use super::state::{Command, DecodeError, Entry, GroupState, decode, encode};
+use crate::state::{DecodeError, Entry, GroupState, State, decode, encode};
 use bytes::Bytes;
-use model::planted::{self, Bug};
 use model::{LogPoint, ReplicaId};
 use parking_lot::{Mutex, RwLock};
 use raft::{AppliedEntry, Durable, Halt, SnapshotSink, SnapshotSource, StateMachine, StateMachineError};
@@ -20,15 +19,15 @@ const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// The open state machines of this node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Machines(Arc<Mutex<BTreeMap<ReplicaId, Weak<Machine>>>>);
+pub struct Machines<S>(Arc<Mutex<BTreeMap<ReplicaId, Weak<Machine<S>>>>>);
 
-impl Machines {
+impl<S: State> Machines<S> {
     /// Returns the function with which the storage layer opens a state machine and registers it here.
     #[must_use]
     pub fn opener(&self) -> ControlMachines {
         let machines = self.clone();
         ControlMachines(Box::new(move |replica, store| {
-            let machine = Machine::open(store)?;
+            let machine = Machine::<S>::open(store)?;
             let mut open = machines.0.lock();
             open.retain(|_, machine| machine.strong_count() > 0);
             open.insert(replica, Arc::downgrade(&machine));
@@ -36,26 +35,26 @@ impl Machines {
         }))
     }
 
-    pub(super) fn get(&self, replica: ReplicaId) -> Option<Arc<Machine>> {
+    pub(super) fn get(&self, replica: ReplicaId) -> Option<Arc<Machine<S>>> {
         self.0.lock().get(&replica)?.upgrade()
     }
 }
 
 /// One replica of a control group.
 #[derive(Debug)]
-pub(super) struct Machine {
+pub(super) struct Machine<S> {
     this: Weak<Self>,
     /// Held while a checkpoint is written.
     writing: Mutex<()>,
     store: Mutex<ShardStore>,
-    applied: RwLock<Applied>,
+    applied: RwLock<Applied<S>>,
     /// Signals applied entries, by workspace.
     changes: Mutex<BTreeMap<String, watch::Sender<()>>>,
 }
 
 #[derive(Debug, Default)]
-struct Applied {
-    state: GroupState,
+struct Applied<S> {
+    state: GroupState<S>,
     point: Option<LogPoint>,
     membership: Bytes,
     /// The size of the log since the last checkpoint.
@@ -70,18 +69,7 @@ fn unknown_format(error: DecodeError) -> StateMachineError {
     StateMachineError::new(error).halting(Some(Halt::UnknownFormat))
 }
 
-fn plant_bugs(checkpoint: &mut GroupState) {
-    for workspace in checkpoint.workspaces.values_mut() {
-        if planted::is(Bug::CheckpointDropsRuleState) {
-            workspace.evaluator = Default::default();
-        }
-        if planted::is(Bug::CheckpointDropsAlertmanager) {
-            workspace.alertmanager = Default::default();
-        }
-    }
-}
-
-impl Machine {
+impl<S: State> Machine<S> {
     fn open(store: ShardStore) -> Result<Arc<Self>, StateMachineError> {
         let machine = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
@@ -96,7 +84,7 @@ impl Machine {
 
     /// Replaces the state with the checkpoint in `store`.
     fn load(&self, store: ShardStore) -> Result<(), StateMachineError> {
-        let mut applied = Applied::default();
+        let mut applied = Applied::<S>::default();
         if let Some((Durable { point, membership }, bytes)) = document::read(&store)? {
             let state = decode(&bytes).map_err(unknown_format)?;
             applied = Applied { state, point: Some(point), membership, checkpoint_bytes: bytes.len(), ..applied };
@@ -107,7 +95,7 @@ impl Machine {
     }
 
     /// Reads the applied state. Entries wait until `read` returns.
-    pub(super) fn read<T>(&self, read: impl FnOnce(&GroupState) -> T) -> T {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&GroupState<S>) -> T) -> T {
         read(&self.applied.read().state)
     }
 
@@ -134,7 +122,7 @@ impl Machine {
                 (applied.log_bytes, applied.has_removal) = (0, false);
                 (Durable { point, membership: applied.membership.clone() }, applied.state.clone())
             };
-            plant_bugs(&mut state);
+            state.workspaces.values_mut().for_each(S::plant_bugs);
             let bytes = encode(&state).map_err(|error| encoded = Err(error)).ok()?;
             self.applied.write().checkpoint_bytes = bytes.len();
             Some((durable, bytes))
@@ -152,7 +140,10 @@ impl Machine {
     }
 
     fn apply_one(&self, AppliedEntry { point, membership, payload }: AppliedEntry) -> Result<Bytes, StateMachineError> {
-        let entry = (membership.is_none() && !payload.is_empty()).then(|| decode::<Entry>(&payload)).transpose().map_err(unknown_format)?;
+        let entry = (membership.is_none() && !payload.is_empty())
+            .then(|| decode::<Entry<S::Command>>(&payload))
+            .transpose()
+            .map_err(unknown_format)?;
         let mut applied = self.applied.write();
         applied.point = Some(point);
         applied.log_bytes += payload.len() + ENTRY_OVERHEAD_BYTES;
@@ -160,8 +151,8 @@ impl Machine {
             applied.membership = membership;
         }
         let Some(entry) = entry else { return Ok(Bytes::new()) };
-        let (workspace, is_removal) = (entry.workspace.clone(), matches!(entry.command, Command::RemoveWorkspace));
-        let outcome = applied.state.apply(entry).map_err(StateMachineError::new)?;
+        let (workspace, is_removal) = (entry.workspace.clone(), S::is_removal(&entry.command));
+        let outcome = S::apply(&mut applied.state, entry).map_err(StateMachineError::new)?;
         applied.has_removal |= is_removal;
         drop(applied);
         let mut changes = self.changes.lock();
@@ -174,7 +165,7 @@ impl Machine {
     }
 }
 
-impl StateMachine for Machine {
+impl<S: State> StateMachine for Machine<S> {
     fn durable(&self) -> Option<Durable> {
         document::durable(&self.store.lock())
     }

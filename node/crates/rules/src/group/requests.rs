@@ -1,0 +1,85 @@
+//! The requests to the leader of a workspace, and the tasks for any node.
+
+use crate::{RulesHandle, alertmanager, evaluator};
+use bytes::Bytes;
+use control_groups::{CallError, decode, encode, send};
+use model::StoreId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Message {
+    Evaluator(evaluator::Request),
+    Alertmanager(alertmanager::Request),
+    Task(evaluator::Task),
+}
+
+/// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
+///
+/// # Errors
+/// See [`CallError`].
+pub async fn call_evaluator(
+    node: &Arc<RulesHandle>,
+    workspace: &str,
+    request: evaluator::Request,
+) -> Result<evaluator::Response, CallError> {
+    call(node, workspace, &Message::Evaluator(request)).await
+}
+
+/// Sends a request to the Alertmanager of a workspace. The request is repeated while its outcome is unknown.
+///
+/// # Errors
+/// See [`CallError`].
+pub async fn call_alertmanager(
+    node: &Arc<RulesHandle>,
+    workspace: &str,
+    request: alertmanager::Request,
+) -> Result<alertmanager::Response, CallError> {
+    call(node, workspace, &Message::Alertmanager(request)).await
+}
+
+/// Runs a task on `store`, which may be this node. Makes one attempt.
+///
+/// # Errors
+/// The node did not respond within `timeout`. The task may have run.
+pub async fn execute_on(
+    node: &Arc<RulesHandle>,
+    store: StoreId,
+    workspace: &str,
+    task: evaluator::Task,
+    timeout: Duration,
+) -> Result<evaluator::TaskResult, CallError> {
+    if store == node.store_id() {
+        return tokio::time::timeout(timeout, evaluator::execute(node, workspace, task)).await.map_err(CallError::unavailable);
+    }
+    let payload = encode(&Message::Task(task)).map_err(CallError::malformed)?;
+    send(node, store, workspace, payload, timeout, |payload| serve_local(node, workspace, payload)).await
+}
+
+async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
+    control_groups::call(node, workspace, message, |payload| serve_local(node, workspace, payload)).await
+}
+
+async fn serve_local(node: &Arc<RulesHandle>, workspace: &str, payload: Bytes) -> Bytes {
+    serve_remote(node, workspace, &payload).await
+}
+
+/// Serves an encoded message and returns the encoded result.
+pub async fn serve_remote(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Bytes {
+    let failed = |error: CallError| encode(&Err::<(), _>(error)).unwrap_or_default();
+    Box::pin(serve(node, workspace, payload)).await.unwrap_or_else(failed)
+}
+
+async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {
+    fn reply<T: Serialize>(response: T) -> Result<Bytes, CallError> {
+        encode(&Ok::<T, CallError>(response)).map_err(CallError::malformed)
+    }
+    let leader = || node.workspace_leaders().get(workspace).ok_or_else(|| CallError::unavailable("it has no leader"));
+    match decode(payload).map_err(CallError::malformed)? {
+        Message::Evaluator(request) => reply(evaluator::serve(node, &leader()?, request).await?),
+        Message::Alertmanager(request) => reply(alertmanager::serve(node, &leader()?, request).await?),
+        Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
+    }
+}
