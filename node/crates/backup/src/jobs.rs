@@ -217,7 +217,7 @@ async fn watch(node: &ClusterHandle) {
             .config()
             .backup
             .interval
-            .filter(|_| leads(node, ShardId::META))
+            .filter(|_| node.leads_meta_group())
             .and_then(|interval| due(&meta, interval, now_ms, node.meta().trusts(now_ms)));
         if let Some(task) = task
             && let Err(error) = start(node, task).await

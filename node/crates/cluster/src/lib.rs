@@ -8,6 +8,7 @@ pub mod exposition;
 pub mod fence;
 mod handle;
 pub mod identity;
+mod leadership;
 pub mod liveness;
 pub mod meta_client;
 pub mod meta_sync;

@@ -259,8 +259,8 @@ pub fn own(node: &ControlHandle) -> LoadsReply {
             series_ids,
         })
     };
-    let meta = node.groups().group(ShardId::META).map(|group| group.status()).filter(|status| status.is_leader);
-    let seen = if meta.is_some() { node.loads().lock().seen() } else { Vec::new() };
+    let meta_term = node.meta_leader_term();
+    let seen = if meta_term.is_some() { node.loads().lock().seen() } else { Vec::new() };
     let state = node.meta().get();
     let control_groups = state.shards.values().filter(|record| record.is_control_group()).filter_map(|record| {
         let status = node.groups().group(ShardId(record.shard))?.status();
@@ -268,7 +268,7 @@ pub fn own(node: &ControlHandle) -> LoadsReply {
     });
     LoadsReply {
         shards: node.shards().all().into_iter().filter_map(load).chain(control_groups).collect(),
-        meta_term: meta.map_or(0, |status| status.term),
+        meta_term: meta_term.unwrap_or(0),
         seen,
     }
 }
@@ -295,7 +295,7 @@ pub async fn run(node: Arc<ControlHandle>) {
             Some(_) => gather(&node).await,
             None => *node.loads().lock() = Loads::default(),
         }
-        if !node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader) {
+        if !node.leads_meta_group() {
             metrics::set_cluster([0; 5]);
             continue;
         }

@@ -54,7 +54,7 @@ pub async fn run(node: Arc<ControlHandle>) {
         if node.meta().get().removed_stores.contains_key(&store.0) {
             return tracing::error!("{REMOVED}");
         }
-        let leads = node.groups().group(ShardId::META).is_some_and(|g| g.status().is_leader);
+        let leads = node.leads_meta_group();
         // After a pause of this process all others look silent: it counts anew.
         if last_round.elapsed() > SETTLE {
             led_since = None;

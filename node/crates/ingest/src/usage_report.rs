@@ -7,7 +7,7 @@ use crate::write::OwnSample;
 use limits::usage::{self, ByShard, Usage};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_USAGE, MetaState};
-use model::{Labels, LabelsBuilder, Sample, ShardId, Timestamp, WorkspaceId};
+use model::{Labels, LabelsBuilder, Sample, Timestamp, WorkspaceId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub async fn run(node: Arc<IngestHandle>, interval: Duration) {
     loop {
         rounds.tick().await;
         let meta = node.meta().get();
-        let leads = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
+        let leads = node.leads_meta_group();
         if !leads || meta.level < LEVEL_USAGE {
             known.clear();
             continue;

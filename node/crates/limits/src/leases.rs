@@ -333,12 +333,12 @@ fn leaders(node: &LimitsHandle) -> Vec<StoreId> {
 
 /// Lends from here; none unless this node leads the meta group.
 fn lend_here(node: &LimitsHandle, workspace: &str, of: Metered, rate: Rate, asked: Asked) -> Option<Answer> {
-    let status = node.groups().group(ShardId::META).map(|group| group.status()).filter(|status| status.is_leader)?;
+    let term = node.meta_leader_term()?;
     let mut lender = node.leases().book(of).lender.lock();
     if !lender.lent.contains_key(workspace) {
         lender.lent.retain(|id, _| node.meta().workspace(id).is_some());
     }
-    Some(lender.lend(status.term, workspace, rate, asked, node.clock().monotonic()))
+    Some(lender.lend(term, workspace, rate, asked, node.clock().monotonic()))
 }
 
 /// Answers another node; none unless this node leads the meta group.

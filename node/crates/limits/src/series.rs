@@ -191,7 +191,7 @@ pub async fn run(node: Arc<LimitsHandle>) {
     loop {
         rounds.tick().await;
         let meta = node.meta().get();
-        let leads = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
+        let leads = node.leads_meta_group();
         match node.time().now() {
             Ok(now_ms) if leads && meta.level >= LEVEL_USAGE => watch.round(&node, &meta, now_ms).await,
             _ => watch = Watch::default(),

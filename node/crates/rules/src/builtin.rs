@@ -15,7 +15,7 @@ use meta::content::BUILT_IN_NAMESPACE as NAMESPACE;
 use meta::service::{DefinitionVersion, ServiceCommand};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_RULER, MetaCommand, MetaResponse, MetaState};
-use model::{ShardId, WorkspaceId};
+use model::WorkspaceId;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub async fn run(node: Arc<RulesHandle>) {
             if !changes.changed().await {
                 return;
             }
-        } else if !node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader) {
+        } else if !node.leads_meta_group() {
             tokio::time::sleep(RETRY).await;
         } else {
             let pause = take_step(&node, wanted.as_deref()).await.unwrap_or_else(|error| {

@@ -11,8 +11,8 @@ use meta::retention::{GRACE_MS, RetentionRecord};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaState};
+use model::Timestamp;
 use model::regex::RegexError;
-use model::{ShardId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub async fn run(node: Arc<StorageHandle>) {
         let meta = node.meta().get();
         for workspace in meta.workspaces.values() {
             for record in &workspace.service.retention_rules {
-                let is_leader = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
+                let is_leader = node.leads_meta_group();
                 let Some(now_ms) = node.time().now().ok().filter(|_| is_leader) else { continue };
                 let now_ms = node.meta().safe_ms(now_ms);
                 if due(&meta, workspace, record, now_ms).is_some()

@@ -5,7 +5,6 @@ use cluster::meta_client::{MetaError, newest, propose};
 use meta::keys::{KEYS_MAX, KeyCommand, KeyHistory};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
-use model::ShardId;
 use model::seal::DataKey;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,7 +103,7 @@ pub async fn run(node: Arc<ControlHandle>) {
     loop {
         rounds.tick().await;
         let meta = node.meta().get();
-        let leads = node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader);
+        let leads = node.leads_meta_group();
         let Some(now_ms) = node.time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
         for id in due(&meta, age, now_ms) {
             match rotate(&node, &id).await {

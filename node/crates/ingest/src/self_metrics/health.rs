@@ -8,7 +8,6 @@ use cluster::time::NoTime;
 use meta::MetaState;
 use meta::placement::{is_replaced, target_of};
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
-use model::ShardId;
 use std::fmt::Write;
 
 /// A name and a help text.
@@ -53,7 +52,7 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
         family(text, gauge, value.map(|value| (String::new(), value)));
     }
 
-    if node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader) {
+    if node.leads_meta_group() {
         family(text, LIMIT, limits(&meta));
     }
 }

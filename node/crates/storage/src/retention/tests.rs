@@ -5,7 +5,7 @@ use meta::retention::{DAY_MS, RetentionRule, StoredMatcher};
 use meta::{MetaResponse, testing};
 use model::hash::Identifier;
 use model::seal::Seal;
-use model::{Generation, Labels, LogPoint, MatchOp, Matcher, ReplicaId, WorkspaceId};
+use model::{Generation, Labels, LogPoint, MatchOp, Matcher, ReplicaId, ShardId, WorkspaceId};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
