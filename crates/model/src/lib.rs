@@ -10,6 +10,7 @@
 //! | [`sample`] | a timestamped value, the stale marker |
 //! | [`thinning`] | what functions over windows ask of samples that no window parts |
 //! | [`time`] | timestamps and Prometheus durations |
+//! | [`backoff`] | delays between attempts |
 //! | [`number`] | floats as Go and Prometheus print and read them |
 //! | [`ids`] | workspace, shard, store, replica and series identities |
 //! | [`generation`] | a workspace's shard map |
@@ -24,6 +25,7 @@
 //!
 //! When you change [`hash`] or [`seal`], stored data changes meaning: golden tests hold both.
 
+pub mod backoff;
 pub mod clock;
 pub mod descriptors;
 pub mod generation;

@@ -4,6 +4,7 @@
 //! 5 s. Any other answer but 2xx drops the data, as does a 429: Prometheus repeats those only if told to.
 
 use crate::client::{Client, WriteAnswer};
+use model::backoff::Backoff;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -11,8 +12,7 @@ use tokio::time::Instant;
 
 /// How long one attempt may take, as in Prometheus.
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(30);
-const BACKOFF_MIN: Duration = Duration::from_millis(30);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(30), Duration::from_secs(5));
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
 /// What became of a request.
@@ -77,7 +77,7 @@ impl Senders {
     /// Sends a request until it is acknowledged or refused for good, or `patience` is spent.
     pub async fn deliver(&self, body: Vec<u8>, patience: Duration) -> Delivery {
         let body = Arc::<[u8]>::from(body);
-        let (began, mut backoff) = (Instant::now(), BACKOFF_MIN);
+        let (began, mut backoff) = (Instant::now(), BACKOFF.first());
         let mut delivery = Delivery { is_acked: false, attempts: 0, took: Duration::ZERO, error: None };
         loop {
             let answer = self.client.write_within(self.pick(), body.to_vec(), REMOTE_TIMEOUT).await;
@@ -91,7 +91,7 @@ impl Senders {
                 Next::Done => delivery.is_acked = true,
                 Next::Wait(pause) if began.elapsed() + pause < patience => {
                     tokio::time::sleep(pause).await;
-                    backoff = (pause * 2).min(BACKOFF_MAX);
+                    backoff = BACKOFF.after(pause);
                     continue;
                 }
                 Next::Drop | Next::Wait(_) => {}
@@ -119,12 +119,12 @@ mod tests {
     fn answers_are_treated_as_prometheus_treats_them() {
         let next = |code, retry_after| {
             let answer = WriteAnswer { outcome: Outcome::Info, code, text: String::new(), retry_after };
-            after(&answer, BACKOFF_MIN)
+            after(&answer, BACKOFF.first())
         };
         assert_eq!([200, 204].map(|code| next(code, None)), [Next::Done; 2]);
         assert_eq!([400, 404, 413, 429].map(|code| next(code, Some(1))), [Next::Drop; 4]);
-        assert_eq!([0, 500, 503].map(|code| next(code, None)), [Next::Wait(BACKOFF_MIN); 3]);
-        assert_eq!((next(503, Some(2)), next(503, Some(0))), (Next::Wait(Duration::from_secs(2)), Next::Wait(BACKOFF_MIN)));
+        assert_eq!([0, 500, 503].map(|code| next(code, None)), [Next::Wait(BACKOFF.first()); 3]);
+        assert_eq!((next(503, Some(2)), next(503, Some(0))), (Next::Wait(Duration::from_secs(2)), Next::Wait(BACKOFF.first())));
     }
 
     #[tokio::test]

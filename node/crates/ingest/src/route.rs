@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cluster::peers::{header, request};
 use futures::future::join_all;
 use meta::MetaState;
+use model::backoff::Backoff;
 use model::planted::{self, Bug};
 use model::{ShardId, StoreId};
 use proto::node::{Twin as WireTwin, WritePart, WritePartReply, WriteRequest, write_part_reply};
@@ -20,8 +21,7 @@ use tsdb::verdict::PartVerdict;
 
 /// How long a request may look for leaders before its sender is told to come back.
 pub const BUDGET: Duration = Duration::from_secs(10);
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(500));
 
 /// The outcome of a part when the budget ended.
 #[derive(Clone, Debug, PartialEq)]
@@ -131,7 +131,7 @@ async fn send(
             reason: "not sent".to_owned(),
         })
         .collect();
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = BACKOFF.first();
     for attempt in 0.. {
         let left = deadline.saturating_duration_since(Instant::now());
         let mut still_open = Vec::new();
@@ -172,7 +172,7 @@ async fn send(
             break;
         }
         tokio::time::sleep(pause).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        backoff = BACKOFF.after(backoff);
     }
     let done = outcomes.iter().flatten().find(|o| matches!(o, PartOutcome::Final(_))).cloned();
     if let Some(done) = done.filter(|_| planted::is(Bug::AckSomeParts)) {

@@ -27,6 +27,7 @@ use cluster::view::Workspace;
 use limits::leases::{self, Metered};
 use meta::LEVEL_QUOTAS;
 use model::ShardId;
+use model::backoff::Backoff;
 use model::limits::REMOTE_WRITE_DECODED_BYTES_MAX;
 use result::conclude;
 use std::collections::BTreeSet;
@@ -36,9 +37,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long a newer shard map is waited for before the shards are asked again, at first.
-const MAP_PATIENCE: Duration = Duration::from_millis(100);
-const MAP_PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// How long a newer shard map is waited for before the shards are asked again.
+const MAP_PATIENCE: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
 /// Bodies that decode to at most this are split on the reactor's thread: it takes about a millisecond, two if all series are new.
 const INLINE_BYTES: usize = 1 << 20;
 
@@ -169,7 +169,7 @@ async fn write_by_newest_map(
     deadline: Instant,
 ) -> Result<(SplitRequest, Vec<PartOutcome>), WriteError> {
     let mut workspace = Arc::clone(workspace);
-    let mut patience = MAP_PATIENCE;
+    let mut patience = MAP_PATIENCE.first();
     let mut is_charged = !source.is_metered();
     loop {
         let split = split(node, &workspace, (source, scope), admit, Some(node.known())).await?;
@@ -185,7 +185,7 @@ async fn write_by_newest_map(
         metrics::count_ingested(&workspace.record.id, outcomes.iter().map(PartOutcome::accepted).sum());
         // While a generation is pending there is none to be had: then the shards are asked again.
         workspace = node.meta().newer_map(&workspace.record, Instant::now() + patience).await.unwrap_or(workspace);
-        patience = (patience * 2).min(MAP_PATIENCE_MAX);
+        patience = MAP_PATIENCE.after(patience);
     }
 }
 

@@ -6,6 +6,7 @@
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use model::backoff::Backoff;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
@@ -23,8 +24,7 @@ const ANSWER_AGE_MAX: Duration = Duration::from_millis(500);
 /// The delay before the next address of a name is tried, while earlier attempts continue.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// The interval between checks of a connection's name doubles from the first value to the second.
-const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(10));
 /// Consecutive answers that must lack a connection's address before it is closed. Name servers disagree while a record changes.
 const MISSES_MAX: u32 = 3;
 /// How long a check waits for the new address to accept a connection.
@@ -89,15 +89,15 @@ impl Resolver {
     /// Returns when `name` has left `connected` for an address that accepts connections. A name that does not resolve, or that resolves
     /// to an unreachable address, never costs a working connection.
     async fn wait_for_move(self: Arc<Self>, name: Name, connected: SocketAddr) {
-        let (mut interval, mut misses) = (CHECK_INTERVAL_MIN, 0);
+        let (mut interval, mut misses) = (CHECK_INTERVAL.first(), 0);
         loop {
             sleep(interval).await;
-            interval = (interval * 2).min(CHECK_INTERVAL_MAX);
+            interval = CHECK_INTERVAL.after(interval);
             let Ok(addresses) = self.resolve(&name).await else { continue };
             if addresses.iter().any(|address| address.ip() == connected.ip()) {
                 misses = 0;
             } else if misses + 1 < MISSES_MAX {
-                (interval, misses) = (CHECK_INTERVAL_MIN, misses + 1);
+                (interval, misses) = (CHECK_INTERVAL.first(), misses + 1);
             } else if let Ok(Ok(_)) = timeout(PROBE_TIMEOUT, connect_any(&addresses)).await {
                 tracing::info!(host = name.0, old = %connected, new = ?addresses, "the name of a node has a new address; reconnecting");
                 return;

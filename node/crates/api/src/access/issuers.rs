@@ -10,6 +10,7 @@ use axum::http::{Method, StatusCode};
 use base::client::{ClientError, Credentials, HttpClient, Trust};
 use base::config::{IssuerConfig, KeySource};
 use base::task;
+use model::backoff::Backoff;
 use parking_lot::RwLock;
 use serde::Deserialize;
 use std::io;
@@ -22,8 +23,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 /// The shortest time from a successful fetch to the next.
 const PAUSE: Duration = Duration::from_secs(60);
 /// The delay after a failed fetch doubles between these bounds.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(5));
 /// How long a request waits for further attempts.
 const RENEWAL_WAIT: Duration = Duration::from_secs(6);
 /// About one warning a minute.
@@ -87,7 +87,7 @@ struct State {
 impl State {
     /// Returns when the issuer may be asked again, if keys are fetched again at `age`. `None` before the first fetch.
     fn next_fetch(&self, age: Duration) -> Option<Instant> {
-        let backoff = |earlier: u32| BACKOFF_MIN.saturating_mul(2u32.saturating_pow(earlier)).min(BACKOFF_MAX);
+        let backoff = |earlier: u32| BACKOFF.nth(earlier as usize);
         Some(self.asked? + self.failures.checked_sub(1).map_or(age, backoff))
     }
 }

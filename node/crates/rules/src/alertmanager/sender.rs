@@ -14,6 +14,7 @@ use alerting::alertmanager::route::GroupId;
 use alerting::alertmanager::state::AttemptResult;
 use alerting::receivers::{self, Message, Notification};
 use base::task;
+use model::backoff::Backoff;
 use model::planted::{self, Bug};
 use notify::RETRY_AFTER_MAX;
 use parking_lot::Mutex;
@@ -29,8 +30,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) const REQUESTS_MAX: usize = 32;
 /// Attempts continue for `group_interval`, but at least for this long.
 const RETRY_PERIOD_MIN: Duration = Duration::from_secs(10);
-const BACKOFF_MIN: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::growing(Duration::from_millis(500), Duration::from_secs(60), 1.5);
 /// How long an inherited intent waits, so that the previous leader can record a request that was in progress.
 const RESUME_DELAY: Duration = Duration::from_secs(5);
 /// How long a confirmation of the leadership allows new requests. Much shorter than [`RESUME_DELAY`].
@@ -152,7 +152,7 @@ impl Sender {
         let kind = delivery.integration(config).kind();
         let interval = Duration::from_millis(config.routes[delivery.route].settings.group_interval_ms.unsigned_abs());
         let mut deadline = Deadline { regular: Instant::now() + interval.max(RETRY_PERIOD_MIN), is_throttled: false };
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF.first();
         for number in delivery.attempts + 1.. {
             let Some(attempted) = self.attempt(delivery, &mut deadline).await else { return };
             let result = match attempted {
@@ -177,7 +177,7 @@ impl Sender {
                 return;
             }
             self.stop.run_until_cancelled(sleep(backoff)).await;
-            backoff = backoff.mul_f64(1.5).min(BACKOFF_MAX);
+            backoff = BACKOFF.after(backoff);
         }
     }
 

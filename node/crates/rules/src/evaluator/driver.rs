@@ -16,6 +16,7 @@ use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Change;
 use meta::service::DefinitionVersion;
+use model::backoff::Backoff;
 use model::{StoreId, WorkspaceId};
 use placement::Placement;
 use std::collections::BTreeSet;
@@ -24,8 +25,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
 /// Cluster time can jump, so a long wait looks at it again.
 const SLEEP_MAX: Duration = Duration::from_secs(10);
 const TASK_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
@@ -63,7 +63,7 @@ impl Driver {
 
     /// Runs until the group has been removed.
     pub(super) async fn run(mut self) {
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF.first();
         loop {
             let Order { revision, assignment } = self.orders.borrow_and_update().clone();
             let step = match &assignment {
@@ -72,14 +72,14 @@ impl Driver {
                 None => self.retire().await,
             };
             let Err(error) = step else {
-                backoff = BACKOFF_MIN;
+                backoff = BACKOFF.first();
                 continue;
             };
             let GroupId { namespace, name } = &self.id;
             tracing::debug!(workspace = self.leader.workspace(), namespace, group = name, %error, "a slot is evaluated again");
             metrics::count_retry(self.leader.workspace());
             // A single failure is normal, for example when a node learns of an edit before the leader does.
-            if backoff > BACKOFF_MIN {
+            if backoff > BACKOFF.first() {
                 self.report(|progress| Progress { delay_reason: Some(error.to_string()), ..progress.clone() });
                 if let Some(log) = Log::of(&self.node, self.leader.workspace()) {
                     let fields = [("group", name.as_str()), ("namespace", namespace.as_str())];
@@ -87,7 +87,7 @@ impl Driver {
                 }
             }
             tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            backoff = BACKOFF.after(backoff);
         }
     }
 

@@ -7,12 +7,11 @@ use crate::StorageHandle;
 use meta::MetaState;
 use meta::state::WorkspaceRecord;
 use model::WorkspaceId;
+use model::backoff::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause after the first failure; it doubles with each.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(500), Duration::from_secs(30));
 
 /// Sees to it that a workspace with replicas here has its newest key, sooner or later; tells whether it has.
 pub fn take(node: &Arc<StorageHandle>, record: &WorkspaceRecord) -> bool {
@@ -41,7 +40,7 @@ pub async fn take_all(keys: &NodeKeys, meta: &MetaState) -> Result<(), (String, 
 
 /// Asks until the key is here or nobody here needs it any more.
 async fn fetch(node: Arc<StorageHandle>, id: WorkspaceId) {
-    let mut pause = PAUSE_MIN;
+    let mut pause = BACKOFF.first();
     while node.keys().is_absent(&id) {
         let Some(workspace) = node.meta().workspace(id.as_str()) else { return };
         let opened = node.keys().open_keys(&workspace.record).await;
@@ -56,7 +55,7 @@ async fn fetch(node: Arc<StorageHandle>, id: WorkspaceId) {
         node.keys().answers.notify_one();
         if node.keys().is_absent(&id) {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = BACKOFF.after(pause);
         }
     }
 }

@@ -11,6 +11,7 @@ use cluster::peers::{header, request};
 use cluster::view::Workspace;
 use futures::future::try_join_all;
 use meta::state::WorkspaceRecord;
+use model::backoff::Backoff;
 use model::{MatchOp, Matcher, ShardId, StoreId, WorkspaceId};
 use promql::EvalError;
 use proto::node::{Matcher as WireMatcher, MatcherSet, ReadRequest, matcher, read_request};
@@ -21,8 +22,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::duplicates::Duplicates;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(500));
 /// After so many attempts every replica was asked, also where this node has one, which takes every other.
 const KEYLESS_ATTEMPTS: usize = 6;
 /// Bytes of a sample in a frame.
@@ -125,7 +125,7 @@ async fn read_shard(
 /// Waits before a shard is asked again, the first attempt having been number 0. Says no if that makes no sense: the deadline is near, or
 /// the keys of the workspace cannot be had, so that its replicas do not open, and who waited would hold a place that others want.
 pub async fn rest_after(node: &StorageHandle, workspace: &str, attempt: usize, deadline: Instant) -> bool {
-    let backoff = (BACKOFF_MIN * 2_u32.pow(u32::try_from(attempt).unwrap_or(u32::MAX).min(10))).min(BACKOFF_MAX);
+    let backoff = BACKOFF.nth(attempt);
     let is_locked = attempt >= KEYLESS_ATTEMPTS && node.keys().is_out_of_reach(&WorkspaceId::new(workspace));
     if is_locked || Instant::now() + backoff >= deadline {
         return false;

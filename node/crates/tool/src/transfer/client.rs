@@ -1,5 +1,6 @@
 //! Requests to a Prometheus-compatible API, with retries.
 
+use model::backoff::Backoff;
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,8 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a server may send nothing.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(5));
 
 /// How long a request is retried before the user is told, and between two such messages.
 const RETRY_NOTICE_INTERVAL: Duration = Duration::from_secs(30);
@@ -175,7 +175,7 @@ impl Server {
     }
 
     async fn retry<T, F: Future<Output = Result<T, RequestError>>>(&self, path: &str, attempt: impl Fn() -> F) -> Result<T, TransferError> {
-        let (mut first_failure, mut next_notice, mut delay) = (None, RETRY_NOTICE_INTERVAL, RETRY_DELAY_MIN);
+        let (mut first_failure, mut next_notice, mut delay) = (None, RETRY_NOTICE_INTERVAL, BACKOFF.first());
         loop {
             let source = match attempt().await {
                 Ok(value) => return Ok(value),
@@ -184,7 +184,7 @@ impl Server {
             let pause = match &source {
                 RequestError::Connection(_) | RequestError::Broken(_) if self.has_responded.load(Ordering::Relaxed) => Some(delay),
                 RequestError::Status { status, retry_after, .. } if matches!(status.as_u16(), 408 | 429 | 502..=504) => {
-                    Some(retry_after.unwrap_or(delay).clamp(RETRY_DELAY_MIN, RETRY_NOTICE_INTERVAL))
+                    Some(retry_after.unwrap_or(delay).clamp(BACKOFF.first(), RETRY_NOTICE_INTERVAL))
                 }
                 _ => None,
             };
@@ -197,7 +197,7 @@ impl Server {
                 next_notice = waited + RETRY_NOTICE_INTERVAL;
             }
             tokio::time::sleep(pause).await;
-            delay = RETRY_DELAY_MAX.min(delay * 2);
+            delay = BACKOFF.after(delay);
         }
     }
 }

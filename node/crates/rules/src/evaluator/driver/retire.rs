@@ -1,6 +1,6 @@
 //! Ends a rule group that is no longer defined.
 
-use super::{BACKOFF_MAX, Driver, SLEEP_MAX};
+use super::{BACKOFF, Driver, SLEEP_MAX};
 use crate::evaluator::commit::propose;
 use crate::evaluator::slots::{duration, millis};
 use crate::evaluator::stale::read_live_series;
@@ -45,7 +45,7 @@ impl Driver {
         self.end_series(last, now_ms).await?;
         self.committed_version = None;
         while self.read(|state| !state.rules.is_empty()) == Some(true) {
-            if tokio::time::timeout(BACKOFF_MAX, self.orders.changed()).await.is_ok() {
+            if tokio::time::timeout(BACKOFF.max(), self.orders.changed()).await.is_ok() {
                 return Ok(());
             }
         }
