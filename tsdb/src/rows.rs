@@ -13,7 +13,7 @@
 
 use crate::metadata::FamilyMetadata;
 use crate::record::{Exemplar, Item, Record, Value};
-use crate::wire::{Reader, put_varint};
+use crate::wire::{Reader, put_bytes, put_varint};
 use bytes::Bytes;
 use model::{Labels, Sample};
 
@@ -273,15 +273,8 @@ impl<'a> Iterator for Rows<'a> {
 
 /// Appends one label to an encoded label region; call in name order.
 pub fn push_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
-    for piece in [name, value] {
-        let mut n = piece.len();
-        while n >= 0x80 {
-            out.push(n as u8 | 0x80);
-            n >>= 7;
-        }
-        out.push(n as u8);
-        out.extend_from_slice(piece);
-    }
+    put_bytes(out, name);
+    put_bytes(out, value);
 }
 
 /// Walks the (name, value) pairs of an encoded label region.

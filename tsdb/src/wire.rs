@@ -3,26 +3,9 @@
 #![deny(clippy::indexing_slicing)]
 
 use crate::error::{Corruption, UnknownFormat, Unreadable};
+use model::varint::{self, VarintError};
 
-/// Appends an unsigned LEB128 number.
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// Appends a signed number, small magnitudes short.
-pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
-    put_varint(out, ((value << 1) ^ (value >> 63)) as u64);
-}
-
-/// Appends bytes behind their length.
-pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
+pub use model::varint::{put as put_varint, put_bytes, put_signed as put_zigzag};
 
 /// Takes pieces off the front of a slice; never panics, never allocates.
 #[derive(Clone, Copy, Debug)]
@@ -113,18 +96,10 @@ impl<'a> Reader<'a> {
     }
 
     fn long_varint(&mut self) -> Result<u64, Corruption> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            if shift == 63 && byte > 1 {
-                break;
-            }
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Corruption::new("number longer than 64 bits"))
+        varint::take_checked(&mut self.rest).map_err(|error| match error {
+            VarintError::Truncated => Corruption::new("cut off"),
+            VarintError::TooLarge | VarintError::TooLong => Corruption::new("number longer than 64 bits"),
+        })
     }
 
     /// Takes a number that must fit 32 bits.
@@ -153,8 +128,7 @@ impl<'a> Reader<'a> {
     /// See [`Reader::varint`].
     #[inline]
     pub fn zigzag(&mut self) -> Result<i64, Corruption> {
-        let raw = self.varint()?;
-        Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
+        Ok(varint::unzigzag(self.varint()?))
     }
 
     /// Takes what [`put_bytes`] wrote.

@@ -10,10 +10,10 @@
 //!
 //! A series may continue in the next frame, which then repeats its labels.
 
+use model::varint;
 use model::{MatchOp, Matcher, Timestamp};
 
 use crate::chunk::{Chunk, ChunkError, Encoding};
-use crate::varint;
 
 /// The content type of a stream of frames.
 pub const CONTENT_TYPE: &str = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse";

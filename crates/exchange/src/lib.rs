@@ -19,4 +19,3 @@ pub mod json_lines;
 pub mod lines;
 pub mod sniff;
 pub mod text;
-mod varint;

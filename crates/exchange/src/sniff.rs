@@ -5,7 +5,7 @@
 use std::fmt;
 
 use crate::text::{Entry, Parser};
-use crate::varint;
+use model::varint;
 
 /// Bytes that [`sniff`] looks at.
 pub const HEAD_BYTES: usize = 1024;

@@ -12,6 +12,7 @@
 //! | [`time`] | timestamps and Prometheus durations |
 //! | [`backoff`] | delays between attempts |
 //! | [`number`] | floats as Go and Prometheus print and read them |
+//! | [`varint`] | variable-length integers and zigzag codes |
 //! | [`ids`] | workspace, shard, store, replica and series identities |
 //! | [`generation`] | a workspace's shard map |
 //! | [`hash`] | placement and identity hashes of label sets, jump hash |
@@ -23,7 +24,7 @@
 //! | [`planted`] | bugs to measure the simulation with; never in what is shipped |
 //! | [`threads`] | whether work that blocks gets threads, or runs inline in a simulation |
 //!
-//! When you change [`hash`] or [`seal`], stored data changes meaning: golden tests hold both.
+//! When you change [`hash`], [`seal`] or [`varint`], stored data changes meaning: golden tests hold them.
 
 pub mod backoff;
 pub mod clock;
@@ -44,6 +45,7 @@ pub mod seal;
 pub mod thinning;
 pub mod threads;
 pub mod time;
+pub mod varint;
 
 pub use clock::Clock;
 pub use generation::{Generation, GenerationList};

@@ -2,8 +2,11 @@
 
 use model::Labels;
 use model::histogram::{CounterResetHint, FloatHistogram, Span};
+use model::varint::{self, VarintError};
 use std::collections::HashMap;
 use std::sync::Arc;
+
+pub(crate) use model::varint::{put as put_number, put_bytes, put_signed};
 
 /// Bytes that are no frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,29 +18,9 @@ pub struct FrameError {
     pub detail: &'static str,
 }
 
-/// Appends a number, seven bits a byte, lowest first.
-pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-/// Appends a signed number.
-pub(crate) fn put_signed(out: &mut Vec<u8>, number: i64) {
-    put_number(out, ((number << 1) ^ (number >> 63)).cast_unsigned());
-}
-
 /// Appends the bits of a float.
 pub(crate) fn put_float(out: &mut Vec<u8>, value: f64) {
     out.extend_from_slice(&value.to_bits().to_le_bytes());
-}
-
-/// Appends bytes behind their length.
-pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_number(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
 }
 
 /// Appends words of bits.
@@ -142,25 +125,19 @@ impl<'a> Reader<'a> {
 
     /// See [`put_number`].
     pub(crate) fn number(&mut self) -> Result<u64, FrameError> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if bits << shift >> shift != bits {
-                return Err(self.error("number too large"));
-            }
-            number |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(number);
-            }
-        }
-        Err(self.error("number too long"))
+        let mut rest = &self.bytes[self.offset..];
+        let number = varint::take_checked(&mut rest).map_err(|error| match error {
+            VarintError::Truncated => FrameError { offset: self.bytes.len(), detail: "cut off" },
+            VarintError::TooLarge => FrameError { offset: self.offset + varint::BYTES_MAX, detail: "number too large" },
+            VarintError::TooLong => FrameError { offset: self.offset + varint::BYTES_MAX, detail: "number too long" },
+        })?;
+        self.offset = self.bytes.len() - rest.len();
+        Ok(number)
     }
 
     /// See [`put_signed`].
     pub(crate) fn signed(&mut self) -> Result<i64, FrameError> {
-        let number = self.number()?;
-        Ok((number >> 1).cast_signed() ^ -((number & 1).cast_signed()))
+        Ok(varint::unzigzag(self.number()?))
     }
 
     /// A number of things of which each takes at least `bytes_each` of the bytes that are left.

@@ -1,24 +1,16 @@
 //! Bodies: remote write 1.0 and frames of chunks out, PromQL results in.
 
 use super::samples::SampleId;
+use model::varint;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Name of the clients' metric.
 pub(super) const METRIC: &str = "sim_samples";
 
-fn varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push((number & 0x7f) as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 fn field(number: u64, bytes: &[u8], out: &mut Vec<u8>) {
-    varint(number << 3 | 2, out);
-    varint(bytes.len() as u64, out);
-    out.extend_from_slice(bytes);
+    varint::put(out, number << 3 | 2);
+    varint::put_bytes(out, bytes);
 }
 
 fn label(name: &str, value: &str, out: &mut Vec<u8>) {
@@ -43,7 +35,7 @@ pub(super) fn write_body(seed: u64, samples: &[SampleId]) -> Vec<u8> {
             let mut inner = vec![1 << 3 | 1];
             inner.extend_from_slice(&sample.value(seed).to_le_bytes());
             inner.push(2 << 3);
-            varint(u64::from_ne_bytes(sample.timestamp_ms().to_ne_bytes()), &mut inner);
+            varint::put(&mut inner, sample.timestamp_ms().cast_unsigned());
             field(2, &inner, &mut one);
         }
         field(1, &one, &mut request);

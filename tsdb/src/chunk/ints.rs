@@ -13,6 +13,7 @@
 use super::pack::{pack, packed_bytes, unpack};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_varint, put_zigzag};
+use model::varint::{unzigzag, zigzag};
 
 const CONSTANT: u8 = 0;
 const LINEAR: u8 = 1;
@@ -28,14 +29,6 @@ const SECOND: u8 = 5;
 const SLOPE: u8 = 6;
 const PLANS: [u8; 5] = [RISE, DELTA, OFFSET, SECOND, SLOPE];
 const DIVIDED: u8 = 0x40;
-
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
-}
-
-fn unzigzag(value: u64) -> i64 {
-    (value >> 1) as i64 ^ -((value & 1) as i64)
-}
 
 /// Buffers that coding columns reuses.
 #[derive(Debug, Default)]

@@ -29,7 +29,8 @@ use super::floats::is_pco;
 use crate::error::Corruption;
 use model::Timestamp;
 use model::sample::STALE_NAN_BITS;
-use predictor::{NO_SCALE, Predictor, exact_integer, find_scale, nearest_integer, zigzag};
+use model::varint::zigzag;
+use predictor::{NO_SCALE, Predictor, exact_integer, find_scale, nearest_integer};
 use std::cell::RefCell;
 
 /// Number of Rice quotients that have a code.

@@ -6,6 +6,7 @@ use crate::error::Corruption;
 use crate::record::Item;
 use crate::wire::{Reader, put_varint, put_zigzag};
 use model::Sample;
+use model::varint::{unzigzag, zigzag};
 
 /// Varint deltas, raw values.
 const CODEC_PLAIN: u8 = 0;
@@ -55,6 +56,7 @@ impl ColumnsBuilder {
             SeriesRef::Known(sid) => {
                 let delta = i64::from(sid) - self.next_series;
                 self.next_series = i64::from(sid) + 1;
+                // Ids are 32 bits wide, so a delta shifted by the flag stays far from overflow.
                 zigzag(delta) << 1
             }
             SeriesRef::Created(index) => (u64::from(index) << 1) | 1,
@@ -291,15 +293,6 @@ impl<'a> WriteRows<'a> {
         self.last_ms = self.last_ms.wrapping_add(self.timestamps.zigzag()?);
         Ok(Sample { timestamp_ms: self.last_ms, value: f64::from_bits(self.values.u64_le()?) })
     }
-}
-
-/// Ids are 32 bits wide, so a delta shifted by the flag stays far from overflow.
-fn zigzag(delta: i64) -> u64 {
-    ((delta << 1) ^ (delta >> 63)) as u64
-}
-
-fn unzigzag(code: u64) -> i64 {
-    (code >> 1) as i64 ^ -((code & 1) as i64)
 }
 
 fn read_series(r: &mut Reader<'_>, next: &mut i64) -> Result<SeriesRef, Corruption> {

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use super::{BlockError, Damage, io_error};
-use crate::varint;
+use model::varint;
 
 /// Bytes that are read at once. Small, because a reader of one day skips most of a block of several days.
 const WINDOW_BYTES: usize = 16 << 10;

@@ -10,12 +10,12 @@
 
 use std::path::Path;
 
+use model::varint::{take, take_bytes, unzigzag};
 use model::{Labels, Timestamp};
 
 use super::file::{Input, Part};
 use super::{BlockError, Damage};
 use crate::frame::LABELS_MAX;
-use crate::varint::{take, take_bytes, unzigzag};
 
 pub(super) const MAGIC: u32 = 0xbaaa_d700;
 pub(super) const VERSION: u8 = 2;

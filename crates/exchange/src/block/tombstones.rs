@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use model::Timestamp;
+use model::varint::{take, unzigzag};
 
 use super::file::{Input, Output, Part};
 use super::{BlockError, Damage, io_error};
-use crate::varint::{take, unzigzag};
 
 const MAGIC: u32 = 0x0130_ba30;
 const VERSION: u8 = 1;

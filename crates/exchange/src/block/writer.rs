@@ -8,13 +8,13 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use model::Labels;
+use model::varint::{put, put_bytes, take, zigzag};
 
 use super::file::{Input, Output, Part};
 use super::index::{MAGIC, SERIES_ALIGNMENT, VERSION};
 use super::segments::ChunkWriter;
 use super::{BlockError, Compaction, Damage, Meta, io_error, tombstones};
 use crate::chunk::Chunk;
-use crate::varint::{put, put_bytes, take, zigzag};
 
 const PENDING_SERIES_FILE: &str = "series.tmp";
 

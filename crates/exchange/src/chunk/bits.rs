@@ -1,6 +1,6 @@
 //! Streams of bits, most significant first, and the variable-width codes that the chunk encodings share.
 
-use crate::varint;
+use model::varint;
 
 /// Bits of the value that follows a prefix of as many one bits as the index.
 const VARBIT_WIDTHS: [u32; 9] = [0, 3, 6, 9, 12, 18, 25, 56, 64];

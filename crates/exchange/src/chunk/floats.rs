@@ -4,10 +4,10 @@
 
 use model::Timestamp;
 use model::sample::STALE_NAN_BITS;
+use model::varint::{unzigzag, zigzag};
 
 use super::bits::{Reader, Writer, XorValue};
 use super::{Chunk, ChunkError, Encoding};
-use crate::varint::{unzigzag, zigzag};
 
 /// Bits of the change of the time delta in XOR, by the number of one bits before it.
 const XOR_TIME_WIDTHS: [u32; 5] = [0, 14, 17, 20, 64];

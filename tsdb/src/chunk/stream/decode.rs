@@ -1,10 +1,11 @@
 //! Decodes the bits of a stream.
 
-use super::predictor::{NO_SCALE, Predictor, factor, nearest_integer, unzigzag};
+use super::predictor::{NO_SCALE, Predictor, factor, nearest_integer};
 use super::{QUOTIENTS, TIME_ONES, TIME_WIDTHS, WIDE_ONES, XOR_ONES};
 use crate::chunk::bits::BitReader;
 use crate::error::Corruption;
 use model::Timestamp;
+use model::varint::unzigzag;
 
 /// Appends the `count` samples that follow the last sample of `times` and `values`. `delta_ms` is the time between the last two.
 pub(super) fn decode(

@@ -1,5 +1,7 @@
 //! What the encoder and the decoder of a stream must compute identically: scaled integers and the prediction of their deltas.
 
+use model::varint::unzigzag;
+
 /// The factor of each scale. The first suits sizes that are multiples of 1 KiB.
 const FACTORS: [f64; 15] = [1.0 / 1024.0, 1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13];
 /// The scale of values that are encoded with XOR.
@@ -31,16 +33,6 @@ pub(super) fn exact_integer(value: f64, scale: u8) -> Option<i64> {
 /// The lowest scale that represents `value`, and its integer.
 pub(super) fn find_scale(value: f64) -> Option<(u8, i64)> {
     (0..NO_SCALE).find_map(|scale| Some((scale, exact_integer(value, scale)?)))
-}
-
-#[inline]
-pub(super) fn zigzag(number: i64) -> u64 {
-    (number << 1 ^ number >> 63).cast_unsigned()
-}
-
-#[inline]
-pub(super) fn unzigzag(code: u64) -> i64 {
-    (code >> 1).cast_signed() ^ -(code & 1).cast_signed()
 }
 
 /// Moving averages over the changed values of a stream. The newest has a weight of 1/4.

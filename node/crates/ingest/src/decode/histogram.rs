@@ -6,6 +6,7 @@ use model::Timestamp;
 use model::histogram::{
     CUSTOM_BUCKETS_SCHEMA, CounterResetHint, EXPONENTIAL_SCHEMA_MAX, FloatHistogram, HistogramError, Span, absolute_counts,
 };
+use model::varint::unzigzag;
 
 /// Buckets that a histogram may have.
 pub const BUCKETS_MAX: usize = 16_384;
@@ -76,15 +77,15 @@ impl WireHistogram {
                     read.count_int = None;
                 }
                 3 => h.sum = f64::from_bits(wire.fixed64(field, found)?),
-                4 => h.schema = zigzag(wire.varint_field(field, found)?) as i32,
+                4 => h.schema = unzigzag(wire.varint_field(field, found)?) as i32,
                 5 => h.zero_threshold = f64::from_bits(wire.fixed64(field, found)?),
                 6 => (read.zero_count_int, read.zero_count_float) = (wire.varint_field(field, found)?, 0.0),
                 7 => (read.zero_count_int, read.zero_count_float) = (0, f64::from_bits(wire.fixed64(field, found)?)),
                 8 => keep(&mut h.negative_spans, read_span(wire.message(field, found)?)?),
-                9 => wire.varints(field, found, |n| keep(&mut read.negative_deltas, zigzag(n)))?,
+                9 => wire.varints(field, found, |n| keep(&mut read.negative_deltas, unzigzag(n)))?,
                 10 => wire.fixed64s(field, found, |bits| keep(&mut h.negative_buckets, f64::from_bits(bits)))?,
                 11 => keep(&mut h.positive_spans, read_span(wire.message(field, found)?)?),
-                12 => wire.varints(field, found, |n| keep(&mut read.positive_deltas, zigzag(n)))?,
+                12 => wire.varints(field, found, |n| keep(&mut read.positive_deltas, unzigzag(n)))?,
                 13 => wire.fixed64s(field, found, |bits| keep(&mut h.positive_buckets, f64::from_bits(bits)))?,
                 14 => h.counter_reset_hint = hint_of(wire.varint_field(field, found)?),
                 15 => read.timestamp_ms = wire.varint_field(field, found)?.cast_signed(),
@@ -168,15 +169,11 @@ fn hint_of(number: u64) -> CounterResetHint {
     }
 }
 
-fn zigzag(raw: u64) -> i64 {
-    (raw >> 1).cast_signed() ^ -(raw & 1).cast_signed()
-}
-
 fn read_span(mut wire: Wire<'_>) -> Result<Span, DecodeError> {
     let mut span = Span { offset: 0, length: 0 };
     while let Some((field, found)) = wire.key()? {
         match field {
-            1 => span.offset = zigzag(wire.varint_field(field, found)?) as i32,
+            1 => span.offset = unzigzag(wire.varint_field(field, found)?) as i32,
             2 => span.length = wire.varint_field(field, found)? as u32,
             _ => wire.skip(field, found)?,
         }

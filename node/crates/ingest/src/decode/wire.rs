@@ -1,6 +1,7 @@
 //! Protobuf's wire format over a slice, with offsets into the whole body.
 
 use super::DecodeError;
+use model::varint::{self, VarintError};
 
 /// What is wrong with the bytes at an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,18 +121,10 @@ impl<'a> Wire<'a> {
     }
 
     fn long_varint(&mut self) -> Result<u64, DecodeError> {
-        let mut value = 0u64;
-        for (i, byte) in self.rest.iter().take(10).enumerate() {
-            if i == 9 && *byte > 1 {
-                return Err(self.fault(Fault::VarintOverflow));
-            }
-            value |= u64::from(byte & 0x7f) << (7 * i);
-            if *byte < 0x80 {
-                self.rest = self.rest.get(i + 1..).unwrap_or_default();
-                return Ok(value);
-            }
-        }
-        Err(self.fault(Fault::Truncated))
+        varint::take_checked(&mut self.rest).map_err(|error| match error {
+            VarintError::Truncated => self.fault(Fault::Truncated),
+            VarintError::TooLarge | VarintError::TooLong => self.fault(Fault::VarintOverflow),
+        })
     }
 
     /// Field number and wire type of the next field; `None` at the end of the message.

@@ -5,6 +5,7 @@ use super::{Invalid, Stop};
 use crate::decode::wire::Wire;
 use crate::decode::{BUCKETS_MAX, BadHistogram};
 use model::Timestamp;
+use model::varint::unzigzag;
 
 pub(super) const DELTA: u64 = 1;
 pub(super) const CUMULATIVE: u64 = 2;
@@ -42,8 +43,7 @@ pub(super) fn milliseconds(nanoseconds: u64) -> Timestamp {
 }
 
 pub(super) fn zigzag32(encoded: u64) -> i32 {
-    let encoded = encoded as u32;
-    (encoded >> 1).cast_signed() ^ -(encoded & 1).cast_signed()
+    unzigzag(u64::from(encoded as u32)) as i32
 }
 
 /// The kind of data of a metric.
