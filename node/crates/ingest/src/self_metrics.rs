@@ -8,6 +8,7 @@ use base::scope::Scope;
 use base::task;
 use cluster::ClusterHandle;
 use cluster::view::Workspace;
+use exchange::text::{Entry, Format, Parser};
 use model::sample::stale_nan;
 use model::{Labels, LabelsBuilder, Sample, Timestamp, WorkspaceId};
 use std::collections::HashSet;
@@ -84,54 +85,17 @@ pub async fn write(node: &IngestHandle, workspace: &Arc<Workspace>, own: Vec<Own
 /// Lines that are not of this form are left out; the exporter writes none.
 #[must_use]
 pub fn read_exposition(text: &str, instance: &str, now_ms: Timestamp) -> Vec<OwnSample> {
+    let mut parser = Parser::strict(Format::Prometheus);
+    // After a `# TYPE` line the parser would turn `le="1"` into `le="1.0"`, which is another series than the one already stored.
     text.lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .filter(|line| !line.starts_with('#'))
         .filter_map(|line| {
-            let (mut labels, value) = read_line(line)?;
+            let Ok(Some(Entry::Sample(read))) = parser.parse_line(line.as_bytes()) else { return None };
+            let mut labels = LabelsBuilder::from_labels(&read.labels);
             labels.set("job", "flotilla").set("instance", instance);
-            Some(OwnSample { labels: labels.build(), sample: Sample { timestamp_ms: now_ms, value } })
+            Some(OwnSample { labels: labels.build(), sample: Sample { timestamp_ms: now_ms, value: read.value } })
         })
         .collect()
-}
-
-fn read_line(line: &str) -> Option<(LabelsBuilder, f64)> {
-    let name_end = line.find(['{', ' '])?;
-    let mut labels = LabelsBuilder::default();
-    labels.set(model::labels::METRIC_NAME, &line[..name_end]);
-    let mut rest = &line[name_end..];
-    if let Some(inside) = rest.strip_prefix('{') {
-        rest = inside;
-        while !rest.starts_with('}') {
-            let (name, after) = rest.split_once("=\"")?;
-            let (value, after) = read_quoted(after)?;
-            labels.set(name.trim_start_matches(','), &value);
-            rest = after;
-        }
-        rest = &rest[1..];
-    }
-    let value = match rest.trim() {
-        "+Inf" => f64::INFINITY,
-        "-Inf" => f64::NEG_INFINITY,
-        other => other.parse().ok()?,
-    };
-    Some((labels, value))
-}
-
-/// Reads up to the closing quote; answers the text and what follows the quote.
-fn read_quoted(text: &str) -> Option<(String, &str)> {
-    let mut value = String::new();
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '"' => return Some((value, &text[at + 1..])),
-            '\\' => match chars.next()?.1 {
-                'n' => value.push('\n'),
-                other => value.push(other),
-            },
-            c => value.push(c),
-        }
-    }
-    None
 }
 
 #[cfg(test)]
@@ -144,6 +108,14 @@ mod tests {
         let [marker] = &stale_markers(&before, &current, 7)[..] else { panic!("not one marker") };
         assert_eq!(marker.labels, before[1].labels);
         assert_eq!((marker.sample.timestamp_ms, marker.sample.value.to_bits()), (7, stale_nan().to_bits()));
+    }
+
+    #[test]
+    fn bucket_bounds_keep_their_text_and_infinities_are_read() {
+        let text = "# TYPE h histogram\nh_bucket{le=\"1\"} inf\nnot a sample\nh_bucket{le=\"0.00001\"} -inf\n";
+        let read = read_exposition(text, "n", 7);
+        let read: Vec<_> = read.iter().map(|own| (own.labels.get("le"), own.sample.value)).collect();
+        assert_eq!(read, [(Some("1"), f64::INFINITY), (Some("0.00001"), f64::NEG_INFINITY)]);
     }
 
     #[test]
