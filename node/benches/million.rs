@@ -6,13 +6,21 @@
 #![allow(missing_docs)]
 #![allow(clippy::disallowed_methods, reason = "a sender has its own clock")]
 
+#[allow(dead_code, clippy::unwrap_used, reason = "shared with the tests")]
+#[path = "../tests/it/launcher.rs"]
+mod launcher;
+#[allow(dead_code, clippy::unwrap_used, reason = "shared with the tests")]
+#[path = "../tests/it/local.rs"]
+mod local;
+#[allow(dead_code, clippy::unwrap_used, reason = "shared with the tests")]
+#[path = "../tests/it/process.rs"]
+mod process;
+
+use launcher::Node;
 use prost::Message;
 use proto::prometheus::{Label, Sample, TimeSeries, WriteRequest};
-use rustix::process::{Pid, Signal, kill_process};
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Series of one target.
@@ -63,59 +71,25 @@ fn request(first: usize, end: usize, scrape: usize, start_ms: i64) -> Vec<u8> {
     snap::raw::Encoder::new().compress_vec(&message.encode_to_vec()).expect("a body below 4 GiB")
 }
 
-struct Node {
-    child: Child,
-    url: String,
+/// Starts the node; gives the time until it was ready.
+fn start(folder: &Path, port: u16) -> (Node, Duration) {
+    let (began, rpc) = (Instant::now(), format!("127.0.0.1:{}", port + 1));
+    let flags = ["--rpc.advertise-address", &rpc, "--initial-nodes", &rpc, "--bootstrap", "--limits.late-window=24h", "--log.level=warn"];
+    let mut node = Node::start(folder, port, &flags);
+    while !node.is_ready() {
+        assert!(began.elapsed() < Duration::from_secs(120), "the node is not ready");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    (node, began.elapsed())
 }
 
 impl Node {
-    /// Starts the node; gives the time until it was ready.
-    fn start(folder: &Path, ports: [u16; 2]) -> (Self, Duration) {
-        let began = Instant::now();
-        let [http, rpc] = ports.map(|port| format!("127.0.0.1:{port}"));
-        let child = Command::new(env!("CARGO_BIN_EXE_flotilla"))
-            .arg("serve")
-            .arg("--data")
-            .arg(folder)
-            .args(["--web.listen-address", &http, "--rpc.listen-address", &rpc, "--rpc.advertise-address", &rpc])
-            .args(["--initial-nodes", &rpc, "--bootstrap", "--limits.late-window=24h", "--log.level=warn"])
-            .stdin(Stdio::null())
-            .spawn()
-            .expect("the node starts");
-        let node = Self { child, url: format!("http://{http}") };
-        while !node.is_ready(&http) {
-            assert!(began.elapsed() < Duration::from_secs(120), "the node is not ready");
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        (node, began.elapsed())
-    }
-
-    fn is_ready(&self, address: &str) -> bool {
-        use std::io::Read;
-        let Ok(mut stream) = std::net::TcpStream::connect(address) else { return false };
-        let mut answer = [0; 12];
-        stream.write_all(b"GET /-/ready HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n").is_ok()
-            && stream.read_exact(&mut answer).is_ok()
-            && &answer == b"HTTP/1.1 200"
-    }
-
-    fn pid(&self) -> Pid {
-        i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a process has a number")
-    }
-
-    fn kill(mut self) {
-        kill_process(self.pid(), Signal::KILL).expect("the node is killed");
-        self.child.wait().expect("the node ends");
-    }
-
     fn resident_bytes(&self, field: &str) -> f64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("the node's status");
-        let line = status.lines().find(|line| line.starts_with(field)).expect("a line of memory");
-        line.split_whitespace().nth(1).and_then(|kib| kib.parse::<f64>().ok()).expect("a number") * 1024.0
+        self.proc_numbers("status", field)[0] as f64 * 1024.0
     }
 
     fn cpu_seconds(&self) -> f64 {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).expect("the node's times");
+        let stat = self.proc_file("stat");
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks = |at: usize| fields.get(at).and_then(|t: &&str| t.parse::<f64>().ok()).expect("a number");
         (ticks(11) + ticks(12)) / TICKS
@@ -160,18 +134,13 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| i64::try_from(t.as_millis()).unwrap_or(0))
 }
 
-fn free_ports() -> [u16; 2] {
-    let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    listeners.map(|listener| listener.local_addr().expect("an address").port())
-}
-
 fn main() {
     let numbers: Vec<usize> = std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
     let (series, scrapes) = (numbers.first().copied().unwrap_or(1_000_000), numbers.get(1).copied().unwrap_or(20).max(1));
     let mut out = std::io::stdout().lock();
     let folder = tempfile::tempdir().expect("a folder");
-    let ports = free_ports();
-    let (node, _) = Node::start(folder.path(), ports);
+    let port = local::free_ports(2);
+    let (node, _) = start(folder.path(), port);
     let empty = node.resident_bytes("VmRSS");
     let (samples, per_series) = ((series * scrapes) as f64, |bytes: f64| bytes / series as f64);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
@@ -189,7 +158,7 @@ fn main() {
     let mut node = node;
     for _ in 0..RESTARTS {
         node.kill();
-        let (again, took) = Node::start(folder.path(), ports);
+        let (again, took) = start(folder.path(), port);
         node = again;
         say("seconds from the start after kill -9 to ready", took.as_secs_f64());
         say("resident bytes a series after the restart", per_series(node.resident_bytes("VmRSS")));

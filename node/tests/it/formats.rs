@@ -1,48 +1,34 @@
 //! A node whose disk another version of this program wrote: nothing of it is taken for damage.
 
 use crate::cluster::{now_ms, series};
-use crate::local::{eventually, free_ports};
+use crate::launcher::Node;
+use crate::local::free_ports;
 use crate::members::caller;
-use crate::process::Server;
 use model::ShardId;
 use model::seal::Seal;
 use reqwest::StatusCode;
-use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::ExitStatus;
 use tsdb::db::{Db, DbOptions, ShardIdentity};
 use tsdb::error::StoreError;
 use tsdb::store::FaultPlan;
 
 /// A node that is alone in its cluster.
-struct Alone {
-    child: Server,
-    url: String,
-}
+struct Alone(Node);
 
 impl Alone {
     fn start(data: &Path, port: u16) -> Self {
-        let [http, rpc] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
-        let child = Server::spawn(
-            Command::new(env!("CARGO_BIN_EXE_flotilla"))
-                .args(["serve", "--bootstrap", "--initial-nodes", &rpc, "--rpc.listen-address", &rpc, "--web.listen-address", &http])
-                .args(["--self-metrics.interval=0s", "--log.level=error", "--data"])
-                .arg(data)
-                .stdout(Stdio::null()),
-        );
-        Self { child, url: format!("http://{http}") }
+        let initial = format!("--initial-nodes=127.0.0.1:{}", port + 1);
+        Self(Node::start(data, port, &["--bootstrap", &initial, "--self-metrics.interval=0s", "--log.level=error"]))
     }
 
-    /// Stops it as an operator does, so that checkpoints hold everything.
     fn stop(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
-        assert!(self.wait().0.success());
+        self.0.stop();
     }
 
     /// Waits until it ends; what it said with it.
     fn wait(&mut self) -> (ExitStatus, String) {
-        let status = eventually("the node ends", || self.child.try_wait().unwrap());
-        (status, self.child.end())
+        (self.0.wait(), self.0.kill())
     }
 
     /// What `/-/ready` answers, once that is `expected` and contains `text`.
@@ -50,7 +36,7 @@ impl Alone {
         let client = crate::http::client();
         let mut last = String::new();
         for _ in 0..1200 {
-            if let Ok(response) = client.get(format!("{}/-/ready", self.url)).send().await {
+            if let Ok(response) = client.get(format!("{}/-/ready", self.0.url)).send().await {
                 let status = response.status();
                 last = response.text().await.unwrap();
                 if status == expected && last.contains(text) {
@@ -93,7 +79,7 @@ async fn disk_of_another_version_is_left_as_it_is_and_the_node_says_which_binary
     node.answers(StatusCode::OK, "Ready").await;
     let t = now_ms() / 1000 * 1000;
     let rows = (0..50).map(|i| series(&[("__name__", "kept"), ("i", &i.to_string())], &[(t, 1.0)])).collect();
-    assert_eq!(caller(&[&node.url]).write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(caller(&[&node.0.url]).write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
     node.stop();
 
     // The meta group's state is needed to start.
@@ -109,12 +95,12 @@ async fn disk_of_another_version_is_left_as_it_is_and_the_node_says_which_binary
     let known = set_format(&data, of_default, 99);
     let node = Alone::start(&data, port);
     node.answers(StatusCode::SERVICE_UNAVAILABLE, "the format of a checkpoint's page is 99, the newest that this binary knows is").await;
-    let metrics = crate::http::client().get(format!("{}/metrics", node.url)).send().await.unwrap().text().await.unwrap();
+    let metrics = crate::http::client().get(format!("{}/metrics", node.0.url)).send().await.unwrap().text().await.unwrap();
     assert!(metrics.contains("\nflotilla_halted_replicas 1\n"), "{metrics}");
     assert!(!metrics.lines().any(|line| line.starts_with("flotilla_raft_lost_replicas") && !line.ends_with(" 0")));
     node.stop();
     assert_eq!(set_format(&data, of_default, known), 99, "it was not touched");
     let node = Alone::start(&data, port);
     node.answers(StatusCode::OK, "Ready").await;
-    assert_eq!(caller(&[&node.url]).result(0, "sum(count_over_time(kept[1m]))", t).await[0]["value"][1], "50");
+    assert_eq!(caller(&[&node.0.url]).result(0, "sum(count_over_time(kept[1m]))", t).await[0]["value"][1], "50");
 }

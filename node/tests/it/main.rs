@@ -38,6 +38,7 @@ mod keepers;
 mod key_providers;
 mod keys;
 mod large;
+mod launcher;
 mod limits;
 mod local;
 mod long_queries;

@@ -1,13 +1,14 @@
 //! A cluster that changes under load: nodes join, one becomes three, a node leaves, a node dies and is replaced, one is left.
 
 use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::launcher::Node;
 use crate::local::{Up, eventually, free_ports};
-use crate::process::Server;
 use reqwest::StatusCode;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::{Signal, kill_process};
 use serde_json::Value;
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -16,10 +17,7 @@ use std::time::Duration;
 const STEP_MS: i64 = 100;
 
 /// A node beside those of [`Up`], killed at the end of the test.
-pub(crate) struct Joined {
-    child: Server,
-    pub(crate) url: String,
-}
+pub(crate) struct Joined(Node);
 
 impl Joined {
     pub(crate) fn start(name: &str, dir: &tempfile::TempDir, first_rpc: u16) -> Self {
@@ -35,42 +33,30 @@ impl Joined {
     pub(crate) fn start_with(port: u16, name: &str, dir: &tempfile::TempDir, first_rpc: u16, flags: &[&str]) -> Self {
         let data: PathBuf = dir.path().join(name);
         std::fs::create_dir_all(&data).unwrap();
-        let child = Server::spawn(
-            Command::new(env!("CARGO_BIN_EXE_flotilla"))
-                .args(["serve", "--node-name", name, "--initial-nodes", &format!("127.0.0.1:{first_rpc}"), "--cluster.replace-after=4s"])
-                .args(["--web.listen-address", &format!("127.0.0.1:{port}"), "--rpc.listen-address", &format!("127.0.0.1:{}", port + 1)])
-                .args(["--log.level=error", "--data"])
-                .arg(&data)
-                .args(flags)
-                .stdout(Stdio::null()),
-        );
-        Self { child, url: format!("http://127.0.0.1:{port}") }
-    }
-
-    /// Waits until it ends by itself.
-    pub(crate) fn wait(&mut self) -> ExitStatus {
-        eventually("the node ends", || self.child.try_wait().unwrap())
+        let initial = format!("--initial-nodes=127.0.0.1:{first_rpc}");
+        let common = ["--node-name", name, &initial, "--cluster.replace-after=4s", "--log.level=error"];
+        Self(Node::start(&data, port, &[&common, flags].concat()))
     }
 
     /// Starts it again if it has ended, as a supervisor does: a node whose disk is not as it was ends where no other one answers it at once.
     pub(crate) fn keep_up(&mut self, start: impl FnOnce() -> Self) {
-        if self.child.try_wait().unwrap().is_some() {
+        if self.has_ended() {
             *self = start();
         }
     }
+}
 
-    /// Has something done to its disk while it stands still.
-    pub(crate) fn frozen(&self, work: impl FnOnce()) {
-        let pid = Pid::from_child(&self.child);
-        kill_process(pid, Signal::STOP).unwrap();
-        waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
-        work();
-        kill_process(pid, Signal::CONT).unwrap();
+impl Deref for Joined {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.0
     }
+}
 
-    pub(crate) fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+impl DerefMut for Joined {
+    fn deref_mut(&mut self) -> &mut Node {
+        &mut self.0
     }
 }
 

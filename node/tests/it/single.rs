@@ -1,19 +1,17 @@
 //! One `flotilla serve` process, and raw HTTP requests to it.
 
-use crate::local::{PATIENCE, eventually, free_ports};
-use crate::process::Server;
-use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use crate::launcher::{FLOTILLA, Node};
+use crate::local::{eventually, free_ports};
+use std::ops::Deref;
 use std::process::Command;
 use tempfile::TempDir;
 
+pub(crate) use crate::launcher::get;
+
 /// A cluster of one node, killed at the end of the test.
 pub(crate) struct Single {
-    child: Server,
+    node: Node,
     _dir: TempDir,
-    pub(crate) port: u16,
-    pub(crate) url: String,
 }
 
 impl Single {
@@ -24,42 +22,22 @@ impl Single {
     /// Runs the shell command `setup` first, and serves RPC on `rpc_host`. Returns when the node is ready.
     pub(crate) fn start_with(setup: &str, rpc_host: &str, flags: &[&str]) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(2));
-        let child = Server::spawn(
-            Command::new("sh")
-                .args(["-c", &format!("{setup} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_flotilla"), "serve", "--bootstrap"])
-                .args(["--node-name=only", "--log.level=warn", &format!("--web.listen-address=127.0.0.1:{port}")])
-                .args([format!("--rpc.listen-address={rpc_host}:{}", port + 1), format!("--rpc.advertise-address=127.0.0.1:{}", port + 1)])
-                .arg("--data")
-                .arg(dir.path().join("data"))
-                .args(flags),
-        );
-        let mut node = Self { child, _dir: dir, port, url: format!("http://127.0.0.1:{port}") };
-        eventually("the node is ready", || {
-            assert!(node.child.try_wait().unwrap().is_none(), "{}", node.log());
-            get(port, "/-/ready").filter(|(status, _)| *status == 200)
-        });
-        node
-    }
-
-    pub(crate) fn log(&self) -> String {
-        self.child.log()
-    }
-
-    /// Returns the numbers on the line of `/proc/PID/{file}` that starts with `name`.
-    pub(crate) fn proc_numbers(&self, file: &str, name: &str) -> Vec<u64> {
-        let text = fs::read_to_string(format!("/proc/{}/{file}", self.child.id())).unwrap();
-        text.lines().find(|line| line.starts_with(name)).unwrap().split_whitespace().filter_map(|word| word.parse().ok()).collect()
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("{setup} && exec \"$@\""), "sh", FLOTILLA]);
+        let advertised = format!("--rpc.advertise-address=127.0.0.1:{}", port + 1);
+        let flags = [&["--bootstrap", "--node-name=only", "--log.level=warn", &advertised], flags].concat();
+        let mut node = Node::start_with(&mut shell, rpc_host, &dir.path().join("data"), port, &flags);
+        eventually("the node is ready", || node.is_ready().then_some(()));
+        Self { node, _dir: dir }
     }
 }
 
-/// Returns the status and body of a request on a new connection; `None` if the node does not answer.
-pub(crate) fn get(port: u16, path: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some((answer.split(' ').nth(1)?.parse().ok()?, answer.split_once("\r\n\r\n")?.1.to_owned()))
+impl Deref for Single {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
 }
 
 /// Returns the value of one series of `/metrics`.

@@ -1,8 +1,8 @@
 //! Encrypted clusters of real processes.
 
 use crate::cluster::{eventually_async, now_ms, series};
+use crate::launcher::Node;
 use crate::local::{Up, eventually, free_ports};
-use crate::process::Server;
 use axum::http::{Method, Request, StatusCode};
 use base::client::{Credentials, HttpClient, Trust};
 use base::config::{RpcTls, TlsMode};
@@ -18,7 +18,7 @@ use model::{Clock, StoreId, clock::SystemClock};
 use prost::Message;
 use proto::node::PingRequest;
 use proto::prometheus::WriteRequest;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
@@ -345,7 +345,7 @@ struct Fleet {
     port: u16,
     data: PathBuf,
     folder: PathBuf,
-    nodes: Vec<Option<Server>>,
+    nodes: Vec<Option<Node>>,
 }
 
 impl Fleet {
@@ -368,10 +368,7 @@ impl Fleet {
         let name = format!("n{}", node + 1);
         let file = |kind: &str| self.folder.join(format!("{name}.{kind}")).display().to_string();
         let flags = [
-            format!("--data={}", self.data.join(&name).display()),
             format!("--node-name={name}"),
-            format!("--web.listen-address=127.0.0.1:{}", self.port + 2 * node),
-            format!("--rpc.listen-address={}", rpc(node)),
             format!("--initial-nodes={}", [rpc(0), rpc(1), rpc(2)].join(",")),
             format!("--rpc.tls={mode}"),
             format!("--rpc.tls-cert-file={}", file("crt")),
@@ -379,15 +376,12 @@ impl Fleet {
             format!("--rpc.tls-ca-file={}", self.folder.join("ca.crt").display()),
             "--log.level=error".to_owned(),
         ];
-        let child = Server::spawn(Command::new(env!("CARGO_BIN_EXE_flotilla")).arg("serve").args(flags));
-        self.nodes[usize::from(node)] = Some(child);
+        let started = Node::start(&self.data.join(&name), self.port + 2 * node, &flags.each_ref().map(String::as_str));
+        self.nodes[usize::from(node)] = Some(started);
     }
 
     fn stop(&mut self, node: u16) {
-        let mut child = self.nodes[usize::from(node)].take().unwrap();
-        kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-        let status = eventually("the node stops", || child.try_wait().unwrap());
-        assert!(status.success(), "{status}");
+        self.nodes[usize::from(node)].take().unwrap().stop();
     }
 }
 

@@ -2,12 +2,13 @@
 
 use crate::amp;
 use crate::cluster::Caller;
+use crate::launcher::{FLOTILLA, Node};
 use crate::local::{Up, eventually, free_ports};
 use crate::members::ctl;
 use crate::senders::wait_level;
 use serde_json::Value;
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 fn start(dir: &tempfile::TempDir) -> (Up, Caller) {
     let mut up = Up::start(1, dir);
@@ -46,7 +47,7 @@ fn ctl_warns_of_a_second_document_in_a_rules_file() {
     let file = dir.path().join("rules.yml");
     fs::write(&file, "- {regex: a, action: labeldrop}\n---\n- {regex: b, action: labeldrop}\n").unwrap();
     let arguments = ["ctl", "--url", &caller.urls[0], "--json", "ingest-rules", "default", "--set"];
-    let output = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(arguments).arg(file).output().unwrap();
+    let output = Command::new(FLOTILLA).args(arguments).arg(file).output().unwrap();
     let rules: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(rules["write_relabel_configs"], serde_json::json!([{"regex": "a", "action": "labeldrop"}]));
     assert!(String::from_utf8_lossy(&output.stderr).starts_with("warning: line 3: only the first YAML document is read"));
@@ -55,22 +56,12 @@ fn ctl_warns_of_a_second_document_in_a_rules_file() {
 #[test]
 fn a_node_warns_at_its_start_if_the_system_has_no_ca_certificates() {
     let (dir, no_certificates) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (port, log) = (free_ports(2), dir.path().join("log"));
-    let mut node = Command::new(env!("CARGO_BIN_EXE_flotilla"))
-        .args(["serve", "--bootstrap", "--data=data"])
-        .args([format!("--web.listen-address=127.0.0.1:{port}"), format!("--rpc.listen-address=127.0.0.1:{}", port + 1)])
-        .current_dir(&dir)
-        .env_remove("SSL_CERT_FILE")
-        .env("SSL_CERT_DIR", no_certificates.path())
-        .stdin(Stdio::null())
-        .stderr(fs::File::create(&log).unwrap())
-        .spawn()
-        .unwrap();
+    let mut command = Command::new(FLOTILLA);
+    command.env_remove("SSL_CERT_FILE").env("SSL_CERT_DIR", no_certificates.path());
+    let mut node = Node::start_with(&mut command, "127.0.0.1", &dir.path().join("data"), free_ports(2), &["--bootstrap"]);
     eventually("the node listens or ends", || {
-        (std::net::TcpStream::connect(("127.0.0.1", port)).is_ok() || node.try_wait().unwrap().is_some()).then_some(())
+        (std::net::TcpStream::connect(("127.0.0.1", node.port)).is_ok() || node.has_ended()).then_some(())
     });
-    node.kill().unwrap();
-    node.wait().unwrap();
-    let log = fs::read_to_string(log).unwrap();
+    let log = node.kill();
     assert!(log.contains("the system has no CA certificates"), "{log}");
 }

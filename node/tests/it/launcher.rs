@@ -1,0 +1,99 @@
+//! Starts one `flotilla serve` process for a test or a benchmark. `local::Up` starts a whole cluster through `flotilla up`.
+
+use crate::local::{PATIENCE, eventually};
+use crate::process::Server;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, ExitStatus, Stdio};
+
+pub(crate) const FLOTILLA: &str = env!("CARGO_BIN_EXE_flotilla");
+
+/// A running node, killed when it is dropped.
+pub(crate) struct Node {
+    server: Server,
+    /// The HTTP port. The RPC port is the next one.
+    pub(crate) port: u16,
+    pub(crate) url: String,
+}
+
+impl Node {
+    /// Starts a node on `port` and the next port of 127.0.0.1. Does not wait until it is ready.
+    pub(crate) fn start(data: &Path, port: u16, flags: &[&str]) -> Self {
+        Self::start_with(&mut Command::new(FLOTILLA), "127.0.0.1", data, port, flags)
+    }
+
+    /// The same through `command`, which runs [`FLOTILLA`] with the arguments that are added to it. Serves RPC on `rpc_host`.
+    pub(crate) fn start_with(command: &mut Command, rpc_host: &str, data: &Path, port: u16, flags: &[&str]) -> Self {
+        let addresses = [format!("--web.listen-address=127.0.0.1:{port}"), format!("--rpc.listen-address={rpc_host}:{}", port + 1)];
+        let server = Server::spawn(command.arg("serve").args(addresses).arg("--data").arg(data).args(flags).stdout(Stdio::null()));
+        Self { server, port, url: format!("http://127.0.0.1:{port}") }
+    }
+
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.server.try_wait().unwrap().is_some()
+    }
+
+    /// Whether it answers that it is ready. Fails the test if it has ended.
+    pub(crate) fn is_ready(&mut self) -> bool {
+        assert!(!self.has_ended(), "{}", self.log());
+        get(self.port, "/-/ready").is_some_and(|(status, _)| status == 200)
+    }
+
+    /// Waits until it ends by itself.
+    pub(crate) fn wait(&mut self) -> ExitStatus {
+        eventually("the node ends", || self.server.try_wait().unwrap())
+    }
+
+    /// Stops it with SIGTERM, so that checkpoints hold everything. Fails the test unless it exits with success.
+    pub(crate) fn stop(&mut self) {
+        kill_process(self.pid(), Signal::TERM).unwrap();
+        let status = self.wait();
+        assert!(status.success(), "{status}");
+    }
+
+    /// Kills it unless it has ended, and returns its whole log.
+    pub(crate) fn kill(&mut self) -> String {
+        self.server.end()
+    }
+
+    /// Runs `work` while the process is suspended.
+    pub(crate) fn frozen(&self, work: impl FnOnce()) {
+        kill_process(self.pid(), Signal::STOP).unwrap();
+        waitpid(Some(self.pid()), WaitOptions::UNTRACED).unwrap();
+        work();
+        kill_process(self.pid(), Signal::CONT).unwrap();
+    }
+
+    /// Returns its log so far.
+    pub(crate) fn log(&self) -> String {
+        self.server.log()
+    }
+
+    /// Returns the text of `/proc/PID/{file}`.
+    pub(crate) fn proc_file(&self, file: &str) -> String {
+        fs::read_to_string(format!("/proc/{}/{file}", self.server.id())).unwrap()
+    }
+
+    /// Returns the numbers on the line of `/proc/PID/{file}` that starts with `name`.
+    pub(crate) fn proc_numbers(&self, file: &str, name: &str) -> Vec<u64> {
+        let text = self.proc_file(file);
+        text.lines().find(|line| line.starts_with(name)).unwrap().split_whitespace().filter_map(|word| word.parse().ok()).collect()
+    }
+
+    fn pid(&self) -> Pid {
+        Pid::from_child(&self.server)
+    }
+}
+
+/// Returns the status and body of a request on a new connection; `None` if the node does not answer.
+pub(crate) fn get(port: u16, path: &str) -> Option<(u16, String)> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).ok()?;
+    Some((answer.split(' ').nth(1)?.parse().ok()?, answer.split_once("\r\n\r\n")?.1.to_owned()))
+}
