@@ -1,8 +1,9 @@
 //! What workspaces may take and what they took, over all nodes and through the death of any.
 
 use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{PATIENCE, Up};
+use crate::local::{PATIENCE, Up, eventually};
 use crate::senders::wait_level;
+use crate::single::metric;
 use cluster::peers::{Peers, header, request};
 use proto::node::BudgetsRequest;
 use proto::prometheus::TimeSeries;
@@ -56,6 +57,24 @@ pub(crate) async fn shards_with_share(up: &Up) -> usize {
         count += uses.filter(|of| of.budgets.series.is_some()).count();
     }
     count
+}
+
+#[tokio::test]
+async fn only_the_leader_of_the_meta_group_reports_the_configured_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut up, caller) = start(3, &dir);
+    assert_eq!(put_limits(&caller, 0, json!({"max_series": 7})).await.0, StatusCode::OK);
+    for is_first in [true, false] {
+        let leader = eventually("the leader reports the limit, and no other node", || {
+            let having = |series| (1..=3).filter(|n| metric(up.port + 2 * (n - 1), series).is_some_and(|value| value > 0)).collect();
+            let leaders: Vec<u16> = having("flotilla_raft_leader{group=\"0\"}");
+            let reporting: Vec<u16> = having("flotilla_configured_limit{workspace=\"default\",limit=\"max_series\"}");
+            (leaders.len() == 1 && leaders == reporting).then(|| leaders[0])
+        });
+        if is_first {
+            up.kill(leader..=leader);
+        }
+    }
 }
 
 #[tokio::test]

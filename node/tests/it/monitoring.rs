@@ -2,6 +2,7 @@
 
 use crate::amp::run;
 use crate::local::Up;
+use crate::single::{Single, get};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,6 +30,15 @@ fn every_alert_has_a_passing_unit_test_and_a_runbook() {
         assert!(rules.contains(&format!("runbooks.md#{}\n", name.to_lowercase())), "{name} does not link to its runbook");
     }
     succeeds(Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["tool", "test-rules"]).arg(path(RULE_TESTS)));
+}
+
+#[test]
+fn every_line_of_the_metrics_becomes_a_sample_of_the_system_workspace() {
+    let node = Single::start(&[]);
+    let (_, text) = get(node.port, "/metrics").unwrap();
+    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).count();
+    assert!(lines > 50, "{text}");
+    assert_eq!(::ingest::self_metrics::read_exposition(&text, "only", 0).len(), lines, "{text}");
 }
 
 #[test]
