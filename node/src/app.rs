@@ -29,7 +29,6 @@ use limits::ledger::{self};
 use limits::series;
 use model::seal::Seal;
 use model::{ReplicaId, ShardId, StoreId};
-use parking_lot::RwLock;
 use query::QueryHandle;
 use query::log as query_log;
 use raft::transport::Dialer;
@@ -40,7 +39,7 @@ use rules::RulesHandle;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use storage::conditions;
 use storage::horizon::Horizon;
@@ -305,7 +304,7 @@ fn open<H: Host>(
     let raft_config = raft_config(&config, host, &shares, (keys.seal.clone(), Arc::clone(&reserve_spent)));
     let groups = Groups::open(raft_config, raft_identity.clone(), engine, transport, Arc::clone(&clock))?;
     let raft_service = raft::transport::server(groups.inbox());
-    let (identity, fatal) = (RwLock::new(identity), host.fatal());
+    let fatal = host.fatal();
     let parts = ClusterParts { config, clock, identity, raft_identity, groups, fatal, peers, shares, exposition, reserve_spent };
     let machines = rules::group::Machines::default();
     let storage_parts = StorageParts { keys, db, horizon, control_machines: machines.opener() };
@@ -321,7 +320,7 @@ fn open<H: Host>(
 /// damaged while `others_answer`, is left out: the node's other replicas serve on, the meta state comes from the members that are left.
 async fn open_meta(node: &Arc<ApiHandle>, others_answer: bool) -> Result<(), AppError> {
     let Membership { cluster_id, founders, .. } =
-        node.identity().read().membership.clone().ok_or_else(|| AppError::Setting("the node is not a member of a cluster".to_owned()))?;
+        node.identity().membership.ok_or_else(|| AppError::Setting("the node is not a member of a cluster".to_owned()))?;
     // Beside a lost one there may be its successor, whose id is higher.
     let stored = node.db().shards().into_iter().filter(|s| s.shard == ShardId::META).map(|s| s.replica).max();
     // The id of a founder that has left the meta group must not vote again.
@@ -400,7 +399,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
 /// Stops a node so that its next start has nothing to replay: leadership away, requests done, checkpoints written, log purged.
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, rpc } = started;
-    node.draining().store(true, Ordering::Relaxed);
+    node.begin_shutdown();
     upkeep::give_away(node.control()).await;
     http_stop.cancel();
     if let Ok(drained) = http.await
@@ -414,7 +413,7 @@ async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http
     ledger::flush(&node).await;
     keeper::checkpoint_at_stop(&node).await;
     rules::group::checkpoint_all(node.rules()).await;
-    let meta = node.meta_machine().lock().clone();
+    let meta = node.meta_machine();
     if let Some(machine) = meta {
         keeper::checkpoint_meta(&node, &machine).await;
     }

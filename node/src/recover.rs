@@ -253,7 +253,7 @@ fn key_keepers(data: &Path) -> Result<External, RecoverError> {
 /// Tells the meta group of a recovery, if there was one: it forgets all other stores. Runs until that is done.
 pub async fn at_start(node: Arc<ApiHandle>) {
     let mark = node.config().node.data.join(RECOVERY_MARK);
-    let Some(cluster_id) = node.identity().read().membership.as_ref().and_then(|m| m.cluster_id.clone()) else { return };
+    let Some(cluster_id) = node.identity().membership.and_then(|m| m.cluster_id) else { return };
     while is_recovery_pending(&node.config().node.data) {
         let now_ms = node.time().now().unwrap_or_else(|_| node.clock().now_ms());
         // The mark of a binary before feature level 9 is empty.

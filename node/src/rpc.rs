@@ -96,7 +96,7 @@ impl NodeRpc for NodeService {
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(Response::new(probe_reply(self.node.config(), &self.node.identity().read())))
+        Ok(Response::new(probe_reply(self.node.config(), &self.node.identity())))
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {

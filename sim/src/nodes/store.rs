@@ -156,7 +156,7 @@ impl Store {
 async fn do_inside(node: &ApiHandle, work: Inside) {
     match work {
         Inside::Checkpoint(shard) if shard == ShardId::META => {
-            let machine = node.meta_machine().lock().clone();
+            let machine = node.meta_machine();
             if let Some(machine) = machine {
                 keeper::checkpoint_meta(node, &machine).await;
             }

@@ -10,12 +10,52 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 #[derive(Debug)]
 pub struct DiskState {
     /// Set while the disk has less room than its reserve: what clients write is refused, leadership given away.
-    pub disk_full: Arc<AtomicBool>,
+    is_full: AtomicBool,
     /// Free bytes of the disk, as measured last; none yet if [`u64::MAX`].
-    pub free_bytes: AtomicU64,
+    free_bytes: AtomicU64,
     /// Set while half of the reserve is spent too: what leaders elsewhere append is refused as well. What was proposed before disks were
     /// full is taken until then, so that it commits and nobody has to wait for it to read.
-    pub reserve_spent: Arc<AtomicBool>,
+    reserve_spent: Arc<AtomicBool>,
+}
+
+impl Default for DiskState {
+    fn default() -> Self {
+        Self::new(Arc::default())
+    }
+}
+
+impl DiskState {
+    /// Creates the state of a disk that has not been measured. Raft reads `reserve_spent` too.
+    #[must_use]
+    pub fn new(reserve_spent: Arc<AtomicBool>) -> Self {
+        Self { is_full: AtomicBool::new(false), free_bytes: AtomicU64::new(u64::MAX), reserve_spent }
+    }
+
+    /// Records a measurement. Returns whether it has changed [`Self::is_full`].
+    pub fn record(&self, free_bytes: u64, reserve_bytes: u64) -> bool {
+        self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        self.reserve_spent.store(free_bytes < reserve_bytes / 2, Ordering::Relaxed);
+        let is_full = free_bytes < reserve_bytes;
+        is_full != self.is_full.swap(is_full, Ordering::Relaxed)
+    }
+
+    /// Whether the disk has less free space than its reserve.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether the disk has less free space than half of its reserve.
+    #[must_use]
+    pub fn is_reserve_spent(&self) -> bool {
+        self.reserve_spent.load(Ordering::Relaxed)
+    }
+
+    /// Returns the last measurement, or [`u64::MAX`] if there is none.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        self.free_bytes.load(Ordering::Relaxed)
+    }
 }
 
 impl ClusterHandle {
@@ -33,10 +73,7 @@ impl ClusterHandle {
     /// What was measured of the disk last; none where nothing is kept free, so that no store is ever short of room.
     #[must_use]
     pub fn disk(&self) -> Option<DiskReport> {
-        let disk = DiskReport {
-            free_bytes: self.disk_state().free_bytes.load(Ordering::Relaxed),
-            reserve_bytes: self.config().storage.min_free_bytes,
-        };
+        let disk = DiskReport { free_bytes: self.disk_state().free_bytes(), reserve_bytes: self.config().storage.min_free_bytes };
         Some(disk).filter(|disk| disk.reserve_bytes > 0 && disk.free_bytes != u64::MAX)
     }
 }

@@ -13,12 +13,13 @@ use crate::view::MetaView;
 use base::compute::{ComputeError, Lane};
 use base::config::Config;
 use base::memory::Shares;
-use base::task::Tasks;
+use base::task::{self, Tasks};
 use model::{Clock, StoreId};
 use parking_lot::RwLock;
 use rand::RngExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::task::JoinError;
 
 /// What a [`ClusterHandle`] is made from.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub struct ClusterParts {
     /// The machine's clocks.
     pub clock: Arc<dyn Clock>,
     /// Who this data directory is.
-    pub identity: RwLock<Identity>,
+    pub identity: Identity,
     /// The same, as Raft's connections show it.
     pub raft_identity: raft::Identity,
     /// All Raft groups of this process.
@@ -65,11 +66,11 @@ pub struct ClusterHandle {
     shares: Shares,
     queries: Lane,
     exposition: Option<Exposition>,
-    draining: AtomicBool,
+    is_shutting_down: Arc<AtomicBool>,
     conditions: PeerConditions,
     availability: Availability,
     liveness: Liveness,
-    disk_state: DiskState,
+    disk_state: Arc<DiskState>,
 }
 
 impl ClusterHandle {
@@ -85,14 +86,14 @@ impl ClusterHandle {
             barrier: groups.barrier(),
             started: rand::rng().random(),
             queries: Lane::for_queries(),
-            draining: AtomicBool::new(false),
+            is_shutting_down: Arc::default(),
             conditions: PeerConditions::default(),
             availability: Availability::default(),
             liveness: Liveness::default(),
-            disk_state: DiskState { disk_full: Arc::default(), free_bytes: AtomicU64::new(u64::MAX), reserve_spent },
+            disk_state: Arc::new(DiskState::new(reserve_spent)),
             config,
             clock,
-            identity,
+            identity: RwLock::new(identity),
             raft_identity,
             groups,
             fatal,
@@ -126,13 +127,24 @@ impl ClusterHandle {
         &self.time
     }
 
-    /// Who this data directory is.
+    /// Returns a copy of the identity of this data directory.
     #[must_use]
-    pub fn identity(&self) -> &RwLock<Identity> {
-        &self.identity
+    pub fn identity(&self) -> Identity {
+        self.identity.read().clone()
     }
 
-    /// The same, as Raft's connections show it.
+    /// Replaces the identity in memory. The caller writes its file.
+    pub(crate) fn set_identity(&self, identity: Identity) {
+        *self.identity.write() = identity;
+    }
+
+    /// Returns the RPC addresses of the initial members, in the order of their store IDs. A node that joined later knows none.
+    #[must_use]
+    pub fn founders(&self) -> Vec<String> {
+        self.identity.read().membership.iter().flat_map(|membership| membership.founders.keys().cloned()).collect()
+    }
+
+    /// The identity, as Raft's connections show it.
     #[must_use]
     pub fn raft_identity(&self) -> &raft::Identity {
         &self.raft_identity
@@ -198,10 +210,27 @@ impl ClusterHandle {
         self.exposition.as_ref()
     }
 
-    /// Set when the node has been told to stop.
+    /// Notes that the node has been told to stop.
+    pub fn begin_shutdown(&self) {
+        self.is_shutting_down.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the node has been told to stop.
     #[must_use]
-    pub fn draining(&self) -> &AtomicBool {
-        &self.draining
+    pub fn is_shutting_down(&self) -> bool {
+        self.is_shutting_down.load(Ordering::Relaxed)
+    }
+
+    /// Runs long work as [`task::blocking`] does, and gives it a stop flag that is set when the shutdown begins.
+    ///
+    /// # Errors
+    /// The work panicked.
+    pub async fn blocking_until_shutdown<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&AtomicBool) -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let stop = Arc::clone(&self.is_shutting_down);
+        task::blocking(move || work(&stop)).await
     }
 
     /// Problems that other nodes reported.
@@ -224,7 +253,7 @@ impl ClusterHandle {
 
     /// The free space of the data disk.
     #[must_use]
-    pub fn disk_state(&self) -> &DiskState {
+    pub fn disk_state(&self) -> &Arc<DiskState> {
         &self.disk_state
     }
 
@@ -247,7 +276,7 @@ impl ClusterHandle {
     /// Whether this node may lead: it has room for what is written, knows the time and is not being drained.
     #[must_use]
     pub fn is_fit(&self) -> bool {
-        let is_staying = !self.draining.load(Ordering::Relaxed) && !self.disk_state.disk_full.load(Ordering::Relaxed);
+        let is_staying = !self.is_shutting_down() && !self.disk_state.is_full();
         is_staying && self.time.now().is_ok() && !self.meta.get().is_draining(self.store_id())
     }
 

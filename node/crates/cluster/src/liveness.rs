@@ -17,17 +17,37 @@ const HUNG_CHECK: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 pub struct Liveness {
     /// Where stores answered last, if that is not where the meta group last knew them.
-    pub heard: RwLock<BTreeMap<StoreId, String>>,
+    pub(crate) heard: RwLock<BTreeMap<StoreId, String>>,
     /// When stores answered last, by the monotonic clock.
-    pub heard_at: RwLock<BTreeMap<StoreId, Duration>>,
+    pub(crate) heard_at: RwLock<BTreeMap<StoreId, Duration>>,
     /// The starts of other stores' processes, as they told last.
-    pub heard_starts: RwLock<BTreeMap<StoreId, u64>>,
+    pub(crate) heard_starts: RwLock<BTreeMap<StoreId, u64>>,
     /// How far the logs of stores were synced, as they told; never goes back.
-    pub heard_synced: RwLock<BTreeMap<StoreId, u64>>,
+    pub(crate) heard_synced: RwLock<BTreeMap<StoreId, u64>>,
     /// Other stores that cannot lead now, as they told last.
-    pub unfit: RwLock<BTreeSet<StoreId>>,
+    pub(crate) unfit: RwLock<BTreeSet<StoreId>>,
     /// Held while the file of [fenced](crate::fence) stores is replaced.
     pub(crate) fence_file: Mutex<()>,
+}
+
+impl Liveness {
+    /// Returns when a store answered last, by the monotonic clock.
+    #[must_use]
+    pub fn last_seen(&self, store: StoreId) -> Option<Duration> {
+        self.heard_at.read().get(&store).copied()
+    }
+
+    /// Returns the number that identifies the current process of each other store.
+    #[must_use]
+    pub fn process_starts(&self) -> BTreeMap<StoreId, u64> {
+        self.heard_starts.read().clone()
+    }
+
+    /// Returns the other stores that reported that they cannot lead.
+    #[must_use]
+    pub fn unfit_stores(&self) -> BTreeSet<StoreId> {
+        self.unfit.read().clone()
+    }
 }
 
 impl ClusterHandle {
@@ -35,10 +55,7 @@ impl ClusterHandle {
     /// founded.
     #[must_use]
     pub fn others(&self) -> BTreeMap<StoreId, String> {
-        let mut known: BTreeMap<StoreId, String> = BTreeMap::new();
-        if let Some(membership) = &self.identity().read().membership {
-            known.extend(membership.founders.keys().enumerate().map(|(i, address)| (StoreId(i as u64 + 1), address.clone())));
-        }
+        let mut known: BTreeMap<StoreId, String> = (1..).map(StoreId).zip(self.founders()).collect();
         let meta = self.meta().get();
         known.extend(meta.stores.values().map(|s| (StoreId(s.store_id), s.report.rpc_address.clone())));
         known.extend(self.liveness().heard.read().iter().map(|(store, address)| (*store, address.clone())));
@@ -52,7 +69,7 @@ impl ClusterHandle {
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let others = self.others();
-        let mut all = bootstrap::known_nodes(self.config(), &self.identity().read());
+        let mut all = bootstrap::known_nodes(self.config(), &self.identity());
         // A store whose disk was lost had this node's address.
         let own = self.config().rpc.advertise_address.to_string();
         all.extend(others.values().filter(|address| **address != own).cloned());

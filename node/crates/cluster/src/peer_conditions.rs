@@ -6,7 +6,6 @@ use model::{StoreId, WorkspaceId};
 use parking_lot::RwLock;
 use proto::node::{Conditions, Health};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 /// What other nodes reported last, and what higher layers have found on this one.
 #[derive(Debug, Default)]
@@ -21,8 +20,8 @@ impl ClusterHandle {
     pub fn health(&self) -> Health {
         let time = self.time().now();
         Health {
-            is_disk_full: self.disk_state().disk_full.load(Ordering::Relaxed),
-            is_reserve_spent: self.disk_state().reserve_spent.load(Ordering::Relaxed),
+            is_disk_full: self.disk_state().is_full(),
+            is_reserve_spent: self.disk_state().is_reserve_spent(),
             lacks_time: time.is_err(),
             is_clock_off: matches!(time, Err(NoTime::ClockOff { .. } | NoTime::Split { .. })),
             ..self.conditions().findings.read().clone()

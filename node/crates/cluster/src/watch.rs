@@ -151,7 +151,7 @@ pub async fn identity(node: Arc<ClusterHandle>) {
 }
 
 async fn keep_peers(node: &ClusterHandle) {
-    let mut identity = node.identity().read().clone();
+    let mut identity = node.identity();
     let peers = node.others().into_values().collect();
     if let Some(membership) = identity.membership.as_mut().filter(|membership| membership.peers != peers) {
         membership.peers = peers;
@@ -167,11 +167,11 @@ async fn store(node: &ClusterHandle, identity: Identity) {
         Ok(Err(e)) => tracing::error!(error = %e, "cannot write the identity file"),
         Err(e) => tracing::error!(error = %e, "cannot write the identity file"),
     }
-    *node.identity().write() = identity;
+    node.set_identity(identity);
 }
 
 async fn adopt(node: &ClusterHandle, id: &str) {
-    let mut identity = node.identity().read().clone();
+    let mut identity = node.identity();
     let Some(membership) = identity.membership.as_mut() else { return };
     match &membership.cluster_id {
         Some(known) if known != id => {

@@ -23,7 +23,7 @@ pub(crate) struct Heir {
 
 /// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
 pub(crate) fn heirs<'a>(node: &'a ControlHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
-    let unfit = node.liveness().unfit.read().clone();
+    let unfit = node.liveness().unfit_stores();
     let last = status.last_log_index.unwrap_or(0);
     let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
     let answering = others.filter(move |(_, store)| !unfit.contains(store) && !node.is_silent_for(**store, SILENT_AFTER));

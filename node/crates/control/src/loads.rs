@@ -124,7 +124,7 @@ impl Loads {
     }
 
     /// What is known of all shards, for other nodes to show.
-    fn seen(&self) -> Vec<SeenLoad> {
+    pub(crate) fn seen(&self) -> Vec<SeenLoad> {
         let seen = |(shard, known): (&u64, &Known)| SeenLoad { shard: *shard, samples_per_second: known.rate, series: known.series };
         self.shards.iter().map(seen).collect()
     }
@@ -260,7 +260,7 @@ pub fn own(node: &ControlHandle) -> LoadsReply {
         })
     };
     let meta = node.groups().group(ShardId::META).map(|group| group.status()).filter(|status| status.is_leader);
-    let seen = if meta.is_some() { node.loads().lock().seen() } else { Vec::new() };
+    let seen = if meta.is_some() { node.seen_loads() } else { Vec::new() };
     let state = node.meta().get();
     let control_groups = state.shards.values().filter(|record| record.is_control_group()).filter_map(|record| {
         let status = node.groups().group(ShardId(record.shard))?.status();
@@ -293,7 +293,7 @@ pub async fn run(node: Arc<ControlHandle>) {
         rounds.tick().await;
         match node.groups().group(ShardId::META) {
             Some(_) => gather(&node).await,
-            None => *node.loads().lock() = Loads::default(),
+            None => node.clear_loads(),
         }
         if !node.groups().group(ShardId::META).is_some_and(|group| group.status().is_leader) {
             metrics::set_cluster([0; 5]);
@@ -310,18 +310,8 @@ pub async fn run(node: Arc<ControlHandle>) {
 
 async fn gather(node: &Arc<ControlHandle>) {
     let replies = of_all(node, TIMEOUT).await;
-    let (now, meta) = (node.clock().monotonic(), node.meta().get());
-    let mut loads = node.loads().lock();
-    loads.retain(|shard| meta.shards.contains_key(&shard));
-    for load in replies.iter().flat_map(|(_, reply)| &reply.shards).filter(|load| meta.shards.contains_key(&load.shard)) {
-        loads.note(load, now, node.config().cluster.scale_lead * scaler::LEADS_BETWEEN);
-    }
-    // The load under an earlier generation says nothing about the newest one.
-    let now_ms = node.time().latest();
-    let is_changing = |workspace: &&WorkspaceRecord| {
-        workspace.pending.is_some() || workspace.generations.last().is_some_and(|newest| newest.from_ms > now_ms)
-    };
-    meta.workspaces.values().filter(is_changing).for_each(|workspace| loads.begin_again(workspace));
+    let window = node.config().cluster.scale_lead * scaler::LEADS_BETWEEN;
+    node.record_loads(replies.iter().flat_map(|(_, reply)| &reply.shards), window);
 }
 
 /// Sets the gauges of what the leader of the meta group watches over.
@@ -341,7 +331,7 @@ fn shards_min(meta: &MetaState, initial_shards: u32) -> usize {
 async fn act(node: &Arc<ControlHandle>, meta: &MetaState) -> Result<(), cluster::meta_client::MetaError> {
     let now = node.clock().monotonic();
     let is_ready = |store: u64| !node.is_silent(store) && !meta.stores.get(&store).is_none_or(|s| s.is_draining);
-    let moves = node.loads().lock().leader_moves(meta, is_ready, now);
+    let moves = node.plan_leader_moves(meta, is_ready, now);
     for (shard, store) in moves {
         tracing::info!(shard, store, "moving a leader to a less loaded store");
         propose(node, MetaCommand::PreferLeader { shard, store }).await?;
@@ -354,8 +344,8 @@ async fn act(node: &Arc<ControlHandle>, meta: &MetaState) -> Result<(), cluster:
             over: config.scale_lead * scaler::LEADS_BETWEEN,
             shards_min: shards_min(meta, config.initial_shards),
         };
-        let wanted = node.loads().lock().wanted_shards(workspace, thresholds, now);
-        let mut replace = node.loads().lock().exhausted_shards(workspace, config.scale_series_ids);
+        let wanted = node.wanted_shards(workspace, thresholds, now);
+        let mut replace = node.exhausted_shards(workspace, config.scale_series_ids);
         if meta.level < LEVEL_REPLACE_SHARDS || !scaler::may_begin(workspace, node.time().latest(), config.scale_lead) {
             replace.clear();
         }
@@ -367,7 +357,7 @@ async fn act(node: &Arc<ControlHandle>, meta: &MetaState) -> Result<(), cluster:
             Ok(answer) => tracing::warn!(workspace = workspace.id, shards, ?answer, "resharding refused"),
             Err(error) => tracing::warn!(workspace = workspace.id, shards, %error, "resharding postponed"),
         }
-        node.loads().lock().begin_again(workspace);
+        node.restart_load_history(workspace);
     }
     Ok(())
 }

@@ -169,7 +169,7 @@ async fn begin_changes(node: &Arc<ControlHandle>, meta: &MetaState, led_since: I
         return Ok(());
     }
     let Ok(now_ms) = node.time().now() else { return Ok(()) };
-    let costs = node.loads().lock().costs(meta, node.clock().monotonic());
+    let costs = node.shard_costs(meta, node.clock().monotonic());
     let silence = Silence::observe(node, meta, led_since.elapsed());
     let timed_out = silence.timed_out(meta, node.config().cluster.replace_after);
     let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs };
@@ -194,7 +194,7 @@ async fn begin_changes(node: &Arc<ControlHandle>, meta: &MetaState, led_since: I
 
 /// What this node reports of its store. Placement adds up the limits of all stores, so a higher one would overload nodes with an older binary.
 fn report(node: &ControlHandle) -> StoreReport {
-    let mut report = store_report(node.config(), &node.identity().read().incarnation);
+    let mut report = store_report(node.config(), &node.identity().incarnation);
     if node.meta().get().level >= meta::LEVEL_MANY_GROUPS {
         report.groups_max = node.config().cluster.groups_max();
     }
@@ -216,7 +216,7 @@ pub async fn register(node: &ControlHandle, store_id: Option<u64>) -> Result<Met
 
 /// Creates `default` and `system` once all founders are known and time is confirmed.
 async fn found_workspaces(node: &ControlHandle, meta: &MetaState) -> Result<(), MetaError> {
-    let founders = node.identity().read().membership.as_ref().map_or(0, |m| m.founders.len());
+    let founders = node.founders().len();
     if meta.stores.len() < founders || meta.confirmed_ms().is_none() {
         return Ok(());
     }

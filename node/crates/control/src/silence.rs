@@ -27,8 +27,7 @@ impl Silence {
         let unreachable = meta.stores.keys().copied().filter(|store| node.is_silent(*store)).collect();
         let (now_ms, now) = (node.time().now().ok(), node.clock().monotonic());
         let others = meta.stores.keys().copied().filter(|store| *store != node.store_id().0);
-        let heard_at = node.liveness().heard_at.read();
-        let silence = |store: u64| heard_at.get(&StoreId(store)).map_or(led, |at| now.saturating_sub(*at).min(led));
+        let silence = |store: u64| node.liveness().last_seen(StoreId(store)).map_or(led, |at| now.saturating_sub(at).min(led));
         Self {
             unreachable,
             observed: others.map(|store| (store, silence(store))).collect(),

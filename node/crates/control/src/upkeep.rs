@@ -7,7 +7,6 @@ use futures::future::join_all;
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -99,7 +98,7 @@ pub async fn hibernation(node: Arc<ControlHandle>) {
     let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
     loop {
         rounds.tick().await;
-        let starts = node.liveness().heard_starts.read().clone();
+        let starts = node.liveness().process_starts();
         let is_new = |store: &StoreId| starts.get(store) != known.get(store);
         let stores = node.others().into_keys();
         let silent = stores.filter(|store| is_new(store) || node.is_silent_for(*store, SILENT_AFTER)).collect();
@@ -118,15 +117,12 @@ pub async fn disk(node: Arc<ControlHandle>) {
         // A file system may take its time to answer, a slow or remote one most of all.
         let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
         let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
-        node.disk_state().free_bytes.store(free, Ordering::Relaxed);
         let reserve = node.config().storage.min_free_bytes;
         if free != u64::MAX {
             metrics::set_disk(free, free < reserve);
         }
-        node.disk_state().reserve_spent.store(free < reserve / 2, Ordering::Relaxed);
-        let is_full = free < reserve;
-        if is_full != node.disk_state().disk_full.swap(is_full, Ordering::Relaxed) {
-            if is_full {
+        if node.disk_state().record(free, reserve) {
+            if node.disk_state().is_full() {
                 tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
             } else {
                 tracing::info!(free_bytes = free, "enough disk space is free again: writes are accepted");

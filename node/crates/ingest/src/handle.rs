@@ -4,6 +4,7 @@ use crate::import::ImportRoom;
 use crate::known::KnownSeries;
 use crate::self_metrics::Scrape;
 use crate::split::Splitters;
+use crate::write::OwnSample;
 use base::compute::Lane;
 use base::memory::WriteRoom;
 use limits::LimitsHandle;
@@ -73,8 +74,14 @@ impl IngestHandle {
         self.scrape.lock().clone()
     }
 
-    pub(crate) fn scrape(&self) -> &Mutex<Scrape> {
-        &self.scrape
+    /// Replaces the samples of the last scrape, and returns the previous ones.
+    pub(crate) fn replace_scrape(&self, samples: Arc<[OwnSample]>) -> Arc<[OwnSample]> {
+        std::mem::replace(&mut self.scrape.lock().samples, samples)
+    }
+
+    /// Notes whether the write of the last scrape stored all its samples.
+    pub(crate) fn set_scrape_stored(&self, is_stored: bool) {
+        self.scrape.lock().is_stored = is_stored;
     }
 
     /// Buffers of write requests.

@@ -53,7 +53,7 @@ pub async fn run(node: Arc<IngestHandle>, interval: Duration) {
         let collecting = Arc::clone(&node);
         let Ok(own) = task::blocking(move || collect(&collecting, estimate.unwrap_or_default())).await else { continue };
         let is_stored = estimate.is_ok() && write(&node, &workspace, own).await;
-        node.scrape().lock().is_stored = is_stored;
+        node.set_scrape_stored(is_stored);
     }
 }
 
@@ -61,8 +61,7 @@ pub async fn run(node: Arc<IngestHandle>, interval: Duration) {
 fn collect(node: &IngestHandle, now_ms: Timestamp) -> Vec<OwnSample> {
     // As if somebody had scraped this node.
     let mut own = read_exposition(&format!("up 1\n{}", text(node).unwrap_or_default()), &node.config().node.name, now_ms);
-    let current = own.as_slice().into();
-    let before = std::mem::replace(&mut node.scrape().lock().samples, current);
+    let before = node.replace_scrape(own.as_slice().into());
     own.extend(stale_markers(&before, &own, now_ms));
     own
 }

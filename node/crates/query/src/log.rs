@@ -18,7 +18,6 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
 
 const FOLDER: &str = "query-logs";
@@ -137,8 +136,7 @@ pub async fn flush(node: &QueryHandle) {
     if waiting.is_empty() {
         return;
     }
-    let (count, folder, is_full) =
-        (waiting.len() as u64, node.config().node.data.join(FOLDER), node.disk_state().disk_full.load(Ordering::Relaxed));
+    let (count, folder, is_full) = (waiting.len() as u64, node.config().node.data.join(FOLDER), node.disk_state().is_full());
     let written = task::blocking(move || if is_full { Err(io::ErrorKind::StorageFull.into()) } else { write(&folder, waiting) }).await;
     if let Ok(Err(error)) = written {
         metrics::count_lost_query_log_lines(count);

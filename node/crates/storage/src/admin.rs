@@ -14,7 +14,6 @@ use proto::node::{AdminReply, AdminRequest, SeriesNewest, admin_request};
 use raft::ProposeError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -259,7 +258,7 @@ pub async fn serve(node: &Arc<StorageHandle>, request: &AdminRequest, left: Dura
                 return Err(Status::unavailable("the replica is not the leader"));
             }
             // A delete makes room, so it is taken as long as followers with as little would take it.
-            if node.disk_state().reserve_spent.load(Ordering::Relaxed) {
+            if node.disk_state().is_reserve_spent() {
                 return Err(Status::unavailable("too little free disk space"));
             }
             let response =
@@ -274,9 +273,8 @@ pub async fn serve(node: &Arc<StorageHandle>, request: &AdminRequest, left: Dura
             let unavailable = |e: &dyn std::fmt::Display| Status::unavailable(e.to_string());
             let deadline = Instant::now() + left;
             ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| unavailable(&e))?;
-            let _alone = node.rewriting().lock().await;
-            let node = Arc::clone(node);
-            let cleaned = task::blocking(move || local.shard.clean_tombstones(node.draining())).await;
+            let _alone = node.acquire_rewrite_permit().await;
+            let cleaned = node.blocking_until_shutdown(move |stop| local.shard.clean_tombstones(stop)).await;
             cleaned.map_err(|e| unavailable(&e))?.map_err(|e| not_cleaned(&e))?;
             Ok(AdminReply::default())
         }

@@ -28,6 +28,13 @@ impl fmt::Debug for ControlMachines {
     }
 }
 
+/// The exclusive right to rewrite parts on this node.
+#[derive(Debug)]
+#[must_use = "dropping the permit releases it"]
+pub struct RewritePermit<'a> {
+    _guard: tokio::sync::MutexGuard<'a, ()>,
+}
+
 /// What a [`StorageHandle`] is made from.
 #[derive(Debug)]
 pub struct StorageParts {
@@ -146,8 +153,12 @@ impl StorageHandle {
 
     /// This node's replica of the meta group, if it has one.
     #[must_use]
-    pub fn meta_machine(&self) -> &Mutex<Option<Arc<MetaMachine>>> {
-        &self.meta_machine
+    pub fn meta_machine(&self) -> Option<Arc<MetaMachine>> {
+        self.meta_machine.lock().clone()
+    }
+
+    pub(crate) fn set_meta_machine(&self, machine: Option<Arc<MetaMachine>>) {
+        *self.meta_machine.lock() = machine;
     }
 
     /// What new series may take; nothing while the heads fill their share although a checkpoint has freed what it could.
@@ -156,22 +167,20 @@ impl StorageHandle {
         &self.head_room
     }
 
-    /// Held by what rewrites parts: one at a time on a node.
-    #[must_use]
-    pub fn rewriting(&self) -> &tokio::sync::Mutex<()> {
-        &self.rewriting
+    /// Waits until nothing else on this node rewrites parts or reads as much. The next caller waits until the permit is dropped.
+    pub async fn acquire_rewrite_permit(&self) -> RewritePermit<'_> {
+        RewritePermit { _guard: self.rewriting.lock().await }
     }
 
-    /// Set while the process takes a small share of a core: the time to do what can wait.
-    #[must_use]
-    pub fn idle(&self) -> &AtomicBool {
-        &self.idle
+    /// Notes whether the process takes a small share of a core: the time to do what can wait.
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        self.idle.store(is_idle, Ordering::Relaxed);
     }
 
     /// The own replica of a shard that answers reads in time: on a full disk one that does not lead takes nothing in any more.
     #[must_use]
     pub fn answering(&self, shard: ShardId) -> Option<Arc<LocalShard>> {
-        let is_behind = |local: &LocalShard| self.disk_state().reserve_spent.load(Ordering::Relaxed) && !local.group.status().is_leader;
+        let is_behind = |local: &LocalShard| self.disk_state().is_reserve_spent() && !local.group.status().is_leader;
         self.shards.serving(shard).filter(|local| !is_behind(local))
     }
 

@@ -15,4 +15,4 @@ pub mod reconcile;
 pub mod retention;
 pub mod shard;
 
-pub use handle::{ControlMachines, StorageHandle, StorageParts};
+pub use handle::{ControlMachines, RewritePermit, StorageHandle, StorageParts};

@@ -18,7 +18,6 @@ use model::{ReplicaId, ShardId, StoreId, WorkspaceId};
 use raft::{GroupError, GroupSpec, Halt, HaltedReplica};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -220,7 +219,7 @@ fn not_opened(node: &StorageHandle, record: &ShardRecord, replica: ReplicaId, er
     // An error that hits every replica, or a full disk, is not cured by abandoning intact data.
     let overview = Overview::of(node, &node.meta().get());
     let others_work = is_quorum(record, |other| other.replica != replica.0 && overview.cause(other).is_none());
-    let is_replaceable = others_work && !node.disk_state().disk_full.load(Ordering::Relaxed);
+    let is_replaceable = others_work && !node.disk_state().is_full();
     let is_timed_out = node.availability().note_failure(replica, cause, is_replaceable, node.clock().monotonic());
     if is_timed_out || (halt == Some(Halt::Damage) && is_quorum(record, |other| other.replica != replica.0)) {
         let lost = node.groups().give_up(shard, replica);
@@ -309,7 +308,7 @@ pub async fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> Result<
     let machine = MetaMachine::open(store, node.meta().clone())?;
     let spec = GroupSpec { shard: ShardId::META, replica, workspace, is_new: !known && node.horizon().is_before(replica) };
     let group = node.groups().create(spec, Arc::clone(&machine) as Arc<dyn raft::StateMachine>).await?;
-    *node.meta_machine().lock() = Some(machine);
+    node.set_meta_machine(Some(machine));
     tracing::info!(%replica, "replica of the meta group open");
     Ok(group)
 }
@@ -364,7 +363,7 @@ async fn open(node: &Arc<StorageHandle>, meta: &MetaState, record: &ShardRecord,
     let group = node.groups().create(spec, machine).await?;
     initialize(node, meta, record, &group).await?;
     let local = Arc::new(LocalShard::new(id, replica, workspace, shard, group, WriteQueue::default()));
-    let runner = Runner::new(Arc::clone(&local), Arc::clone(node.time()), node.meta().clone(), Arc::clone(&node.disk_state().disk_full))
+    let runner = Runner::new(Arc::clone(&local), Arc::clone(node.time()), node.meta().clone(), Arc::clone(node.disk_state()))
         .with_new_series_in(Arc::clone(node.head_room()))
         .without_key_up_to(node.keys().seal.clone(), node.shares().heads / KEYLESS_SHARE);
     let closed = local.closed.clone();
@@ -416,7 +415,7 @@ fn release(node: &StorageHandle, id: ShardId, replica: ReplicaId) {
         local.closed.cancel();
     }
     if id == ShardId::META {
-        *node.meta_machine().lock() = None;
+        node.set_meta_machine(None);
     }
 }
 

@@ -41,7 +41,7 @@ async fn of_samples(node: &Arc<ApiHandle>, shard: ShardId) -> Result<(u64, u64),
     let local = node.shards().get(shard).ok_or_else(missing)?;
     let unavailable = |reason: &dyn std::fmt::Display| ApiError::new(ErrorType::Unavailable, reason);
     // It reads as much as a rewrite: never two of them.
-    let _alone = node.rewriting().lock().await;
+    let _alone = node.acquire_rewrite_permit().await;
     for _ in 0..ATTEMPTS {
         let replica = Arc::clone(&local.shard);
         let settled = task::blocking(move || replica.settled_digest()).await.map_err(|error| unavailable(&error))?;

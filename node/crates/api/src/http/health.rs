@@ -8,7 +8,6 @@ use cluster::availability::{Cause, Overview};
 use meta::placement::target_of;
 use meta::state::{ReplicaRecord, ReplicaRole};
 use model::{ShardId, WorkspaceId};
-use std::sync::atomic::Ordering;
 
 /// 200 while the process lives, whatever the cluster does.
 #[must_use]
@@ -37,7 +36,7 @@ pub fn ready(node: &ApiHandle, query: &str) -> Response {
 /// The answer of everything that needs a ready node.
 #[must_use]
 pub fn not_ready(node: &ApiHandle, reason: &str) -> Response {
-    service_unavailable(node.draining().load(Ordering::Relaxed), reason)
+    service_unavailable(node.is_shutting_down(), reason)
 }
 
 /// 503 as Prometheus answers before it is ready.
@@ -52,7 +51,7 @@ pub fn service_unavailable(stopping: bool, reason: &str) -> Response {
 /// What keeps the node from being ready.
 #[must_use]
 pub fn missing(node: &ApiHandle) -> Option<String> {
-    if node.draining().load(Ordering::Relaxed) {
+    if node.is_shutting_down() {
         return Some("shutting down".to_owned());
     }
     let store = node.store_id();
@@ -68,7 +67,7 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
         return Some(halted.to_string());
     }
     // On a full disk a replica does not get what it lacks until there is room, and others answer for it.
-    let can_catch_up = !node.disk_state().reserve_spent.load(Ordering::Relaxed);
+    let can_catch_up = !node.disk_state().is_reserve_spent();
     for id in [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM] {
         let Some(workspace) = meta.workspaces.get(id) else { return Some(format!("workspace {id} does not exist yet")) };
         for shard in workspace.generations.iter().flat_map(|g| &g.shards).map(|s| ShardId(*s)) {
@@ -94,7 +93,7 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
 ///
 /// Groups that cannot make progress are skipped, so the result does not depend on nodes that are down.
 fn lagging_replica(node: &ApiHandle) -> Option<String> {
-    if node.disk_state().reserve_spent.load(Ordering::Relaxed) {
+    if node.disk_state().is_reserve_spent() {
         return None;
     }
     let (store, meta) = (node.store_id(), node.meta().get());

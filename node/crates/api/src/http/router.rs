@@ -31,7 +31,6 @@ use model::limits::{HTTP_FORM_BYTES_MAX, REQUEST_BODY_TIMEOUT, WORKSPACES_PER_QU
 use parking_lot::Mutex;
 use query::federation::Federation;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use tokio::time::Instant;
 
@@ -124,7 +123,7 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
 }
 
 async fn dispatch(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<String, String>, request: Request<Body>) -> Response {
-    if !route.before_ready && (node.draining().load(Ordering::Relaxed) || node.meta().get().cluster_id.is_none()) {
+    if !route.before_ready && (node.is_shutting_down() || node.meta().get().cluster_id.is_none()) {
         return health::not_ready(node, "the node is not yet part of a cluster, or is leaving it");
     }
     if !node.gate().is_on()

@@ -79,14 +79,14 @@ async fn tell(node: &ControlHandle, command: KeyCommand) {
 /// knows of it.
 fn is_time(node: &ControlHandle, meta: &MetaState) -> bool {
     let is_member = node.db().shards().iter().any(|known| known.shard == ShardId::META);
-    let revision = node.meta_machine().lock().as_ref().map(|machine| machine.revision());
+    let revision = node.meta_machine().map(|machine| machine.revision());
     let knows = if is_member { revision >= Some(meta.shredding.revision) } else { true };
     knows && reconcile::strays(node, meta).is_empty()
 }
 
 /// Tells whether nothing is left.
 async fn shred(node: &Arc<ControlHandle>) -> Result<bool, ShredError> {
-    let machine = node.meta_machine().lock().clone();
+    let machine = node.meta_machine();
     if let (Some(machine), Some(group)) = (machine, node.groups().group(ShardId::META)) {
         let writer = Arc::clone(&machine);
         if let Some(point) = task::blocking(move || writer.checkpoint()).await?? {

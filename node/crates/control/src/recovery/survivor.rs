@@ -85,7 +85,7 @@ async fn stand_alone(node: &ControlHandle, shard: ShardId, restart: Restart, pro
 
 async fn survey(node: &ControlHandle) -> Survey {
     let (meta, store) = (node.meta().get(), node.store_id().0);
-    let machine = node.meta_machine().lock().clone();
+    let machine = node.meta_machine();
     let mut survey = Survey {
         store,
         seen_revision: meta.revision,

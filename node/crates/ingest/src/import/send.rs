@@ -9,7 +9,6 @@ use futures::future::try_join_all;
 use model::ShardId;
 use rand::RngExt;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::verdict::PartVerdict;
@@ -69,7 +68,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
             PartOutcome::Unfinished { reason } => reason,
             PartOutcome::NeedsLabels => format!("shard {shard} took the batch for a write"),
         };
-        if Instant::now() + 5 * RETRY_PAUSE >= deadline || node.draining().load(Ordering::Relaxed) {
+        if Instant::now() + 5 * RETRY_PAUSE >= deadline || node.is_shutting_down() {
             return Err(ImportError::Unavailable { reason });
         }
         tokio::time::sleep(RETRY_PAUSE).await;

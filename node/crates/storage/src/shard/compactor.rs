@@ -38,7 +38,7 @@ pub async fn run(node: Arc<StorageHandle>) {
         paused.retain(|_, until| *until > Instant::now());
         for local in node.shards().all() {
             // A full disk has no room for a second copy of a day.
-            let may_rewrite = !paused.contains_key(&local.id) && !node.disk_state().disk_full.load(Ordering::Relaxed);
+            let may_rewrite = !paused.contains_key(&local.id) && !node.disk_state().is_full();
             if may_rewrite
                 && local.is_recovered()
                 && let Err(Pause(pause)) = tend(&node, &local).await
@@ -65,7 +65,7 @@ async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), 
             // New parts would lie among what cannot be read: the next start clears the way.
             return Ok(());
         }
-        let _alone = node.rewriting().lock().await;
+        let _alone = node.acquire_rewrite_permit().await;
         match repair::drop_damaged_files(node, local, day).await {
             Ok(true) => {}
             Ok(false) => return Ok(()),
@@ -73,7 +73,7 @@ async fn tend(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), 
         }
     }
     if let Some((day, _)) = local.shard.damaged_days().into_iter().find(|(_, has_samples)| *has_samples) {
-        let _alone = node.rewriting().lock().await;
+        let _alone = node.acquire_rewrite_permit().await;
         let repaired = repair::day(node, local, day).await;
         metrics::count_repair(repaired.is_ok());
         return repaired.map_err(|error| {
@@ -94,7 +94,7 @@ async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
     if status.is_leader
         && let Some(day) = local.shard.wants_day_digest()
     {
-        let _alone = node.rewriting().lock().await;
+        let _alone = node.acquire_rewrite_permit().await;
         return match task::blocking(move || shard.day_digest(day)).await {
             // Not proposed, or changed meanwhile: later.
             Ok(Ok(Some(digest))) => local.group.propose(tsdb::entry::day_digest(digest), Some(status.term)).await.is_ok(),
@@ -104,7 +104,7 @@ async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
         };
     }
     if local.shard.wants_digest_check() {
-        let _alone = node.rewriting().lock().await;
+        let _alone = node.acquire_rewrite_permit().await;
         return match task::blocking(move || shard.check_digest()).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => unchecked(local, &error),
@@ -121,9 +121,9 @@ fn unchecked(local: &LocalShard, error: &dyn std::fmt::Display) -> bool {
 
 /// Rewrites what is due first. It stops early when the node drains or imports need a checkpoint.
 async fn rewrite(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), Pause> {
-    let _alone = node.rewriting().lock().await;
+    let _alone = node.acquire_rewrite_permit().await;
     let began = Instant::now();
-    let must_stop = || node.draining().load(Ordering::Relaxed) || import::is_overrun(node, local);
+    let must_stop = || node.is_shutting_down() || import::is_overrun(node, local);
     let stop = StopOnDrop(Arc::new(AtomicBool::new(must_stop())));
     let (shard, is_idle, flag) = (Arc::clone(&local.shard), node.is_idle(), Arc::clone(&stop.0));
     let mut running = std::pin::pin!(task::blocking(move || shard.rewrite_due(is_idle, &flag)));

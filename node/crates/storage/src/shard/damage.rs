@@ -73,7 +73,7 @@ async fn drop_files(node: &Arc<StorageHandle>) {
     }
     // Where a day is quarantined its repair drops them.
     if node.shards().all().iter().all(|local| local.shard.damaged_days().is_empty()) {
-        let _alone = node.rewriting().lock().await;
+        let _alone = node.acquire_rewrite_permit().await;
         if let Err(error) = repair::drop_files(node).await {
             tracing::error!(%error, "cannot drop damaged files");
         }
@@ -90,7 +90,7 @@ fn is_all_elsewhere(node: &StorageHandle) -> bool {
 /// nothing better to do.
 pub async fn search(node: Arc<StorageHandle>) {
     let of = Arc::clone(&node);
-    match task::blocking(move || of.db().search_damage(of.draining())).await {
+    match node.blocking_until_shutdown(move |stop| of.db().search_damage(stop)).await {
         Ok(Ok(()) | Err(StoreError::Cancelled)) => {}
         Ok(Err(error)) => tracing::error!(%error, "search for damaged files failed"),
         Err(error) => tracing::error!(%error, "search for damaged files aborted"),

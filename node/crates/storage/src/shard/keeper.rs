@@ -10,7 +10,6 @@ use model::{ShardId, WorkspaceId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::shard::Shard;
@@ -44,7 +43,7 @@ pub async fn run(node: Arc<StorageHandle>) {
     loop {
         rounds.tick().await;
         let idle = cpu.sample(&node) < IDLE_SHARE;
-        node.idle().store(idle, Ordering::Relaxed);
+        node.set_idle(idle);
         for local in node.shards().all() {
             let shard = &local.shard;
             let mut is_left_alone = || {
@@ -74,7 +73,7 @@ pub async fn run(node: Arc<StorageHandle>) {
             );
             node.tasks().spawn("search for damage", damage::search(Arc::clone(&node)));
         }
-        let meta = node.meta_machine().lock().clone();
+        let meta = node.meta_machine();
         if let Some(machine) = meta.filter(|m| m.wants_checkpoint(META_ENTRIES)) {
             checkpoint_meta(&node, &machine).await;
         }
@@ -122,7 +121,7 @@ async fn keep_log_short(node: &StorageHandle) {
             checkpoint(longest).await;
         }
     }
-    let bytes_max = if node.disk_state().disk_full.load(Ordering::Relaxed) { 0 } else { LOG_BYTES_MAX };
+    let bytes_max = if node.disk_state().is_full() { 0 } else { LOG_BYTES_MAX };
     match node.groups().keep_log_within(bytes_max).await {
         Ok(0) => {}
         Ok(replicas) => {

@@ -56,8 +56,8 @@ fn others(node: &StorageHandle, local: &LocalShard) -> Vec<StoreId> {
 /// # Errors
 /// See [`RepairError`].
 pub async fn drop_damaged_files(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, day: Day) -> Result<bool, RepairError> {
-    let (shard, stop) = (Arc::clone(&local.shard), Arc::clone(node));
-    task::blocking(move || shard.find_damaged_files(day, stop.draining())).await??;
+    let shard = Arc::clone(&local.shard);
+    node.blocking_until_shutdown(move |stop| shard.find_damaged_files(day, stop)).await??;
     drop_files(node).await
 }
 

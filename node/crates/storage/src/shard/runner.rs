@@ -16,6 +16,7 @@ use super::registry::LocalShard;
 use crate::shard::twin::Twin;
 use base::memory::HeadRoom;
 use bytes::Bytes;
+use cluster::disk::DiskState;
 use cluster::time::{ClusterTime, NoTime, Stamp};
 use cluster::view::{MetaView, Workspace};
 use eviction::EarlyEviction;
@@ -30,7 +31,6 @@ use model::seal::Seal;
 use queue::Waiting;
 use raft::ProposeError;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tsdb::entry::{Origin, RulesVersion};
@@ -95,8 +95,8 @@ pub struct Runner {
     local: Arc<LocalShard>,
     time: Arc<ClusterTime>,
     meta: MetaView,
-    /// Set while the disk has too little room: proposals are refused before anything is written.
-    disk_full: Arc<AtomicBool>,
+    /// While the disk has too little room, proposals are refused before anything is written.
+    disk: Arc<DiskState>,
     /// Memory for more series.
     head_room: Arc<HeadRoom>,
     /// Knows whether the workspace's key is here, and how large the head may get without.
@@ -114,9 +114,9 @@ impl std::fmt::Debug for Runner {
 impl Runner {
     /// Prepares the task of `local`.
     #[must_use]
-    pub fn new(local: Arc<LocalShard>, time: Arc<ClusterTime>, meta: MetaView, disk_full: Arc<AtomicBool>) -> Self {
+    pub fn new(local: Arc<LocalShard>, time: Arc<ClusterTime>, meta: MetaView, disk: Arc<DiskState>) -> Self {
         let (keyless, eviction) = ((Seal::identity(), u64::MAX), EarlyEviction::default());
-        Self { local, time, meta, disk_full, head_room: Arc::default(), keyless, stamp: None, eviction }
+        Self { local, time, meta, disk, head_room: Arc::default(), keyless, stamp: None, eviction }
     }
 
     /// Refuses parts with series that the head does not hold, as overload, while nothing of `head_room` is left. A workspace can
@@ -207,7 +207,7 @@ impl Runner {
         if !status.is_leader {
             return Err(Outcome::NotLeader(status.leader.map(|(_, store)| store)));
         }
-        if self.disk_full.load(Ordering::Relaxed) {
+        if self.disk.is_full() {
             return Err(Outcome::Unavailable("too little free disk space".to_owned()));
         }
         if !self.local.shard.has_map() {
@@ -222,7 +222,7 @@ impl Runner {
 
     /// On a full disk nothing waits behind entries that may not commit before there is room again.
     fn refuse_if_full(&self) {
-        if self.disk_full.load(Ordering::Relaxed)
+        if self.disk.is_full()
             && !self.local.queue.is_empty()
             && let Err(outcome) = self.may_lead()
         {
@@ -300,12 +300,12 @@ impl Runner {
     }
 
     fn propose(&self, mut entry: Proposed, payload: Bytes, term: u64) -> BoxFuture<'static, Completion> {
-        let (group, disk_full) = (self.local.group.clone(), Arc::clone(&self.disk_full));
+        let (group, disk) = (self.local.group.clone(), Arc::clone(&self.disk));
         Box::pin(async move {
             let mut proposed = std::pin::pin!(group.propose(payload, Some(term)));
             let result = tokio::select! {
                 result = &mut proposed => result,
-                () = held_up(&disk_full) => {
+                () = held_up(&disk) => {
                     for reply in entry.replies.drain(..) {
                         let _ = reply.send(Outcome::Unknown);
                     }
@@ -340,7 +340,7 @@ impl Runner {
             return None;
         }
         let workspace = self.meta.workspace(self.local.workspace.as_str())?;
-        let is_full = self.disk_full.load(Ordering::Relaxed);
+        let is_full = self.disk.is_full();
         let due = if is_full { self.due_on_full_disk(&workspace, status.term) } else { self.due(&workspace, status.term) };
         let Some(payload) = due else { return self.propose_forgetting(status.term) };
         let group = self.local.group.clone();
@@ -383,10 +383,10 @@ impl Runner {
 }
 
 /// Returns once an entry has been under way for long and the disk is full.
-async fn held_up(disk_full: &AtomicBool) {
+async fn held_up(disk: &DiskState) {
     loop {
         tokio::time::sleep(HELD_UP_MAX).await;
-        if disk_full.load(Ordering::Relaxed) {
+        if disk.is_full() {
             return;
         }
     }

@@ -3,7 +3,6 @@
 
 use super::LocalShard;
 use crate::{StorageHandle, metrics};
-use base::task;
 use model::ShardId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -97,8 +96,8 @@ async fn next(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, place: Option<
     if local.closed.is_cancelled() {
         return None;
     }
-    let (shard, stop) = (Arc::clone(&local.shard), Arc::clone(node));
-    match task::blocking(move || shard.scrub_next(place, stop.draining())).await {
+    let shard = Arc::clone(&local.shard);
+    match node.blocking_until_shutdown(move |stop| shard.scrub_next(place, stop)).await {
         Ok(Ok(scrubbed)) => scrubbed.inspect(|part| metrics::count_scrubbed(part.bytes, part.is_damaged)),
         Ok(Err(error)) => {
             tracing::warn!(shard = %local.id, %error, "cannot scrub stored parts");
@@ -114,7 +113,7 @@ async fn next(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, place: Option<
 /// What no part holds is small beside them: it is read at the end of each pass.
 async fn scrub_records(node: &Arc<StorageHandle>) {
     let of = Arc::clone(node);
-    match task::blocking(move || of.db().scrub_records(of.draining())).await {
+    match node.blocking_until_shutdown(move |stop| of.db().scrub_records(stop)).await {
         Ok(Ok(()) | Err(StoreError::Cancelled)) => {}
         Ok(Err(error)) => tracing::warn!(%error, "cannot scrub stored records"),
         Err(error) => tracing::error!(%error, "check of stored records aborted"),

@@ -25,7 +25,7 @@ impl Placement {
 
     pub(super) fn choose(&mut self, node: &RulesHandle) -> StoreId {
         self.failures.retain(|_, failed| failed.elapsed() < AVOID_FOR);
-        let (meta, unfit) = (node.meta().get(), node.liveness().unfit.read().clone());
+        let (meta, unfit) = (node.meta().get(), node.liveness().unfit_stores());
         let is_live = |store: &StoreId| !node.is_silent(store.0) && !unfit.contains(store) && !meta.is_draining(*store);
         self.best(meta.stores.keys().copied().map(StoreId).filter(is_live)).unwrap_or(node.store_id())
     }

@@ -8,7 +8,7 @@ use meta::LEVEL_FORGET_SERIES;
 use model::ShardId;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use tokio::time::Instant;
 use tsdb::db::Allowance;
 use tsdb::error::StoreError;
@@ -30,14 +30,14 @@ impl Space {
         self.measured.retain(|shard| node.shards().get(*shard).is_some());
         self.paused.retain(|_, until| *until > Instant::now());
         // The other half is for the log and for checkpoints.
-        let room_bytes = node.disk_state().free_bytes.load(Ordering::Relaxed) / 2;
+        let room_bytes = node.disk_state().free_bytes() / 2;
         let is_ready =
             |local: &Arc<LocalShard>| !self.paused.contains_key(&local.id) && node.keys().seal.serves_workspace(&local.workspace);
         let shards: Vec<_> = node.shards().all().into_iter().filter(is_ready).collect();
         let shards: Vec<_> = shards.into_iter().map(|local| (self.measured.insert(local.id), local)).collect();
         let allowance = Allowance { is_idle: node.is_idle(), room_bytes };
         let stop = StopOnDrop(Arc::default());
-        let _alone = node.rewriting().lock().await;
+        let _alone = node.acquire_rewrite_permit().await;
         let (of, flag) = (Arc::clone(node), Arc::clone(&stop.0));
         let round = task::blocking(move || {
             let cleaned: Vec<_> =

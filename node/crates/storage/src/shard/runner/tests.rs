@@ -86,10 +86,10 @@ async fn c12_on_a_full_disk_nobody_waits_for_entries_that_do_not_commit() {
     let (dir, engine) = (tempfile::tempdir().unwrap(), MemoryEngine::new());
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let (groups, local) = shard(dir.path(), &engine, &clock).await;
-    let (disk_full, meta) = (Arc::<AtomicBool>::default(), MetaView::default());
+    let (disk, meta) = (Arc::<DiskState>::default(), MetaView::default());
     confirm(&meta, &*clock);
     let time = Arc::new(ClusterTime::new(clock));
-    let runner = tokio::spawn(Runner::new(Arc::clone(&local), time, meta, Arc::clone(&disk_full)).run());
+    let runner = tokio::spawn(Runner::new(Arc::clone(&local), time, meta, Arc::clone(&disk)).run());
     engine.set_sync_delay(Duration::from_secs(3));
     let write = |batch_id| {
         let queue = local.queue.clone();
@@ -107,7 +107,7 @@ async fn c12_on_a_full_disk_nobody_waits_for_entries_that_do_not_commit() {
     while local.queue.is_empty() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    disk_full.store(true, Ordering::Relaxed);
+    disk.record(0, 1);
     assert!(matches!(waiting.await.unwrap(), Outcome::Unavailable(_)));
     for outcome in proposed {
         assert_eq!(outcome.await.unwrap(), Outcome::Unknown, "it may yet be applied");
