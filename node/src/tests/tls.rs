@@ -1,7 +1,7 @@
 #![allow(clippy::disallowed_methods, reason = "real sockets")]
 
 use crate::cli::ctl::write_certificate;
-use api::http::serve::{Drained, ServeLimits, serve};
+use api::server::serve::{Drained, ServeLimits, serve};
 use axum::Router;
 use axum::http::Method;
 use axum::routing::get;

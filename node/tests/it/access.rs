@@ -4,7 +4,7 @@ use crate::amp;
 use crate::cluster::{eventually_async, now_ms, series};
 use crate::local::{Up, free_ports};
 use crate::members::Joined;
-use api::http::routes::{self, Endpoint, Route, WorkspaceSource};
+use api::routes::{self, Endpoint, PrometheusEndpoint, Route, WorkspaceSource};
 use axum::routing::MethodFilter;
 use prost::Message;
 use proto::prometheus::WriteRequest;
@@ -132,7 +132,8 @@ pub(crate) fn path_of(route: &Route, workspace: &str) -> String {
 
 /// What changes nothing if it may be done.
 fn is_harmless(route: &Route, method: &Method) -> bool {
-    *method == Method::GET || matches!(route.endpoint, Endpoint::Query | Endpoint::QueryRange | Endpoint::Series | Endpoint::Labels)
+    use PrometheusEndpoint::{Labels, Query, QueryRange, Series};
+    *method == Method::GET || matches!(route.endpoint, Endpoint::Prometheus(Query | QueryRange | Series | Labels))
 }
 
 #[tokio::test]

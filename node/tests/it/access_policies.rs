@@ -4,7 +4,7 @@ use crate::access::{ROOT, Who, World, methods, path_of};
 use crate::access_series::caller;
 use crate::cluster::{Caller, eventually_async, now_ms, series};
 use crate::local::Up;
-use api::http::routes::{self, WorkspaceSource};
+use api::routes::{self, WorkspaceSource};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Method, StatusCode};

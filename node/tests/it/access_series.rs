@@ -3,7 +3,7 @@
 use crate::access::{ROOT, Who, World, methods, path_of, start};
 use crate::cluster::{Caller, now_ms, series};
 use crate::local::Up;
-use api::http::routes::{self, Endpoint, WorkspaceSource};
+use api::routes::{self, Endpoint, PrometheusEndpoint, WorkspaceSource};
 use prost::Message;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, TimeSeries, WriteRequest};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
@@ -146,8 +146,9 @@ async fn routes_that_cannot_be_cut_are_closed_to_whoever_may_touch_some_series_o
     let writer = world.user_on_condition("writer", &["aps:*"], json!({"StringEquals": {"aps:RequiredLabels": "{team=\"a\"}"}})).await;
     let (mut open, mut closed) = (0, 0);
     for route in routes::all().filter(|route| route.workspace == WorkspaceSource::Path && route.action.is_some()) {
-        use Endpoint::{LabelValues, Labels, Query, QueryExemplars, QueryRange, RemoteWrite, Series};
-        let cuts = matches!(route.endpoint, Query | QueryRange | Series | Labels | LabelValues | QueryExemplars);
+        use Endpoint::RemoteWrite;
+        use PrometheusEndpoint::{LabelValues, Labels, Query, QueryExemplars, QueryRange, Series};
+        let cuts = matches!(route.endpoint, Endpoint::Prometheus(Query | QueryRange | Series | Labels | LabelValues | QueryExemplars));
         let cuts = cuts || route.path.ends_with("/api/v1/read") || route.path.ends_with("/federate");
         for method in methods(route) {
             let path = path_of(route, &workspace);

@@ -2,7 +2,7 @@
 
 use crate::access::{ROOT, methods, path_of};
 use crate::single::Single;
-use api::http::routes;
+use api::routes;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::Value;
 use std::process::Command;

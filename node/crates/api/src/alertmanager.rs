@@ -2,7 +2,6 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | [`routes`] | The endpoints, their paths and their actions |
 //! | `alerts`, `silences`, `status` | API v2 |
 //! | `history` | The history and explanations |
 //! | `test_notification` | The test of a receiver |
@@ -14,28 +13,22 @@ mod configuration;
 mod error;
 mod history;
 mod input;
-pub mod routes;
 mod silences;
 mod status;
 mod test_notification;
-
-pub use routes::AlertmanagerEndpoint;
 
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
+use crate::routes::AlertmanagerEndpoint;
 use axum::body::Body;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderValue, Request};
 use axum::response::{IntoResponse, Response};
 use error::Error;
-use model::limits::REQUEST_BODY_TIMEOUT;
 use query::federation::Federation;
 use std::collections::HashMap;
-
-/// The limits of a request body.
-pub(crate) const BODY_LIMITS: ReadLimits = ReadLimits { bytes: 8 << 20, time: REQUEST_BODY_TIMEOUT };
 
 /// Answers a request that has been authorized.
 pub async fn answer(
@@ -66,7 +59,7 @@ async fn serve(
     use AlertmanagerEndpoint as E;
     let (head, body) = request.into_parts();
     let params = Params::new(head.uri.query().unwrap_or(""), None).map_err(|error| Error::bad_request(error.message))?;
-    let body = read_body(&head.headers, body, BODY_LIMITS).await?;
+    let body = read_body(&head.headers, body, ReadLimits::ALERTMANAGER).await?;
     match endpoint {
         E::Status => status::status(node, workspace).await,
         E::Receivers => status::receivers(node, workspace, &params).await,

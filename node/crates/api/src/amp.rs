@@ -3,7 +3,6 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`operation`] | the operations and their paths |
 //! | [`error`] | refusals as AWS clients parse them |
 //! | `input` | bodies, parameters and their limits |
 //! | `page` | pagination tokens |
@@ -17,7 +16,6 @@ mod definitions;
 pub mod error;
 pub(crate) mod input;
 mod logging;
-pub mod operation;
 mod page;
 mod policy;
 mod proxy_url;
@@ -29,10 +27,10 @@ mod tags;
 mod workspaces;
 
 pub use error::ControlError;
-pub use operation::Operation;
 
 use crate::ApiHandle;
 use crate::access::Granted;
+use crate::routes::Operation;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
@@ -95,6 +93,17 @@ async fn serve(node: &ApiHandle, operation: Operation, input: &Input, granted: &
         O::DeleteQueryLoggingConfiguration => logging::delete(node, input, true).await,
         O::ListScrapers => scrapers::list(input),
         O::GetDefaultScraperConfiguration => Ok(scrapers::default_configuration()),
-        _ => Err(ControlError::unknown_operation(operation)),
+        O::CreateScraper
+        | O::DescribeScraper
+        | O::UpdateScraper
+        | O::DeleteScraper
+        | O::DescribeScraperLoggingConfiguration
+        | O::UpdateScraperLoggingConfiguration
+        | O::DeleteScraperLoggingConfiguration
+        | O::CreateAnomalyDetector
+        | O::ListAnomalyDetectors
+        | O::PutAnomalyDetector
+        | O::DescribeAnomalyDetector
+        | O::DeleteAnomalyDetector => Err(ControlError::unknown_operation(operation)),
     }
 }

@@ -1,4 +1,4 @@
-//! The HTTP edge: reading requests, writing Prometheus's answers, serving connections.
+//! What handlers share: reading requests and writing Prometheus's answers. It imports no other module of this crate.
 //!
 //! | module | does |
 //! |---|---|
@@ -6,33 +6,20 @@
 //! | [`json`] | Prometheus's JSON, streamed |
 //! | [`error`] | error types, statuses, plain texts |
 //! | [`encoding`] | gzip and deflate answers |
-//! | [`cors`] | what pages of other origins may do |
-//! | `host` | the host names that browsers may use without access control |
-//! | `request_target` | unescaped characters in query strings |
 //! | `alias` | other spellings of paths |
 //! | [`asker`] | who asks |
 //! | [`extract`] | bodies with a byte and a time limit |
-//! | [`routes`], [`router`] | the table of all routes, and the router built from it |
-//! | `openapi` | the OpenAPI document of the routes |
-//! | [`health`] | health and readiness |
+//! | [`write_headers`] | the headers of a remote write request |
 //! | [`respond`] | answers that are whole in memory |
-//! | [`serve`] | the accept loop and graceful drain |
 
 pub(crate) mod alias;
 pub mod asker;
-pub mod cors;
 pub mod encoding;
 pub mod error;
 pub mod extract;
-pub mod health;
-mod host;
 pub mod json;
 pub(crate) mod mistake;
-pub(crate) mod openapi;
 pub mod params;
-mod request_target;
 pub mod respond;
-pub mod router;
-pub mod routes;
-pub mod serve;
 pub(crate) mod user_json;
+pub mod write_headers;

@@ -14,20 +14,9 @@ pub use explain::export;
 pub use response::finish;
 pub use settings::settings;
 
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
-use auth::Action;
+use crate::routes::Transport;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
-use axum::routing::MethodFilter;
-
-/// How an export request arrives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transport {
-    /// OTLP/HTTP.
-    Http,
-    /// OTLP/gRPC.
-    Grpc,
-}
 
 /// The media type of a request, which is also that of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,25 +38,3 @@ impl Format {
         }
     }
 }
-
-const fn export_route(path: &'static str, workspace: WorkspaceSource, transport: Transport) -> Route {
-    let (methods, action) = (MethodFilter::POST, Some(Action::RemoteWrite));
-    Route { methods, path, action, workspace, endpoint: Endpoint::Otlp(transport), before_ready: false }
-}
-
-const fn settings_route(methods: MethodFilter, action: Action) -> Route {
-    let (path, workspace) = ("/workspaces/{workspace}/otlp", WorkspaceSource::Path);
-    Route { methods, path, action: Some(action), workspace, endpoint: Endpoint::OtlpSettings, before_ready: false }
-}
-
-/// The routes of this module.
-pub static ROUTES: [Route; 8] = [
-    export_route("/workspaces/{workspace}/api/v1/otlp/v1/metrics", WorkspaceSource::Path, Transport::Http),
-    export_route("/api/v1/otlp/v1/metrics", WorkspaceSource::Header, Transport::Http),
-    export_route("/prometheus/api/v1/otlp/v1/metrics", WorkspaceSource::Header, Transport::Http),
-    export_route("/otlp/v1/metrics", WorkspaceSource::Header, Transport::Http),
-    export_route("/v1/metrics", WorkspaceSource::Header, Transport::Http),
-    export_route("/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", WorkspaceSource::Header, Transport::Grpc),
-    settings_route(MethodFilter::GET, Action::GetIngestRules),
-    settings_route(MethodFilter::PUT, Action::PutIngestRules),
-];

@@ -13,40 +13,11 @@ mod rule_check;
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::http::error::ApiError;
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
-use auth::Action;
+use crate::routes::UiEndpoint;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
-use axum::routing::MethodFilter;
 use std::sync::Arc;
-
-/// What answers one of these routes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UiEndpoint {
-    /// Describes the caller and its permissions.
-    Caller,
-    /// Decides on an action for another principal.
-    CheckAccess,
-    /// Validates a rule group without storing it.
-    CheckRules,
-}
-
-const fn row(methods: MethodFilter, path: &'static str, action: Action, workspace: WorkspaceSource, endpoint: UiEndpoint) -> Route {
-    Route { methods, path, action: Some(action), workspace, endpoint: Endpoint::Ui(endpoint), before_ready: false }
-}
-
-pub(crate) static ROUTES: [Route; 3] = [
-    row(MethodFilter::GET, "/access/caller", Action::GetCallerIdentity, WorkspaceSource::None, UiEndpoint::Caller),
-    row(MethodFilter::GET, "/access/check", Action::ReadIdentities, WorkspaceSource::None, UiEndpoint::CheckAccess),
-    row(
-        MethodFilter::POST,
-        "/workspaces/{workspace}/api/v1/check_rules",
-        Action::GetRulerConfig,
-        WorkspaceSource::Path,
-        UiEndpoint::CheckRules,
-    ),
-];
 
 pub(crate) async fn answer(
     node: &Arc<ApiHandle>,

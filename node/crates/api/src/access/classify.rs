@@ -2,12 +2,9 @@
 //!
 //! [`effect`] has no arm for unknown endpoints, so a new endpoint does not compile until it is classified.
 
-use crate::admin::retention_api::RetentionEndpoint;
-use crate::alertmanager::AlertmanagerEndpoint;
-use crate::amp::Operation;
-use crate::http::routes::Endpoint;
-use crate::prometheus::read_routes::ReadEndpoint;
-use crate::prometheus::ruler::RulerEndpoint;
+use crate::routes::{
+    AlertmanagerEndpoint, Endpoint, IngestRulesEndpoint, Operation, PrometheusEndpoint, ReadEndpoint, RetentionEndpoint, RulerEndpoint,
+};
 use auth::Action;
 
 /// What a route does to the series and alerts of its workspace.
@@ -29,25 +26,31 @@ pub(crate) enum Effect {
 pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
     use Endpoint as E;
     match endpoint {
-        E::Query | E::QueryRange | E::Series | E::Labels | E::LabelValues | E::QueryExemplars => Effect::ReadsInScope,
         E::RemoteWrite | E::Otlp(_) | E::Import(_) => Effect::WritesInScope,
-        E::Metadata | E::TsdbStatus | E::LabelNamesCardinality | E::LabelValuesCardinality | E::ActiveSeries => Effect::ReadsAll,
-        E::ActiveQueries | E::ShowUsage | E::TryIngestRules | E::Retention(RetentionEndpoint::DryRun) => Effect::ReadsAll,
-        E::DeleteSeries | E::CleanTombstones | E::CancelQuery | E::PutLimits | E::PutIngestRules => Effect::ChangesAll,
-        E::Retention(RetentionEndpoint::Put) => Effect::ChangesAll,
+        E::ShowUsage | E::IngestRules(IngestRulesEndpoint::TryIngestRules) | E::Retention(RetentionEndpoint::DryRun) => Effect::ReadsAll,
+        E::PutLimits | E::IngestRules(IngestRulesEndpoint::PutIngestRules) | E::Retention(RetentionEndpoint::Put) => Effect::ChangesAll,
         E::OtlpSettings if !action.is_read() => Effect::ChangesAll,
+        E::Prometheus(endpoint) => of_prometheus(endpoint),
         E::Read(endpoint) => of_read(endpoint),
         E::Ruler(endpoint) => of_ruler(endpoint),
         E::Alertmanager(endpoint) => of_alertmanager(endpoint),
         E::Control(operation) => of_control(operation),
-        E::OtlpSettings | E::ShowLimits | E::GetIngestRules | E::Retention(RetentionEndpoint::Get) => Effect::None,
-        E::BuildInfo | E::FormatQuery | E::ParseQuery | E::Features | E::WorkspaceHealth | E::Ui(_) => Effect::None,
+        E::IngestRules(IngestRulesEndpoint::GetIngestRules) | E::Retention(RetentionEndpoint::Get) => Effect::None,
+        E::OtlpSettings | E::ShowLimits | E::WorkspaceHealth | E::Ui(_) => Effect::None,
         E::AllQueries | E::CancelAnyQuery | E::ShowAccess | E::ChangeAccess | E::Sts | E::AuditRecords => Effect::None,
-        E::ClusterStatus | E::ClusterNodes | E::ClusterShards | E::ShardDigest | E::ClusterOperators => Effect::None,
-        E::ShowBlockedQueries | E::PutBlockedQueries | E::CreateChosenWorkspace => Effect::None,
-        E::ClusterWorkspaces | E::ClusterWorkspace | E::ScaleWorkspace | E::CancelScale | E::ShowCeilings | E::PutCeilings => Effect::None,
-        E::RotateKey | E::RewrapKey | E::ConfirmTime | E::DrainNode | E::RemoveNode | E::Recovery(_) | E::Backup(_) => Effect::None,
-        E::MoveShard | E::LeadShard | E::CancelOperator | E::Ready | E::Healthy | E::Metrics => Effect::None,
+        E::Cluster(_) | E::ShardDigest | E::ShowBlockedQueries | E::PutBlockedQueries | E::CreateChosenWorkspace => Effect::None,
+        E::ShowCeilings | E::PutCeilings | E::Recovery(_) | E::Backup(_) | E::Ready | E::Healthy | E::Metrics => Effect::None,
+    }
+}
+
+fn of_prometheus(endpoint: PrometheusEndpoint) -> Effect {
+    use PrometheusEndpoint as E;
+    match endpoint {
+        E::Query | E::QueryRange | E::Series | E::Labels | E::LabelValues | E::QueryExemplars => Effect::ReadsInScope,
+        E::Metadata | E::TsdbStatus | E::LabelNamesCardinality | E::LabelValuesCardinality | E::ActiveSeries => Effect::ReadsAll,
+        E::ActiveQueries => Effect::ReadsAll,
+        E::DeleteSeries | E::CleanTombstones | E::CancelQuery => Effect::ChangesAll,
+        E::BuildInfo | E::FormatQuery | E::ParseQuery | E::Features => Effect::None,
     }
 }
 

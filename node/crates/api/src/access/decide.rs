@@ -7,7 +7,7 @@
 
 use super::classify::{Effect, aliases, effect};
 use super::subject::Subject;
-use crate::http::routes::Endpoint;
+use crate::routes::{Endpoint, Operation};
 use auth::action::ResourceType;
 use auth::policy::{Denial, Environment, PolicyDocument};
 use auth::{Action, Decision, Principal, Question, Resource, View, denial_message};
@@ -93,7 +93,7 @@ impl Decider<'_> {
         let identity = Principal { session_policy: None, ..self.principal.clone() };
         let replacer = if naming.is_by_session { Decider { principal: &identity, ..*self } } else { *self };
         let replace = Subject { action: Action::PutAlertManagerDefinition, ..subject.clone() };
-        let endpoint = Endpoint::Control(crate::amp::Operation::PutAlertManagerDefinition);
+        let endpoint = Endpoint::Control(Operation::PutAlertManagerDefinition);
         naming.is_by_identity || replacer.decide(Some(endpoint), &replace).is_allowed()
     }
 

@@ -3,7 +3,7 @@
 use super::retry::awaits_restore;
 use super::{Granted, Refusal, Trail, change};
 use crate::http::error::{ApiError, ErrorType};
-use crate::http::routes::{self, Endpoint};
+use crate::routes::{self, Endpoint, Operation};
 use crate::{ApiHandle, amp};
 use auth::Action;
 use auth::audit::{Judgement, Who};
@@ -38,7 +38,7 @@ impl FirstWrite {
             return Ok(None);
         }
         let (action, home) = (Action::CreateWorkspace, node.gate().home());
-        let verdict = granted.decide(node, Endpoint::Control(amp::Operation::CreateWorkspace), action, None);
+        let verdict = granted.decide(node, Endpoint::Control(Operation::CreateWorkspace), action, None);
         let mut trail = write.caused(&routes::CREATE_WORKSPACE);
         // A denial is recorded for the write itself.
         let recorded = if verdict.as_ref().is_none_or(super::decide::Verdict::is_allowed) { &mut trail } else { write };

@@ -8,7 +8,7 @@ use crate::ApiHandle;
 use crate::http::alias;
 use crate::http::asker::{OverTls, PeerAddress};
 use crate::http::extract::{ReadLimits, holding};
-use crate::http::routes::{Endpoint, Route};
+use crate::routes::{Endpoint, Route};
 use auth::audit::{Judgement, Who};
 use auth::directory::SealedSecret;
 use auth::id::Id;
@@ -378,9 +378,9 @@ fn limits(route: &Route) -> ReadLimits {
     match route.endpoint {
         Endpoint::RemoteWrite => ReadLimits::REMOTE_WRITE,
         Endpoint::Otlp(_) => ReadLimits::OTLP,
-        Endpoint::Import(_) => crate::prometheus::import::BODY_LIMITS,
+        Endpoint::Import(_) => ReadLimits::IMPORT,
         Endpoint::Control(_) => ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT },
-        Endpoint::Alertmanager(_) => crate::alertmanager::BODY_LIMITS,
+        Endpoint::Alertmanager(_) => ReadLimits::ALERTMANAGER,
         _ => ReadLimits::FORM,
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Refusal;
 use crate::http::error::{ApiError, ErrorType};
-use crate::http::routes::Endpoint;
+use crate::routes::Endpoint;
 use crate::{ApiHandle, metrics};
 use auth::Credentials;
 use auth::retry::{ClusterFacts, GRACE_MS, Retry};

@@ -1,10 +1,9 @@
 //! What a request does to what, as policies see it.
 
 use super::Refusal;
-use crate::amp::operation::Operation;
 use crate::http::params::Params;
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
 use crate::http::user_json;
+use crate::routes::{Endpoint, Operation, Route, WorkspaceSource};
 use auth::action::ResourceType;
 use auth::{Action, Home, Resource};
 use axum::http::request::Parts;
@@ -166,7 +165,7 @@ fn removed(head: &Parts) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::routes;
+    use crate::routes::{self, PrometheusEndpoint};
     use axum::http::Request;
 
     fn named(endpoint: Endpoint, source: WorkspaceSource, uri: &str, header: Option<&str>) -> Vec<String> {
@@ -182,7 +181,7 @@ mod tests {
     #[test]
     fn workspaces_are_named_by_path_or_header_and_by_parameter() {
         use WorkspaceSource::{Header, Path};
-        let query = |source, uri, header| named(Endpoint::Query, source, uri, header);
+        let query = |source, uri, header| named(Endpoint::Prometheus(PrometheusEndpoint::Query), source, uri, header);
         assert_eq!(query(Header, "/?query=m", None), ["default"]);
         assert_eq!(query(Header, "/?query=m", Some("")), ["default"]);
         assert_eq!(query(Header, "/?query=m", Some("b|a|b")), ["a", "b"]);

@@ -1,15 +1,11 @@
 //! The command and the target of an audit record. This module lists every part of a request or a response that a record may contain, so
 //! nothing else can get into the log.
 
-use crate::admin::backup_api::BackupEndpoint;
-use crate::alertmanager::AlertmanagerEndpoint;
-use crate::amp::operation::Operation;
 use crate::http::error::ApiError;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::{Params, has_form};
-use crate::http::routes::{Endpoint, Route};
 use crate::http::user_json;
-use crate::prometheus::ruler::RulerEndpoint;
+use crate::routes::{AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, Endpoint, Operation, PrometheusEndpoint, Route, RulerEndpoint};
 use auth::audit::Details;
 use auth::id::Id;
 use axum::body::{Body, to_bytes};
@@ -63,7 +59,7 @@ pub(super) async fn add_request(
         let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(|error| ApiError::bad_data(error).into_response())?;
         add_identities(details, &access_command(path).unwrap_or_default(), &user_json::parse(&bytes).unwrap_or_default());
         body = Body::from(bytes);
-    } else if endpoint == Endpoint::DeleteSeries && has_form(&head) {
+    } else if endpoint == Endpoint::Prometheus(PrometheusEndpoint::DeleteSeries) && has_form(&head) {
         let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(IntoResponse::into_response)?;
         (form, body) = (Some(bytes.clone()), Body::from(bytes));
     }
@@ -77,13 +73,13 @@ pub(super) async fn add_request(
 /// The parameters that say what a change concerns.
 fn parameters(endpoint: Endpoint) -> &'static [&'static str] {
     match endpoint {
-        Endpoint::ScaleWorkspace => &["shards"],
-        Endpoint::RewrapKey => &["kmsKeyArn"],
-        Endpoint::DrainNode => &["cancel"],
-        Endpoint::MoveShard | Endpoint::LeadShard => &["from", "to"],
+        Endpoint::Cluster(ClusterEndpoint::ScaleWorkspace) => &["shards"],
+        Endpoint::Cluster(ClusterEndpoint::RewrapKey) => &["kmsKeyArn"],
+        Endpoint::Cluster(ClusterEndpoint::DrainNode) => &["cancel"],
+        Endpoint::Cluster(ClusterEndpoint::MoveShard | ClusterEndpoint::LeadShard) => &["from", "to"],
         Endpoint::Recovery(_) => &["lost"],
         Endpoint::Backup(BackupEndpoint::Create | BackupEndpoint::Restore) => &["workspace", "as", "start", "end"],
-        Endpoint::DeleteSeries => &["match[]", "start", "end"],
+        Endpoint::Prometheus(PrometheusEndpoint::DeleteSeries) => &["match[]", "start", "end"],
         Endpoint::Ruler(RulerEndpoint::Backfill) => &["start", "end"],
         Endpoint::Alertmanager(AlertmanagerEndpoint::TestReceiver) => &["receiver"],
         Endpoint::Control(Operation::UntagResource) => &["tagKeys"],
@@ -143,7 +139,7 @@ pub(super) async fn add_response(details: &mut Details, endpoint: Endpoint, resp
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::routes;
+    use crate::routes;
     use serde_json::json;
 
     #[test]

@@ -5,8 +5,7 @@ use super::{Refusal, target};
 use crate::ApiHandle;
 use crate::http::asker::PeerAddress;
 use crate::http::error::{ApiError, ErrorType};
-use crate::http::routes::{Endpoint, Route};
-use crate::prometheus::import::ImportEndpoint;
+use crate::routes::{ClusterEndpoint, Endpoint, ImportEndpoint, PrometheusEndpoint, Route, UiEndpoint};
 use auth::audit::{Details, Judgement, Record, RequestId, STATUS_UNKNOWN, Usage, Who};
 use auth::sts::{Issuers, Reply, StsRequest};
 use auth::{Action, Arn, ErrorName, Resource};
@@ -184,7 +183,9 @@ impl Trail {
 /// Whether a route is of the control plane, of workspaces, identities or the cluster. Looks at the cluster's state are not: monitoring takes
 /// them all the time.
 fn is_kept(endpoint: Endpoint) -> bool {
+    use ClusterEndpoint as C;
     use Endpoint as E;
+    use PrometheusEndpoint as P;
     if let E::Backup(endpoint) = endpoint {
         return endpoint.is_audited();
     }
@@ -196,7 +197,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
         E::Control(_)
             | E::Sts
             | E::ShowAccess
-            | E::Ui(crate::ui::UiEndpoint::CheckAccess)
+            | E::Ui(UiEndpoint::CheckAccess)
             | E::ChangeAccess
             | E::AuditRecords
             | E::ShowLimits
@@ -204,27 +205,15 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::PutCeilings
             | E::ShowUsage
             | E::Retention(_)
-            | E::GetIngestRules
-            | E::TryIngestRules
+            | E::IngestRules(_)
             | E::CreateChosenWorkspace
-            | E::ScaleWorkspace
-            | E::CancelScale
             | E::PutBlockedQueries
-            | E::RotateKey
-            | E::RewrapKey
-            | E::ConfirmTime
-            | E::DrainNode
-            | E::RemoveNode
             | E::Recovery(_)
-            | E::MoveShard
-            | E::LeadShard
-            | E::CancelOperator
+            | E::Cluster(C::ScaleWorkspace | C::CancelScale | C::RotateKey | C::RewrapKey)
+            | E::Cluster(C::ConfirmTime | C::DrainNode | C::RemoveNode | C::MoveShard | C::LeadShard | C::CancelOperator)
             | E::Import(ImportEndpoint::Chunks | ImportEndpoint::Lines)
-            | E::DeleteSeries
-            | E::CleanTombstones
-            | E::PutIngestRules
+            | E::Prometheus(P::DeleteSeries | P::CleanTombstones | P::CancelQuery)
             | E::OtlpSettings
-            | E::CancelQuery
             | E::CancelAnyQuery
     ) || matches!(endpoint, E::Alertmanager(endpoint) if endpoint.is_audited())
 }
@@ -232,7 +221,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::routes;
+    use crate::routes;
 
     #[test]
     fn no_call_of_a_workspaces_control_plane_and_no_change_is_left_out() {

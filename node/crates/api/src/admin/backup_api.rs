@@ -1,4 +1,4 @@
-//! The routes of backups and their jobs.
+//! Answers the routes of backups and their jobs.
 
 mod list;
 
@@ -8,10 +8,8 @@ use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
-use auth::Action;
+use crate::routes::BackupEndpoint;
 use axum::response::Response;
-use axum::routing::MethodFilter;
 use backup::archive::{self, Listed, UNLISTED};
 use backup::restore::{self, Request};
 use backup::store::Store;
@@ -26,54 +24,6 @@ use std::fmt::Display;
 
 /// The backup ID that stands for the newest.
 const NEWEST: &str = "newest";
-
-/// What answers one of these routes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum BackupEndpoint {
-    List,
-    Create,
-    Verify,
-    Forget,
-    Restore,
-    Jobs,
-    Cancel,
-    Resume,
-    ResumeRules,
-    AcceptGaps,
-}
-
-impl BackupEndpoint {
-    /// Whether the audit log keeps its requests. Jobs are polled, so their list is not kept.
-    #[must_use]
-    pub fn is_audited(self) -> bool {
-        self != Self::Jobs
-    }
-}
-
-const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoint: BackupEndpoint) -> Route {
-    Route {
-        methods,
-        path,
-        action: Some(action),
-        workspace: WorkspaceSource::None,
-        endpoint: Endpoint::Backup(endpoint),
-        before_ready: false,
-    }
-}
-
-pub(crate) static ROUTES: [Route; 10] = [
-    route(MethodFilter::GET, "/cluster/backups", Action::ListBackups, BackupEndpoint::List),
-    route(MethodFilter::POST, "/cluster/backups", Action::CreateBackup, BackupEndpoint::Create),
-    route(MethodFilter::DELETE, "/cluster/backups/{id}", Action::DeleteBackup, BackupEndpoint::Forget),
-    route(MethodFilter::POST, "/cluster/backups/{id}/verify", Action::CreateBackup, BackupEndpoint::Verify),
-    route(MethodFilter::POST, "/cluster/backups/{id}/restore", Action::RestoreBackup, BackupEndpoint::Restore),
-    route(MethodFilter::GET, "/cluster/backup-jobs", Action::ListBackups, BackupEndpoint::Jobs),
-    route(MethodFilter::POST, "/cluster/backup-jobs/cancel", Action::DeleteBackup, BackupEndpoint::Cancel),
-    route(MethodFilter::POST, "/cluster/backup-jobs/resume", Action::RestoreBackup, BackupEndpoint::Resume),
-    route(MethodFilter::POST, "/cluster/workspaces/{id}/rules/resume", Action::RestoreBackup, BackupEndpoint::ResumeRules),
-    route(MethodFilter::POST, "/cluster/workspaces/{id}/gaps/accept", Action::RestoreBackup, BackupEndpoint::AcceptGaps),
-];
 
 impl From<BackupError> for ApiError {
     fn from(error: BackupError) -> Self {
@@ -99,16 +49,17 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str,
         }
         BackupEndpoint::ResumeRules => resume_rules(node, id).await?,
         BackupEndpoint::AcceptGaps => restore_api::accept_gaps(node, id).await?,
-        _ => {
-            let job = match endpoint {
-                BackupEndpoint::Cancel | BackupEndpoint::Resume => change_job(node, endpoint, &params).await?,
-                _ => jobs::start(node, task(node, endpoint, id, &params).await?).await?,
-            };
-            let meta = node.meta().get();
-            meta.backup.jobs.iter().find(|known| known.id == job).map_or_else(|| json!({"id": job}), |job| shown(&meta, job))
+        BackupEndpoint::Cancel | BackupEndpoint::Resume => shown_by_id(node, &change_job(node, endpoint, &params).await?),
+        BackupEndpoint::Create | BackupEndpoint::Verify | BackupEndpoint::Forget | BackupEndpoint::Restore => {
+            shown_by_id(node, &jobs::start(node, task(node, endpoint, id, &params).await?).await?)
         }
     };
     Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
+}
+
+fn shown_by_id(node: &ApiHandle, id: &str) -> Value {
+    let meta = node.meta().get();
+    meta.backup.jobs.iter().find(|known| known.id == id).map_or_else(|| json!({"id": id}), |job| shown(&meta, job))
 }
 
 async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Params) -> Result<Task, ApiError> {

@@ -4,30 +4,16 @@ use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
 use crate::http::{respond, user_json};
-use auth::Action;
 use axum::body::Body;
 use axum::http::{Method, Request};
 use axum::response::Response;
-use axum::routing::MethodFilter;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
 use meta::ceilings::{CLUSTER, Ceilings};
 use meta::{LEVEL_CEILINGS, MetaCommand, MetaResponse};
 use serde_json::{Map, Value, json};
 use std::fmt::Display;
-
-const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoint: Endpoint) -> Route {
-    Route { methods, path, action: Some(action), workspace: WorkspaceSource::None, endpoint, before_ready: false }
-}
-
-pub(crate) static ROUTES: [Route; 4] = [
-    route(MethodFilter::GET, "/cluster/ceilings", Action::ReadCluster, Endpoint::ShowCeilings),
-    route(MethodFilter::PUT, "/cluster/ceilings", Action::ChangeCluster, Endpoint::PutCeilings),
-    route(MethodFilter::GET, "/cluster/workspaces/{id}/ceilings", Action::ReadCluster, Endpoint::ShowCeilings),
-    route(MethodFilter::PUT, "/cluster/workspaces/{id}/ceilings", Action::ChangeCluster, Endpoint::PutCeilings),
-];
 
 /// Shows or replaces the ceilings of workspace `id`, or those of the cluster.
 ///

@@ -6,7 +6,7 @@ use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
-use crate::http::routes::Endpoint;
+use crate::routes::ClusterEndpoint;
 use axum::response::Response;
 use cluster::meta_client::propose;
 use control::clock::{self, ConfirmError};
@@ -30,55 +30,55 @@ const REST_MS: i64 = 15 * 60_000;
 /// 400 for a malformed parameter or what the cluster cannot do; 404 for what it does not have; 503 without a leader of the meta group.
 pub async fn answer(
     node: &Arc<ApiHandle>,
-    endpoint: Endpoint,
+    endpoint: ClusterEndpoint,
     path: &HashMap<String, String>,
     params: &Params,
 ) -> Result<Response, ApiError> {
     let meta = node.meta().get();
     let data = match endpoint {
-        Endpoint::ClusterStatus => show::status(node, &meta),
-        Endpoint::ClusterNodes => meta.stores.values().map(|store| show::store(node, &meta, store)).collect(),
-        Endpoint::ClusterShards => {
+        ClusterEndpoint::ClusterStatus => show::status(node, &meta),
+        ClusterEndpoint::ClusterNodes => meta.stores.values().map(|store| show::store(node, &meta, store)).collect(),
+        ClusterEndpoint::ClusterShards => {
             let heard = Heard::of(node).await;
             meta.records().map(|record| show::shard(&heard, &meta, record)).collect()
         }
-        Endpoint::ClusterOperators => show::operators(&meta),
-        Endpoint::ClusterWorkspaces => meta.workspaces.values().map(show::workspace).collect(),
-        Endpoint::ClusterWorkspace => {
+        ClusterEndpoint::ClusterOperators => show::operators(&meta),
+        ClusterEndpoint::ClusterWorkspaces => meta.workspaces.values().map(show::workspace).collect(),
+        ClusterEndpoint::ClusterWorkspace => {
             let id = path_text(path, "id");
             let workspace = meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("there is no {id}")))?;
             show::whole_workspace(&Heard::of(node).await, &meta, workspace)
         }
-        Endpoint::ScaleWorkspace => {
+        ClusterEndpoint::ScaleWorkspace => {
             let shards = required(params, "shards")?.parse();
             let shards = shards.map_err(|_| ApiError::new(ErrorType::BadData, "parameter \"shards\" is not a number of shards"))?;
             let begun = scaler::begin(node.control(), path_text(path, "id"), shards, ScaleReason::Asked).await;
             told(begun.map_err(scale_error)?)?
         }
-        Endpoint::CancelScale => {
+        ClusterEndpoint::CancelScale => {
             let id = path_text(path, "id").to_owned();
             let workspace = meta.workspaces.get(&id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("there is no {id}")))?;
             let rev = workspace.pending.as_ref().map(|pending| pending.generation.rev);
             let rev = rev.ok_or_else(|| ApiError::new(ErrorType::BadData, "no resharding is pending"))?;
             ask(node, MetaCommand::AbortScale { id, rev }).await?
         }
-        Endpoint::RotateKey => show::workspace(&change::rotate(node.control(), path_text(path, "id")).await.map_err(key_error)?),
-        Endpoint::RewrapKey => {
+        ClusterEndpoint::RotateKey => show::workspace(&change::rotate(node.control(), path_text(path, "id")).await.map_err(key_error)?),
+        ClusterEndpoint::RewrapKey => {
             let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
             show::workspace(&change::rewrap(node.control(), path_text(path, "id"), arn).await.map_err(key_error)?)
         }
-        Endpoint::ConfirmTime => confirm_time(node).await?,
-        Endpoint::DrainNode => {
+        ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
+        ClusterEndpoint::DrainNode => {
             let is_draining = params.get("cancel") != "true";
             ask(node, MetaCommand::SetDraining { store_id: store_of(&meta, path_text(path, "node"))?, is_draining }).await?
         }
-        Endpoint::RemoveNode => ask(node, MetaCommand::RemoveStore { store_id: store_of(&meta, path_text(path, "node"))? }).await?,
-        Endpoint::MoveShard => ask(node, moved(node, &meta, path, params)?).await?,
-        Endpoint::LeadShard => {
+        ClusterEndpoint::RemoveNode => ask(node, MetaCommand::RemoveStore { store_id: store_of(&meta, path_text(path, "node"))? }).await?,
+        ClusterEndpoint::MoveShard => ask(node, moved(node, &meta, path, params)?).await?,
+        ClusterEndpoint::LeadShard => {
             let store = store_of(&meta, required(params, "to")?)?;
             ask(node, MetaCommand::PreferLeader { shard: number(path_text(path, "shard"))?, store }).await?
         }
-        _ => {
+        ClusterEndpoint::CancelOperator => {
             let rest_until_ms = node.time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);
             ask(node, MetaCommand::CancelChange { shard: number(path_text(path, "shard"))?, rest_until_ms }).await?
         }

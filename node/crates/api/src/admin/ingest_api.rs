@@ -10,8 +10,8 @@ use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use crate::http::respond;
-use crate::http::routes::Endpoint;
 use crate::prometheus::query_api::read_error;
+use crate::routes::IngestRulesEndpoint;
 use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
@@ -44,10 +44,10 @@ const LOOKBACK_MS: i64 = 3_600_000;
 ///
 /// # Errors
 /// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 503 if the cluster cannot decide or read now.
-pub async fn answer(node: &ApiHandle, endpoint: Endpoint, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
+pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
-    if endpoint == Endpoint::GetIngestRules {
+    if endpoint == IngestRulesEndpoint::GetIngestRules {
         let meta = newest(node).await.map_err(unavailable)?;
         return Ok(success(json!(meta.workspaces.get(id).ok_or_else(missing)?.service.ingest), None));
     }
@@ -60,7 +60,7 @@ pub async fn answer(node: &ApiHandle, endpoint: Endpoint, id: &str, request: Req
     // Patterns may take a while.
     let relabel = node.compute(move || Relabel::new(&written)).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     ensure_level(node, LEVEL_QUOTAS)?;
-    if endpoint == Endpoint::TryIngestRules {
+    if endpoint == IngestRulesEndpoint::TryIngestRules {
         let workspace = node.meta().workspace(id).ok_or_else(missing)?;
         return Ok(success(try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await?, warning));
     }

@@ -1,35 +1,15 @@
-//! The routes of the recovery from the permanent loss of nodes.
+//! Answers the routes of the recovery from the permanent loss of nodes.
 
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
-use auth::Action;
+use crate::routes::RecoveryEndpoint;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
-use axum::routing::MethodFilter;
 use control::recovery::{self, RecoveryError};
 use serde_json::json;
-
-/// What answers one of these routes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum RecoveryEndpoint {
-    PlanRecovery,
-    Recover,
-}
-
-const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoint: RecoveryEndpoint) -> Route {
-    let endpoint = Endpoint::Recovery(endpoint);
-    Route { methods, path, action: Some(action), workspace: WorkspaceSource::None, endpoint, before_ready: false }
-}
-
-pub(crate) static ROUTES: [Route; 2] = [
-    route(MethodFilter::GET, "/cluster/recovery", Action::ReadCluster, RecoveryEndpoint::PlanRecovery),
-    route(MethodFilter::POST, "/cluster/recovery", Action::ChangeCluster, RecoveryEndpoint::Recover),
-];
 
 /// Answers one of these routes.
 ///

@@ -6,6 +6,7 @@ use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::{respond, user_json};
 use crate::prometheus::query_api::read_error;
+use crate::routes::RetentionEndpoint;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
@@ -29,17 +30,6 @@ use tokio::time::Instant;
 /// Series that a dry run counts for each rule.
 const SERIES_MAX: usize = 10_000;
 const EXAMPLES_MAX: usize = 5;
-
-/// The routes of retention rules.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RetentionEndpoint {
-    /// Shows the rules with their progress.
-    Get,
-    /// Replaces the rules.
-    Put,
-    /// Shows what rules would delete.
-    DryRun,
-}
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,8 +1,8 @@
 //! Refusals of the control plane, as AWS clients parse them: the type in a header, the rest as JSON.
 
-use super::Operation;
 use super::shapes::ResourceType;
 use crate::http::respond;
+use crate::routes::Operation;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use cluster::meta_client::MetaError;

@@ -4,7 +4,7 @@ use super::ControlError;
 use super::rules::unavailable;
 use crate::ApiHandle;
 use crate::access::{Granted, Refusal};
-use crate::http::routes::Endpoint;
+use crate::routes::{Endpoint, PrometheusEndpoint};
 use alerting::rules::RuleGroup;
 use auth::Action;
 use axum::response::{IntoResponse, Response};
@@ -35,7 +35,9 @@ impl Rejection {
 /// Checks that the caller may read all series of `sources`. Rules run without a principal, so they cannot apply a label scope.
 pub(crate) fn authorize<'a>(node: &ApiHandle, granted: &Granted, sources: impl IntoIterator<Item = &'a String>) -> Result<(), Refusal> {
     for id in sources {
-        let Some(verdict) = granted.decide(node, Endpoint::Query, Action::QueryMetrics, Some(id)) else { continue };
+        let Some(verdict) = granted.decide(node, Endpoint::Prometheus(PrometheusEndpoint::Query), Action::QueryMetrics, Some(id)) else {
+            continue;
+        };
         let restricted = || format!("{} is allowed for only some series of workspace {id}", Action::QueryMetrics);
         if let Some(denial) = verdict.denial.or_else(|| (!verdict.reads.is_all()).then(restricted)) {
             return Err(Refusal::Denied(format!("source_tenants: {denial}")));

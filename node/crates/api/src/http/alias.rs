@@ -13,7 +13,7 @@ use axum::http::{Request, Uri};
 struct SentUri(Uri);
 
 /// Replaces the path of a request if it is an alias.
-pub(super) fn resolve<B>(request: &mut Request<B>) {
+pub(crate) fn resolve<B>(request: &mut Request<B>) {
     let Some(path) = canonical(request.uri().path()) else { return };
     let target = request.uri().query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
     let mut parts = request.uri().clone().into_parts();
@@ -84,7 +84,7 @@ fn canonical(sent: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::routes;
+    use crate::routes;
 
     #[test]
     fn the_paths_of_routes_stay_and_may_be_joined_with_a_second_slash() {

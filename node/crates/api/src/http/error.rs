@@ -1,7 +1,7 @@
 //! Errors as clients see them: Prometheus's JSON types with their statuses, and the plain texts of remote write.
 
 use crate::http::json;
-use crate::prometheus::remote_write::headers::HeaderError;
+use crate::http::write_headers::HeaderError;
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, Response, StatusCode};
@@ -100,7 +100,7 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response<Body> {
-        let body = json::error_body(self.error_type, &self.message);
+        let body = json::error_body(self.error_type.as_str(), &self.message);
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.error_type.status();
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(json::CONTENT_TYPE_JSON));

@@ -27,6 +27,10 @@ impl ReadLimits {
     pub const REMOTE_WRITE: Self = Self { bytes: REMOTE_WRITE_COMPRESSED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
     /// Of an OTLP request, which need not be compressed.
     pub const OTLP: Self = Self { bytes: REMOTE_WRITE_DECODED_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
+    /// Of an import that is read as a whole: frames, and lines whose signature covers them.
+    pub const IMPORT: Self = Self { bytes: ingest::import::BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
+    /// Of a request to Alertmanager.
+    pub const ALERTMANAGER: Self = Self { bytes: 8 << 20, time: REQUEST_BODY_TIMEOUT };
     /// Of a form.
     pub const FORM: Self = Self { bytes: HTTP_FORM_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
 }

@@ -2,7 +2,6 @@
 //!
 //! Escaping is that of Go's `encoding/json`: besides what JSON demands, `<`, `>`, `&`, U+2028 and U+2029 are escaped.
 
-use crate::http::error::ErrorType;
 use model::histogram::FloatHistogram;
 use model::number::write_float;
 use model::{Labels, Timestamp};
@@ -288,9 +287,9 @@ fn write_annotations(out: &mut Vec<u8>, annotations: Annotations<'_>) {
 
 /// The envelope of an error.
 #[must_use]
-pub fn error_body(error_type: ErrorType, message: &str) -> Vec<u8> {
+pub fn error_body(error_type: &str, message: &str) -> Vec<u8> {
     let mut out = b"{\"status\":\"error\",\"errorType\":".to_vec();
-    write_string(&mut out, error_type.as_str());
+    write_string(&mut out, error_type);
     if !message.is_empty() {
         out.extend_from_slice(b",\"error\":");
         write_string(&mut out, message);

@@ -152,8 +152,8 @@ fn insert_grpc_status(headers: &mut HeaderMap, code: Code, message: &str) {
 mod tests {
     use super::*;
     use crate::access::Refusal;
+    use crate::health;
     use crate::http::error::{BodyError, RemoteWriteError};
-    use crate::http::health;
     use axum::response::IntoResponse;
     use ingest::otlp::OtlpError;
     use ingest::write::WriteError;

@@ -7,6 +7,7 @@ use crate::http::extract::{ReadLimits, read_frames};
 use crate::http::mistake::{Head, Reader, hint};
 use crate::http::params::Params;
 use crate::http::respond;
+use crate::routes::ImportEndpoint;
 use axum::body::{Body, BodyDataStream};
 use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use axum::http::request::Parts;
@@ -18,23 +19,9 @@ use ingest::import::{
     BODY_BYTES_MAX, ImportError, Importer, LineOptions, STALL_MAX, STREAM_BUFFER_BYTES, STREAM_STALL_MAX, Source, Summary,
 };
 use model::labels::quote;
-use model::limits::{LABELS_PER_SERIES_MAX, REQUEST_BODY_TIMEOUT};
+use model::limits::LABELS_PER_SERIES_MAX;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-
-/// The limits of a body that is read as a whole: frames, and lines whose signature covers them.
-pub(crate) const BODY_LIMITS: ReadLimits = ReadLimits { bytes: BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
-
-/// The routes of imports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ImportEndpoint {
-    /// `import/chunks`.
-    Chunks,
-    /// `import`.
-    Lines,
-    /// `import/status`.
-    Status,
-}
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +76,7 @@ pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Work
         ImportEndpoint::Status => status(node, workspace),
     };
     result.unwrap_or_else(|failure| {
-        discard_body(body, BODY_LIMITS);
+        discard_body(body, ReadLimits::IMPORT);
         let reader = if endpoint == ImportEndpoint::Chunks { Reader::Frames } else { Reader::Lines };
         match (hint(reader, &head.headers, start.bytes()), failure) {
             (Some(hint), Failure::Import(error)) if error.is_malformed() => {
@@ -115,7 +102,7 @@ async fn chunks(
         return Err(BodyError::TooLarge { limit: BODY_BYTES_MAX }.into());
     }
     let importer = Importer::begin(node.ingest(), workspace, scope, announced, STALL_MAX).await?;
-    let frames = read_frames::<Failure>(&head.headers, body, BODY_LIMITS, |_| Ok(())).await?;
+    let frames = read_frames::<Failure>(&head.headers, body, ReadLimits::IMPORT, |_| Ok(())).await?;
     Ok(success(&json!(importer.run(Source::Frames(frames)).await?)))
 }
 

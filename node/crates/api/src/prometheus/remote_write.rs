@@ -1,11 +1,10 @@
 //! Remote write over HTTP: checks the headers, reads the body, and turns the result of the write into a response (`invariants.md` C7).
 
-pub mod headers;
-
 use crate::ApiHandle;
 use crate::http::error::RemoteWriteError;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::mistake::{Reader, explained, peek};
+use crate::http::write_headers::check_headers;
 use crate::metrics;
 use axum::body::Body;
 use axum::http::header::CONTENT_LENGTH;
@@ -15,7 +14,6 @@ use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use exchange::sniff::{Content, sniff};
-use headers::check_headers;
 use ingest::decode::{DecodeError, Version};
 use ingest::write::{Accepted, Reservation, Source, WriteError, Written, reserve, write};
 use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REQUEST_BODY_TIMEOUT};

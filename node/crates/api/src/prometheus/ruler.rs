@@ -2,10 +2,7 @@
 
 mod backfill;
 mod namespaces;
-pub mod routes;
 mod settings;
-
-pub use routes::RulerEndpoint;
 
 use super::{alerts_api, rules_api};
 use crate::ApiHandle;
@@ -16,6 +13,7 @@ use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use crate::http::respond;
+use crate::routes::RulerEndpoint;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Request, StatusCode};

@@ -7,7 +7,7 @@ use crate::access::gate::environment;
 use crate::access::subject::Subject;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
-use crate::http::routes::{self, Endpoint};
+use crate::routes::{self, Endpoint};
 use auth::action::ResourceType;
 use auth::audit::Judgement;
 use auth::directory::Directory;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::subject::Asked;
-use crate::http::routes::{self, Route, WorkspaceSource};
+use crate::routes::{self, Route, WorkspaceSource};
 use auth::Home;
 use auth::directory::{Command, Holder};
 use auth::id::{Id, IdKind};

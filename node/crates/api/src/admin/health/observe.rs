@@ -51,7 +51,7 @@ impl Observations {
             reports,
             stalled_drains: node.monitor().stalled_drains(node.clock().monotonic()),
             backup_interval: backup.interval.filter(|_| backup.location.is_some()),
-            not_ready: crate::http::health::missing(node),
+            not_ready: crate::health::missing(node),
             warnings: warnings(node, meta),
         }
     }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::http::error::ErrorType;
 use model::histogram::Span;
 use std::sync::Arc;
 
@@ -129,6 +130,6 @@ fn native_histograms_show_their_buckets_that_count_something() {
 
 #[test]
 fn errors_name_their_type() {
-    assert_eq!(text(error_body(ErrorType::BadData, "a \"b\"")), r#"{"status":"error","errorType":"bad_data","error":"a \"b\""}"#);
-    assert_eq!(text(error_body(ErrorType::Internal, "")), r#"{"status":"error","errorType":"internal"}"#);
+    assert_eq!(text(error_body(ErrorType::BadData.as_str(), "a \"b\"")), r#"{"status":"error","errorType":"bad_data","error":"a \"b\""}"#);
+    assert_eq!(text(error_body(ErrorType::Internal.as_str(), "")), r#"{"status":"error","errorType":"internal"}"#);
 }

@@ -1,7 +1,7 @@
 //! Remote write bodies and heads, judged without a cluster: what goes in, which status and text come out.
 
 use crate::http::error::RemoteWriteError;
-use crate::prometheus::remote_write::headers::check_headers;
+use crate::http::write_headers::check_headers;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::IntoResponse;
 use ingest::admit::AdmitLimits;

@@ -3,46 +3,9 @@
 //! Mimir serves the configuration at `/api/v1/alerts`, where Prometheus lists alerts. Its clients therefore get the prefix `/mimir`, below
 //! which they also expect `/alertmanager` and the build information.
 
-use crate::http::routes::{Endpoint, Route, WorkspaceSource};
+use super::{AlertmanagerEndpoint, Endpoint, PrometheusEndpoint, Route, WorkspaceSource};
 use auth::Action;
 use axum::routing::MethodFilter;
-
-/// An endpoint of Alertmanager.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the table below describes them")]
-pub enum AlertmanagerEndpoint {
-    Status,
-    Receivers,
-    ListAlerts,
-    ListGroups,
-    PostAlerts,
-    ListSilences,
-    PostSilence,
-    GetSilence,
-    DeleteSilence,
-    History,
-    Explain,
-    TestReceiver,
-    GetConfiguration,
-    SetConfiguration,
-    DeleteConfiguration,
-}
-
-impl AlertmanagerEndpoint {
-    /// Whether the audit log records an allowed request. Like writes of samples, posts of alerts are too frequent for that.
-    #[must_use]
-    pub fn is_audited(self) -> bool {
-        matches!(
-            self,
-            Self::PostSilence
-                | Self::TestReceiver
-                | Self::DeleteSilence
-                | Self::GetConfiguration
-                | Self::SetConfiguration
-                | Self::DeleteConfiguration
-        )
-    }
-}
 
 /// The routes of a path with and without a workspace in front. A route without an action is a health check.
 const fn pair(methods: MethodFilter, paths: [&'static str; 2], action: Option<Action>, endpoint: Endpoint) -> [Route; 2] {
@@ -89,10 +52,15 @@ static OTHERS: [[Route; 2]; 9] = [
     route!(GET, "/mimir", "/api/v1/alerts", DescribeAlertManagerDefinition, GetConfiguration),
     route!(POST, "/mimir", "/api/v1/alerts", PutAlertManagerDefinition, SetConfiguration),
     route!(DELETE, "/mimir", "/api/v1/alerts", DeleteAlertManagerDefinition, DeleteConfiguration),
-    pair(MethodFilter::GET, paths!("/mimir/api/v1/status/buildinfo"), Some(Action::GetStatus), Endpoint::BuildInfo),
+    pair(
+        MethodFilter::GET,
+        paths!("/mimir/api/v1/status/buildinfo"),
+        Some(Action::GetStatus),
+        Endpoint::Prometheus(PrometheusEndpoint::BuildInfo),
+    ),
 ];
 
 /// All routes of Alertmanager.
-pub fn all() -> impl Iterator<Item = &'static Route> {
+pub(super) fn all() -> impl Iterator<Item = &'static Route> {
     API_V2.iter().flatten().chain(&OTHERS).flatten()
 }

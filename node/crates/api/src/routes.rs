@@ -1,13 +1,25 @@
 //! The one table of all routes. The router is built from it; only the [files of the UI](crate::ui::files) are served besides.
+//!
+//! The table is data and imports no handler, so access control and the handlers can read it. `endpoint` names what answers, and each
+//! other submodule holds the rows of one API. The name of an endpoint is its summary in the OpenAPI document.
 
-use crate::admin::backup_api::{self, BackupEndpoint};
-use crate::admin::recovery_api::{self, RecoveryEndpoint};
-use crate::admin::retention_api::RetentionEndpoint;
-use crate::alertmanager::{self, AlertmanagerEndpoint};
-use crate::amp::operation::{self, Operation};
-use crate::prometheus::import::ImportEndpoint;
-use crate::prometheus::read_routes::{self, ReadEndpoint};
-use crate::prometheus::ruler::{self, RulerEndpoint};
+mod alertmanager;
+mod backup;
+mod ceilings;
+mod endpoint;
+mod operation;
+mod otlp;
+mod read;
+mod recovery;
+mod ruler;
+mod ui;
+
+pub use endpoint::{
+    AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, Endpoint, ImportEndpoint, IngestRulesEndpoint, PrometheusEndpoint, ReadEndpoint,
+    RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, Transport, UiEndpoint,
+};
+pub use operation::Operation;
+
 use auth::Action;
 use axum::routing::MethodFilter;
 use std::sync::LazyLock;
@@ -21,81 +33,6 @@ pub enum WorkspaceSource {
     Header,
     /// The request concerns none.
     None,
-}
-
-/// What answers a route.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum Endpoint {
-    RemoteWrite,
-    Otlp(crate::otlp::Transport),
-    OtlpSettings,
-    Query,
-    QueryRange,
-    Series,
-    Labels,
-    LabelValues,
-    Metadata,
-    BuildInfo,
-    TsdbStatus,
-    QueryExemplars,
-    FormatQuery,
-    ParseQuery,
-    Features,
-    ActiveQueries,
-    CancelQuery,
-    DeleteSeries,
-    CleanTombstones,
-    AllQueries,
-    CancelAnyQuery,
-    ShowAccess,
-    ChangeAccess,
-    Sts,
-    Alertmanager(AlertmanagerEndpoint),
-    AuditRecords,
-    ShowLimits,
-    PutLimits,
-    ShowCeilings,
-    PutCeilings,
-    WorkspaceHealth,
-    ShowUsage,
-    LabelNamesCardinality,
-    LabelValuesCardinality,
-    ActiveSeries,
-    Read(ReadEndpoint),
-    Control(Operation),
-    Ruler(RulerEndpoint),
-    Import(ImportEndpoint),
-    Retention(RetentionEndpoint),
-    Backup(BackupEndpoint),
-    ClusterStatus,
-    ClusterNodes,
-    ClusterShards,
-    ShardDigest,
-    ClusterOperators,
-    ClusterWorkspaces,
-    ClusterWorkspace,
-    CreateChosenWorkspace,
-    ShowBlockedQueries,
-    PutBlockedQueries,
-    ScaleWorkspace,
-    CancelScale,
-    RotateKey,
-    RewrapKey,
-    ConfirmTime,
-    DrainNode,
-    RemoveNode,
-    Recovery(RecoveryEndpoint),
-    MoveShard,
-    LeadShard,
-    CancelOperator,
-    GetIngestRules,
-    PutIngestRules,
-    TryIngestRules,
-    Ready,
-    Healthy,
-    Metrics,
-    Ui(crate::ui::UiEndpoint),
 }
 
 /// One row of the table.
@@ -121,12 +58,19 @@ const READ: MethodFilter = MethodFilter::GET.or(MethodFilter::POST);
 
 /// A data-plane route under all three prefixes: AMP's, the bare one and Mimir's.
 macro_rules! data_plane {
-    ($methods:expr, $suffix:literal, $action:ident, $endpoint:ident) => {
+    ($methods:expr, $suffix:literal, $action:ident, $endpoint:expr) => {
         [
-            row($methods, concat!("/workspaces/{workspace}/api/v1/", $suffix), Action::$action, WorkspaceSource::Path, Endpoint::$endpoint),
-            row($methods, concat!("/api/v1/", $suffix), Action::$action, WorkspaceSource::Header, Endpoint::$endpoint),
-            row($methods, concat!("/prometheus/api/v1/", $suffix), Action::$action, WorkspaceSource::Header, Endpoint::$endpoint),
+            row($methods, concat!("/workspaces/{workspace}/api/v1/", $suffix), Action::$action, WorkspaceSource::Path, $endpoint),
+            row($methods, concat!("/api/v1/", $suffix), Action::$action, WorkspaceSource::Header, $endpoint),
+            row($methods, concat!("/prometheus/api/v1/", $suffix), Action::$action, WorkspaceSource::Header, $endpoint),
         ]
+    };
+}
+
+/// A [`PrometheusEndpoint`] under all three prefixes.
+macro_rules! prometheus {
+    ($methods:expr, $suffix:literal, $action:ident, $endpoint:ident) => {
+        data_plane!($methods, $suffix, $action, Endpoint::Prometheus(PrometheusEndpoint::$endpoint))
     };
 }
 
@@ -142,38 +86,41 @@ const fn early(methods: MethodFilter, path: &'static str, endpoint: Endpoint) ->
 const WRITE: MethodFilter = MethodFilter::POST.or(MethodFilter::GET);
 
 static DATA_PLANE: [[Route; 3]; 20] = [
-    data_plane!(WRITE, "remote_write", RemoteWrite, RemoteWrite),
-    data_plane!(WRITE, "write", RemoteWrite, RemoteWrite),
-    data_plane!(WRITE, "push", RemoteWrite, RemoteWrite),
-    data_plane!(WRITE, "receive", RemoteWrite, RemoteWrite),
-    data_plane!(READ, "query", QueryMetrics, Query),
-    data_plane!(READ, "query_range", QueryMetrics, QueryRange),
-    data_plane!(READ, "series", GetSeries, Series),
-    data_plane!(READ, "labels", GetLabels, Labels),
-    data_plane!(MethodFilter::GET, "label/{name}/values", GetLabels, LabelValues),
-    data_plane!(MethodFilter::GET, "metadata", GetMetricMetadata, Metadata),
-    data_plane!(MethodFilter::GET, "status/buildinfo", GetStatus, BuildInfo),
-    data_plane!(MethodFilter::GET, "status/tsdb", GetTsdbStatus, TsdbStatus),
-    data_plane!(READ, "query_exemplars", QueryExemplars, QueryExemplars),
-    data_plane!(READ, "format_query", FormatQuery, FormatQuery),
-    data_plane!(READ, "parse_query", ParseQuery, ParseQuery),
-    data_plane!(MethodFilter::GET, "features", GetStatus, Features),
-    data_plane!(MethodFilter::GET, "status/active_queries", GetStatus, ActiveQueries),
-    data_plane!(MethodFilter::POST, "admin/queries/{id}/cancel", CancelQuery, CancelQuery),
-    data_plane!(POST_OR_PUT, "admin/tsdb/delete_series", DeleteSeries, DeleteSeries),
-    data_plane!(POST_OR_PUT, "admin/tsdb/clean_tombstones", CleanTombstones, CleanTombstones),
+    data_plane!(WRITE, "remote_write", RemoteWrite, Endpoint::RemoteWrite),
+    data_plane!(WRITE, "write", RemoteWrite, Endpoint::RemoteWrite),
+    data_plane!(WRITE, "push", RemoteWrite, Endpoint::RemoteWrite),
+    data_plane!(WRITE, "receive", RemoteWrite, Endpoint::RemoteWrite),
+    prometheus!(READ, "query", QueryMetrics, Query),
+    prometheus!(READ, "query_range", QueryMetrics, QueryRange),
+    prometheus!(READ, "series", GetSeries, Series),
+    prometheus!(READ, "labels", GetLabels, Labels),
+    prometheus!(MethodFilter::GET, "label/{name}/values", GetLabels, LabelValues),
+    prometheus!(MethodFilter::GET, "metadata", GetMetricMetadata, Metadata),
+    prometheus!(MethodFilter::GET, "status/buildinfo", GetStatus, BuildInfo),
+    prometheus!(MethodFilter::GET, "status/tsdb", GetTsdbStatus, TsdbStatus),
+    prometheus!(READ, "query_exemplars", QueryExemplars, QueryExemplars),
+    prometheus!(READ, "format_query", FormatQuery, FormatQuery),
+    prometheus!(READ, "parse_query", ParseQuery, ParseQuery),
+    prometheus!(MethodFilter::GET, "features", GetStatus, Features),
+    prometheus!(MethodFilter::GET, "status/active_queries", GetStatus, ActiveQueries),
+    prometheus!(MethodFilter::POST, "admin/queries/{id}/cancel", CancelQuery, CancelQuery),
+    prometheus!(POST_OR_PUT, "admin/tsdb/delete_series", DeleteSeries, DeleteSeries),
+    prometheus!(POST_OR_PUT, "admin/tsdb/clean_tombstones", CleanTombstones, CleanTombstones),
 ];
+
+const fn ingest_rules(methods: MethodFilter, path: &'static str, action: Action, endpoint: IngestRulesEndpoint) -> Route {
+    row(methods, path, action, WorkspaceSource::Path, Endpoint::IngestRules(endpoint))
+}
 
 /// The rules of a workspace for what it takes in.
 static INGEST_RULES: [Route; 3] = [
-    row(MethodFilter::GET, "/workspaces/{workspace}/ingest-rules", Action::GetIngestRules, WorkspaceSource::Path, Endpoint::GetIngestRules),
-    row(MethodFilter::PUT, "/workspaces/{workspace}/ingest-rules", Action::PutIngestRules, WorkspaceSource::Path, Endpoint::PutIngestRules),
-    row(
+    ingest_rules(MethodFilter::GET, "/workspaces/{workspace}/ingest-rules", Action::GetIngestRules, IngestRulesEndpoint::GetIngestRules),
+    ingest_rules(MethodFilter::PUT, "/workspaces/{workspace}/ingest-rules", Action::PutIngestRules, IngestRulesEndpoint::PutIngestRules),
+    ingest_rules(
         MethodFilter::POST,
         "/workspaces/{workspace}/ingest-rules/dry-run",
         Action::GetIngestRules,
-        WorkspaceSource::Path,
-        Endpoint::TryIngestRules,
+        IngestRulesEndpoint::TryIngestRules,
     ),
 ];
 
@@ -212,9 +159,9 @@ static RETENTION_RULES: [Route; 3] = [
 
 /// Mimir's API of what makes so many series. Whoever may count names and values may not read whole series by that.
 static CARDINALITY: [[Route; 3]; 3] = [
-    data_plane!(READ, "cardinality/label_names", GetTsdbStatus, LabelNamesCardinality),
-    data_plane!(READ, "cardinality/label_values", GetTsdbStatus, LabelValuesCardinality),
-    data_plane!(READ, "cardinality/active_series", GetSeries, ActiveSeries),
+    prometheus!(READ, "cardinality/label_names", GetTsdbStatus, LabelNamesCardinality),
+    prometheus!(READ, "cardinality/label_values", GetTsdbStatus, LabelValuesCardinality),
+    prometheus!(READ, "cardinality/active_series", GetSeries, ActiveSeries),
 ];
 
 /// The health, the usage and the limits of a workspace, beside AMP's operations on it.
@@ -236,21 +183,25 @@ pub(crate) static CREATE_WORKSPACE: Route =
     row(MethodFilter::PUT, "/cluster/workspaces/{id}", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CreateChosenWorkspace);
 
 /// The base address of a workspace, with which clients check their connection.
-pub(super) static WORKSPACE_BASE: Route = early(MethodFilter::GET, "/workspaces/{id}/", Endpoint::Ready);
+static WORKSPACE_BASE: Route = early(MethodFilter::GET, "/workspaces/{id}/", Endpoint::Ready);
 
 /// What answers such a check of `/`, whose row is that of STS.
-pub(super) static ROOT_BASE: Route = early(MethodFilter::GET, "/", Endpoint::Ready);
+pub(crate) static ROOT_BASE: Route = early(MethodFilter::GET, "/", Endpoint::Ready);
+
+const fn cluster(methods: MethodFilter, path: &'static str, action: Action, endpoint: ClusterEndpoint) -> Route {
+    row(methods, path, action, WorkspaceSource::None, Endpoint::Cluster(endpoint))
+}
 
 static OTHERS: [Route; 30] = [
     row(MethodFilter::GET, "/admin/queries", Action::ListAllQueries, WorkspaceSource::None, Endpoint::AllQueries),
     row(MethodFilter::POST, "/admin/queries/{id}/cancel", Action::CancelAnyQuery, WorkspaceSource::None, Endpoint::CancelAnyQuery),
-    row(MethodFilter::GET, "/cluster/status", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterStatus),
-    row(MethodFilter::GET, "/cluster/nodes", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterNodes),
-    row(MethodFilter::GET, "/cluster/shards", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterShards),
+    cluster(MethodFilter::GET, "/cluster/status", Action::ReadCluster, ClusterEndpoint::ClusterStatus),
+    cluster(MethodFilter::GET, "/cluster/nodes", Action::ReadCluster, ClusterEndpoint::ClusterNodes),
+    cluster(MethodFilter::GET, "/cluster/shards", Action::ReadCluster, ClusterEndpoint::ClusterShards),
     row(MethodFilter::GET, "/cluster/shards/{shard}/digest", Action::ReadCluster, WorkspaceSource::None, Endpoint::ShardDigest),
-    row(MethodFilter::GET, "/cluster/operators", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterOperators),
-    row(MethodFilter::GET, "/cluster/workspaces", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterWorkspaces),
-    row(MethodFilter::GET, "/cluster/workspaces/{id}", Action::ReadCluster, WorkspaceSource::None, Endpoint::ClusterWorkspace),
+    cluster(MethodFilter::GET, "/cluster/operators", Action::ReadCluster, ClusterEndpoint::ClusterOperators),
+    cluster(MethodFilter::GET, "/cluster/workspaces", Action::ReadCluster, ClusterEndpoint::ClusterWorkspaces),
+    cluster(MethodFilter::GET, "/cluster/workspaces/{id}", Action::ReadCluster, ClusterEndpoint::ClusterWorkspace),
     row(
         MethodFilter::GET,
         "/cluster/workspaces/{id}/blocked-queries",
@@ -265,16 +216,16 @@ static OTHERS: [Route; 30] = [
         WorkspaceSource::None,
         Endpoint::PutBlockedQueries,
     ),
-    row(MethodFilter::POST, "/cluster/workspaces/{id}/scale", Action::ChangeCluster, WorkspaceSource::None, Endpoint::ScaleWorkspace),
-    row(MethodFilter::POST, "/cluster/workspaces/{id}/scale/cancel", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CancelScale),
-    row(MethodFilter::POST, "/cluster/workspaces/{id}/key/rotate", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RotateKey),
-    row(MethodFilter::POST, "/cluster/workspaces/{id}/key/rewrap", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RewrapKey),
-    row(MethodFilter::POST, "/cluster/time/confirm", Action::ChangeCluster, WorkspaceSource::None, Endpoint::ConfirmTime),
-    row(MethodFilter::POST, "/cluster/nodes/{node}/drain", Action::ChangeCluster, WorkspaceSource::None, Endpoint::DrainNode),
-    row(MethodFilter::DELETE, "/cluster/nodes/{node}", Action::ChangeCluster, WorkspaceSource::None, Endpoint::RemoveNode),
-    row(MethodFilter::POST, "/cluster/shards/{shard}/move", Action::ChangeCluster, WorkspaceSource::None, Endpoint::MoveShard),
-    row(MethodFilter::POST, "/cluster/shards/{shard}/leader", Action::ChangeCluster, WorkspaceSource::None, Endpoint::LeadShard),
-    row(MethodFilter::POST, "/cluster/operators/{shard}/cancel", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CancelOperator),
+    cluster(MethodFilter::POST, "/cluster/workspaces/{id}/scale", Action::ChangeCluster, ClusterEndpoint::ScaleWorkspace),
+    cluster(MethodFilter::POST, "/cluster/workspaces/{id}/scale/cancel", Action::ChangeCluster, ClusterEndpoint::CancelScale),
+    cluster(MethodFilter::POST, "/cluster/workspaces/{id}/key/rotate", Action::ChangeCluster, ClusterEndpoint::RotateKey),
+    cluster(MethodFilter::POST, "/cluster/workspaces/{id}/key/rewrap", Action::ChangeCluster, ClusterEndpoint::RewrapKey),
+    cluster(MethodFilter::POST, "/cluster/time/confirm", Action::ChangeCluster, ClusterEndpoint::ConfirmTime),
+    cluster(MethodFilter::POST, "/cluster/nodes/{node}/drain", Action::ChangeCluster, ClusterEndpoint::DrainNode),
+    cluster(MethodFilter::DELETE, "/cluster/nodes/{node}", Action::ChangeCluster, ClusterEndpoint::RemoveNode),
+    cluster(MethodFilter::POST, "/cluster/shards/{shard}/move", Action::ChangeCluster, ClusterEndpoint::MoveShard),
+    cluster(MethodFilter::POST, "/cluster/shards/{shard}/leader", Action::ChangeCluster, ClusterEndpoint::LeadShard),
+    cluster(MethodFilter::POST, "/cluster/operators/{shard}/cancel", Action::ChangeCluster, ClusterEndpoint::CancelOperator),
     row(MethodFilter::GET, "/access", Action::ReadIdentities, WorkspaceSource::None, Endpoint::ShowAccess),
     row(MethodFilter::POST, "/access/{command}", Action::ChangeIdentities, WorkspaceSource::None, Endpoint::ChangeAccess),
     row(MethodFilter::GET, "/api/v1/audit", Action::ListAuditRecords, WorkspaceSource::None, Endpoint::AuditRecords),
@@ -304,18 +255,18 @@ static CONTROL_PLANE: LazyLock<Vec<Route>> = LazyLock::new(|| {
 /// All routes.
 pub fn all() -> impl Iterator<Item = &'static Route> {
     let of_workspaces = DATA_PLANE.iter().chain(&CARDINALITY).flatten().chain(&QUOTAS).chain(&INGEST_RULES);
-    let of_workspaces = of_workspaces.chain(read_routes::ROUTES.iter().flatten()).chain(&crate::otlp::ROUTES);
-    let of_workspaces = of_workspaces.chain(ruler::routes::ROUTES.iter().flatten());
+    let of_workspaces = of_workspaces.chain(read::ROUTES.iter().flatten()).chain(&otlp::ROUTES);
+    let of_workspaces = of_workspaces.chain(ruler::ROUTES.iter().flatten());
     let of_workspaces = of_workspaces.chain(IMPORT.iter().copied().flatten()).chain(&RETENTION_RULES);
     of_workspaces
         .chain(&OTHERS)
         .chain([&CREATE_WORKSPACE, &WORKSPACE_BASE])
-        .chain(&recovery_api::ROUTES)
-        .chain(&crate::admin::ceilings_api::ROUTES)
-        .chain(&backup_api::ROUTES)
+        .chain(&recovery::ROUTES)
+        .chain(&ceilings::ROUTES)
+        .chain(&backup::ROUTES)
         .chain(CONTROL_PLANE.iter())
-        .chain(alertmanager::routes::all())
-        .chain(&crate::ui::ROUTES)
+        .chain(alertmanager::all())
+        .chain(&ui::ROUTES)
 }
 
 #[cfg(test)]
@@ -335,7 +286,8 @@ mod tests {
 
     #[test]
     fn label_sets_of_series_need_leave_to_read_them_whoever_lists_them() {
-        let lists = |route: &&Route| matches!(route.endpoint, Endpoint::Series | Endpoint::ActiveSeries);
+        let lists =
+            |route: &&Route| matches!(route.endpoint, Endpoint::Prometheus(PrometheusEndpoint::Series | PrometheusEndpoint::ActiveSeries));
         assert_eq!(all().filter(lists).map(|route| route.action).collect::<Vec<_>>(), [Some(Action::GetSeries); 6]);
     }
 }

@@ -4,7 +4,7 @@
 //! origins may call every route and other origins none. Browsers send some requests, such as form posts, without a preflight, so
 //! response headers are not enough: a cross-origin request that can change something is rejected unless its origin is configured.
 
-use super::routes::Endpoint;
+use crate::routes::{Endpoint, PrometheusEndpoint};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, HOST, ORIGIN,
     VARY,
@@ -15,11 +15,12 @@ use base::config::{CorsOrigin, WebConfig};
 
 /// Whether an endpoint only reads series or their metadata, whatever the method.
 #[must_use]
-pub fn is_read_api(endpoint: Endpoint) -> bool {
-    use Endpoint as E;
-    if let E::Ruler(endpoint) = endpoint {
+pub(super) fn is_read_api(endpoint: Endpoint) -> bool {
+    use PrometheusEndpoint as E;
+    if let Endpoint::Ruler(endpoint) = endpoint {
         return endpoint.is_status();
     }
+    let Endpoint::Prometheus(endpoint) = endpoint else { return false };
     matches!(
         endpoint,
         E::Query
@@ -41,7 +42,7 @@ pub fn is_read_api(endpoint: Endpoint) -> bool {
 }
 
 /// Adds the CORS headers to a response; `origin` is the request's `Origin`.
-pub fn apply(origins: &CorsOrigin, is_read_api: bool, origin: Option<&HeaderValue>, headers: &mut HeaderMap) {
+pub(super) fn apply(origins: &CorsOrigin, is_read_api: bool, origin: Option<&HeaderValue>, headers: &mut HeaderMap) {
     headers.append(VARY, HeaderValue::from_static("Origin"));
     let Some(origin) = origin.filter(|origin| !origin.is_empty()) else { return };
     let allowed = if origins.is_any() || (origins.is_read_only() && is_read_api) {
@@ -59,7 +60,7 @@ pub fn apply(origins: &CorsOrigin, is_read_api: bool, origin: Option<&HeaderValu
 
 /// Whether a request can change something and comes from a page of another origin that is not configured.
 #[must_use]
-pub fn is_forbidden<B>(web: &WebConfig, endpoint: Endpoint, request: &Request<B>) -> bool {
+pub(super) fn is_forbidden<B>(web: &WebConfig, endpoint: Endpoint, request: &Request<B>) -> bool {
     if request.method().is_safe() || is_read_api(endpoint) {
         return false;
     }

@@ -1,8 +1,9 @@
 //! The accept loop: HTTP/1.1 and HTTP/2 without negotiation, bounded heads, bounded connections, graceful drain.
 
-use super::asker::{OverTls, PeerAddress};
-use super::extract::holding;
 use super::request_target::EscapedQueries;
+use crate::http::alias;
+use crate::http::asker::{OverTls, PeerAddress};
+use crate::http::extract::holding;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
@@ -95,7 +96,7 @@ pub async fn serve<L: Listen>(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "accept");
+                tracing::warn!(target: "api::http::serve", %error, "accept");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -173,7 +174,7 @@ pub async fn serve_connection<I>(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "connection");
+        tracing::debug!(target: "api::http::serve", %error, "connection");
     }
 }
 
@@ -199,7 +200,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        super::alias::resolve(&mut request);
+        alias::resolve(&mut request);
         request.extensions_mut().insert(self.peer);
         if self.is_tls {
             request.extensions_mut().insert(OverTls);

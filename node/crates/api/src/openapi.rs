@@ -4,9 +4,9 @@
 
 mod details;
 
-use super::error::{ApiError, ErrorType};
-use super::routes::{self, Endpoint, Route, WorkspaceSource};
 use crate::ApiHandle;
+use crate::http::error::{ApiError, ErrorType};
+use crate::routes::{self, Endpoint, Route, WorkspaceSource};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodFilter;

@@ -19,7 +19,7 @@ macro_rules! operations {
         }
 
         /// Every operation with its method and path.
-        pub const ALL: &[(Operation, MethodFilter, &str)] = &[$((Operation::$operation, MethodFilter::$method, $path),)*];
+        pub(super) const ALL: &[(Operation, MethodFilter, &str)] = &[$((Operation::$operation, MethodFilter::$method, $path),)*];
     };
 }
 

@@ -1,7 +1,6 @@
 //! Summaries, parameters and responses of the Prometheus API.
 
-use crate::http::routes::Endpoint;
-use crate::prometheus::read_routes::ReadEndpoint;
+use crate::routes::{Endpoint, PrometheusEndpoint, ReadEndpoint};
 use serde_json::{Value, json};
 
 /// A parameter of the query string or of a form.
@@ -64,21 +63,22 @@ const LIMIT: &[Parameter] = &[optional("limit", "Maximum number of results.")];
 const METRIC: &[Parameter] = &[optional("metric", "Metric name. Default: all metrics.")];
 
 pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
+    use PrometheusEndpoint as P;
     let api = |summary, parameters| Details { summary, parameters, takes_protobuf: false, returns: Returns::Envelope };
     Some(match endpoint {
-        Endpoint::Query => api("Evaluate an instant query", &[QUERY, TIME, EVALUATION, LIMIT][..]),
-        Endpoint::QueryRange => api("Evaluate a range query", &[QUERY, STEPS, EVALUATION, LIMIT]),
-        Endpoint::QueryExemplars => api("List the exemplars of the series in a query", &[QUERY, INTERVAL]),
-        Endpoint::Series => api("List series", &[SELECTORS, INTERVAL, LIMIT]),
-        Endpoint::Labels => api("List label names", &[FILTERS, INTERVAL, LIMIT]),
-        Endpoint::LabelValues => api("List the values of a label", &[FILTERS, INTERVAL, LIMIT]),
-        Endpoint::Metadata => api("List metric metadata", &[METRIC, LIMIT]),
-        Endpoint::FormatQuery => api("Format a query", &[QUERY]),
-        Endpoint::ParseQuery => api("Parse a query into a syntax tree", &[QUERY]),
-        Endpoint::TsdbStatus => api("Show cardinality statistics", &[LIMIT]),
-        Endpoint::BuildInfo => api("Show the version", &[]),
-        Endpoint::Features => api("List the supported features", &[]),
-        Endpoint::DeleteSeries => Details { returns: Returns::Nothing, ..api("Delete samples", &[SELECTORS, INTERVAL]) },
+        Endpoint::Prometheus(P::Query) => api("Evaluate an instant query", &[QUERY, TIME, EVALUATION, LIMIT][..]),
+        Endpoint::Prometheus(P::QueryRange) => api("Evaluate a range query", &[QUERY, STEPS, EVALUATION, LIMIT]),
+        Endpoint::Prometheus(P::QueryExemplars) => api("List the exemplars of the series in a query", &[QUERY, INTERVAL]),
+        Endpoint::Prometheus(P::Series) => api("List series", &[SELECTORS, INTERVAL, LIMIT]),
+        Endpoint::Prometheus(P::Labels) => api("List label names", &[FILTERS, INTERVAL, LIMIT]),
+        Endpoint::Prometheus(P::LabelValues) => api("List the values of a label", &[FILTERS, INTERVAL, LIMIT]),
+        Endpoint::Prometheus(P::Metadata) => api("List metric metadata", &[METRIC, LIMIT]),
+        Endpoint::Prometheus(P::FormatQuery) => api("Format a query", &[QUERY]),
+        Endpoint::Prometheus(P::ParseQuery) => api("Parse a query into a syntax tree", &[QUERY]),
+        Endpoint::Prometheus(P::TsdbStatus) => api("Show cardinality statistics", &[LIMIT]),
+        Endpoint::Prometheus(P::BuildInfo) => api("Show the version", &[]),
+        Endpoint::Prometheus(P::Features) => api("List the supported features", &[]),
+        Endpoint::Prometheus(P::DeleteSeries) => Details { returns: Returns::Nothing, ..api("Delete samples", &[SELECTORS, INTERVAL]) },
         Endpoint::RemoteWrite => Details { takes_protobuf: true, returns: Returns::Nothing, ..api("Write samples (remote write)", &[]) },
         Endpoint::Read(ReadEndpoint::RemoteRead) => Details {
             takes_protobuf: true,

@@ -23,7 +23,7 @@ const BODY: ReadLimits = ReadLimits { bytes: 1000, time: Duration::from_millis(2
 
 async fn write(request: Request) -> Result<StatusCode, RemoteWriteError> {
     let (head, body) = request.into_parts();
-    crate::prometheus::remote_write::headers::check_headers(&head.headers)?;
+    crate::http::write_headers::check_headers(&head.headers)?;
     read_body(&head.headers, body, BODY).await?;
     Ok(StatusCode::NO_CONTENT)
 }

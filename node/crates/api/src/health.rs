@@ -1,7 +1,7 @@
 //! `/-/healthy`, `/-/ready` and `/metrics`.
 
-use super::respond;
 use crate::ApiHandle;
+use crate::http::respond;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use cluster::availability::{Cause, Overview};

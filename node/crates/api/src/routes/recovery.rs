@@ -1,0 +1,15 @@
+//! The routes of the recovery from the permanent loss of nodes.
+
+use super::{Endpoint, RecoveryEndpoint, Route, WorkspaceSource};
+use auth::Action;
+use axum::routing::MethodFilter;
+
+const fn route(methods: MethodFilter, path: &'static str, action: Action, endpoint: RecoveryEndpoint) -> Route {
+    let endpoint = Endpoint::Recovery(endpoint);
+    Route { methods, path, action: Some(action), workspace: WorkspaceSource::None, endpoint, before_ready: false }
+}
+
+pub(super) static ROUTES: [Route; 2] = [
+    route(MethodFilter::GET, "/cluster/recovery", Action::ReadCluster, RecoveryEndpoint::PlanRecovery),
+    route(MethodFilter::POST, "/cluster/recovery", Action::ChangeCluster, RecoveryEndpoint::Recover),
+];

@@ -1,0 +1,19 @@
+//! The HTTP server: accepts connections, routes requests and calls the handlers. No other module of this crate imports it.
+//!
+//! | module | does |
+//! |---|---|
+//! | [`serve`] | the accept loop and graceful drain |
+//! | `request_target` | unescaped characters in query strings |
+//! | [`router`] | the router built from the [table of routes](crate::routes), and what every request passes through |
+//! | `cors` | what pages of other origins may do |
+//! | `host` | the host names that browsers may use without access control |
+//! | `dispatch` | the handler of each endpoint |
+//! | `data_plane` | the workspaces of a request that reads or writes series, rules or alerts |
+
+mod cors;
+mod data_plane;
+mod dispatch;
+mod host;
+mod request_target;
+pub mod router;
+pub mod serve;

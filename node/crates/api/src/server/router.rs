@@ -1,0 +1,144 @@
+//! The router, built from the table of routes: admits a request, dispatches it, counts, compresses.
+
+use super::dispatch::dispatch;
+use super::{cors, host};
+use crate::access::{self, Refusal, Trail};
+use crate::http::asker::OverTls;
+use crate::http::encoding;
+use crate::http::error::plain;
+use crate::routes::{self, Endpoint, Route};
+use crate::{ApiHandle, health, metrics, otlp};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::header::ORIGIN;
+use axum::http::{Method, Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, on, options};
+use base::config::{CorsOrigin, TlsMode};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
+use tokio::time::Instant;
+
+/// What handlers share: the node, once it has its place in a cluster, and until then what it waits for.
+#[derive(Clone, Debug)]
+pub struct Shared {
+    node: Arc<OnceLock<Arc<ApiHandle>>>,
+    waiting: Arc<Mutex<String>>,
+    origins: Arc<CorsOrigin>,
+}
+
+impl Shared {
+    /// Starts without a node; `origins` may read answers in browsers.
+    #[must_use]
+    pub fn new(origins: CorsOrigin) -> Self {
+        Self { node: Arc::default(), waiting: Arc::new(Mutex::new("starting".to_owned())), origins: Arc::new(origins) }
+    }
+
+    /// Notes what the node waits for.
+    pub fn waiting(&self, reason: &str) {
+        let mut waiting = self.waiting.lock();
+        if *waiting != reason {
+            tracing::info!(target: "api::http::router", reason, "waiting");
+            reason.clone_into(&mut waiting);
+        }
+    }
+
+    /// From now on the node answers.
+    pub fn set_node(&self, node: Arc<ApiHandle>) {
+        let _ = self.node.set(node);
+    }
+}
+
+type PathValues = Path<HashMap<String, String>>;
+
+/// Builds the router of all routes.
+pub fn build(shared: Shared) -> Router {
+    let mut paths: BTreeMap<&'static str, MethodRouter<Shared>> = BTreeMap::new();
+    for route in routes::all() {
+        let handler = move |State(shared): State<Shared>, path: PathValues, request: Request<Body>| answer(shared, route, path, request);
+        let methods = paths.remove(route.path).unwrap_or_default();
+        paths.insert(route.path, methods.merge(on(route.methods, handler)));
+    }
+    let mut router = Router::new();
+    for (path, methods) in paths {
+        let is_read_api = routes::all().filter(|route| route.path == path).all(|route| cors::is_read_api(route.endpoint));
+        let handler = move |State(shared): State<Shared>, request: Request<Body>| async move { preflight(&shared, is_read_api, &request) };
+        router = router.route(path, methods.merge(options(handler)));
+    }
+    router.fallback(fallback).with_state(shared)
+}
+
+fn preflight(shared: &Shared, is_read_api: bool, request: &Request<Body>) -> Response {
+    let mut response = StatusCode::NO_CONTENT.into_response();
+    cors::apply(&shared.origins, is_read_api, request.headers().get(ORIGIN), response.headers_mut());
+    response
+}
+
+async fn fallback(State(shared): State<Shared>, request: Request<Body>) -> Response {
+    if request.method() == Method::OPTIONS {
+        return preflight(&shared, false, &request);
+    }
+    metrics::observe_http("unknown", 404, std::time::Duration::ZERO);
+    plain(StatusCode::NOT_FOUND, "404 page not found")
+}
+
+async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, request: Request<Body>) -> Response {
+    if route.endpoint == Endpoint::Sts
+        && let Some(redirect) = crate::ui::files::redirect_browser(&request)
+    {
+        return redirect;
+    }
+    // A request to STS has parameters or a body.
+    let is_check = route.endpoint == Endpoint::Sts && request.method().is_safe() && request.uri().query().is_none_or(str::is_empty);
+    let route = if is_check { &routes::ROOT_BASE } else { route };
+    let began = Instant::now();
+    let headers = request.headers().clone();
+    let request = if matches!(route.endpoint, Endpoint::Otlp(_) | Endpoint::Read(_)) { otlp::drain_on_drop(request) } else { request };
+    let mut response = match shared.node.get() {
+        Some(node) => Box::pin(admit(node, route, &path, request)).await,
+        None if route.endpoint == Endpoint::Healthy => health::healthy(),
+        None => health::service_unavailable(false, &shared.waiting.lock()),
+    };
+    if !matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_)) {
+        response = encoding::compress(&headers, response);
+    }
+    cors::apply(&shared.origins, cors::is_read_api(route.endpoint), headers.get(ORIGIN), response.headers_mut());
+    metrics::observe_http(route.path, response.status().as_u16(), began.elapsed());
+    if let Endpoint::Otlp(transport) = route.endpoint { otlp::finish(transport, &headers, response).await } else { response }
+}
+
+/// Checks readiness, origin and access, calls the handler, and records the request in the audit log.
+async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<String, String>, request: Request<Body>) -> Response {
+    if !route.before_ready && (node.is_shutting_down() || node.meta().get().cluster_id.is_none()) {
+        return health::not_ready(node, "the node is not yet part of a cluster, or is leaving it");
+    }
+    if !node.gate().is_on()
+        && let Some(name) = host::foreign_name(&node.config().web, &request)
+    {
+        let message = format!("without access control, browsers may not use the host name {name:?}; allow it with --web.allowed-hosts");
+        return Refusal::Denied(message).into_response();
+    }
+    if cors::is_forbidden(&node.config().web, route.endpoint, &request) {
+        let message = "cross-origin requests may only use the read API; allow the origin with --web.cors.origin";
+        return Refusal::Denied(message.to_owned()).into_response();
+    }
+    if node.config().web.tls.mode == TlsMode::Optional && request.extensions().get::<OverTls>().is_none() {
+        base::metrics::count_plaintext_request(route.path);
+    }
+    let mut trail = Trail::of(route, &request);
+    let response = match node.gate().admit(node, route, path, request, &mut trail).await {
+        Ok((granted, request)) if trail.is_change() => {
+            let owned = Arc::clone(node);
+            let change = access::change::run(node, path.clone(), trail, request, move |path, request, trail| {
+                Box::pin(async move { Box::pin(dispatch(&owned, route.endpoint, path, (granted, request), trail)).await })
+            });
+            return Box::pin(change).await;
+        }
+        Ok((granted, request)) => Box::pin(dispatch(node, route.endpoint, path, (granted, request), &mut trail)).await,
+        Err(refusal) => refusal.into_response(),
+    };
+    let response = access::retry::unless_restoring(node, route.endpoint, response);
+    trail.finish(node, path, response).await
+}
