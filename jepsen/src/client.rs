@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod backups;
+pub mod requests;
 pub mod sender;
 pub mod sign;
 pub mod tunnel;
@@ -9,7 +10,7 @@ pub mod tunnel;
 use crate::check::SeriesPoints;
 use crate::check::workload::seconds;
 use crate::util::history::Outcome;
-use crate::workloads::records::Requests;
+use requests::Requests;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

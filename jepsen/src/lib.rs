@@ -10,6 +10,8 @@
 //!     ledger  check -> findings       cluster  <- nemesis -> links
 //! ```
 //!
+//! A module imports only those to its left: `util < check < client < cluster < workloads < nemesis < report < run < bench < cli`.
+//!
 //! - [`cli`]: command line and exit codes; [`run`]: one run from start to verdict; [`run::soak`]: many.
 //! - [`check::workload`], [`util::dice`]: what is written, as a function of the seed; [`check::ledger`], [`util::ranges`]: what was acknowledged.
 //! - [`client`], [`workloads::load`], [`check`], [`workloads::audit`]: writers, readers, the checks during the run and at its end.

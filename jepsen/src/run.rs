@@ -18,7 +18,7 @@ use crate::report::tally::Tally;
 use crate::report::{Figures, Report};
 use crate::util::history::History;
 use crate::util::tool::ToolError;
-use crate::workloads::alerts::Alerts;
+use crate::workloads::alerts::{self, Alerts};
 use crate::workloads::audit;
 use crate::workloads::backups::{self, Operator};
 use crate::workloads::clocks;
@@ -114,6 +114,11 @@ impl Options {
         if self.new_binary.is_some() { common } else { self.beside }
     }
 
+    fn plan(&self) -> coverage::Plan<'_> {
+        let has_new_binary = self.new_binary.is_some();
+        coverage::Plan { nodes: self.nodes, time: self.time, rate: self.rate, has_new_binary, nemesis: &self.nemesis }
+    }
+
     /// The folder of the backup store.
     fn store(&self) -> PathBuf {
         self.out.join("backups")
@@ -158,6 +163,9 @@ pub enum RunError {
     /// A workspace that the run needs was not created.
     #[error(transparent)]
     Workspace(#[from] NotCreated),
+    /// The alerting workload did not start.
+    #[error(transparent)]
+    Alerts(#[from] alerts::StartError),
     /// Somebody stopped the run.
     #[error("stopped by {0}")]
     Interrupted(&'static str),
@@ -196,7 +204,7 @@ pub async fn run(options: Options) -> Result<Report, RunError> {
         return Err(RunError::Harness(broken.clone()));
     }
     cluster.note_panics(&shared.findings);
-    let report = Report::new(&shared, &figures, coverage::lacks(&options, &shared, &figures, &Tally::of(&shared, &figures)));
+    let report = Report::new(&shared, &figures, coverage::lacks(&options.plan(), &shared, &figures, &Tally::of(&shared, &figures)));
     let (leaders, properties) = (shared.watch.samples(), &report.tally().properties);
     let page = Page { text: report.text(), repeat: &figures.repeat, bands: &figures.faults.bands, properties, leaders: &leaders };
     let path = options.out.join("report.html");

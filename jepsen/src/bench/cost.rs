@@ -112,9 +112,10 @@ impl Side {
         }
         flags.push(format!("--rpc.tls-ca-file={}", file("ca.crt")));
         let cluster = run::local(Setup { out: setup.out.join("closed"), flags, ..setup.clone() }).await?;
-        let mut tunnels = Vec::new();
+        let (mut tunnels, authority) = (Vec::new(), file("ca.crt"));
         for spec in cluster.specs() {
-            tunnels.push(Tunnel::start(spec.http, Path::new(&file("ca.crt"))).await?);
+            let tunnel = Tunnel::start(spec.http, Path::new(&authority)).await;
+            tunnels.push(tunnel.map_err(|source| RunError::File { path: authority.clone().into(), source })?);
         }
         let addresses = tunnels.iter().map(|tunnel| tunnel.address.to_string()).collect();
         let mut side = Self::new(cluster, addresses, Some(root), setup.seed)?;

@@ -13,8 +13,7 @@ use crate::run::{self, RunError};
 use crate::util::dice::Dice;
 use model::clock::{Clock, SystemClock};
 use parking_lot::Mutex;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -48,8 +47,6 @@ const RAMP: Duration = Duration::from_secs(4);
 /// What it takes until the loud one has gone, or has used up what it may bring at once.
 const TURN: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(30);
-const LIMITS_WITHIN: Duration = Duration::from_secs(30);
-const RETRY: Duration = Duration::from_millis(200);
 
 /// What to do.
 #[derive(Debug, Clone)]
@@ -115,7 +112,7 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
     let client = Client::new(&addresses)?;
     let (quiet, loud) = (client.create_workspace(0, "quiet").await?, client.create_workspace(0, "loud").await?);
     let limits = json!({"ingestion_rate": plan.limit, "ingestion_burst_size": plan.limit, "max_query_concurrency": LOUD_QUERIES});
-    limit(&client, &loud, &limits).await?;
+    client.set_limits(&loud, &limits).await.map_err(RunError::NotStarted)?;
     let of = |id: &str| addresses.iter().map(|address| format!("{address}/workspaces/{id}")).collect::<Vec<_>>();
     let quiet = Side::new(&of(&quiet), plan.setup.seed, QUIET_EVERY, vec![QUIET_SERIES; QUIET_LANES as usize])?;
     let share = u32::try_from(plan.limit / u64::from(LOUD_LANES)).unwrap_or(u32::MAX).max(1);
@@ -161,22 +158,6 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
         let _infallible = write!(text, "\n{line}");
     }
     Ok((text, passed && findings.is_clean()))
-}
-
-/// Limits a workspace through any node; the cluster can once its nodes have told each other that they all can.
-///
-/// # Errors
-/// If it did not within half a minute.
-pub async fn limit(client: &Client, id: &str, limits: &Value) -> Result<(), RunError> {
-    let deadline = Instant::now() + LIMITS_WITHIN;
-    for node in (0..client.nodes()).cycle() {
-        match client.call(node, Method::PUT, &format!("/workspaces/{id}/limits"), Some(limits)).await {
-            Ok((200, _)) => break,
-            other if Instant::now() >= deadline => return Err(RunError::NotStarted(format!("no limits for {id}: {other:?}"))),
-            _ => tokio::time::sleep(RETRY).await,
-        }
-    }
-    Ok(())
 }
 
 /// When the requests of one sender are due: one in each period, at any time of it. Senders do not know each other, so their requests meet, and

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const CREATE_MAX: Duration = Duration::from_secs(30);
+const LIMITS_WITHIN: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// A workspace was refused, or no node answered in time.
@@ -184,6 +185,22 @@ impl Client {
             }
             node += 1;
         }
+    }
+
+    /// Limits a workspace through any node; the cluster can once its nodes have told each other that they all can.
+    ///
+    /// # Errors
+    /// If it did not within half a minute.
+    pub async fn set_limits(&self, id: &str, limits: &Value) -> Result<(), String> {
+        let deadline = Instant::now() + LIMITS_WITHIN;
+        for node in (0..self.nodes()).cycle() {
+            match self.call(node, reqwest::Method::PUT, &format!("/workspaces/{id}/limits"), Some(limits)).await {
+                Ok((200, _)) => break,
+                other if Instant::now() >= deadline => return Err(format!("no limits for {id}: {other:?}")),
+                _ => tokio::time::sleep(RETRY).await,
+            }
+        }
+        Ok(())
     }
 
     async fn first(&self, path: &str) -> Option<Value> {

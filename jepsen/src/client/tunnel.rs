@@ -1,6 +1,5 @@
 //! Encrypts what comes in the clear, so that clients without TLS can talk to nodes that want it.
 
-use crate::run::RunError;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -31,11 +30,10 @@ impl Tunnel {
     ///
     /// # Errors
     /// The file is no certificate, or there is no port.
-    pub async fn start(target: SocketAddr, authority: &Path) -> Result<Self, RunError> {
-        let file = |source| RunError::File { path: authority.to_owned(), source };
-        let connector = connector(authority).map_err(|reason| file(io::Error::other(reason)))?;
-        let listener = TcpListener::bind("127.0.0.1:0").await.map_err(file)?;
-        let address = listener.local_addr().map_err(file)?;
+    pub async fn start(target: SocketAddr, authority: &Path) -> io::Result<Self> {
+        let connector = connector(authority).map_err(io::Error::other)?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?;
         Ok(Self { address, accept: tokio::spawn(accept(listener, target, connector)) })
     }
 }

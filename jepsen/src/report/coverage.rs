@@ -3,7 +3,6 @@
 use crate::nemesis::{Asked, Class, Fault};
 use crate::report::Figures;
 use crate::report::tally::Tally;
-use crate::run::Options;
 use crate::workloads::load::Shared;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,6 +21,21 @@ const NEEDS_WHOLE: u64 = 90;
 const SCALE: u64 = 150;
 /// The same of a wrong clock, which waits until the others are right.
 const CLOCK: u64 = 20;
+
+/// What a run was asked to do.
+#[derive(Clone, Copy, Debug)]
+pub struct Plan<'a> {
+    /// Number of nodes.
+    pub nodes: usize,
+    /// How long load and faults go on.
+    pub time: Duration,
+    /// Samples a second.
+    pub rate: u64,
+    /// Whether rolling restarts change the version.
+    pub has_new_binary: bool,
+    /// The faults that are asked for.
+    pub nemesis: &'a Asked,
+}
 
 /// How often a fault must have happened at least in `time`, if these `kinds` can: all take turns, and those that wait for the cluster to be
 /// whole, or for right clocks, wait for each other too.
@@ -60,21 +74,21 @@ pub fn rare(asked: &Asked, nodes: usize, tally: &Tally) -> Vec<String> {
 
 /// What a run lacks, in words; it has no verdict then.
 #[must_use]
-pub fn lacks(options: &Options, shared: &Shared, figures: &Figures, tally: &Tally) -> Vec<String> {
+pub fn lacks(plan: &Plan<'_>, shared: &Shared, figures: &Figures, tally: &Tally) -> Vec<String> {
     let (acked, faults) = (shared.acked(), &figures.faults);
     let mut lacks = Vec::new();
-    let least = options.rate * options.time.as_secs() / ACKED_SHARE;
+    let least = plan.rate * plan.time.as_secs() / ACKED_SHARE;
     if acked < least {
         lacks.push(format!("{acked} samples acknowledged, at least {least} needed"));
     }
     let is_empty = [
         (shared.stats.reads_ok.load(Relaxed) == 0, "no complete read while faults went on"),
-        (options.new_binary.is_some() && figures.version_changes == 0, "no node was given the other binary"),
+        (plan.has_new_binary && figures.version_changes == 0, "no node was given the other binary"),
         (faults.total() == 0, "no fault happened"),
     ];
     lacks.extend(is_empty.iter().filter(|(lacks, _)| *lacks).map(|(_, text)| (*text).to_string()));
-    if options.time >= COVERED_FROM {
-        lacks.extend(rare(&options.nemesis, options.nodes, tally));
+    if plan.time >= COVERED_FROM {
+        lacks.extend(rare(plan.nemesis, plan.nodes, tally));
         if faults.leader_hits == 0 && faults.installed.keys().any(|fault| fault.is_aimed()) {
             lacks.push("no fault hit a leader".to_string());
         }
@@ -87,35 +101,21 @@ mod tests {
     use super::*;
     use crate::check::workload::Workload;
     use crate::client::Client;
-    use crate::cluster::machine::Machine;
     use crate::util::history::History;
-    use crate::workloads::load::Beside;
-    use std::path::PathBuf;
 
     fn lacking(time: u64, acked: u64, kinds: &[Fault], leader_hits: u64) -> String {
-        let machine = Machine::probe(Err("no".to_string()), std::path::Path::new("/"));
-        let options = Options {
-            nodes: 3,
-            time: Duration::from_secs(time),
-            seed: 1,
-            rate: 100,
-            binary: PathBuf::new(),
-            new_binary: None,
-            out: PathBuf::new(),
-            beside: Beside::default(),
-            nemesis: "process,network".parse().unwrap(),
-            machine,
-        };
+        let nemesis = "process,network".parse().unwrap();
+        let plan = Plan { nodes: 3, time: Duration::from_secs(time), rate: 100, has_new_binary: false, nemesis: &nemesis };
         let directory = tempfile::tempdir().unwrap();
         let workload = Workload { seed: 1, t0_ms: 0, step_ms: 100, lanes: vec![1] };
         let history = History::create(&directory.path().join("history")).unwrap();
         let shared = Shared::new(workload, Client::new(&["127.0.0.1:1".into()]).unwrap(), history);
         shared.stats.reads_ok.store(1, Relaxed);
         shared.ledger.ack(0, 0..acked);
-        let mut figures = Figures { time: options.time, ..Figures::default() };
+        let mut figures = Figures { time: plan.time, ..Figures::default() };
         figures.faults.installed = kinds.iter().map(|k| (*k, 1)).collect();
         figures.faults.leader_hits = leader_hits;
-        lacks(&options, &shared, &figures, &Tally::of(&shared, &figures)).join("; ")
+        lacks(&plan, &shared, &figures, &Tally::of(&shared, &figures)).join("; ")
     }
 
     #[test]

@@ -4,9 +4,9 @@ pub mod scenario;
 
 use crate::check::Breach;
 use crate::client::Client;
+use crate::client::admin::NotCreated;
 use crate::cluster::Cluster;
 use crate::cluster::switch::address;
-use crate::run::RunError;
 use crate::workloads::load::Shared;
 use scenario::{Outcome, Scenario, Transport};
 use serde_json::Value;
@@ -32,6 +32,20 @@ impl Transport for Client {
     }
 }
 
+/// Why the workload did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The webhook cannot listen.
+    #[error("the harness failed: webhook: {0}")]
+    Webhook(io::Error),
+    /// The workspace was not created.
+    #[error(transparent)]
+    Workspace(#[from] NotCreated),
+    /// The cluster did not accept the rules or the Alertmanager definition.
+    #[error("{0}")]
+    Definitions(String),
+}
+
 /// The running workload. Dropping it stops the webhook.
 #[derive(Debug)]
 pub struct Alerts {
@@ -46,17 +60,16 @@ impl Alerts {
     /// # Errors
     /// The healthy cluster did not accept the definitions.
     #[allow(clippy::disallowed_methods, reason = "the harness has real sockets")]
-    pub async fn start(cluster: &Cluster, shared: &Arc<Shared>, stop: &watch::Receiver<bool>) -> Result<Self, RunError> {
-        let failed = |error: io::Error| RunError::Harness(format!("webhook: {error}"));
+    pub async fn start(cluster: &Cluster, shared: &Arc<Shared>, stop: &watch::Receiver<bool>) -> Result<Self, StartError> {
         let nodes = cluster.specs().len();
         let host = if cluster.is_switched() { address(nodes, nodes) } else { Ipv4Addr::LOCALHOST };
-        let listener = TcpListener::bind((host, 0)).await.map_err(failed)?;
-        let url = format!("http://{}/", listener.local_addr().map_err(failed)?);
+        let listener = TcpListener::bind((host, 0)).await.map_err(StartError::Webhook)?;
+        let url = format!("http://{}/", listener.local_addr().map_err(StartError::Webhook)?);
         let workspace = shared.client.create_workspace(0, &format!("jepsen-alerts-{}", shared.workload.run())).await?;
         let scenario = Arc::new(Scenario::new(&workspace, shared.now_ms(), INTERVAL_S));
         let (mut webhook, mut silencer) = (JoinSet::new(), JoinSet::new());
         webhook.spawn(accept(listener, Arc::clone(&scenario)));
-        scenario.set_up(&shared.client, &url).await.map_err(RunError::NotStarted)?;
+        scenario.set_up(&shared.client, &url).await.map_err(StartError::Definitions)?;
         let (running, shared, stop) = (Arc::clone(&scenario), Arc::clone(shared), stop.clone());
         silencer.spawn(async move {
             while !*stop.borrow() {

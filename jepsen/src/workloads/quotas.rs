@@ -3,7 +3,6 @@
 //! Never may more than twice the rate come in, whichever nodes are cut off from each other. And whichever nodes die, the cluster must always tell
 //! how many samples it took: no fewer than were acknowledged before it was asked, no more than were sent, and exactly those in the end.
 
-use crate::bench::neighbours::limit;
 use crate::check::workload::{SeriesKey, Workload};
 use crate::check::{Breach, Findings};
 use crate::client::{Client, WriteAnswer};
@@ -131,7 +130,7 @@ async fn run(shared: Arc<Shared>, stop: watch::Receiver<bool>) {
 /// Makes the workspace and limits it; none if that did not come about.
 async fn prepare(shared: &Shared) -> Option<Client> {
     let id = shared.client.create_workspace(0, &format!("jepsen-limited-{}", shared.workload.run())).await.ok()?;
-    limit(&shared.client, &id, &json!({"ingestion_rate": RATE, "ingestion_burst_size": BURST})).await.ok()?;
+    shared.client.set_limits(&id, &json!({"ingestion_rate": RATE, "ingestion_burst_size": BURST})).await.ok()?;
     let client = shared.client.of_workspace(&id);
     shared.limited.0.lock().workspace = Some((id, client.clone()));
     Some(client)

@@ -5,8 +5,8 @@
 
 use crate::check::Breach;
 use crate::client::Client;
+use crate::client::requests::Told;
 use crate::workloads::load::Shared;
-use parking_lot::Mutex;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,20 +20,6 @@ const SHOWN_MAX: usize = 10;
 /// How the names of actions begin that change nothing; the log tells of those too, but not of each.
 const READS: [&str; 9] = ["Describe", "Format", "Get", "List", "Parse", "Preview", "Query", "Read", "RemoteRead"];
 
-/// The changes that clients asked for.
-#[derive(Debug, Default)]
-pub struct Requests(Mutex<Told>);
-
-#[derive(Debug, Default, Clone)]
-struct Told {
-    /// Status and text of each request that was answered, by its name.
-    named: BTreeMap<String, (u16, String)>,
-    /// Requests that got no answer.
-    unanswered: u64,
-    /// Changes that were made, by an answer that names no request.
-    unnamed: Vec<String>,
-}
-
 /// What is compared of a line of the log.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -41,19 +27,6 @@ struct Record {
     request_id: String,
     action: String,
     status: u16,
-}
-
-impl Requests {
-    /// Notes what became of a request for a change: the status and the name that its answer gave, none if there was no answer.
-    pub fn note(&self, what: &str, answer: Option<(u16, Option<String>)>) {
-        let mut told = self.0.lock();
-        match answer {
-            None => told.unanswered += 1,
-            Some((code, Some(name))) => drop(told.named.insert(name, (code, what.to_string()))),
-            Some((200..=299, None)) => told.unnamed.push(what.to_string()),
-            Some((_, None)) => {}
-        }
-    }
 }
 
 impl Told {
@@ -96,7 +69,7 @@ impl Told {
 /// Compares the audit log with what clients were told; how many changes it had to tell, 0 if the nodes keep none.
 pub async fn check(shared: &Shared) -> u64 {
     let Some(log) = read(shared).await else { return 0 };
-    let told = shared.client.requests().0.lock().clone();
+    let told = shared.client.requests().told();
     for (place, text) in (0..).zip(told.compare(&log)).take(SHOWN_MAX) {
         shared.findings.note(Breach::Audit, place, 0, || text);
     }
@@ -135,6 +108,7 @@ async fn lines(client: &Client, node: usize) -> Result<Option<Vec<Record>>, Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::requests::Requests;
 
     fn record(name: &str, action: &str, status: u16) -> Record {
         Record { request_id: name.into(), action: action.into(), status }
@@ -147,7 +121,7 @@ mod tests {
         requests.note("POST /a", answer(202, "a"));
         requests.note("POST /b", answer(503, "b"));
         requests.note("POST /c", None);
-        let told = requests.0.lock().clone();
+        let told = requests.told();
         let log = |others: &[&str]| {
             let mut log = vec![record("a", "aps:CreateWorkspace", 202), record("r", "aps:DescribeWorkspace", 200)];
             log.extend(others.iter().map(|name| record(name, "flotilla:ChangeCluster", 200)));
@@ -160,7 +134,7 @@ mod tests {
         assert!(told.compare(&log(&["b"]))[0].contains("answered with 503, its record b says 200"));
         assert!(told.compare(&log(&[])[1..])[0].contains("has no record a"));
         requests.note("POST /d", Some((204, None)));
-        assert!(requests.0.lock().compare(&log(&[]))[0].contains("names no record"));
+        assert!(requests.told().compare(&log(&[]))[0].contains("names no record"));
     }
 
     #[test]
