@@ -1,5 +1,7 @@
 //! Who may import whom: the table of ARCHITECTURE.md, checked against what cargo resolves.
 
+mod layers;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::process::Command;
 
