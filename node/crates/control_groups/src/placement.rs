@@ -28,7 +28,7 @@ impl Placement {
     /// Returns a node that is neither silent, unfit nor draining, or else this node.
     pub fn choose(&mut self, node: &ClusterHandle) -> StoreId {
         self.failures.retain(|_, failed| failed.elapsed() < AVOID_FOR);
-        let (meta, unfit) = (node.meta().get(), node.liveness().unfit.read().clone());
+        let (meta, unfit) = (node.meta().get(), node.liveness().unfit_stores());
         let is_live = |store: &StoreId| !node.is_silent(store.0) && !unfit.contains(store) && !meta.is_draining(*store);
         self.best(meta.stores.keys().copied().map(StoreId).filter(is_live)).unwrap_or(node.store_id())
     }
