@@ -130,6 +130,12 @@ impl ShardStore {
         Ok(store)
     }
 
+    /// Returns the keys of the database.
+    #[must_use]
+    pub fn seal(&self) -> &model::seal::Seal {
+        &self.0.dataset.engine().seal
+    }
+
     /// Whose data it is.
     #[must_use]
     pub fn identity(&self) -> &ShardIdentity {

@@ -71,6 +71,7 @@ pub(super) fn cipher(key: &[u8; KEY_BYTES]) -> LessSafeKey {
 pub struct KeyProvider {
     key: LessSafeKey,
     id: [u8; 8],
+    cluster: DataKey,
 }
 
 impl KeyProvider {
@@ -88,7 +89,13 @@ impl KeyProvider {
     pub fn new(master: &DataKey) -> Self {
         let mut id = [0; 8];
         id.copy_from_slice(&master.derive(&[b"key id"])[..8]);
-        Self { key: cipher(&master.derive(&[b"wrapping"])), id }
+        Self { key: cipher(&master.derive(&[b"wrapping"])), id, cluster: DataKey(master.derive(&[b"cluster data"])) }
+    }
+
+    /// Returns the data key for data of several workspaces. It is derived, so every node with this key file has it from its start.
+    #[must_use]
+    pub fn cluster_key(&self) -> DataKey {
+        self.cluster.clone()
     }
 
     /// Names the key without telling anything of it.

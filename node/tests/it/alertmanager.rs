@@ -79,15 +79,15 @@ impl Sink {
 }
 
 /// One node, as a client that repeats a request while the cluster is unavailable.
-struct Node(String);
+pub(crate) struct Node(String);
 
 impl Node {
-    fn of(up: &Up, index: usize) -> Self {
+    pub(crate) fn of(up: &Up, index: usize) -> Self {
         Self(up.urls()[index].clone())
     }
 
     /// Returns the status and the body, which is a string if it is not JSON.
-    async fn send(&self, method: Method, path: &str, body: String) -> (StatusCode, Value) {
+    pub(crate) async fn send(&self, method: Method, path: &str, body: String) -> (StatusCode, Value) {
         eventually_async(path, || async {
             let response =
                 crate::http::client().request(method.clone(), format!("{}{path}", self.0)).body(body.clone()).send().await.ok()?;
@@ -107,7 +107,7 @@ impl Node {
         body
     }
 
-    async fn load(&self, config: &str) {
+    pub(crate) async fn load(&self, config: &str) {
         let (status, body) = self.send(Method::POST, "/mimir/api/v1/alerts", alerting::alertmanager::definition::wrap(config, &[])).await;
         assert_eq!(status, StatusCode::CREATED, "{body}");
     }
@@ -117,7 +117,7 @@ impl Node {
         assert_eq!(status, StatusCode::OK, "{body}");
     }
 
-    async fn fire(&self, labels: Value) {
+    pub(crate) async fn fire(&self, labels: Value) {
         self.alert(labels, 3_600_000).await;
     }
 

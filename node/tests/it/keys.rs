@@ -219,14 +219,14 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// What whoever has a node's directory and the key file can open.
-struct Opened {
-    db: Db,
+pub(crate) struct Opened {
+    pub(crate) db: Db,
     keys: NodeKeys,
     store: StoreId,
     meta: Arc<MetaState>,
 }
 
-fn open(node: &Path, key_file: &Path) -> Opened {
+pub(crate) fn open(node: &Path, key_file: &Path) -> Opened {
     let store = StoreId(Identity::open(node).unwrap().membership.unwrap().store_id);
     let keys = NodeKeys::open(node, Some(key_file), store).unwrap();
     let options = DbOptions { path: node.join("chunkdb"), memory_bytes: 16 << 20, seal: keys.seal.clone(), faults: FaultPlan::default() };

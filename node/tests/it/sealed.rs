@@ -1,9 +1,13 @@
 //! Encryption of what is stored, as an operator sees it.
 
-use crate::cluster::{Caller, now_ms, series};
+use crate::alertmanager::Node;
+use crate::cluster::{Caller, eventually_async, now_ms, series};
 use crate::local::Up;
-use reqwest::StatusCode;
+use base64::prelude::*;
+use model::ShardId;
+use reqwest::{Method, StatusCode};
 use rustix::process::{Signal, kill_process};
+use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -85,4 +89,39 @@ async fn c11_nothing_of_a_series_is_found_on_disk_and_all_of_it_after_every_node
     }
     let after: Vec<_> = files(&data).into_iter().map(|path| (fs::read(&path).unwrap(), path)).collect();
     assert!(before == after, "a start that is refused touches nothing");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c11_alerts_and_the_secrets_of_receivers_are_encrypted_in_checkpoints() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("key");
+    fs::write(&key, "5a".repeat(32)).unwrap();
+    let flag = format!("--storage.encryption-key-file={}", key.display());
+    let config = "route: {receiver: a}\nreceivers: [{name: a}, {name: b, webhook_configs: [{url: 'http://127.0.0.1:1/ocelot-secret'}]}]";
+    let mut up = Up::start_with(1, &dir, &[&flag]);
+    up.wait_ready();
+    let node = Node::of(&up, 0);
+    let level = async || node.send(Method::GET, "/cluster/status", String::new()).await.1["data"]["level"] == meta::LEVEL;
+    eventually_async("the level has risen", async || level().await.then_some(())).await;
+    node.load(config).await;
+    node.fire(json!({"alertname": NEEDLES[2]})).await;
+    kill_process(up.pid(), Signal::TERM).unwrap();
+    up.wait_exit();
+    let stored = BASE64_STANDARD.encode(alerting::alertmanager::definition::wrap(config, &[]));
+    assert_eq!(leaks(&up.data, &[stored[..60].into(), "ocelot".into(), NEEDLES[2].into()]), []);
+    let data = up.data.join("node-1");
+    drop(up);
+
+    let db = crate::keys::open(&data, &key).db;
+    let groups = db.shards().into_iter().filter(|stored| stored.shard != ShardId::META && stored.workspace.as_str().is_empty());
+    let saved: Vec<bool> = groups.map(|stored| db.open_shard(stored.shard, stored.replica).unwrap().point().is_some()).collect();
+    drop(db);
+    assert!(!saved.is_empty() && !saved.contains(&false), "{saved:?}");
+
+    let mut up = Up::start_with(1, &dir, &[&flag]);
+    up.wait_ready();
+    let node = Node::of(&up, 0);
+    for (path, text) in [("/alertmanager/api/v2/alerts", NEEDLES[2]), ("/alertmanager/api/v2/receivers", "\"b\"")] {
+        eventually_async(path, async || node.send(Method::GET, path, String::new()).await.1.to_string().contains(text).then_some(())).await;
+    }
 }

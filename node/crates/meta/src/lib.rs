@@ -68,6 +68,9 @@ pub const LEVEL_SERVICE: u32 = 2;
 /// deltas of the state, and a time report makes no revision.
 pub const LEVEL_SMALL_STATE: u32 = 9;
 
+/// The level from which control groups write checkpoints in a cluster with encryption at rest. An older node lacks their key.
+pub const LEVEL_CLUSTER_KEY: u32 = 9;
+
 /// The level from which a change is in the [`audit`] log before it runs, records have details, and each caller has a share of the log.
 pub const LEVEL_AUDIT: u32 = 9;
 

@@ -39,6 +39,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
+/// The workspace ID of the meta group and of control groups. Its data key is the cluster key.
+pub(crate) const NO_WORKSPACE: &str = "";
+
 /// What a secret of the meta group's state begins with: it follows as it is, or wrapped.
 const PLAIN: u8 = 0;
 const SEALED: u8 = 1;
@@ -184,7 +187,9 @@ impl NodeKeys {
             boots.insert(number, key);
         }
         write(&data, &stored)?;
-        Ok(Self::new(Some(provider), Seal::encrypting(StoreKeys { store, boot, boots }), data))
+        let seal = Seal::encrypting(StoreKeys { store, boot, boots });
+        seal.add_workspace(WorkspaceId::new(NO_WORKSPACE), [provider.cluster_key()]);
+        Ok(Self::new(Some(provider), seal, data))
     }
 
     /// Removes the keys of boots before the oldest in use; `in_use` is what an opened log says, which is then on disk for good.
@@ -329,6 +334,9 @@ impl NodeKeys {
 
     /// Forgets the keys of a workspace that has nothing here any more.
     pub fn forget_workspace(&self, workspace: &WorkspaceId) {
+        if workspace.as_str() == NO_WORKSPACE {
+            return;
+        }
         self.forget_absence(workspace);
         self.seal.forget_workspace(workspace);
         self.incarnations.lock().remove(workspace);

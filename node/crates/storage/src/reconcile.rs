@@ -1,7 +1,7 @@
 //! Carries out placement on this node: opens the replicas that the meta group puts here, closes and destroys those it no longer does.
 
 use crate::StorageHandle;
-use crate::keys::fetch;
+use crate::keys::{NO_WORKSPACE, fetch};
 use crate::meta_machine::MetaMachine;
 use crate::shard::LocalShard;
 use crate::shard::machine::ShardMachine;
@@ -300,7 +300,7 @@ async fn confirm(node: &StorageHandle) -> Option<u64> {
 /// See [`ReconcileError`].
 pub async fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> Result<raft::Group, ReconcileError> {
     let known = is_stored(node.db(), ShardId::META, replica);
-    let workspace = WorkspaceId::new("");
+    let workspace = WorkspaceId::new(NO_WORKSPACE);
     let store = if known {
         node.db().open_shard(ShardId::META, replica)?
     } else {
@@ -314,9 +314,9 @@ pub async fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> Result<
     Ok(group)
 }
 
-/// Opens a replica of a control group. Its state is encrypted with the cluster's key, as that of the meta group is.
+/// Opens a replica of a control group. Its state is encrypted with the cluster key.
 async fn open_control(node: &Arc<StorageHandle>, meta: &MetaState, record: &ShardRecord, replica: ReplicaId) -> Result<(), ReconcileError> {
-    let (shard, workspace) = (ShardId(record.shard), WorkspaceId::new(""));
+    let (shard, workspace) = (ShardId(record.shard), WorkspaceId::new(NO_WORKSPACE));
     let (of, identity) = (Arc::clone(node), ShardIdentity { shard, replica, workspace: workspace.clone() });
     let (known, machine) = task::blocking(move || -> Result<_, ReconcileError> {
         let known = is_stored(of.db(), shard, replica);

@@ -23,7 +23,7 @@ pub async fn run_checkpoints(node: Arc<RulesHandle>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         for (group, machine) in replicas(&node).into_iter().filter(|(_, machine)| machine.wants_checkpoint()) {
-            checkpoint(&group, machine).await;
+            checkpoint(&node, &group, machine).await;
         }
     }
 }
@@ -31,11 +31,14 @@ pub async fn run_checkpoints(node: Arc<RulesHandle>) {
 /// Writes a checkpoint of every replica that has changed, so that the next start has nothing to replay.
 pub async fn checkpoint_all(node: &RulesHandle) {
     for (group, machine) in replicas(node) {
-        checkpoint(&group, machine).await;
+        checkpoint(node, &group, machine).await;
     }
 }
 
-async fn checkpoint(group: &Group, machine: Arc<Machine>) {
+async fn checkpoint(node: &RulesHandle, group: &Group, machine: Arc<Machine>) {
+    if node.keys().seal.encrypts() && node.meta().get().level < meta::LEVEL_CLUSTER_KEY {
+        return;
+    }
     let shard = group.shard();
     match task::blocking(move || machine.checkpoint()).await {
         Ok(Ok(Some(point))) => {

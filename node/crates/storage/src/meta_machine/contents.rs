@@ -4,13 +4,16 @@
 //! |---|---|
 //! | 1 or more | the document with the state |
 //! | 1 for each content | a zero byte, which JSON never has, and the content's ID in the encoding of commands |
-//! | 0 or more after each of these | its text, in full pages except for the last |
+//! | 0 or more after each of these | its text, in full pieces except for the last, each sealed with the cluster key |
 
 use super::unknown;
+use crate::keys::NO_WORKSPACE;
 use crate::shard::machine::unreadable;
 use cluster::contents::{ContentStore, Contents};
 use meta::command::{decode, encode};
 use meta::content::ContentId;
+use model::seal::{SealClass, SealContext};
+use model::{ShardId, WorkspaceId};
 use parking_lot::{Mutex, MutexGuard};
 use raft::StateMachineError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,9 +110,9 @@ impl StoredContents {
         if let Some(text) = state.unsaved.get(id) {
             return Some(Arc::clone(text));
         }
-        let (first_page, view) = (*state.index.get(id)?, state.store.view());
+        let (first_page, view, store) = (*state.index.get(id)?, state.store.view(), state.store.clone());
         drop(state);
-        read_text(&view, id, first_page)
+        read_text(&store, &view, id, first_page)
     }
 }
 
@@ -159,15 +162,22 @@ impl Capture {
     /// state. A damaged content is left out, and is then [missing](ContentStore::missing).
     pub(super) fn write(&self, writer: &mut CheckpointWriter<'_>, document: &[u8], cache: &Contents) -> Result<Index, StoreError> {
         let Self(State { store, index: old_index, unsaved, named, is_repaired: _ }) = self;
-        let mut append = |bytes: &[u8]| bytes.chunks(PAGE_BYTES).try_fold(0u32, |pages, page| writer.page(page).map(|()| pages + 1));
-        let (mut pages, mut index, view) = (append(document)?, Index::new(), store.view());
+        let (mut pages, mut index, view, owner) = (0u32, Index::new(), store.view(), WorkspaceId::new(NO_WORKSPACE));
+        let mut append = |page: &[u8]| writer.page(page).map(|()| 1);
+        for page in document.chunks(PAGE_BYTES) {
+            pages += append(page)?;
+        }
         for id in unsaved.keys().chain(old_index.keys()).collect::<BTreeSet<_>>() {
-            match unsaved.get(id).cloned().or_else(|| read_text(&view, id, *old_index.get(id)?)) {
+            match unsaved.get(id).cloned().or_else(|| read_text(store, &view, id, *old_index.get(id)?)) {
                 None => log_damage(id),
                 Some(text) if named.contains(id) => {
                     pages += append(&[&[HEADER_MARK][..], &encode(id)[..]].concat())?;
                     index.insert(id.clone(), pages);
-                    pages += append(text.as_bytes())?;
+                    for piece in text.as_bytes().chunks(PAGE_BYTES) {
+                        let mut page = Vec::new();
+                        store.seal().seal(context(id, &owner), piece, &mut page)?;
+                        pages += append(&page)?;
+                    }
                 }
                 Some(text) => cache.cache(id.clone(), text),
             }
@@ -196,10 +206,18 @@ pub(super) fn read_checkpoint(view: &StoreView) -> Result<(Vec<u8>, Index), Stat
     Ok((document, headers.into_iter().collect::<Result<_, _>>().map_err(unknown)?))
 }
 
+/// The rest of the checkpoint is not encrypted, but a content can have the passwords of receivers.
+fn context<'a>(id: &'a ContentId, owner: &'a WorkspaceId) -> SealContext<'a> {
+    SealContext { column_family: "content", shard: ShardId::META, key: id.sha256.as_bytes(), class: SealClass::Workspace(owner) }
+}
+
 /// Returns `None` unless the pages can be read and hold this content.
-fn read_text(view: &StoreView, id: &ContentId, first_page: u32) -> Option<Arc<str>> {
-    let pages = (first_page..).take(id.bytes.div_ceil(PAGE_BYTES)).map(|page| view.checkpoint_page(page));
-    let text = String::from_utf8(pages.collect::<Result<Vec<_>, _>>().ok()?.concat()).ok()?;
+fn read_text(store: &ShardStore, view: &StoreView, id: &ContentId, first_page: u32) -> Option<Arc<str>> {
+    let (mut bytes, owner) = (Vec::new(), WorkspaceId::new(NO_WORKSPACE));
+    for page in (first_page..).take(id.bytes.div_ceil(PAGE_BYTES)) {
+        bytes.extend_from_slice(&store.seal().open(context(id, &owner), &view.checkpoint_page(page).ok()?).ok()?);
+    }
+    let text = String::from_utf8(bytes).ok()?;
     (ContentId::of(&text) == *id).then(|| Arc::from(text))
 }
 
