@@ -207,6 +207,11 @@ impl Block {
         self.held.extend(other.room.take());
     }
 
+    /// Keeps reservations for memory that was added to it, until it is dropped or accounted for again.
+    pub(crate) fn keep(&mut self, reservations: Vec<Reservation>) {
+        self.held.extend(reservations);
+    }
+
     /// Accounts for what it holds now, until it is dropped.
     pub(crate) fn account(mut self, budget: &Budget) -> Result<Self, EvalError> {
         let bytes = self.release();

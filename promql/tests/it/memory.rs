@@ -95,3 +95,20 @@ fn ten_thousand_series_stay_below_the_budget() {
         assert!(is_measured, "{query}: {report}{}", String::from_utf8_lossy(&child.stderr));
     }
 }
+
+#[test]
+fn labels_that_a_query_builds_count_against_its_budget() {
+    let one = |i: usize| RawSeries::floats(Labels::from_pairs([("__name__", "m"), ("i", format!("{i:010}").as_str())]), vec![0], vec![1.0]);
+    let source = MemorySource::new((0..100).map(one).collect());
+    let evaluate = |inner: &str| {
+        let query = format!("count({inner})");
+        let plan = Plan::new(&parse(&query).unwrap(), QueryParams::instant(0)).unwrap();
+        plan.evaluate(&query, &source, &Budget::new(1000, MIB as u64)).map(drop)
+    };
+    let replaced = |replacement: String| format!(r#"label_replace(m, "x", "{replacement}", "i", "(.*)")"#);
+    let joined = |depth| (0..depth).fold("m".to_owned(), |inner, _| format!(r#"label_join({inner}, "i", ""{})"#, r#", "i""#.repeat(10)));
+    assert_eq!([evaluate(&replaced("a".repeat(1000))), evaluate(&joined(2))], [Ok(()), Ok(())]);
+    for query in [replaced("a".repeat(20_000)), replaced("$1".repeat(2000)), joined(20)] {
+        assert!(matches!(evaluate(&query), Err(EvalError::TooManyBytes { .. })), "{}", &query[..40]);
+    }
+}

@@ -9,6 +9,11 @@ use model::labels::{METRIC_NAME, quote};
 use model::regex::{Regex, RegexError};
 use model::{Labels, LabelsBuilder};
 
+/// How often a new value is in memory while its label set is built.
+const COPIES: usize = 4;
+/// Small values share a reservation.
+const RESERVATION_BYTES_MIN: usize = 4096;
+
 /// A label name given as a string; any UTF-8 text but the empty one is one.
 fn label_name(bytes: Vec<u8>, refuse: impl Fn(String) -> EvalError) -> Result<String, EvalError> {
     match String::from_utf8(bytes) {
@@ -28,7 +33,9 @@ pub(crate) fn replace<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], sink: 
     })?;
     let destination = label_name(evaluator.string(args[1]), EvalError::InvalidReplaceDestination)?;
     let (replacement, source) = (text(evaluator, 2), text(evaluator, 3));
-    relabel(evaluator, args[0], sink, &destination, |labels| regex.expand(labels.get(&source).unwrap_or(""), &replacement))
+    let references = replacement.matches('$').count();
+    let bytes_max = |labels: &Labels| references.saturating_mul(labels.get(&source).map_or(0, str::len)).saturating_add(replacement.len());
+    relabel(evaluator, args[0], sink, &destination, bytes_max, |labels| regex.expand(labels.get(&source).unwrap_or(""), &replacement))
 }
 
 /// `label_join(v, destination, separator, source, …)`.
@@ -39,27 +46,39 @@ pub(crate) fn join<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], sink: Sin
         sources.push(label_name(evaluator.string(*arg), EvalError::InvalidJoinSource)?);
     }
     let destination = label_name(evaluator.string(args[1]), EvalError::InvalidJoinDestination)?;
-    relabel(evaluator, args[0], sink, &destination, |labels| {
+    let bytes_max = |labels: &Labels| sources.iter().map(|name| labels.get(name).map_or(0, str::len) + separator.len()).sum();
+    relabel(evaluator, args[0], sink, &destination, bytes_max, |labels| {
         let values: Vec<&str> = sources.iter().map(|name| labels.get(name).unwrap_or("")).collect();
         Some(values.join(&separator))
     })
 }
 
-/// Sets `destination` of each series to what `value` says, if anything.
+/// Sets `destination` of each series to what `value` says, if anything. `bytes_max` bounds its length, which is reserved before it is built.
 fn relabel<'p>(
     evaluator: &mut Evaluator<'p>,
     input: NodeId,
     sink: Sink<'_, 'p>,
     destination: &str,
+    bytes_max: impl Fn(&Labels) -> usize,
     value: impl Fn(&Labels) -> Option<String>,
 ) -> Result<(), EvalError> {
     let mut block = if evaluator.is_ordered(input) { evaluator.vector_in_order(input)? } else { evaluator.vector(input)? };
+    let (mut held, mut unused) = (Vec::new(), 0_usize);
     for meta in &mut block.series {
+        let needed = bytes_max(&meta.labels).saturating_add(destination.len()).saturating_mul(COPIES);
+        if needed > unused {
+            evaluator.budget.check()?;
+            let bytes = needed.max(RESERVATION_BYTES_MIN);
+            held.push(evaluator.budget.reserve(0, bytes as u64)?);
+            unused += bytes;
+        }
         let Some(new) = value(&meta.labels) else { continue };
+        unused = unused.saturating_sub(new.len() + destination.len());
         let mut builder = LabelsBuilder::from_labels(&meta.labels);
         builder.set(destination, &new);
         *meta = SeriesMeta { labels: builder.build(), drop_name: meta.drop_name && destination != METRIC_NAME };
     }
+    block.keep(held);
     let block = join_equal(block, evaluator.budget)?;
     sink(evaluator, block)
 }
