@@ -108,7 +108,8 @@ fn database_options(memtables: &WriteBufferManager, memtable_bytes_max: usize) -
     options.set_skip_stats_update_on_db_open(true);
     options.set_bytes_per_sync(1 << 20);
     // What it tells of every flush and compaction would be a hundredth of a small node's data.
-    options.set_log_level(LogLevel::Warn);
+    // RocksDB logs a warning about prefetching for every file that it opens.
+    options.set_log_level(LogLevel::Error);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     Ok(options)
