@@ -155,6 +155,7 @@ async fn an_operator_blocks_queries_in_one_workspace_and_its_owner_cannot_lift_t
 
     eventually("the level allows it", || blocked(&["--add", "sum(rate(m[5m]))", "--reason", "too slow"]).ok());
     assert_eq!(blocked(&["--add", ".*huge.*", "--regex"]).unwrap()["blocked_queries"].as_array().unwrap().len(), 2);
+    assert!(blocked(&["--add", ".*large.*"]).unwrap_err().contains("regex is not set"));
     assert!(blocked(&["--add", "(", "--regex"]).unwrap_err().contains("blocked_queries[2]"));
     assert!(blocked(&["--remove", "other"]).unwrap_err().contains("no blocked query"));
 

@@ -4,7 +4,7 @@ use crate::engine::QueryError;
 use crate::federation::Federation;
 use crate::{QueryHandle, metrics};
 use meta::blocked::BlockedQuery;
-use promql::ast::Expr;
+use promql::ast::{Expr, ExprKind};
 use std::sync::Arc;
 
 /// Compiled patterns, by their text and whether it is a regular expression.
@@ -23,7 +23,7 @@ pub(crate) struct Pattern {
 
 impl Pattern {
     fn new(rule: &BlockedQuery, options: promql::Options) -> Self {
-        let canonical = promql::parse_with(&rule.pattern, options).ok().map(|expr| expr.to_string());
+        let canonical = promql::parse_with(&rule.pattern, options).ok().map(|expr| canonical(&expr));
         // The API accepts only expressions that compile.
         Self { canonical, regex: rule.regex.then(|| rule.compile().ok()).flatten() }
     }
@@ -33,6 +33,14 @@ impl Pattern {
             || self.canonical.as_deref() == Some(text)
             || self.regex.as_ref().is_some_and(|regex| regex.is_match(text))
     }
+}
+
+/// Returns a query as `Display` prints it, without outer parentheses.
+fn canonical(mut expr: &Expr) -> String {
+    while let ExprKind::Paren(inner) = &expr.kind {
+        expr = inner;
+    }
+    expr.to_string()
 }
 
 fn compiled(node: &QueryHandle, rule: &BlockedQuery) -> Arc<Pattern> {
@@ -48,7 +56,7 @@ fn compiled(node: &QueryHandle, rule: &BlockedQuery) -> Arc<Pattern> {
 
 /// Checks a query as it was written and in its canonical form, so that white space and comments do not evade a pattern.
 pub(crate) fn check_query(node: &QueryHandle, workspaces: &Federation, text: &str, expr: &Expr) -> Result<(), QueryError> {
-    check(node, workspaces, || vec![text.trim().to_owned(), expr.to_string()])
+    check(node, workspaces, || vec![text.trim().to_owned(), canonical(expr)])
 }
 
 /// Fails if any of the workspaces blocks any of the texts.
@@ -78,12 +86,13 @@ mod tests {
     fn blocks(pattern: &str, regex: bool, query: &str) -> bool {
         let rule = BlockedQuery { pattern: pattern.to_owned(), regex, reason: String::new() };
         let compiled = Pattern::new(&rule, promql::Options::default());
-        [query.to_owned(), promql::parse(query).unwrap().to_string()].iter().any(|text| compiled.matches(&rule, text))
+        [query.to_owned(), canonical(&promql::parse(query).unwrap())].iter().any(|text| compiled.matches(&rule, text))
     }
 
     #[test]
     fn a_literal_pattern_blocks_the_same_query_in_any_spelling_and_no_other() {
         assert!(blocks("sum(rate(m[5m])) by (a)", false, "sum by(a) ( rate(m[300s]) ) # again"));
+        assert!(blocks("sum(m)", false, "((sum(m)))"));
         assert!(!blocks("rate(m[5m])", false, "sum(rate(m[5m]))"));
         assert!(!blocks(".*", false, "m"));
     }

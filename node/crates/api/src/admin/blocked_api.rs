@@ -44,6 +44,11 @@ pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<R
     };
     let Document { blocked_queries: queries } = user_json::parse(&body).map_err(ApiError::bad_data)?;
     blocked::validate(&queries).map_err(ApiError::bad_data)?;
+    for (index, rule) in queries.iter().enumerate().filter(|(_, rule)| !rule.regex) {
+        promql::parse_with(&rule.pattern, node.config().query.parser_options()).map_err(|error| {
+            ApiError::bad_data(format_args!("blocked_queries[{index}]: the pattern is not a query, and regex is not set: {error}"))
+        })?;
+    }
     ensure_level(node, LEVEL_BLOCKED_QUERIES)?;
     let response = propose(node, MetaCommand::SetBlockedQueries { id: id.to_owned(), queries }).await;
     match response.map_err(|error| ApiError::new(ErrorType::Unavailable, error))? {
