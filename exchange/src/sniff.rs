@@ -275,7 +275,7 @@ mod tests {
     proptest! {
         #[test]
         fn only_the_head_counts(head in prop::collection::vec(prop::sample::select(b"\n\x12\0\"{},a1 \xf0\xfc".to_vec()), 0..40), tail: Vec<u8>) {
-            sniff(&head);
+            let _ = sniff(&head);
             let padded = [&head[..], &vec![b' '; HEAD_BYTES - head.len()]].concat();
             prop_assert_eq!(sniff(&[&padded[..], &tail].concat()), sniff(&padded));
         }

@@ -46,7 +46,7 @@ fn rule_templates_expand_as_in_prometheus() {
     let sample = Sample { labels, value: SampleValue::Float(1234.5678) };
     let query = |_: &str| Ok(vec![sample.clone()]);
     let external_url = "http://p.test/a";
-    let queries = super::Queries::new(&query);
+    let queries = Queries::new(&query);
     let environment = Environment { shared: None, limits: Limits::RULE, now_ms: 0, external_url, query: Some(&queries) };
     let data = Value::alert_data(&sample, &Value::labels(&Labels::from_pairs([("region", "eu")])), external_url);
     check(&[cases::RULE, cases::RULE_BEYOND_PROMTOOL].concat(), |source| {
