@@ -7,7 +7,7 @@ use super::context::Context;
 use super::evaluate::{Decision, Denial, NamedPolicy, PolicySet};
 use super::labels::LabelScope;
 use super::principal::Match;
-use super::{Effect, Key, Statement};
+use super::{Effect, Key, Policy, Statement};
 use crate::action::Action;
 
 /// Which policies allow an action by its full name, as opposed to a pattern.
@@ -17,6 +17,23 @@ pub struct Naming {
     pub is_by_identity: bool,
     /// The policy of the session or token does. Its holder may have written it.
     pub is_by_session: bool,
+}
+
+impl Policy {
+    /// Returns a resource of a `Deny` that is almost that of a workspace or a namespace, and so denies nothing.
+    #[must_use]
+    pub fn misspelt_denial(&self) -> Option<&str> {
+        let is_misspelt = |arn: &&str| {
+            let parts: Vec<&str> = arn.splitn(6, ':').collect();
+            let ["arn", _, "aps", _, _, resource] = parts[..] else { return false };
+            let kind = resource.split('/').next().unwrap_or_default();
+            let is_similar = ["workspace", "rule"].iter().any(|start| kind.to_ascii_lowercase().starts_with(start));
+            is_similar && !kind.contains(['*', '?']) && !["workspace", "rulegroupsnamespace"].contains(&kind)
+        };
+        let denials = self.statements.iter().filter(|statement| statement.effect == Effect::Deny);
+        let lists = denials.filter_map(|statement| statement.resources.as_ref()).filter(|list| !list.is_negated);
+        lists.flat_map(|list| &list.globs).map(|glob| glob.as_str()).find(is_misspelt)
+    }
 }
 
 /// Returns the denial of the action and resource of `context`, which are other names for what a request does as `own`.

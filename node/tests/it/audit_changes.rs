@@ -34,6 +34,8 @@ async fn records_name_command_target_and_key(world: &World) {
     world.ask(&Who::Root, Method::POST, &format!("/cluster/workspaces/{workspace}/scale?shards=2&other=hidden")).await;
     let delete = world.client.post(format!("{}/api/v1/admin/tsdb/delete_series", world.url)).form(&[("match[]", "up")]);
     assert_eq!(delete.basic_auth(ROOT.0, Some(ROOT.1)).send().await.unwrap().status(), StatusCode::NO_CONTENT);
+    let limits = world.client.put(format!("{}/workspaces/{workspace}/limits", world.url)).body(r#"{"max_series": 7}"#);
+    assert!(limits.basic_auth(ROOT.0, Some(ROOT.1)).send().await.unwrap().status().is_success());
     let all = audit(world, "").await;
     let found: Vec<Value> = all
         .iter()
@@ -48,10 +50,22 @@ async fn records_name_command_target_and_key(world: &World) {
         json!(["POST /workspaces", {"workspace": workspace}, null]),
         json!(["POST /cluster/workspaces/{id}/scale", {"workspace": workspace, "shards": "2"}, null]),
         json!(["POST /api/v1/admin/tsdb/delete_series", {"match[]": "up"}, null]),
+        json!(["PUT /workspaces/{workspace}/limits", {"workspace": workspace, "values": r#"{"max_series":7}"#}, null]),
     ];
     assert_eq!(found, expected);
     let text = json!(all).to_string();
     assert!([&key["secretAccessKey"], &token["token"]].iter().all(|secret| !text.contains(secret.as_str().unwrap())), "{text}");
+
+    let deny =
+        json!({"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Action": "aps:*", "Resource": "arn:aws:aps:*:*:workspaces/a"}});
+    for (command, fields, cause) in [
+        ("put-policy", json!({"name": "p", "document": deny.to_string()}), "matches nothing"),
+        ("revoke-sessions", json!({"role": "r", "not_before_ms": 1_800_000_000}), "in milliseconds"),
+    ] {
+        let request = world.client.post(format!("{}/access/{command}", world.url)).body(fields.to_string());
+        let text = request.basic_auth(ROOT.0, Some(ROOT.1)).send().await.unwrap().text().await.unwrap();
+        assert!(text.contains(cause), "{text}");
+    }
 }
 
 async fn deletes_of_clients_that_disconnect_have_their_outcome(up: &Up, world: &World) {

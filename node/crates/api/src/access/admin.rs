@@ -8,6 +8,7 @@ use crate::http::respond;
 use auth::Secret;
 use auth::directory::{Command, Fact, Outcome};
 use auth::id::{Id, IdKind};
+use auth::policy::{PolicyDocument, PolicyKind};
 use auth::token::ApiToken;
 use axum::body::Body;
 use axum::http::Request;
@@ -20,6 +21,9 @@ use rand::RngExt;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
+
+/// A smaller timestamp is in seconds, not in milliseconds.
+const SECONDS_MAX: i64 = 100_000_000_000;
 use std::collections::BTreeMap;
 use storage::keys::secrets;
 
@@ -84,6 +88,7 @@ pub async fn change(node: &ApiHandle, kind: &str, request: Request<Body>) -> Res
     }
     let now_ms = node.time().now().map_err(|e| unavailable(e.to_string()))?;
     let Made { command, shown } = made(node, kind, fields, now_ms)?;
+    check_effect(&command)?;
     let answer = propose(node, MetaCommand::Access { command }).await.map_err(|e: MetaError| unavailable(e.to_string()))?;
     match answer {
         MetaResponse::Access { outcome } => {
@@ -110,6 +115,26 @@ pub fn show(node: &ApiHandle) -> Response {
     }
     directory["session_keys"] = json!(meta.directory.session_keys.keys().collect::<Vec<_>>());
     respond::json(json!({"status": "success", "data": directory}).to_string().into_bytes())
+}
+
+/// Rejects a command that is meant to remove access and would remove none.
+fn check_effect(command: &Command) -> Result<(), ApiError> {
+    match command {
+        Command::RevokeSessions { not_before_ms, .. } if (1..SECONDS_MAX).contains(not_before_ms) => {
+            Err(ApiError::bad_data("not_before_ms is before 1974 and would end no session; give the time in milliseconds"))
+        }
+        Command::PutPolicy { document, .. }
+        | Command::PutInlinePolicy { document, .. }
+        | Command::CreateToken { policy: Some(document), .. } => {
+            // The directory reports a document that does not parse.
+            let parsed = PolicyDocument::parse(PolicyKind::Identity, document).ok();
+            parsed.as_ref().and_then(|parsed| parsed.policy().misspelt_denial()).map_or(Ok(()), |arn| {
+                let kinds = "workspace/ID and rulegroupsnamespace/ID/NAME";
+                Err(ApiError::bad_data(format_args!("policy: the Deny on {arn} matches nothing; the resources are {kinds}")))
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn refused(fact: &Fact) -> ApiError {

@@ -2,6 +2,7 @@
 //! nothing else can get into the log.
 
 use crate::admin::backup_api::BackupEndpoint;
+use crate::admin::retention_api::RetentionEndpoint;
 use crate::alertmanager::AlertmanagerEndpoint;
 use crate::amp::operation::Operation;
 use crate::http::error::ApiError;
@@ -15,6 +16,7 @@ use auth::id::Id;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request};
 use axum::response::{IntoResponse, Response};
+use model::limits::CONTROL_BODY_BYTES_MAX;
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
@@ -63,6 +65,11 @@ pub(super) async fn add_request(
         let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(|error| ApiError::bad_data(error).into_response())?;
         add_identities(details, &access_command(path).unwrap_or_default(), &user_json::parse(&bytes).unwrap_or_default());
         body = Body::from(bytes);
+    } else if sets_values(endpoint) {
+        let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, ..ReadLimits::FORM };
+        let bytes = read_body(&head.headers, body, limits).await.map_err(IntoResponse::into_response)?;
+        details.add_target("values", &user_json::parse::<Value>(&bytes).map(|values| values.to_string()).unwrap_or_default());
+        body = Body::from(bytes);
     } else if endpoint == Endpoint::DeleteSeries && has_form(&head) {
         let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(IntoResponse::into_response)?;
         (form, body) = (Some(bytes.clone()), Body::from(bytes));
@@ -72,6 +79,18 @@ pub(super) async fn add_request(
         details.add_target(name, &params.all(name).collect::<Vec<_>>().join(", "));
     }
     Ok(Request::from_parts(head, body))
+}
+
+/// Whether the body has only limits, retention periods or tags, and so no secret.
+fn sets_values(endpoint: Endpoint) -> bool {
+    matches!(
+        endpoint,
+        Endpoint::PutLimits
+            | Endpoint::PutCeilings
+            | Endpoint::PutBlockedQueries
+            | Endpoint::Retention(RetentionEndpoint::Put)
+            | Endpoint::Control(Operation::UpdateWorkspaceConfiguration | Operation::TagResource)
+    )
 }
 
 /// The parameters that say what a change concerns.
@@ -109,6 +128,13 @@ fn add_identities(details: &mut Details, command: &str, fields: &Map<String, Val
     // A secret that was pasted in place of its ID does not parse.
     if let Some(id) = Id::parse(text("id")) {
         details.add_target("key", id.as_str());
+    }
+    if let Some(time_ms) = fields.get("not_before_ms").and_then(Value::as_i64) {
+        details.add_target("notBeforeMs", &time_ms.to_string());
+    }
+    // Conditions on tags grant access.
+    if let Some(tags) = fields.get("tags").filter(|_| command == "set-tags") {
+        details.add_target("values", &tags.to_string());
     }
     if let Some(is_active) = fields.get("is_active").and_then(Value::as_bool) {
         details.add_target("isActive", &is_active.to_string());
