@@ -26,7 +26,7 @@ pub async fn run_checkpoints<S: State>(node: &ClusterHandle, machines: &Machines
     loop {
         tokio::time::sleep(INTERVAL).await;
         for (group, machine) in replicas(node, machines).into_iter().filter(|(_, machine)| machine.wants_checkpoint()) {
-            checkpoint(&group, machine).await;
+            checkpoint(node, &group, machine).await;
         }
     }
 }
@@ -34,11 +34,14 @@ pub async fn run_checkpoints<S: State>(node: &ClusterHandle, machines: &Machines
 /// Writes a checkpoint of every replica that has changed, so that the next start has nothing to replay.
 pub async fn checkpoint_all<S: State>(node: &ClusterHandle, machines: &Machines<S>) {
     for (group, machine) in replicas(node, machines) {
-        checkpoint(&group, machine).await;
+        checkpoint(node, &group, machine).await;
     }
 }
 
-async fn checkpoint<S: State>(group: &Group, machine: Arc<Machine<S>>) {
+async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<Machine<S>>) {
+    if machine.is_encrypted() && node.meta().get().level < meta::LEVEL_CLUSTER_KEY {
+        return;
+    }
     let shard = group.shard();
     match task::blocking(move || machine.checkpoint()).await {
         Ok(Ok(Some(point))) => {
