@@ -82,6 +82,7 @@ fn matches_vector(sample: &Sample) -> Result<bool, AuthError> {
 
 #[test]
 #[ignore = "needs FLOTILLA_CONFORMANCE"]
+#[allow(clippy::disallowed_methods, reason = "the test runner names the folder")]
 fn awss_own_vectors_verify() {
     let folder = std::path::PathBuf::from(std::env::var("FLOTILLA_CONFORMANCE").unwrap());
     let vectors = samples(&std::fs::read_to_string(folder.join("sigv4/vectors.json")).unwrap());

@@ -260,7 +260,7 @@ fn only_a_policy_that_names_system_changes_its_series() {
     let (everywhere, almost) = ([allow(&["aps:*"])], [statement("Allow", &["aps:*"], "arn:aws:aps:*:*:workspace/syste*")]);
     // These change how alerts are delivered, end a query, or are refused for `system` anyway.
     let harmless = "/alias /logging /logging/query /definition /mimir/api/v1/alerts /silences /silence/{id} /cancel /clean_tombstones \
-        /workspaces/{workspace} /anomalydetectors /anomalydetectors/{detector}";
+        /receivers/test /workspaces/{workspace} /anomalydetectors /anomalydetectors/{detector}";
     let worlds = [
         World::new(&everywhere, None),
         World::new(&everywhere, Some(&named)),
