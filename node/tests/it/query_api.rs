@@ -173,13 +173,8 @@ async fn queries_are_listed_wait_in_turn_and_stop_when_cancelled_or_left() {
     let left = tokio::spawn(async move { leaving.execute(request).await });
     in_state("running").await;
     left.abort();
-    for _ in 0..3000 {
-        if list("/admin/queries").await.is_empty() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    assert_eq!(list("/admin/queries").await, Vec::<Value>::new());
+    // The list is read once for each try, because the queries of the built-in rules come and go.
+    crate::cluster::eventually_async("no query is left", async || list("/admin/queries").await.is_empty().then_some(())).await;
     assert_idle(&up).await;
 }
 
