@@ -25,6 +25,8 @@ pub enum Content {
     Text,
     /// The JSON lines of VictoriaMetrics.
     JsonLines,
+    /// The native export format of VictoriaMetrics.
+    VictoriaNative,
     /// A response of the Prometheus query API.
     QueryResponse,
     /// Any other JSON.
@@ -74,6 +76,7 @@ pub fn sniff(input: &[u8]) -> Option<Content> {
     let signature = SIGNATURES.iter().find(|(at, bytes, _)| head.get(*at..).is_some_and(|rest| rest.starts_with(bytes)));
     signature
         .map(|(_, _, content)| *content)
+        .or_else(|| victoria_native(head))
         .or_else(|| text(head))
         .or_else(|| protobuf(head))
         .or_else(|| snappy(head))
@@ -90,6 +93,12 @@ pub fn is_json(line: &[u8]) -> bool {
         }
         _ => false,
     }
+}
+
+/// The export starts with two times of 8 bytes, and a metric name after its length of 4 bytes. All are big-endian.
+fn victoria_native(head: &[u8]) -> Option<Content> {
+    let is_native = matches!(head, [0, 0, _, _, _, _, _, _, 0, 0, _, _, _, _, _, _, 0, 0, _, _, b'_' | b'a'..=b'z' | b'A'..=b'Z', ..]);
+    is_native.then_some(Content::VictoriaNative)
 }
 
 fn text(head: &[u8]) -> Option<Content> {
@@ -190,6 +199,7 @@ impl Content {
             Self::Utf16 => "convert it to UTF-8",
             Self::Text => "import it with `flotilla tool import`, or let an agent scrape it",
             Self::JsonLines => "post it to api/v1/import, or import it with `flotilla tool import`",
+            Self::VictoriaNative => "export JSON lines from api/v1/export instead of api/v1/export/native",
             Self::QueryResponse => "it holds evaluated steps, so import the server's blocks or its URL with `flotilla tool import` instead",
             Self::Json => {
                 r#"convert it to one object on each line, as in {"metric":{"__name__":"up"},"values":[1],"timestamps":[1798200000500]}"#
@@ -215,6 +225,7 @@ impl fmt::Display for Content {
             Self::Utf16 => "UTF-16 text",
             Self::Text => "Prometheus or OpenMetrics text",
             Self::JsonLines => "VictoriaMetrics JSON lines",
+            Self::VictoriaNative => "the native export format of VictoriaMetrics",
             Self::QueryResponse => "a response of the query API",
             Self::Json => "a JSON document",
             Self::Csv => "CSV",

@@ -53,7 +53,7 @@ async fn a_point_without_a_recorded_value_ends_its_series_on_any_node() {
     let buckets = json!({"count": 3, "bucketCounts": [1, 1, 1], "explicitBounds": [1, 5]});
     let mut full = buckets.clone();
     full["sum"] = json!(9);
-    let (bare, bounded) = (json!({"flags": 1}), json!({"flags": 1, "bucketCounts": [0, 0, 0], "explicitBounds": [1, 5]}));
+    let (bare, bounded) = (json!({"flags": 1}), json!({"flags": 1, "bucketCounts": [0, 0], "explicitBounds": [1]}));
     let cases = [
         ("bounded", ("histogram", &full), ("histogram", &bounded)),
         ("bare", ("histogram", &full), ("histogram", &bare)),

@@ -7,6 +7,7 @@ mod encode;
 mod error;
 mod extras;
 mod lines;
+mod replicas;
 mod send;
 mod source;
 mod summary;
@@ -29,6 +30,7 @@ use futures::{Stream, StreamExt};
 use lines::Lines;
 use meta::LEVEL_IMPORT;
 use model::limits::REQUEST_BODY_TIMEOUT;
+use replicas::Replicas;
 use source::{Feed, Frames, Reencoded};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,12 +65,13 @@ pub async fn import(node: &IngestHandle, workspace: &Arc<Workspace>, scope: &Sco
 pub(crate) struct ImportRoom {
     kibibytes: Arc<Semaphore>,
     total: u32,
+    replicas: Arc<Replicas>,
 }
 
 impl ImportRoom {
     pub(crate) fn new(write_room_bytes: u64) -> Self {
         let total = u32::try_from((write_room_bytes / 2) >> 10).unwrap_or(u32::MAX).max(1);
-        Self { kibibytes: Arc::new(Semaphore::new(total as usize)), total }
+        Self { kibibytes: Arc::new(Semaphore::new(total as usize)), total, replicas: Arc::default() }
     }
 
     /// Waits for `bytes` of this allowance and of the node's pool. A larger request than the allowance takes all of it.
@@ -242,7 +245,8 @@ impl<'a> Importer<'a> {
             }
         };
         let workspace = self.node.meta().workspace(self.workspace).ok_or(ImportError::NoWorkspace)?;
-        Ok(Plan { workspace, scope: self.scope.clone(), now_ms, confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)) })
+        let replicas = Arc::clone(&self.node.import_room().replicas);
+        Ok(Plan { workspace, scope: self.scope.clone(), replicas, now_ms, confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)) })
     }
 
     /// Sends batches until each has a final result, and encodes again those that the shard map or the retention rules have outdated

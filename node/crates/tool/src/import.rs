@@ -100,6 +100,8 @@ struct Status {
     oldest_ms: i64,
     #[serde(default)]
     retention_rules: Vec<RetentionRule>,
+    /// `None` from an older server.
+    ha_deduplication: Option<bool>,
 }
 
 #[derive(Debug, Deserialize, Hash)]
@@ -198,10 +200,12 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     let server = args.connection.server(progress)?;
     let status = runtime.block_on(server.get::<Reply<Status>>("import/status", &[]))?.data;
     let selection = args.selection.resolve(status.now_ms)?;
-    let (selected, tmp_dir) = (Selected::new(&selection), args.tmp_dir.clone().unwrap_or_else(std::env::temp_dir));
+    let (selected, tmp_dir) = (Selected::new(&selection, &args.labels), args.tmp_dir.clone().unwrap_or_else(std::env::temp_dir));
     let mut fingerprint = Xxh3::new();
     (ORDER_VERSION, server.name(""), status.retention_ms, &status.retention_rules, &args.selection, &args.labels, args.skip_damaged)
         .hash(&mut fingerprint);
+    let merges_ha_pairs = status.ha_deduplication.unwrap_or(true);
+    merges_ha_pairs.hash(&mut fingerprint);
     let mut survey = Survey {
         status: &status,
         selection: &selection,
@@ -237,6 +241,7 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     let (position, summary) = saved.unwrap_or((Position::START, survey.summary));
     let settings = sender::Settings {
         labels: &args.labels,
+        merges_ha_pairs,
         tmp_dir: &tmp_dir,
         oldest_ms: status.oldest_ms,
         concurrency: args.concurrency.into(),
@@ -262,6 +267,7 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
         match path.to_str() {
             Some("-") => files.push(Path::new("/dev/stdin")),
             Some(text) if text.contains("://") => urls.push(transfer::parse_url(text)?),
+            Some(text) if starts_with_address(text) && !path.exists() => return Err(TransferError::NoScheme { text: text.to_owned() }),
             _ if path.metadata().map_err(io_error(path))?.is_dir() => directories.push(path.as_path()),
             _ => files.push(path),
         }
@@ -270,6 +276,9 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
     if !directories.is_empty() {
         sources.push(Source::Blocks(blocks::Blocks::open(&directories, &args.blocks, survey)?));
     }
+    if !args.labels.block_labels.is_empty() && directories.len() < args.sources.len() {
+        survey.progress.warn(format_args!("--block-label selects only among blocks, and does not apply to files and servers"));
+    }
     if !files.is_empty() {
         sources.push(Source::Files(files::read(&files, &args.files, tmp_dir, survey)?));
     }
@@ -277,6 +286,11 @@ fn open_sources(args: &ImportArgs, tmp_dir: &Path, runtime: &Runtime, survey: &m
         sources.push(Source::Remote(remote::Remote::open(url, &args.remote, args.connection.retry_for(), runtime.handle(), survey)?));
     }
     Ok(sources)
+}
+
+/// Whether `text` starts with `HOST:PORT`.
+fn starts_with_address(text: &str) -> bool {
+    text.split('/').next().and_then(|address| address.rsplit_once(':')).is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 /// How many samples of a source are left.

@@ -52,6 +52,10 @@ pub(crate) enum TransferError {
     Request { url: String, source: RequestError },
     #[error("the source is not a valid URL: {0}")]
     SourceUrl(#[from] connection::UrlError),
+    #[error("{text}: there is no such file; if this is a server, write http://{text}")]
+    NoScheme { text: String },
+    #[error("{url}: the server has no remote read and looks like VictoriaMetrics; import the JSON lines of its api/v1/export instead")]
+    VictoriaMetrics { url: String },
     #[error("{origin}: {source}")]
     Frame { origin: String, source: FrameError },
     #[error("the series {labels} has more than {limit} bytes of chunks; select a shorter time range")]

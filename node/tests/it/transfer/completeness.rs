@@ -64,6 +64,72 @@ fn series_stay_apart_and_what_is_left_behind_is_named() {
     changed_labels_mix_no_series(&tool);
 }
 
+#[tokio::test]
+async fn the_replicas_of_an_ha_pair_are_never_interleaved() {
+    let node = Single::start(&[]);
+    let (tool, t) = (Tool::new(&node.url), midnight(3));
+    let of = |metric: &str, replica: &str, start_ms| lines(&format!(r#"{metric}{{cluster="c",__replica__="{replica}"}}"#), start_ms, 0..2);
+    let pair = |metric: &str| [of(metric, "a", t), of(metric, "b", t + 9000)].concat();
+    fs::write(tool.path("file"), [lines("before", t, 0..2), pair("file"), lines("later", t, 0..2)].concat() + "# EOF\n").unwrap();
+    assert_eq!(tool.import(&["file"]).expect(0, &["Removing the replica label __replica__"]).counts(), [6, 0, 0]);
+    own_block(&tool, "block", &pair("block"));
+    tool.import(&["block"]).expect(0, &[]);
+    for (replica, offset_ms) in [("a", 0), ("b", 9000)] {
+        thanos(own_block(&tool, "external", &lines("external", t + offset_ms, 0..2)), json!({"cluster": "c", "__replica__": replica}), 0);
+    }
+    tool.import(&["external", "--replica-label=other"]).expect(0, &[]);
+
+    let line = |replica: &str, start_ms: i64| {
+        let metric = json!({"__name__": "posted", "cluster": "c", "__replica__": replica});
+        format!("{}\n", json!({"metric": metric, "values": [1, 2], "timestamps": [start_ms, start_ms + MINUTE_MS]}))
+    };
+    for (body, status) in [([line("a", t), line("b", t + 9000)].concat(), 400), (line("b", t + 9000), 400), (line("a", t), 204)] {
+        let response = crate::http::client().post(format!("{}/api/v1/import", node.url)).body(body).send().await.unwrap();
+        let (found, text) = (response.status().as_u16(), response.text().await.unwrap());
+        assert!(found == status && (status == 204 || text.contains("another replica of its cluster")), "{found} {text}");
+    }
+    for metric in ["file", "block", "external", "posted"] {
+        assert_eq!(stored(&tool, metric), ["{cluster=c} 2"], "{metric}");
+    }
+    // Without a cluster, the workspace keeps the label.
+    fs::write(tool.path("lone"), pair("lone").replace(r#"cluster="c","#, "") + "# EOF\n").unwrap();
+    assert_eq!(tool.import(&["lone"]).expect(0, &["keep the label __replica__"]).counts(), [4, 0, 0]);
+}
+
+#[test]
+fn tenants_and_servers_stay_apart_and_unused_replica_labels_are_named() {
+    let node = Single::start(&[]);
+    let (tool, t) = (Tool::new(&node.url), midnight(3));
+    let block = |directory: &str, series: &[&str], labels: Value, resolution| {
+        let text: String = series.iter().map(|series| lines(series, t, 0..3)).collect();
+        thanos(own_block(&tool, directory, &text), labels, resolution);
+    };
+    let own = [r#"api{tenant_id="c1"}"#, r#"api{tenant_id="c2"}"#, r#"up{prometheus_replica="0"}"#, r#"up{prometheus_replica="1"}"#];
+    block("own", &own, json!({"tenant_id": "a"}), 0);
+    block("own", &[r#"secret{tenant_id="a"}"#], json!({"tenant_id": "b"}), 0);
+    block("own", &["old"], json!({"tenant_id": "c"}), 300_000);
+    assert_eq!(tool.import(&["own", "--block-label=tenant_id=a"]).expect(0, &[]).counts(), [9, 0, 0]);
+    assert_eq!(stored(&tool, "api"), ["{tenant_id=c1} 3", "{tenant_id=c2} 3"]);
+    assert_eq!(stored(&tool, "up"), ["{} 3"]);
+    tool.import(&["own", "--block-label=tenant_id=x"]).expect(0, &["--block-label selects no block of own"]);
+
+    for (server, offset_ms) in [("eu", 0), ("us", 5000)] {
+        own_block(&tool, server, &lines(r#"pg_up{cluster="orders"}"#, t + offset_ms, 0..3));
+        let run = tool.import(&[server, &format!("--label=cluster={server}"), &format!("--label=server={server}")]);
+        run.expect(0, &["keep their own value of cluster", &format!("--label external_cluster={server}")]);
+    }
+    assert_eq!(stored(&tool, "pg_up"), ["{cluster=orders, server=eu} 3", "{cluster=orders, server=us} 3"]);
+
+    for replica in ["0", "1"] {
+        block("receive", &["twice"], json!({"receive_replica": replica}), 0);
+    }
+    let misspelled = ["receive", "--replica-label=recieve_replica"];
+    tool.import(&misspelled).expect(0, &["--replica-label recieve_replica matches no label", "the source has receive_replica"]);
+    tool.run("import", &[&misspelled[..], &["--dry-run"]].concat()).expect(0, &["lacks the external label receive_replica"]);
+    let run = tool.import(&["receive", "--replica-label=receive_replica"]).expect(0, &[]);
+    assert!(!run.stderr.contains("warning"), "{run:#?}");
+}
+
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn the_same_holds_for_blocks_of_promtool() {

@@ -34,6 +34,26 @@ async fn cuts_and_other_formats_are_named() {
     assert_eq!(tool.stored("{__name__='wrong'}"), Content::new());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_sources_and_units_are_named() {
+    let node = Single::start(&[]);
+    let (tool, t) = (Tool::new(&node.url), midnight(2));
+    let run = import(&tool, format!("c 1 {}\nc 1 {}\n", t / 1000, t / 100_000), &[]).expect(3, &["timestamps may be cut off"]);
+    assert!(!run.stderr.contains("--format"), "{run:#?}");
+    import(&tool, format!("c 1 {t}\n"), &["--format=openmetrics"]).expect(3, &["use --format prometheus"]);
+    import(&tool, format!("c 1 {}\n", t / 1000), &["--format=prometheus"]).expect(3, &["use --format openmetrics"]);
+    let native = b"\0\0\0\0\0\0\0\0\0\0\x03\x45\x7e\x06\x03\x30\0\0\0\x03up\x01";
+    import(&tool, native, &[]).expect(1, &["the native export format of VictoriaMetrics: export JSON lines"]);
+
+    let refuse =
+        || async { (axum::http::StatusCode::BAD_REQUEST, r#"requestURI: /api/v1/read; unsupported path requested: "/api/v1/read""#) };
+    let url = serve(axum::Router::new().fallback(refuse)).await;
+    tool.import(&[url.as_str()]).expect(1, &["looks like VictoriaMetrics"]);
+    tool.import(&[url.trim_start_matches("http://")]).expect(1, &[&format!("write {url}")]);
+    let block = write_block(&tool.path("blocks"), &[(Labels::from_pairs([("__name__", "b")]), floats([t]))]);
+    tool.import(&[block.join("chunks").to_str().unwrap()]).expect(1, &["name the directory above it"]);
+}
+
 fn cut_files_store_no_wrong_sample(tool: &Tool) {
     let [a, b] = [midnight(2) + 125, midnight(2) + 60_375];
     let open_metrics = format!("cut 1 {}.125\ncut 1 {}.375\n# EOF\n", a / 1000, b / 1000);
@@ -100,7 +120,7 @@ async fn routes_name_other_formats(url: &str) {
     let (text, json) = (b"wrong 1 5\n", json_line(json!({"__name__": "wrong"}), t).into_bytes());
     let pods = ["a", "b"].map(|pod| json_line(json!({"__name__": "pods", "pod": pod}), t)).concat();
     let (protobuf, version_2) = ("application/x-protobuf", "application/x-protobuf;proto=io.prometheus.write.v2.Request");
-    let cases: [(&str, &str, &[u8], u16, &str); 17] = [
+    let cases: [(&str, &str, &[u8], u16, &str); 18] = [
         ("write", "text/plain", text, 415, "content-type\nthe body looks like Prometheus or OpenMetrics text"),
         ("write", protobuf, text, 400, "snappy: corrupt input\nthe body looks like Prometheus or OpenMetrics text"),
         ("write", protobuf, &gzip(otlp), 400, "gzip data: remote write takes only snappy; OTLP belongs at"),
@@ -110,6 +130,7 @@ async fn routes_name_other_formats(url: &str) {
         ("write", protobuf, &snappy(write_2), 400, "a remote write 2.0 request"),
         ("write", version_2, &snappy(&write), 400, "a remote write 1.0 request"),
         ("otlp/v1/metrics", protobuf, &snappy(&write), 400, "post it to api/v1/write"),
+        ("otlp/v1/metrics", protobuf, b"\x28\xb5\x2f\xfd\x24", 400, "send it with Content-Encoding: zstd"),
         ("otlp/v1/metrics", "text/plain", text, 415, "OpenMetrics text"),
         ("otlp/v1/metrics", "application/json", &json, 400, "post it to api/v1/import"),
         ("import", "", text, 400, "OpenMetrics text: import it with `flotilla tool import`"),

@@ -72,6 +72,10 @@ pub(crate) fn hint(reader: Reader, headers: &HeaderMap, head: &[u8]) -> Option<S
         (Reader::Otlp | Reader::Lines, Content::Gzip) if encoding == "gzip" => return None,
         (Reader::Otlp | Reader::Lines, Content::Gzip) => "send it with Content-Encoding: gzip",
         (Reader::Otlp, Content::Packed(name)) if !encoding.is_empty() && name.contains(&encoding) => return None,
+        (Reader::Otlp, Content::Packed("zstd")) => "send it with Content-Encoding: zstd",
+        (Reader::Otlp, Content::Packed("lz4")) => "send it with Content-Encoding: lz4",
+        (Reader::Otlp, Content::Packed("framed snappy")) if encoding == "x-snappy-framed" => return None,
+        (Reader::Otlp, Content::Packed("framed snappy")) => "send it with Content-Encoding: x-snappy-framed",
         (Reader::Lines, Content::JsonLines) | (Reader::Otlp, Content::OtlpJson) if encoding == "gzip" => {
             "it is not compressed, so send it without Content-Encoding"
         }

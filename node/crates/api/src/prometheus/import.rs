@@ -162,6 +162,7 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
         "nowMs": now_ms,
         "retentionMs": retention_ms,
         "oldestMs": now_ms.saturating_sub(retention_ms).max(first_ms),
+        "haDeduplication": workspace.record.service.ingest.ha_deduplication,
         "bodyBytesMax": BODY_BYTES_MAX,
         "retentionRules": rules.map(|record| json!({"selector": record.rule.selector, "days": record.rule.days})).collect::<Vec<_>>(),
     })))

@@ -1,6 +1,7 @@
 //! Turns decoded series into batches: relabels and validates them, applies retention, and places them by day and generation.
 
 use super::ImportError;
+use super::replicas::Replicas;
 use super::summary::{RETENTION_RULE, Summary, TOO_OLD, message};
 use crate::admit::{AdmitLimits, admit_labels};
 use crate::decode::{BUCKETS_MAX, BadHistogram};
@@ -15,11 +16,13 @@ use meta::retention::RetentionRule;
 use model::generation::GenerationList;
 use model::hash::{Identifier, Identity};
 use model::histogram::CounterResetHint;
+use model::labels::quote;
 use model::limits::FUTURE_MS_MAX;
 use model::sample::is_stale;
 use model::{FloatHistogram, Labels, Matcher, Sample, ShardId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use storage::shard::twin::Twin;
 use tsdb::chunk::{PageCoder, Samples};
 use tsdb::import::{BatchWriter, Run};
 use tsdb::record::{Record, Value};
@@ -41,6 +44,7 @@ const FUTURE_MARGIN_MS: i64 = 3_600_000;
 pub(super) struct Plan {
     pub(super) workspace: Arc<Workspace>,
     pub(super) scope: Scope,
+    pub(super) replicas: Arc<Replicas>,
     pub(super) now_ms: Timestamp,
     /// The time that a majority has reached. Only this expires samples under the workspace's retention (`invariants.md` C5).
     pub(super) confirmed_ms: Option<Timestamp>,
@@ -67,9 +71,13 @@ pub(super) struct Encoded {
 /// What becomes of the samples of a series.
 #[derive(Debug)]
 pub(super) enum Fate {
-    Kept(Labels),
+    /// With the HA replica that the series named, if any.
+    Kept(Labels, Option<Twin>),
     Dropped,
-    Refused { reason: &'static str, text: String },
+    Refused {
+        reason: &'static str,
+        text: String,
+    },
 }
 
 /// Encodes one step of an import.
@@ -138,16 +146,16 @@ impl<'a> Encoder<'a> {
         if let Err(refusal) = admit_labels(&mut stored, count, &self.admit) {
             return Ok(Fate::Refused { reason: refusal.reason(), text: refusal.text(&stored) });
         }
-        if !is_internal && self.plan.workspace.record.service.ingest.ha_deduplication {
-            twins::take_from(&mut stored);
-        }
+        let follows_twins = !is_internal && self.plan.workspace.record.service.ingest.ha_deduplication;
+        let twin = if follows_twins { twins::take_from(&mut stored) } else { None };
+        let twin = twin.map(|(cluster, replica)| Twin { cluster: cluster.into(), replica: replica.into() });
         let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
         let labels = Labels::from_sorted(stored.iter().map(|(name, value)| (text(name), text(value))));
         let scope = &self.plan.scope;
         if !is_internal && !scope.is_all() && !scope.sets().iter().any(|set| matches_all(set, &labels)) {
             return Err(ImportError::Forbidden { series: crate::admit::series_text(&stored), scope: scope.to_string() });
         }
-        Ok(Fate::Kept(labels))
+        Ok(Fate::Kept(labels, twin))
     }
 
     /// Takes samples of a series in any order, and leaves `samples` empty.
@@ -157,17 +165,17 @@ impl<'a> Encoder<'a> {
         match fate {
             Fate::Dropped => self.summary.dropped += count as u64,
             Fate::Refused { reason, text } => self.summary.refuse(reason, count, || text.clone()),
-            Fate::Kept(labels) if samples.records.is_empty() && samples.ts.is_sorted_by(|a, b| a < b) => {
+            Fate::Kept(labels, twin) if samples.records.is_empty() && samples.ts.is_sorted_by(|a, b| a < b) => {
                 let run = self.retained(labels, Run::Floats(&samples.ts, &samples.values));
-                self.place(labels, run);
+                self.place(labels, twin.as_ref(), run);
             }
-            Fate::Kept(labels) => self.add_records(labels, samples),
+            Fate::Kept(labels, twin) => self.add_records(labels, twin.as_ref(), samples),
         }
         samples.clear();
     }
 
     /// The general case of [`Encoder::add`]. The first sample of a timestamp wins.
-    fn add_records(&mut self, labels: &Labels, samples: &mut Samples) {
+    fn add_records(&mut self, labels: &Labels, twin: Option<&Twin>, samples: &mut Samples) {
         let floats = samples.ts.iter().zip(&samples.values).map(|(t, value)| Record::float(Sample { timestamp_ms: *t, value: *value }));
         let mut records: Vec<Record> = floats.collect();
         for record in samples.records.drain(..) {
@@ -189,7 +197,7 @@ impl<'a> Encoder<'a> {
                 Some(_) => self.summary.conflict(1, || message(Refusal::Duplicate, labels, record.timestamp_ms)),
             }
         }
-        self.place(labels, Run::Records(&unique));
+        self.place(labels, twin, Run::Records(&unique));
     }
 
     /// Refuses the samples that are too old or too far in the future, and returns the others.
@@ -219,7 +227,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// Cuts a run where a day or a generation ends, and adds each piece to the batch of its shard.
-    fn place(&mut self, labels: &Labels, mut run: Run<'_>) {
+    fn place(&mut self, labels: &Labels, twin: Option<&Twin>, mut run: Run<'_>) {
         let (identity, mut encoded): (Identity, _) = (self.identifier.identify(labels), Vec::new());
         labels.iter().for_each(|(name, value)| push_label(&mut encoded, name.as_bytes(), value.as_bytes()));
         while let Some(first_ms) = run.first_ms() {
@@ -229,9 +237,20 @@ impl<'a> Encoder<'a> {
             };
             let next_generation_ms = self.generations.as_slice().get(place.index + 1).map_or(Timestamp::MAX, |next| next.from_ms);
             let (piece, rest) = run.split(next_generation_ms.min(day.last_ms() + 1));
+            run = rest;
+            let plan = self.plan;
+            if let Some(twin) = twin.filter(|twin| !plan.replicas.choose(&plan.workspace.record.id, twin, day, plan.now_ms)) {
+                self.summary.refuse("other_ha_replica", piece.len(), || {
+                    format!(
+                        "timestamp {first_ms} of series {labels} is from the HA replica {}, and another replica of its cluster was just \
+                         imported for that day: import only one, or let `flotilla tool import --replica-label` merge them",
+                        quote(&twin.replica)
+                    )
+                });
+                continue;
+            }
             let writer = self.writers.entry((day, place.generation, place.shard)).or_insert_with(|| BatchWriter::new(day));
             self.bytes += writer.add(&mut self.coder, identity, &encoded, piece);
-            run = rest;
         }
     }
 

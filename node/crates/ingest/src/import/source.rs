@@ -152,7 +152,7 @@ impl Feed for Restored {
     fn feed(&mut self, encoder: &mut Encoder<'_>) -> Result<bool, ImportError> {
         while !encoder.is_full() {
             let Some((labels, mut samples)) = self.0.next() else { return Ok(false) };
-            encoder.add(&Fate::Kept(labels), &mut samples);
+            encoder.add(&Fate::Kept(labels, None), &mut samples);
         }
         Ok(true)
     }
@@ -168,7 +168,7 @@ impl Feed for Reencoded {
             for series in Batch::read(&routed.batch).map_err(ImportError::unavailable)?.series {
                 let labels = labels_of(series.labels).map_err(ImportError::unavailable)?;
                 series.pages.iter().try_for_each(|page| page.decode(&mut coder, &mut samples)).map_err(ImportError::unavailable)?;
-                encoder.add(&Fate::Kept(labels), &mut samples);
+                encoder.add(&Fate::Kept(labels, None), &mut samples);
             }
         }
         Ok(false)

@@ -25,7 +25,7 @@ fn plan(change: impl FnOnce(&mut WorkspaceRecord)) -> Plan {
     change(&mut record);
     let relabel = Arc::new(LazyRelabel::new(record.service.ingest.write_relabel_configs.clone()));
     let workspace = Arc::new(Workspace { generations: record.generation_list(), record, relabel });
-    Plan { workspace, scope: Scope::default(), now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
+    Plan { workspace, scope: Scope::default(), replicas: Arc::default(), now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
 }
 
 #[derive(Debug, Default)]
@@ -152,6 +152,24 @@ fn every_sample_is_encoded_or_counted_with_its_reason() {
     assert_eq!((*dropped, refused), (4, &reasons.into_iter().zip([1, 2, 2, 1, 1]).collect()));
     assert!(examples["retention_rule"].ends_with("older than the 2d of the retention rule {job=\"short\"}"), "{examples:?}");
     assert_eq!(output.summary.refused_within_retention().map(|(samples, _)| samples), Some(4));
+}
+
+#[test]
+fn one_ha_replica_is_stored_for_each_cluster_and_day() {
+    let mut plan = plan(|_| {});
+    let import = |plan: &Plan, cluster: &str, replica: &str, times: &[i64]| -> Vec<i64> {
+        let body = frames_of(&[(&[("__name__", "m"), ("__replica__", replica), ("cluster", cluster)], times)]);
+        let output = Output::of(plan, Frames::new(body.into()));
+        let stored: Vec<i64> = output.times().into_iter().flat_map(|(.., times)| times).collect();
+        assert_eq!(output.summary.refused.get("other_ha_replica").copied().unwrap_or(0), (times.len() - stored.len()) as u64);
+        stored
+    };
+    assert_eq!(import(&plan, "c", "a", &[NOW_MS - 60, NOW_MS]), [NOW_MS - 60, NOW_MS]);
+    assert_eq!(import(&plan, "c", "b", &[NOW_MS - DAY_MS, NOW_MS - 9]), [NOW_MS - DAY_MS]);
+    assert_eq!(import(&plan, "c", "a", &[NOW_MS - 120]), [NOW_MS - 120]);
+    assert_eq!(import(&plan, "d", "b", &[NOW_MS]), [NOW_MS]);
+    plan.now_ms += 3_600_000;
+    assert_eq!(import(&plan, "c", "b", &[NOW_MS - 9]), [NOW_MS - 9]);
 }
 
 #[test]

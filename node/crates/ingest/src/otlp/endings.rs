@@ -1,6 +1,6 @@
 //! Finds the series that a point without a recorded value ends but does not name.
 //!
-//! Such a point has no sum, and may have no bounds or quantiles. Any node can have received the earlier points, so only storage knows
+//! Such a point has no sum, and may lack bounds or quantiles. Any node can have received the earlier points, so only storage knows
 //! which series the point had.
 
 use crate::split::sink::{Observation, Origin};

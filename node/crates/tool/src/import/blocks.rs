@@ -10,6 +10,7 @@ use indicatif::HumanCount;
 use model::Labels;
 use model::time::format_time;
 
+use super::labels::{HA_REPLICA, is_usual_replica};
 use super::sender::BlockSeries;
 use super::skipped::{self, Skipped, external_labels};
 use super::summary::{Cause, EXPIRED};
@@ -35,6 +36,8 @@ struct Block {
     samples_per_ms: f64,
     /// The external labels that distinguish HA replicas.
     replica: Labels,
+    /// Thanos requires external labels on its blocks. Prometheus writes none, and Mimir only internal ones.
+    is_thanos: bool,
 }
 
 /// All blocks of an import.
@@ -71,15 +74,19 @@ impl Blocks {
             let deeper = |path: &PathBuf| Some(Skipped { meta: Meta::read(path).ok()?, path: path.clone(), cause: Cause::Subdirectory });
             skipped.extend(found.deeper.iter().filter_map(deeper));
             metas.retain(|(path, _)| seen.insert(path.canonicalize().unwrap_or_else(|_| (*path).clone())));
-            describe(directory, &metas, survey);
+            select(directory, &mut metas, survey);
             metas.iter().for_each(|(path, meta)| blocks.add(path, meta, survey));
             imported.extend(metas.into_iter().map(|(_, meta)| meta));
         }
+        skipped.retain(|block| survey.labels.selects_block(&external_labels(&block.meta)));
         skipped::report_blocks(&skipped, &imported, survey);
         // Blocks outside the selected time count too, so that the labels do not depend on --start and --end.
         let all: BTreeSet<Labels> = imported.iter().map(|meta| split_labels(meta, survey.labels).0).collect();
         let varies = |(name, value): &(&str, &str)| all.iter().any(|other| other.get(name) != Some(*value));
         blocks.varying = all.iter().flatten().filter(varies).map(|(name, _)| name.to_owned()).collect();
+        for name in all.iter().flatten().map(|(name, _)| name).filter(|name| is_usual_replica(name)).collect::<BTreeSet<_>>() {
+            survey.progress.warn(format_args!("--replica-label lacks the external label {name}, so its replicas are not merged"));
+        }
         for (external, group) in &mut blocks.groups {
             group.sort_by(|a, b| (&a.replica, a.range.start(), &a.path).cmp(&(&b.replica, b.range.start(), &b.path)));
             warn_overlapping_directories(group, survey);
@@ -97,6 +104,8 @@ impl Blocks {
     fn add(&mut self, path: &Path, meta: &Meta, survey: &mut Survey<'_>) {
         let tombstones = std::fs::metadata(path.join("tombstones")).map_or(0, |metadata| metadata.len());
         (&meta.ulid, meta.stats.num_samples, tombstones).hash(&mut survey.fingerprint);
+        let all = external_labels(meta);
+        survey.selected.note_replicas(&all);
         let range = selected_range(meta, survey.selection);
         if range.is_empty() {
             return;
@@ -107,7 +116,8 @@ impl Blocks {
         }
         let (external, replica) = split_labels(meta, survey.labels);
         let samples_per_ms = meta.stats.num_samples as f64 / (meta.max_time - meta.min_time) as f64;
-        let block = Block { path: path.to_owned(), range, samples_per_ms, replica };
+        let is_thanos = !replica.is_empty() || all.iter().any(|(name, _)| !name.starts_with("__"));
+        let block = Block { path: path.to_owned(), range, samples_per_ms, replica, is_thanos };
         self.groups.entry(external).or_default().push(block);
     }
 
@@ -135,8 +145,8 @@ impl Blocks {
         }
         let pairs: BTreeSet<(&str, &str)> = added.iter().flatten().collect();
         let texts: BTreeSet<&str> = pairs.iter().flat_map(|(name, value)| [*name, *value]).collect();
-        groups().any(|(external, group)| {
-            let is_thanos = is_thanos(external, group);
+        groups().any(|(_, group)| {
+            let is_thanos = group.iter().any(|block| block.is_thanos);
             let blocks = group.iter().filter(|block| block.overlaps(range) && (is_thanos || !pairs.is_empty() || !args.is_empty()));
             // A damaged index is reported when its series are read.
             blocks.filter_map(|block| IndexReader::open(&block.path).ok()).any(|index| {
@@ -162,7 +172,10 @@ impl Blocks {
             let is_moved = self.varying.contains(name);
             sender.note_once(name, || {
                 let fate = if is_moved { format!(", and get the external one as {other}") } else { String::new() };
-                format!("Series such as {own} keep their own value of the external label {name}{fate}.")
+                format!(
+                    "Series such as {own} keep their own value of the external label {name}{fate}. --match and --label see their own \
+                     value, and --block-label selects by the external one."
+                )
             });
             moved.extend(is_moved.then_some((other, value)));
         }
@@ -172,7 +185,7 @@ impl Blocks {
     pub(super) fn send_day(&self, day: i64, selected: &Selected<'_>, sender: &mut Sender<'_>) -> Result<(), TransferError> {
         let range = selected.selection.range_on(day);
         for (external, group) in &self.groups {
-            let is_thanos = is_thanos(external, group);
+            let is_thanos = group.iter().any(|block| block.is_thanos);
             let (mut indexes, mut readers) = (Vec::new(), Vec::new());
             for block in group.iter().filter(|block| block.overlaps(&range)) {
                 match IndexReader::open(&block.path).and_then(|index| Ok((index, Tombstones::read(&block.path)?))) {
@@ -208,16 +221,13 @@ impl Block {
     }
 }
 
-/// Thanos requires external labels on its blocks. Prometheus writes none, and Mimir only internal ones.
-fn is_thanos(external: &Labels, group: &[Block]) -> bool {
-    !external.is_empty() || group.iter().any(|block| !block.replica.is_empty())
-}
-
 /// Returns the external labels that belong to the series of a block, and those that name its HA replica.
 fn split_labels(meta: &Meta, args: &LabelArgs) -> (Labels, Labels) {
     let all = external_labels(meta);
+    let is_replica = |name: &str| args.is_external_replica(name) || name == HA_REPLICA;
     // Names such as `__org_id__` and `__compactor_shard_id__` are internal to Mimir.
-    (all.filtered(|name| !args.is_external_replica(name) && !name.starts_with("__")), all.filtered(|name| args.is_external_replica(name)))
+    let is_dropped = |name: &str| name.starts_with("__") || args.block_labels.iter().any(|(selected, _)| selected == name);
+    (all.filtered(|name| !is_replica(name) && !is_dropped(name)), all.filtered(is_replica))
 }
 
 /// Warns if directories that no label tells apart cover the same time. `group` is sorted by replica and time.
@@ -309,6 +319,19 @@ fn read_meta(path: &Path, skipped: &mut Vec<Skipped>, survey: &Survey<'_>) -> Re
 
 fn selected_range(meta: &Meta, selection: &Selection) -> TimeRange {
     meta.min_time.max(*selection.range().start())..=(meta.max_time - 1).min(*selection.range().end())
+}
+
+/// Applies `--block-label`, and describes the blocks that remain.
+fn select(directory: &Path, metas: &mut Vec<(&PathBuf, Meta)>, survey: &Survey<'_>) {
+    let example = metas.first().map(|(_, meta)| external_labels(meta));
+    metas.retain(|(_, meta)| survey.labels.selects_block(&external_labels(meta)));
+    match example.filter(|_| metas.is_empty()) {
+        Some(example) => {
+            let name = directory.display();
+            survey.progress.warn(format_args!("--block-label selects no block of {name}; one has the external labels {example}"));
+        }
+        None => describe(directory, metas, survey),
+    }
 }
 
 fn describe(directory: &Path, metas: &[(&PathBuf, Meta)], survey: &Survey<'_>) {

@@ -45,6 +45,8 @@ pub(super) fn find(directory: &Path) -> Result<Found, TransferError> {
         let is_victoria_metrics = ["indexdb", "data/indexdb", "data/small"].iter().any(|name| directory.join(name).exists());
         let advice = if is_victoria_metrics {
             "it looks like the storage of VictoriaMetrics, so export JSON lines from the running server"
+        } else if directory.join("../meta.json").exists() {
+            "it is part of a block, so name the directory above it"
         } else {
             "name a directory whose blocks are at most three levels below it, or name the text files in it"
         };

@@ -230,14 +230,21 @@ impl FileReader<'_, '_> {
         if found.expired > 0 {
             self.survey.warn_expired(format_args!("{name} has {} samples", HumanCount(found.expired)));
         }
-        if found.in_seconds > 0 {
+        if found.in_seconds > 0 && self.parser.has_seconds() {
+            let samples = HumanCount(found.in_seconds);
+            progress.warn(format_args!("{name} has {samples} samples from before 1974; their timestamps may be cut off"));
+        } else if found.in_seconds > 0 {
             let fix = if self.is_json == Some(true) { "multiply them by 1000" } else { "use --format openmetrics" };
             let samples = HumanCount(found.in_seconds);
             progress.warn(format_args!("{name} has {samples} samples whose timestamps look like seconds instead of milliseconds; {fix}"));
         }
         if found.in_future > 0 {
-            progress
-                .warn(format_args!("{name} has {} samples in the future; check the unit of its timestamps", HumanCount(found.in_future)));
+            let fix = if self.parser.has_seconds() && start_ms / 1000 >= SECONDS.end {
+                "its timestamps look like milliseconds, so use --format prometheus"
+            } else {
+                "check the unit of its timestamps"
+            };
+            progress.warn(format_args!("{name} has {} samples in the future; {fix}", HumanCount(found.in_future)));
         }
         if found.exemplars > 0 {
             progress.warn(format_args!("{name} has {} exemplars, which are not imported", HumanCount(found.exemplars)));

@@ -5,7 +5,11 @@ use model::{Labels, LabelsBuilder};
 
 /// The replica labels without `--replica-label`.
 const REPLICA_LABELS: [&str; 7] =
-    ["replica", "prometheus_replica", "rule_replica", "ruler_replica", "thanos_ruler_replica", "receive_replica", "__replica__"];
+    ["replica", "prometheus_replica", "rule_replica", "ruler_replica", "thanos_ruler_replica", "receive_replica", HA_REPLICA];
+
+/// The labels by which a workspace recognizes the series of an HA pair.
+pub(super) const HA_REPLICA: &str = "__replica__";
+const HA_CLUSTER: &str = "cluster";
 
 #[derive(Debug, Args, Hash)]
 pub(super) struct LabelArgs {
@@ -14,9 +18,17 @@ pub(super) struct LabelArgs {
     pub(super) changes: Vec<(String, String)>,
     /// Labels of blocks and series that distinguish HA replicas. They are removed, and the replicas are merged. Default, only for Thanos
     /// blocks: prometheus_replica, rule_replica, ruler_replica, thanos_ruler_replica, receive_replica, __replica__, and the external
-    /// label replica.
+    /// label replica. If the workspace deduplicates HA pairs, __replica__ always counts on series that have a cluster label.
     #[arg(long = "replica-label", value_name = "A,B,C", value_delimiter = ',')]
-    replica_labels: Vec<String>,
+    pub(super) replica_labels: Vec<String>,
+    /// Import only the blocks that have this external label, and do not add it to their series. Can be repeated; a block needs all.
+    #[arg(long = "block-label", value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "Blocks")]
+    pub(super) block_labels: Vec<(String, String)>,
+}
+
+/// Whether a label usually distinguishes HA replicas.
+pub(super) fn is_usual_replica(name: &str) -> bool {
+    REPLICA_LABELS.contains(&name)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +48,7 @@ impl LabelArgs {
 
     /// Whether an external label of a block distinguishes HA replicas.
     pub(super) fn is_external_replica(&self, name: &str) -> bool {
-        if self.replica_labels.is_empty() { REPLICA_LABELS.contains(&name) } else { self.replica_labels.iter().any(|label| label == name) }
+        if self.replica_labels.is_empty() { is_usual_replica(name) } else { self.replica_labels.iter().any(|label| label == name) }
     }
 
     /// Whether a label of a series distinguishes HA replicas.
@@ -45,6 +57,19 @@ impl LabelArgs {
     /// the replicas of databases, which must stay apart.
     pub(super) fn is_series_replica(&self, name: &str, is_thanos: bool) -> bool {
         self.is_external_replica(name) && (!self.replica_labels.is_empty() || (is_thanos && name != "replica"))
+    }
+
+    /// Whether a workspace that deduplicates HA pairs would remove the replica label of this series.
+    pub(super) fn is_of_ha_pair(&self, labels: &Labels) -> bool {
+        labels.get(HA_REPLICA).is_some() && {
+            let sent = self.apply(labels.clone());
+            sent.get(HA_REPLICA).is_some() && sent.get(HA_CLUSTER).is_some()
+        }
+    }
+
+    /// Whether `--block-label` selects a block with these external labels.
+    pub(super) fn selects_block(&self, external: &Labels) -> bool {
+        self.block_labels.iter().all(|(name, value)| external.get(name).unwrap_or_default() == value.as_str())
     }
 
     /// Whether a label of a series is removed.

@@ -21,6 +21,9 @@ use crate::transfer::{RequestError, Selection, Series, Server, TimeRange, Transf
 /// How often a stream is requested before its breaking off stops the import.
 const STREAM_ATTEMPTS: usize = 3;
 
+/// Part of the answer of VictoriaMetrics to a path that it does not serve.
+const VICTORIA_NO_ROUTE: &str = "unsupported path requested";
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Remote read")]
 pub(super) struct RemoteArgs {
@@ -86,7 +89,12 @@ impl Remote {
         (selection.start_ms, selection.end_ms) = (Some(start_ms), Some(end_ms));
         let remote = Self { server, runtime: runtime.clone(), selection };
         // Fails early if the URL or the credentials are wrong.
-        remote.server.read(runtime, &(end_ms..=end_ms), &[Matcher::equal(METRIC_NAME, "up")])?.try_for_each(|series| series.map(drop))?;
+        match remote.server.read(runtime, &(end_ms..=end_ms), &[Matcher::equal(METRIC_NAME, "up")]) {
+            Err(TransferError::Request { url, source: RequestError::Status { message, .. } }) if message.contains(VICTORIA_NO_ROUTE) => {
+                return Err(TransferError::VictoriaMetrics { url });
+            }
+            stream => stream?.try_for_each(|series| series.map(drop))?,
+        }
         survey.progress.note(format_args!("{name}: remote read from {} to {}", format_time(start_ms), format_time(end_ms)));
 
         let expired = (*wanted.start()).max(0)..=end_ms.min(status.oldest_ms - 1);

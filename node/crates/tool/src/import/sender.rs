@@ -11,6 +11,7 @@ use model::time::format_time;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
+use super::labels::{HA_REPLICA, is_usual_replica};
 use super::regroup::{Part, Regrouper, can_join};
 use super::state::{Position, SeriesKey, StateFile};
 use super::summary::{COLLISION, EXPIRED};
@@ -26,6 +27,8 @@ const REQUEST_SAMPLES_TARGET: u64 = 1_000_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings<'a> {
     pub(super) labels: &'a LabelArgs,
+    /// Whether the workspace removes the replica label of HA pairs, so that their series must be merged first.
+    pub(super) merges_ha_pairs: bool,
     pub(super) tmp_dir: &'a Path,
     /// Chunks that end before this time are refused without being sent.
     pub(super) oldest_ms: i64,
@@ -191,17 +194,36 @@ impl<'a> Sender<'a> {
     /// Removes the replica labels of a series, applies `--label`, and sends it.
     pub(super) fn push(&mut self, Series { labels, chunks }: Series, block: Option<BlockSeries<'_>>) -> Result<(), TransferError> {
         let (args, is_thanos) = (self.settings.labels, block.is_some_and(|block| block.is_thanos));
-        let is_replica = |name: &str| args.is_series_replica(name, is_thanos);
-        if let Some((name, _)) = labels.iter().find(|(name, _)| args.is_external_replica(name)) {
+        let is_of_ha_pair = self.settings.merges_ha_pairs && args.is_of_ha_pair(&labels);
+        let is_replica = |name: &str| args.is_series_replica(name, is_thanos) || (is_of_ha_pair && name == HA_REPLICA);
+        for (name, _) in labels.iter() {
             if is_replica(name) {
                 self.note_once("=merged", || {
-                    format!("Removing the replica label {name} from series such as {labels}, and merging their replicas.")
+                    format!(
+                        "Removing the replica label {name} from series such as {labels}, and merging their replicas. Replicas that \
+                         another command imports are not merged with these."
+                    )
                 });
-            } else if !args.removes(name, is_thanos) {
+            } else if is_usual_replica(name) && !args.removes(name, is_thanos) {
                 self.note_once("=kept", || {
                     format!("Series such as {labels} keep the label {name}. If it names an HA replica, add it to --replica-label.")
                 });
             }
+        }
+        for (name, value) in &args.changes {
+            if !value.is_empty() && labels.get(name).is_some_and(|own| own != value.as_str()) {
+                self.note_once(&format!("=own {name}"), || {
+                    format!(
+                        "warning: series such as {labels} keep their own value of {name}, so --label {name}={value} does not keep them \
+                         apart from the same series of another import; that takes a label that no series has, such as --label \
+                         external_{name}={value}, or another --workspace"
+                    )
+                });
+            }
+        }
+        // Most sources have no HA pairs, so the day is held back only from the first such series on.
+        if is_of_ha_pair && self.regrouper.is_none() {
+            self.regroup_day()?;
         }
         let Some(regrouper) = self.regrouper.as_mut().filter(|_| !chunks.is_empty()) else {
             return self.send(Series { labels: args.apply(labels), chunks });

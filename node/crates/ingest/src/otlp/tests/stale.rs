@@ -33,7 +33,10 @@ fn a_point_ends_the_stored_series_that_it_does_not_name_and_no_others() {
     let setup = Setup::new("{}");
     let own = ["h_sum", "h_count", "h_bucket le=1", "h_bucket le=5", "h quantile=0.42"];
     let storage = live(&[&own[..], &["h_sum a=b", "h_bucket a=b le=1", "h a=b quantile=0.5", "h_sum le=1", "g_sum"]].concat());
-    assert_eq!(ended(&setup, "histogram", json!({"explicitBounds": [1, 5]}), &storage), ["h_sum"]);
+    // The write has ended the bucket that the point names.
+    let written = [stored("h_bucket le=1", &[(990, 1.0), (1000, stale_nan())]), stored("h_bucket le=2.5", &[(990, 1.0)])];
+    assert_eq!(ended(&setup, "histogram", json!({"explicitBounds": [1], "sum": 0}), &written), ["h_bucket 2.5"]);
+    assert_eq!(ended(&setup, "summary", json!({"quantileValues": [{"quantile": 0.5}]}), &storage), ["h 0.42"]);
     assert_eq!(ended(&setup, "histogram", json!({}), &storage), ["h_sum", "h_bucket 1", "h_bucket 5"]);
     assert_eq!(ended(&setup, "summary", json!({}), &storage), ["h 0.42"]);
     assert_eq!(ended(&setup, "exponentialHistogram", json!({}), &storage), ["h_bucket 1", "h_bucket 5", "h_count", "h_sum"]);
@@ -42,14 +45,14 @@ fn a_point_ends_the_stored_series_that_it_does_not_name_and_no_others() {
 }
 
 #[test]
-fn a_point_that_names_all_its_series_needs_no_lookup() {
+fn only_histograms_and_summaries_without_a_recorded_value_need_a_lookup() {
     let metrics = [
         metric("h", "histogram", json!([{"flags": 1, "sum": 0, "explicitBounds": [1]}, {"count": 1, "timeUnixNano": 9_000_000}])),
         metric("s", "summary", json!([{"flags": 1, "quantileValues": [{"quantile": 0.5}]}])),
         metric("g", "gauge", json!([{"flags": 1}])),
     ];
     let split = Setup::new("{}").json(&request(&[], &metrics));
-    assert!(split.findings.endings.is_empty());
+    assert_eq!(split.findings.endings.len(), 2);
     assert_eq!(samples(&split)[..3], ["h_sum{} stale @5", "h_count{} stale @5", "h_bucket{le=1} stale @5"]);
 }
 
@@ -65,6 +68,16 @@ fn only_series_that_a_query_would_see_get_a_marker() {
         stored("h_bucket le=written", &[(990, 1.0), (1000, 1.0)]),
     ];
     assert_eq!(ended(&Setup::new("{}"), "histogram", json!({}), &storage), ["h_bucket resumed"]);
+}
+
+#[test]
+fn buckets_end_although_relabeling_drops_some() {
+    for rule in ["regex: '.Inf', action: drop", "regex: '|2.5', action: keep"] {
+        let rules = format!("[{{source_labels: [__name__], regex: h_count, action: drop}}, {{source_labels: [le], {rule}}}]");
+        let relabel = Relabel::new(&yaml::from_slice::<Vec<RelabelRule>>(rules.as_bytes()).unwrap()).unwrap();
+        let setup = Setup { relabel, ..Setup::new("{}") };
+        assert_eq!(ended(&setup, "histogram", json!({}), &live(&["h_sum", "h_bucket le=2.5"])), ["h_sum", "h_bucket 2.5"]);
+    }
 }
 
 #[test]

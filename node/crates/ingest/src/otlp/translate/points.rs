@@ -15,7 +15,16 @@ const ALL_BUCKETS: Option<(usize, usize)> = Some((0, usize::MAX));
 /// Examples of the series that a point without a recorded value may not name.
 const SUM: &[Member] = &[Member::Sum];
 const COUNT: &[Member] = &[Member::Count];
-const BUCKETS: &[Member] = &[Member::Bucket(f64::INFINITY)];
+/// The default bounds of the Prometheus and OpenTelemetry clients, since relabeling may keep only some buckets.
+#[rustfmt::skip]
+const BUCKETS: &[Member] = {
+    use Member::Bucket as B;
+    &[
+        B(f64::INFINITY), B(0.0), B(0.005), B(0.01), B(0.025), B(0.05), B(0.075), B(0.1), B(0.25), B(0.5), B(0.75), B(1.0), B(2.5),
+        B(5.0), B(7.5), B(10.0), B(25.0), B(50.0), B(75.0), B(100.0), B(250.0), B(500.0), B(750.0), B(1000.0), B(2500.0),
+        B(5000.0), B(7500.0), B(10000.0),
+    ]
+};
 const QUANTILES: &[Member] = {
     use Member::Quantile;
     &[Quantile(0.5), Quantile(0.75), Quantile(0.9), Quantile(0.95), Quantile(0.99), Quantile(0.999), Quantile(1.0), Quantile(0.0)]
@@ -49,27 +58,13 @@ impl<'b> Translator<'_, '_, 'b> {
         }
         let time_ms = point.timestamp_ms;
         if point.is_stale {
-            self.end(&base, time_ms, &self.unnamed_series(&point, shape, is_native), is_native)?;
+            self.end(&base, time_ms, unnamed_series(&point, shape, is_native), is_native)?;
         }
         if self.how.accepted_ms.contains(&time_ms) {
             let (first_ms, last_ms) = self.context.times_ms.unwrap_or((time_ms, time_ms));
             self.context.times_ms = Some((first_ms.min(time_ms), last_ms.max(time_ms)));
         }
         Ok(())
-    }
-
-    /// The kinds of series that a point without a recorded value may have had, beside those that it names.
-    fn unnamed_series(&self, point: &Point<'b>, shape: Shape, is_native: bool) -> Vec<&'static [Member]> {
-        let kinds = match shape {
-            // The Collector ends a scraped histogram with custom buckets by an exponential point, although it had explicit bounds.
-            _ if is_native => return vec![BUCKETS, COUNT, SUM],
-            Shape::Histogram | Shape::Exponential => {
-                [point.value.is_none().then_some(SUM), self.lists.bounds.is_empty().then_some(BUCKETS)]
-            }
-            Shape::Summary => [self.lists.quantiles.is_empty().then_some(QUANTILES), None],
-            Shape::Gauge | Shape::Sum => [None, None],
-        };
-        kinds.into_iter().flatten().collect()
     }
 
     fn classic_histogram(&mut self, base: &Base<'b>, point: &Point<'b>) -> Result<(), Stop> {
@@ -110,6 +105,19 @@ impl<'b> Translator<'_, '_, 'b> {
         self.spend(self.histogram.size())?;
         let value = Value::Histogram(Arc::clone(&self.histogram));
         self.add(base, Member::Plain, Record { timestamp_ms: point.timestamp_ms, start_ms: point.start_ms, value }, ALL_BUCKETS)
+    }
+}
+
+/// The kinds of series that a point without a recorded value may have had, beside those that it names. Its bounds or quantiles need not
+/// be those of the earlier points.
+fn unnamed_series(point: &Point<'_>, shape: Shape, is_native: bool) -> &'static [&'static [Member]] {
+    match shape {
+        // The Collector ends a scraped histogram with custom buckets by an exponential point, although it had explicit bounds.
+        _ if is_native => &[BUCKETS, COUNT, SUM],
+        Shape::Histogram | Shape::Exponential if point.value.is_none() => &[SUM, BUCKETS],
+        Shape::Histogram | Shape::Exponential => &[BUCKETS],
+        Shape::Summary => &[QUANTILES],
+        Shape::Gauge | Shape::Sum => &[],
     }
 }
 

@@ -59,7 +59,7 @@ impl<'b> Translator<'_, '_, 'b> {
         let mut ending = Ending { timestamp_ms, selectors: Vec::with_capacity(kinds.len()), is_native };
         for examples in kinds {
             for member in *examples {
-                self.build_labels(base, *member)?;
+                self.set_labels(base, *member)?;
                 let is_inherited = |value: &[u8]| self.context.has_value(value);
                 let (labels, varying) = (self.labels.iter().collect::<Vec<_>>(), member.naming().1.map(|(name, _)| name));
                 if let Some(selector) = self.sink.selector(&labels, varying, Origin::Point { is_inherited: &is_inherited }) {
@@ -67,6 +67,7 @@ impl<'b> Translator<'_, '_, 'b> {
                     break;
                 }
             }
+            self.spend(self.labels.bytes())?;
         }
         self.spend(ending.bytes())?;
         self.sink.end(ending);
@@ -129,6 +130,11 @@ impl<'b> Translator<'_, '_, 'b> {
 
     #[inline(never)]
     fn build_labels(&mut self, base: &Base<'b>, member: Member) -> Result<(), Stop> {
+        self.set_labels(base, member)?;
+        self.spend(self.labels.bytes() + LEARNED_BYTES)
+    }
+
+    fn set_labels(&mut self, base: &Base<'b>, member: Member) -> Result<(), Stop> {
         if !self.has_base {
             self.build_base(base)?;
             self.has_base = true;
@@ -139,7 +145,7 @@ impl<'b> Translator<'_, '_, 'b> {
         if let Some((name, number)) = label {
             self.labels.set_with(name, |text| _ = write!(text, "{}", DisplayFloat(number)));
         }
-        self.spend(self.labels.bytes() + LEARNED_BYTES)
+        Ok(())
     }
 
     fn build_base(&mut self, base: &Base<'b>) -> Result<(), Stop> {
