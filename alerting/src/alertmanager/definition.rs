@@ -76,15 +76,20 @@ pub struct Definition {
     pub faults: Vec<Fault>,
     /// Each `proxy_url`. Only a server can tell whether it names its proxy, and checks that before it stores the definition.
     pub proxies: Vec<Refusal>,
+    refusals_if_new: Vec<Refusal>,
 }
 
 impl Definition {
-    /// Parses a definition that is about to be stored. It must also have no constant mail address that cannot work.
+    /// Parses a definition that is about to be stored. It must also have no constant mail address that cannot work, and no private
+    /// key as a CA.
     ///
     /// # Errors
     /// See [`DefinitionError`].
     pub fn parse_new(bytes: &[u8]) -> Result<Self, DefinitionError> {
         let definition = Self::parse(bytes)?;
+        if let Some(refusal) = definition.refusals_if_new.first() {
+            return Err(refusal.clone().into());
+        }
         match definition.faults.iter().find(|fault| matches!(fault.error, RenderError::Address { .. })) {
             Some(fault) => Err(DefinitionError::Address(fault.clone())),
             None => Ok(definition),
@@ -108,7 +113,7 @@ impl Definition {
         };
         let mut findings = Findings::default();
         let config = Config::parse(text.as_bytes(), &mut findings)?;
-        let Findings { refusals, mut warnings, faults } = findings;
+        let Findings { refusals, refusals_if_new, mut warnings, faults } = findings;
         let (proxies, refusals): (Vec<_>, Vec<_>) =
             refusals.into_iter().partition(|refusal| matches!(refusal.setting, Refused::Proxy { .. }));
         if let Some(refusal) = refusals.into_iter().next() {
@@ -125,7 +130,7 @@ impl Definition {
             root.as_mapping().into_iter().flatten().filter(|entry| !["template_files", "alertmanager_config"].contains(&&*entry.key));
         warnings.extend(unknown.map(|entry| format!("line {}: the key {:?} is ignored", entry.line, entry.key)));
         warnings.extend(document.warning());
-        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, faults, proxies })
+        Ok(Self { config: Arc::new(config), templates: templates(files)?, warnings, faults, proxies, refusals_if_new })
     }
 
     /// Returns the definition of a workspace that has no valid one. Its only receiver has no integration.
@@ -135,7 +140,14 @@ impl Definition {
     #[must_use]
     pub fn fallback() -> Self {
         let config = Config::parse(FALLBACK.as_bytes(), &mut Findings::default()).expect("the fallback configuration is valid");
-        Self { config: Arc::new(config), templates: TemplateSet::new(), warnings: Vec::new(), faults: Vec::new(), proxies: Vec::new() }
+        Self {
+            config: Arc::new(config),
+            templates: TemplateSet::new(),
+            warnings: Vec::new(),
+            faults: Vec::new(),
+            proxies: Vec::new(),
+            refusals_if_new: Vec::new(),
+        }
     }
 }
 

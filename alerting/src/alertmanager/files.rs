@@ -51,7 +51,7 @@ pub fn inline(text: &str, read: &mut dyn FnMut(&str) -> Result<String, String>) 
     }
     parsed?;
     let is_final = |refusal: &Refusal| !is_file(refusal) && !matches!(refusal.setting, Refused::Proxy { .. });
-    if let Some(refusal) = findings.refusals.into_iter().find(is_final) {
+    if let Some(refusal) = findings.refusals.into_iter().chain(findings.refusals_if_new).find(is_final) {
         return Err(refusal.into());
     }
     let root = Inliner { read, bytes: 0 }.section(&document.root)?;

@@ -37,7 +37,7 @@ pub enum Kind {
     Retrying,
     /// An attempt succeeded.
     Delivered,
-    /// The last attempt failed. The next flush tries again.
+    /// The last attempt failed. The next flush tries again, unless some recipients got the notification.
     Failed,
     /// A silence was created or changed.
     SilenceSet,

@@ -3,7 +3,7 @@
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::Limit;
 use super::message::omit_empty;
-use super::render::Expander;
+use super::render::{Expander, is_blank, required};
 use super::section::Section;
 use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
 use serde_json::json;
@@ -47,11 +47,15 @@ impl Discord {
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
+        let description = expander.body("message", &self.message, MESSAGE)?.text;
+        let expand = |source: &str| expander.line("title", source, TITLE);
+        // Discord refuses an embed without any text.
+        let title = if is_blank(&description) { required(&self.title, "discord.default.title", expand)? } else { expand(&self.title)? };
         let body = json!({
             "content": expander.body("content", &self.content, CONTENT)?.text,
             "embeds": [{
-                "title": expander.line("title", &self.title, TITLE)?,
-                "description": expander.body("message", &self.message, MESSAGE)?.text,
+                "title": title,
+                "description": description,
                 "color": if expander.is_firing() { RED } else { GREEN },
             }],
             "username": self.username,

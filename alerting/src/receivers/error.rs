@@ -91,6 +91,8 @@ impl Cause {
 pub struct Findings {
     /// Settings that are not supported. A configuration that has one must not be used.
     pub refusals: Vec<Refusal>,
+    /// Settings that only a configuration that is already stored may have.
+    pub refusals_if_new: Vec<Refusal>,
     /// Problems that do not prevent the use of the configuration.
     pub warnings: Vec<String>,
     /// Integrations that cannot deliver anything. The others are not affected.
@@ -151,6 +153,15 @@ pub enum Refused {
         /// The key of the list.
         key: &'static str,
     },
+    /// A certificate or key that is probably the path of a file.
+    #[error("{key} is not in PEM format; for the path of a file, use {key}_file, which `flotilla ctl alertmanager load` reads")]
+    NotPem {
+        /// The key.
+        key: &'static str,
+    },
+    /// A private key in a setting that is not treated as a secret.
+    #[error("ca or ca_file holds a private key; give only the certificate of the server or of its CA")]
+    KeyAsCa,
     /// Another setting.
     #[error("{key} is not supported: {reason}")]
     Setting {

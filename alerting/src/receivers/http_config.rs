@@ -243,8 +243,11 @@ impl TlsConfig {
         }
         for key in ["ca", "cert", "key"] {
             if section.is_set(key) && !section.text(key)?.contains("-----BEGIN ") {
-                section.refuse(key, "the value is not in PEM format", findings);
+                findings.refuse(section.line_of(key), Refused::NotPem { key });
             }
+        }
+        if section.text("ca")?.contains("PRIVATE KEY-----") {
+            findings.refusals_if_new.push(super::Refusal { line: section.line_of("ca"), setting: Refused::KeyAsCa });
         }
         Ok(Some(config))
     }

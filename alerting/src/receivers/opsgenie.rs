@@ -3,7 +3,7 @@
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::Limit;
 use super::message::omit_empty;
-use super::render::{Expander, is_valid_template};
+use super::render::{Expander, choice, is_valid_template, required};
 use super::section::{Members, Section};
 use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
 use serde_json::{Map, Value, json};
@@ -14,6 +14,7 @@ use yaml::Node;
 const KEYS: &str = "send_resolved http_config api_key api_key_file api_url message description source details entity responders actions \
                     tags note priority update_alerts";
 const RESPONDER_TYPES: [&str; 5] = ["team", "teams", "user", "escalation", "schedule"];
+const PRIORITIES: [&str; 5] = ["P1", "P2", "P3", "P4", "P5"];
 const MESSAGE: Limit = Limit::chars(130);
 const DESCRIPTION: Limit = Limit::chars(15_000);
 const NOTE: Limit = Limit::chars(25_000);
@@ -61,7 +62,7 @@ impl OpsGenie {
             source: section.template("source", "opsgenie.default.source")?,
             description: section.template("description", "opsgenie.default.description")?,
             note: section.text("note")?,
-            priority: section.text("priority")?,
+            priority: section.one_of("priority", &PRIORITIES, findings)?,
             entity: section.text("entity")?,
             details: section.text_map("details")?,
             responders,
@@ -112,10 +113,10 @@ impl OpsGenie {
             details.insert(name, expander.text("details", template)?);
         }
         let mut alert = json!({
-            "message": expander.line("message", &self.message, MESSAGE)?,
+            "message": required(&self.message, "opsgenie.default.message", |source| expander.line("message", source, MESSAGE))?,
             "description": expander.body("description", &self.description, DESCRIPTION)?.text,
             "note": expander.body("note", &self.note, NOTE)?.text,
-            "priority": expander.text("priority", &self.priority)?,
+            "priority": choice(&expander.text("priority", &self.priority)?, &PRIORITIES),
             "entity": expander.line("entity", &self.entity, ENTITY)?,
             "details": fit_details(details),
         });
@@ -124,7 +125,7 @@ impl OpsGenie {
             let responder = omit_empty(expander.object(members)?, "id name username");
             if responder["type"] == "teams" {
                 responders.extend(split(responder["name"].as_str().unwrap_or_default()).map(|name| json!({"name": name, "type": "team"})));
-            } else if responder != json!({"type": ""}) {
+            } else if ["id", "name", "username"].into_iter().any(|key| responder.get(key).is_some()) {
                 responders.push(responder);
             }
         }

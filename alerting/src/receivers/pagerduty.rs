@@ -3,7 +3,7 @@
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::Limit;
 use super::message::omit_empty;
-use super::render::Expander;
+use super::render::{Expander, choice, required};
 use super::section::{Members, Section};
 use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service, structured};
 use crate::template::notification::{Data, Status};
@@ -17,6 +17,7 @@ const KEYS: &str = "send_resolved http_config service_key service_key_file routi
 /// The setting `url` applies to v2 only.
 const V1_URL: &str = "https://events.pagerduty.com/generic/2010-04-15/create_event.json";
 const SUMMARY: Limit = Limit::chars(1024);
+const SEVERITIES: [&str; 4] = ["critical", "error", "warning", "info"];
 const EVENT_BYTES_MAX: usize = 512_000;
 const DETAILS_REMOVED: &str = "Custom details have been removed because the original event exceeds the maximum size of 512KB";
 const DEFAULT_LISTS: [(&str, &str); 2] = [("firing", "{{ .Alerts.Firing | toJson }}"), ("resolved", "{{ .Alerts.Resolved | toJson }}")];
@@ -29,6 +30,8 @@ pub(super) struct PagerDuty {
     is_v1: bool,
     client: Members,
     description: String,
+    source: String,
+    severity: String,
     details: Vec<Entry>,
     payload: Members,
     images: Vec<Members>,
@@ -52,8 +55,8 @@ impl PagerDuty {
         };
         let url = section.url("url")?.unwrap_or_else(|| global.pagerduty_url.clone());
         let client = section.template("client", "pagerduty.default.client")?;
-        let mut payload = section.members(&["class", "component", "group"])?;
-        payload.extend([("source", section.inherited("source", &client)?), ("severity", section.inherited("severity", "error")?)]);
+        let payload = section.members(&["class", "component", "group"])?;
+        let (source, severity) = (section.inherited("source", &client)?, section.one_of("severity", &SEVERITIES, findings)?);
         let images = section.children("images", "src alt href", findings)?;
         let links = section.children("links", "href text", findings)?;
         Ok(Self {
@@ -64,6 +67,8 @@ impl PagerDuty {
             client: vec![("client", client), ("client_url", section.template("client_url", "pagerduty.default.clientURL")?)],
             description: section.template("description", "pagerduty.default.description")?,
             details: section.mapping("details")?.to_vec(),
+            source,
+            severity,
             payload,
             images: images.iter().map(|image| image.members(&["src", "alt", "href"])).collect::<Result<_, _>>()?,
             links: links.iter().map(|link| link.members(&["href", "text"])).collect::<Result<_, _>>()?,
@@ -72,7 +77,7 @@ impl PagerDuty {
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
-        let summary = expander.line("description", &self.description, SUMMARY)?;
+        let summary = required(&self.description, "pagerduty.default.description", |source| expander.line("description", source, SUMMARY))?;
         let key = expander.secret(if self.is_v1 { "service_key" } else { "routing_key" }, &self.key)?;
         let action = if expander.is_firing() { "trigger" } else { "resolve" };
         let mut event = if self.is_v1 && !expander.is_firing() { json!({}) } else { expander.object(&self.client)? };
@@ -87,6 +92,9 @@ impl PagerDuty {
             event["event_action"] = action.into();
             event["payload"] = omit_empty(expander.object(&self.payload)?, "class component group");
             event["payload"]["summary"] = summary.into();
+            event["payload"]["source"] =
+                required(&self.source, "pagerduty.default.client", |source| expander.text("source", source))?.into();
+            event["payload"]["severity"] = choice(&expander.text("severity", &self.severity)?, &SEVERITIES).unwrap_or("error").into();
             event["images"] = objects_with("src", &self.images, expander)?;
             event["links"] = objects_with("href", &self.links, expander)?;
         }
@@ -127,11 +135,7 @@ impl PagerDuty {
     }
 }
 
-/// Expands objects, and drops those whose member `required` is empty.
-fn objects_with(required: &str, objects: &[Members], expander: &Expander<'_>) -> Result<Value, RenderError> {
-    objects
-        .iter()
-        .map(|members| expander.object(members))
-        .filter(|object| !matches!(object, Ok(object) if object[required] == ""))
-        .collect()
+/// Expands objects, and drops those whose member `key` is empty.
+fn objects_with(key: &str, objects: &[Members], expander: &Expander<'_>) -> Result<Value, RenderError> {
+    objects.iter().map(|members| expander.object(members)).filter(|object| !matches!(object, Ok(object) if object[key] == "")).collect()
 }

@@ -5,7 +5,7 @@ mod shorten;
 pub(super) use shorten::Fitted;
 
 use super::error::RenderError;
-use super::section::Members;
+use super::section::{Members, template_call};
 use super::{Integration, Message, Secret, Settings};
 use crate::template::notification::{Data, Status};
 use crate::template::{self, ExecuteCause, Functions, Limits, Syntax, Template, TemplateSet};
@@ -25,6 +25,8 @@ const FALLBACK_STEPS: u64 = 5_000_000;
 const FIELD_STEPS_MIN: u64 = 20_000;
 /// Alerts that a text is rendered from if all alerts exceed the limits of a template.
 const FALLBACK_ALERTS: usize = 200;
+/// The text of a required field whose default template is redefined as blank.
+const LAST_RESORT: &str = r#"{{ .Status }} {{ join " " .CommonLabels.Values }}"#;
 
 /// The state of a notification group that is to be sent.
 #[derive(Clone, Copy, Debug)]
@@ -170,6 +172,26 @@ fn is_limit(cause: &ExecuteCause) -> bool {
         ExecuteCause::Call { cause, .. } => is_limit(cause),
         _ => matches!(cause, ExecuteCause::TooManySteps { .. } | ExecuteCause::TooLong { .. }),
     }
+}
+
+pub(super) fn is_blank(text: &str) -> bool {
+    text.trim().is_empty()
+}
+
+/// Expands a field without which the service refuses the notification. If `source` gives a blank text, the template `default` is used.
+pub(super) fn required(source: &str, default: &str, expand: impl Fn(&str) -> Result<String, RenderError>) -> Result<String, RenderError> {
+    for source in [source, template_call(default).as_str()] {
+        let text = expand(source)?;
+        if !is_blank(&text) {
+            return Ok(text);
+        }
+    }
+    expand(LAST_RESORT)
+}
+
+/// Returns the one of a service's `values` that a text names, in any case.
+pub(super) fn choice(text: &str, values: &[&'static str]) -> Option<&'static str> {
+    values.iter().copied().find(|value| value.eq_ignore_ascii_case(text.trim()))
 }
 
 pub(super) fn is_valid_template(source: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Typed access to one mapping of the configuration.
 
 use super::error::{Cause, ConfigError, Findings, Refused};
+use super::render::choice;
 use super::secret::{PLACEHOLDER, Secret};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -124,6 +125,19 @@ impl<'a> Section<'a> {
     /// Reads text that takes the global value if it is empty.
     pub(super) fn inherited(&self, key: &str, global: &str) -> Result<String, ConfigError> {
         self.text(key).map(|text| if text.is_empty() { global.to_owned() } else { text })
+    }
+
+    /// Reads a template that must give one of `values`, and warns of a constant that is none of them.
+    pub(super) fn one_of(&self, key: &str, values: &[&'static str], findings: &mut Findings) -> Result<String, ConfigError> {
+        let text = self.text(key)?;
+        if !text.is_empty() && !text.contains("{{") && choice(&text, values).is_none() {
+            findings.warnings.push(format!(
+                "line {}: {key} is not one of {}, so the default is used",
+                self.line_of(key),
+                values.join(", ")
+            ));
+        }
+        Ok(text)
     }
 
     pub(super) fn required(&self, key: &str, rule: &'static str) -> Result<String, ConfigError> {

@@ -4,7 +4,7 @@ use super::error::{ConfigError, Findings, RenderError};
 use super::global::SLACK_APP_URL;
 use super::limit::Limit;
 use super::message::omit_empty;
-use super::render::Expander;
+use super::render::{Expander, is_blank, required};
 use super::response::{SLACK_CHANNEL, SLACK_TIMESTAMP};
 use super::section::{Members, Section};
 use super::{Authentication, Content, Global, HttpConfig, Protocol, Request, Secret};
@@ -69,7 +69,12 @@ impl Slack {
             _ => expander.text(name, source),
         })?;
         body["link_names"] = self.link_names.into();
-        body["attachments"] = vec![self.render_attachment(expander)?].into();
+        let mut attachment = self.render_attachment(expander)?;
+        let texts = [&body["text"], &attachment["title"], &attachment["pretext"], &attachment["text"]];
+        if self.fields.is_empty() && texts.into_iter().filter_map(Value::as_str).all(is_blank) {
+            attachment["title"] = required("", "slack.default.title", |source| expander.line("title", source, TITLE))?.into();
+        }
+        body["attachments"] = vec![attachment].into();
         let mut url = self.url.clone();
         let earlier = expander.notification().receiver_data;
         if let (true, Some(timestamp), Some(channel)) = (self.updates_message, earlier.get(SLACK_TIMESTAMP), earlier.get(SLACK_CHANNEL)) {

@@ -2,7 +2,7 @@
 
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::{Limit, Markup, Unit};
-use super::render::Expander;
+use super::render::{Expander, is_blank, required};
 use super::section::Section;
 use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
 use serde_json::json;
@@ -36,9 +36,12 @@ impl Teams {
     }
 
     pub(super) fn render(&self, expander: &Expander<'_>) -> Result<Content, RenderError> {
+        let text = expander.body("text", &self.text, TEXT)?.text;
+        let expand = |source: &str| expander.line("title", source, TITLE);
+        let title = if is_blank(&text) { required(&self.title, "msteamsv2.default.title", expand)? } else { expand(&self.title)? };
         let heading = json!({
             "type": "TextBlock",
-            "text": expander.line("title", &self.title, TITLE)?,
+            "text": title,
             "weight": "Bolder",
             "size": "Medium",
             "wrap": true,
@@ -49,7 +52,7 @@ impl Teams {
             "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
             "type": "AdaptiveCard",
             "version": "1.2",
-            "body": [heading, {"type": "TextBlock", "text": expander.body("text", &self.text, TEXT)?.text, "wrap": true}],
+            "body": [heading, {"type": "TextBlock", "text": text, "wrap": true}],
             "msteams": {"width": "full"},
         });
         let body = json!({

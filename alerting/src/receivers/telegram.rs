@@ -3,10 +3,10 @@
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::{Limit, Markup};
 use super::message::omit_empty;
-use super::render::Expander;
+use super::render::{Expander, required};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
-use serde_json::json;
+use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use yaml::Node;
 
@@ -58,9 +58,13 @@ impl Telegram {
             "MarkdownV2" => Markup::MarkdownV2,
             _ => Markup::None,
         };
+        let text = required(&self.message, "telegram.default.message", |source| {
+            let text = expander.body("message", source, Limit { markup, ..MESSAGE })?.text;
+            Ok(if is_only_markup(&text, markup) { String::new() } else { text })
+        })?;
         let body = json!({
             "chat_id": self.chat_id.to_string(),
-            "text": expander.body("message", &self.message, Limit { markup, ..MESSAGE })?.text,
+            "text": text,
             "parse_mode": self.parse_mode,
             "disable_web_page_preview": "true",
             "disable_notification": self.is_silent.then_some("true"),
@@ -69,5 +73,30 @@ impl Telegram {
         let body = omit_empty(body, "parse_mode disable_notification message_thread_id");
         let request = Request::json(self.url.clone(), body.to_string());
         Ok(Content::http(&self.http, Protocol::Telegram, request).answered_by(Service::Telegram(self.token.clone())))
+    }
+}
+
+fn is_only_markup(text: &str, markup: Markup) -> bool {
+    match markup {
+        Markup::None => false,
+        Markup::Html => text.split('>').all(|part| part.split('<').next().unwrap_or_default().trim().is_empty()),
+        Markup::Markdown | Markup::MarkdownV2 => text.chars().all(|c| c.is_whitespace() || "*_~`|".contains(c)),
+    }
+}
+
+impl HttpMessage {
+    /// Returns `request` without its parse mode, if the `response` to it says that Telegram cannot parse the text.
+    #[must_use]
+    pub fn without_markup(&self, request: &Request, response: &[u8]) -> Option<Request> {
+        if self.protocol != Protocol::Telegram {
+            return None;
+        }
+        let reply: Value = serde_json::from_slice(response).ok()?;
+        if !reply["description"].as_str()?.to_lowercase().contains("can't parse entities") {
+            return None;
+        }
+        let mut body: Value = serde_json::from_str(request.body.expose()).ok()?;
+        body.as_object_mut()?.remove("parse_mode")?;
+        Some(Request { body: body.to_string().into(), ..request.clone() })
     }
 }

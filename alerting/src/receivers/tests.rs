@@ -1,6 +1,7 @@
 //! Payloads are compared with those of the real Alertmanager in `node/tests/clients/receivers.py`. These tests cover the rest.
 
 mod addresses;
+mod defaults;
 mod explanations;
 mod limits;
 

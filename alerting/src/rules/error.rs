@@ -42,7 +42,11 @@ pub enum Cause {
     #[error("aliases and group labels repeat too many queries, templates and labels; split the file")]
     TooRepetitive,
     /// A mapping has a key that it must not have.
-    #[error("field {field} not found in {place}; the fields are {}", known.join(", "))]
+    #[error("field {field} not found in {place}; the fields are {}{}", known.join(", "), if field == "namespace" && known.contains(&"groups") {
+        "; this is a file for mimirtool: remove the line and name the namespace in the request, as with `flotilla ctl rules load --namespace`"
+    } else {
+        ""
+    })]
     UnknownField {
         /// The key.
         field: String,

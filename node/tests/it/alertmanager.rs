@@ -3,6 +3,7 @@
 mod api;
 mod clients;
 mod failover;
+mod mail;
 mod own_rules;
 mod payloads;
 mod reference;

@@ -198,6 +198,20 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
 }
 
 #[tokio::test]
+async fn one_file_creates_a_source_and_its_reader() {
+    let node = Node::start(&[]).await;
+    let apply = |workspaces: &str| {
+        std::fs::write(node.dir.path().join("all.yml"), format!("workspaces: {{{workspaces}}}")).unwrap();
+        node.ctl(&["apply", "all.yml"])
+    };
+    let rules = "groups: [{name: g, source_tenants: [zsrc], rules: [{record: r, expr: m}]}]";
+    apply(&format!("fed: {{id: fed, rules: {{n: '{rules}'}}}}, source: {{id: zsrc}}")).unwrap();
+    assert!(get(&node.owner, "/workspaces/fed/config/v1/rules/n/g").await.contains("zsrc"));
+    assert!(apply("zsrc: {}").unwrap_err().contains("add `id: zsrc`"));
+    assert!(apply("zsrc: {id: zsrc}").unwrap().contains("workspace zsrc has the ID zsrc"));
+}
+
+#[tokio::test]
 async fn chosen_ids_are_the_operators_are_listed_together_and_inherit_nothing() {
     let node = Node::start(&["--cluster.create-on-write-max=3"]).await;
     let owner = &node.owner;
@@ -206,7 +220,7 @@ async fn chosen_ids_are_the_operators_are_listed_together_and_inherit_nothing() 
         assert_eq!(node.world.ask(&Who::Root, Method::PUT, &format!("/cluster/workspaces/{id}")).await.0, StatusCode::BAD_REQUEST);
     }
     node.create("a");
-    assert!(node.ctl(&["workspace", "create", "--id", "a"]).unwrap_err().contains("exists"));
+    assert!(node.ctl(&["workspace", "create", "--id", "a"]).unwrap_err().contains("a workspace with the ID a already exists"));
     let apply = |id: &str| {
         std::fs::write(node.dir.path().join("all.yml"), format!("workspaces: {{second: {{id: {id}}}}}")).unwrap();
         node.ctl(&["apply", "all.yml"])

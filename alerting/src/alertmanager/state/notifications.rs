@@ -57,7 +57,7 @@ impl State {
         let Some(log) = self.groups.make_mut().get_mut(&group.id).and_then(|record| record.make_mut().logs.get_mut(&integration)) else {
             return;
         };
-        let is_success = matches!(result, AttemptResult::Delivered(_));
+        let is_success = matches!(result, AttemptResult::Delivered(_) | AttemptResult::Partial(_));
         let is_current = |intent: &mut Intent| {
             intent.notification.id == id && (is_success || intent.notification.mark == mark && intent.attempts < number)
         };
@@ -69,6 +69,12 @@ impl State {
                 }
                 log.delivered = Some(Delivered { notification, time_ms: now_ms, receiver_data });
                 (Kind::Delivered, String::new())
+            }
+            AttemptResult::Partial(error) => {
+                log.delivered = Some(Delivered { notification, time_ms: now_ms, receiver_data: BTreeMap::new() });
+                let subject = Subject::Attempt { group: group.clone(), integration: integration.clone(), id: id.clone(), number };
+                self.history.record(now_ms, Kind::Delivered, subject, String::new());
+                (Kind::Failed, error)
             }
             AttemptResult::Retrying(error) => {
                 log.intent = Some(Intent { notification, attempts: number });

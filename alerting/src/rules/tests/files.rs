@@ -71,6 +71,11 @@ fn repetition_is_bounded() {
 }
 
 #[test]
+fn a_file_for_mimirtool_is_recognized() {
+    assert!(errors("namespace: a\ngroups: []").contains("--namespace"));
+}
+
+#[test]
 fn a_manifest_is_recognized() {
     for text in ["kind: PrometheusRule\nspec: {groups: []}", "kind: List\nitems: [{kind: PrometheusRule}]"] {
         assert!(errors(text).contains("upload the content of its `spec`"));

@@ -141,7 +141,8 @@ impl MetaState {
             return answer;
         }
         if self.workspaces.contains_key(&workspace.id) {
-            return MetaResponse::Conflict { id: workspace.id, reason: "it exists".to_owned() };
+            let reason = format!("a workspace with the ID {} already exists", workspace.id);
+            return MetaResponse::Conflict { id: workspace.id, reason };
         }
         if self.stores.is_empty() {
             return MetaResponse::Conflict { id: workspace.id, reason: "no store is known".to_owned() };

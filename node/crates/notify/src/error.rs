@@ -8,6 +8,7 @@ use std::time::Duration;
 
 const CIPHERS: &str = "the server may require a client certificate, or offer no supported version and cipher suite: TLS 1.2 or 1.3 with \
                        ECDHE and AES-GCM or ChaCha20-Poly1305";
+const REFUSALS_SHOWN_MAX: usize = 10;
 
 /// The failure of one attempt. Workspaces read these messages, so none contains a URL, a credential, or more of a response than its error field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -90,6 +91,14 @@ pub enum SendError {
         /// The text of the reply, which starts with the enhanced status code if there is one.
         text: String,
     },
+    /// The SMTP server refused recipients. It has taken the mail for the others.
+    #[error("the SMTP server answered {}", describe_refusals(refused, accepted))]
+    Recipients {
+        /// At least one.
+        refused: Vec<RefusedRecipient>,
+        /// The addresses that must not get the mail again.
+        accepted: Vec<String>,
+    },
     /// The SMTP server does not offer what the configuration needs.
     #[error("the SMTP server does not offer {feature}")]
     SmtpFeature {
@@ -117,13 +126,38 @@ pub enum SendError {
     },
 }
 
+/// The reply of an SMTP server that refuses a recipient.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedRecipient {
+    /// The address.
+    pub address: String,
+    /// The reply code.
+    pub code: u16,
+    /// The text of the reply.
+    pub text: String,
+}
+
+fn describe_refusals(refused: &[RefusedRecipient], accepted: &[String]) -> String {
+    let describe = |RefusedRecipient { address, code, text }: &RefusedRecipient| format!("RCPT for {address} with code {code} {text}");
+    let mut parts: Vec<String> = refused.iter().take(REFUSALS_SHOWN_MAX).map(describe).collect();
+    if refused.len() > REFUSALS_SHOWN_MAX {
+        parts.push(format!("it refused {} more recipients", refused.len() - REFUSALS_SHOWN_MAX));
+    }
+    if !accepted.is_empty() {
+        parts.push("the other recipients got the mail".to_owned());
+    }
+    parts.join("; ")
+}
+
 impl SendError {
-    /// Returns whether another attempt can succeed. As in Alertmanager, every failure of an SMTP server counts as temporary.
+    /// Returns whether another attempt can succeed. As in Alertmanager, every failure of an SMTP server counts as temporary,
+    /// unless it has taken the mail and refused the other recipients permanently.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Denied(_) | Self::Moved { .. } | Self::Invalid { .. } | Self::TopicNotAllowed { .. } => false,
             Self::Rejected(rejection) => rejection.is_retriable || matches!(rejection.status, 408 | 429),
+            Self::Recipients { refused, accepted } => accepted.is_empty() || refused.iter().any(|recipient| recipient.code < 500),
             Self::Credentials { cause, .. } => matches!(**cause, Self::Rejected(_)) || cause.is_retriable(),
             _ => true,
         }

@@ -30,7 +30,7 @@ mod tests;
 mod tls;
 mod topics;
 
-pub use error::SendError;
+pub use error::{RefusedRecipient, SendError};
 pub use notifier::{Notifier, Parts, Sent};
 pub use policy::{Denial, Policy};
 pub use retry_after::RETRY_AFTER_MAX;

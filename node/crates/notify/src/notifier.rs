@@ -152,7 +152,13 @@ impl Notifier {
                     let destination = self.topics.destination(session.workspace, topic_arn)?;
                     Box::pin(aws::publish_as_node(&self.operator_pools, request, destination, self.clock.now_ms())).await?
                 }
-                None => Box::pin(self.send_request(session, id, request)).await?,
+                None => {
+                    let response = Box::pin(self.send_request(session, id, request)).await?;
+                    match message.without_markup(request, &response.body) {
+                        Some(plain) => Box::pin(self.send_request(session, id, &plain)).await?,
+                        None => response,
+                    }
+                }
             };
             sent.receiver_data =
                 response.check(message.protocol).map_err(|rejection| response.error(message.explain(rejection, &response.body)))?;

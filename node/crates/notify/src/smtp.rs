@@ -2,14 +2,15 @@
 
 use crate::connector::Connector;
 use crate::smtp_tls::{self, Encrypted};
-use crate::{SendError, mime, tls};
+use crate::{RefusedRecipient, SendError, mime, tls};
 use alerting::receivers::{Mail, SmtpServer, without_secrets};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use lettre::address::Envelope;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream};
-use lettre::transport::smtp::commands::{Ehlo, Starttls};
-use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::commands::{Data, Ehlo, Mail as MailFrom, Rcpt, Starttls};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
 use lettre::transport::smtp::response::Response;
 use md5::{Digest, Md5};
 use std::error::Error as _;
@@ -21,6 +22,10 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn send(connector: &Connector, mail: &Mail) -> Result<(), SendError> {
     submit(connector, mail).await.map_err(|error| match error {
         SendError::Smtp { step, code, text } => SendError::Smtp { step, code, text: without_secrets(&text, &secrets(&mail.server)) },
+        SendError::Recipients { mut refused, accepted } => {
+            refused.iter_mut().for_each(|recipient| recipient.text = without_secrets(&recipient.text, &secrets(&mail.server)));
+            SendError::Recipients { refused, accepted }
+        }
         other => other,
     })
 }
@@ -50,9 +55,56 @@ async fn submit(connector: &Connector, mail: &Mail) -> Result<(), SendError> {
     if !server.username.is_empty() {
         Box::pin(authenticate(&mut connection, server, hello, is_private)).await?;
     }
-    connection.send(&envelope, &message).await.map_err(failed("the mail"))?;
+    let (accepted, refused) = Box::pin(send_envelope(&mut connection, &envelope, message.is_ascii())).await?;
+    if !accepted.is_empty() {
+        expect("DATA", 3, connection.command(Data).await)?;
+        expect("the mail", 2, connection.message(&message).await)?;
+    }
     let _ = tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await;
-    Ok(())
+    if refused.is_empty() { Ok(()) } else { Err(SendError::Recipients { refused, accepted }) }
+}
+
+/// Returns the accepted and the refused recipients. lettre's own `send` gives up at the first refusal, and does not name the recipient.
+async fn send_envelope(
+    connection: &mut AsyncSmtpConnection,
+    envelope: &Envelope,
+    is_message_ascii: bool,
+) -> Result<(Vec<String>, Vec<RefusedRecipient>), SendError> {
+    let are_addresses_ascii = envelope.to().iter().chain(envelope.from()).all(|address| address.to_string().is_ascii());
+    let mut options = Vec::new();
+    for (is_ascii, extension, option, feature) in [
+        (are_addresses_ascii, Extension::SmtpUtfEight, MailParameter::SmtpUtfEight, "SMTPUTF8, which a non-ASCII address needs"),
+        (
+            is_message_ascii,
+            Extension::EightBitMime,
+            MailParameter::Body(MailBodyParameter::EightBitMime),
+            "8BITMIME, which a non-ASCII header needs",
+        ),
+    ] {
+        if !is_ascii && !connection.server_info().supports_feature(extension) {
+            return Err(SendError::SmtpFeature { feature });
+        }
+        options.extend((!is_ascii).then_some(option));
+    }
+    expect("MAIL FROM", 2, connection.command(MailFrom::new(envelope.from().cloned(), options)).await)?;
+    let (mut accepted, mut refused) = (Vec::new(), Vec::new());
+    for address in envelope.to() {
+        match expect("RCPT", 2, connection.command(Rcpt::new(address.clone(), Vec::new())).await) {
+            Ok(()) => accepted.push(address.to_string()),
+            // With 421 the server closes the connection.
+            Err(SendError::Smtp { code, text, .. }) if code != 421 => {
+                refused.push(RefusedRecipient { address: address.to_string(), code, text })
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((accepted, refused))
+}
+
+/// Fails unless the code of the reply starts with the digit `class`.
+fn expect(step: &'static str, class: u16, reply: Result<Response, lettre::transport::smtp::Error>) -> Result<(), SendError> {
+    let code = u16::from(reply.map_err(failed(step))?.code());
+    if code / 100 == class { Ok(()) } else { Err(SendError::Smtp { step, code, text: String::new() }) }
 }
 
 /// Returns the connection, and whether it is encrypted or stays on this machine.
@@ -123,7 +175,6 @@ async fn authenticate(
 fn failed(step: &'static str) -> impl Fn(lettre::transport::smtp::Error) -> SendError {
     move |error| match error.status() {
         Some(code) => SendError::Smtp { step, code: code.into(), text: error.source().map(ToString::to_string).unwrap_or_default() },
-        None if error.is_client() && step == "the mail" => SendError::SmtpFeature { feature: "SMTPUTF8, which a non-ASCII address needs" },
         None => SendError::from_chain(&error),
     }
 }

@@ -63,6 +63,12 @@ pub enum ApplyError {
         /// Its ID.
         stored: String,
     },
+    /// A name in the file is an alias, which cannot be the ID of another workspace.
+    #[error("the name is an alias, and a workspace with this ID exists; to apply the settings to it, add `id: {id}`")]
+    NameIsId {
+        /// The ID.
+        id: String,
+    },
     /// The server would store another alias, or none.
     #[error("an alias must not be empty, or begin or end with a space")]
     InvalidAlias,
@@ -155,14 +161,13 @@ fn at(object: String) -> impl FnOnce(CtlError) -> CtlError {
 pub(super) async fn run(args: &CtlArgs, apply: &ApplyArgs) -> Result<Value, CtlError> {
     let manifest = Manifest::read(&apply.file)?;
     let session = Session { caller: Caller::new(args)?, retry_for: apply.retry_for };
-    let (mut ids, mut arns) = (Map::new(), BTreeMap::new());
+    let (mut ids, mut arns, mut found) = (Map::new(), BTreeMap::new(), Vec::new());
+    // All workspaces come first, because a rule group can name another one in `source_tenants`.
     for (name, workspace) in &manifest.workspaces {
-        let applied = async {
-            let stored = find_or_create(&session, name, workspace).await?;
-            Target { session: &session, owner: &apply.owner, stored: &stored }.apply(workspace).await?;
-            Ok(stored)
-        };
-        let stored = applied.await.map_err(at(format!("workspace {name}")))?;
+        found.push(find_or_create(&session, name, workspace).await.map_err(at(format!("workspace {name}")))?);
+    }
+    for ((name, workspace), stored) in manifest.workspaces.iter().zip(&found) {
+        Target { session: &session, owner: &apply.owner, stored }.apply(workspace).await.map_err(at(format!("workspace {name}")))?;
         ids.insert(name.clone(), stored["workspaceId"].clone());
         arns.insert(name.as_str(), stored["arn"].clone());
     }
@@ -200,10 +205,16 @@ async fn find_by_name(session: &Session, name: &str) -> Result<Option<Value>, Ct
 }
 
 async fn find_or_create(session: &Session, name: &str, workspace: &Workspace) -> Result<Value, CtlError> {
-    match find(session, name, workspace).await? {
-        Some(stored) => Ok(stored),
-        None => super::workspace::create(session, workspace.id.as_deref(), Some(name)).await,
+    if let Some(stored) = find(session, name, workspace).await? {
+        return Ok(stored);
     }
+    if workspace.id.is_none() && meta::chosen::check(name).is_ok() {
+        let response = session.send(Method::GET, &format!("workspaces/{}", escape(name)), "application/json", Bytes::new()).await?;
+        if response.status().is_success() {
+            return Err(ApplyError::NameIsId { id: name.to_owned() }.into());
+        }
+    }
+    super::workspace::create(session, workspace.id.as_deref(), Some(name)).await
 }
 
 /// A workspace that exists.

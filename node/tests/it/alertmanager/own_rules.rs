@@ -67,6 +67,42 @@ async fn moves_send_nothing(node: &Node, sink: &Sink) {
     assert_eq!(node.get("history?filter=alertname=Moving&kind=resolved").await["events"].as_array().unwrap().len(), 1);
 }
 
+async fn namesakes_keep_their_alerts(node: &Node, sink: &Sink) {
+    let rules = |instances: &[&str], wait: &str| {
+        let rule = |i: &&str| format!(r#"{{alert: Twin, expr: 'label_replace(vector(1), "i", "{i}", "", "")', for: {wait}}}"#);
+        instances.iter().map(rule).collect::<Vec<_>>().join(", ")
+    };
+    // Returns when each rule of the group has evaluated its own alert, which fires.
+    let settled = async |namespace: &str, instances: &[&str]| {
+        let path = format!("/api/v1/rules?file[]={namespace}");
+        let seen = || async {
+            let group = node.send(Method::GET, &path, String::new()).await.1["data"]["groups"][0].take();
+            let alerts = group["rules"].as_array()?.iter().flat_map(|rule| rule["alerts"].as_array().into_iter().flatten());
+            let own: Vec<_> = alerts.filter(|alert| alert["state"] == "firing").filter_map(|alert| alert["labels"]["i"].as_str()).collect();
+            (own == instances).then(|| group["lastEvaluation"].clone())
+        };
+        let first = eventually_async(&path, &seen).await;
+        eventually_async(&path, || async { seen().await.filter(|later| *later != first) }).await;
+    };
+    put(node, "twins", &[("g", "1s", &rules(&["db", "web"], "1ms"))]).await;
+    settled("twins", &["db", "web"]).await;
+    for instances in [&["web", "db"][..], &["new", "db", "web"]] {
+        let pending = rules(&instances[..instances.len() - 2], "1h");
+        let all = format!("{pending}, {}", rules(&instances[instances.len() - 2..], "1ms"));
+        put(node, "twins", &[("g", "1s", all.trim_start_matches(", "))]).await;
+        settled("twins", &instances[instances.len() - 2..]).await;
+    }
+    put(node, "split", &[("g", "1s", &rules(&["db"], "1ms"))]).await;
+    put(node, "twins", &[("g", "1s", &rules(&["web"], "1ms"))]).await;
+    settled("twins", &["web"]).await;
+    settled("split", &["db"]).await;
+    assert_eq!(node.get("history?filter=alertname=Twin&kind=resolved").await["events"], json!([]));
+    assert_eq!(node.get("history?filter=alertname=Twin&kind=firing").await["events"].as_array().unwrap().len(), 2);
+    assert!(
+        sink.wait("Twin", 1).await.iter().flat_map(|sent| sent.body["alerts"].as_array().unwrap()).all(|alert| alert["status"] == "firing")
+    );
+}
+
 async fn external_labels_are_routed_and_links_work(node: &Node, sink: &Sink) {
     put(node, "labelled", &[("g", "500ms", "{alert: Labelled, expr: vector(1), labels: {site: own}}")]).await;
     let sent = sink.wait("Labelled", 1).await.remove(0).body;
@@ -136,7 +172,7 @@ async fn alerts_get_external_labels_and_follow_their_rules_and_failures_are_logg
     let receiver = format!("- {{name: prod, webhook_configs: [{{url: '{}/prod'}}]}}\n", sink.url);
     node.load(&(config(&sink).replace("  routes:\n", routes) + &receiver)).await;
     change(&node, Method::PUT, "/config/v1/rule-settings", "global: {external_labels: {env: prod, site: eu}}".to_owned()).await;
-    tokio::join!(moves_send_nothing(&node, &sink), async {
+    tokio::join!(moves_send_nothing(&node, &sink), namesakes_keep_their_alerts(&node, &sink), async {
         external_labels_are_routed_and_links_work(&node, &sink).await;
         failures_are_logged(&node, &up.data).await;
         delete(&node, "logged").await;

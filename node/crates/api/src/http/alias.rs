@@ -64,7 +64,8 @@ fn canonical(sent: &str) -> Option<String> {
     let (has_prefix, is_below) = (is_mimir || is_prometheus, |name| after(rest, name).is_some());
     let is_api = ["/api/v1", "/config/v1", "/federate"].into_iter().any(is_below);
     let pieces = match (rest, after(rest, "/alertmanager").filter(|_| !is_prometheus).map(joined)) {
-        ("" | "/", _) | (_, Some("" | "/")) if has_prefix && workspace.is_empty() => ["", "/-/ready", ""],
+        ("" | "/", _) if has_prefix && workspace.is_empty() => ["", "/-/ready", ""],
+        (_, Some("" | "/")) if workspace.is_empty() => ["", "/-/ready", ""],
         ("" | "/", _) | (_, Some("" | "/")) if has_prefix => [workspace, "/", ""],
         ("/ready" | "/-/ready" | "/-/healthy", _) => ["", "", rest],
         ("/otlp/v1/metrics", _) if !workspace.is_empty() => [workspace, "/api/v1", rest],
@@ -109,6 +110,9 @@ mod tests {
             ("/mimir/alertmanager/-/ready", "/alertmanager/-/ready"),
             ("/prometheus/", "/-/ready"),
             ("/mimir", "/-/ready"),
+            ("/mimir/alertmanager", "/-/ready"),
+            ("/alertmanager", "/-/ready"),
+            ("/alertmanager/", "/-/ready"),
             ("/workspaces/w/mimir/prometheus/api/v1/rules", "/workspaces/w/api/v1/rules"),
             ("/workspaces/w/prometheus/federate", "/workspaces/w/federate"),
             ("/workspaces/w/mimir/alertmanager//api/v2/status", "/workspaces/w/mimir/alertmanager/api/v2/status"),

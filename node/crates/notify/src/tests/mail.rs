@@ -79,3 +79,19 @@ async fn the_first_mechanism_with_credentials_is_used() {
     let want = "the SMTP server answered AUTH with code 535 5.7.139 <secret> is not the password";
     assert_eq!((error.to_string().as_str(), error.reason()), (want, "authError"));
 }
+
+#[tokio::test]
+async fn a_refused_recipient_is_named_and_the_others_get_the_mail() {
+    let gone = "the SMTP server answered RCPT for gone@b.test with code 550 5.1.1 no such user";
+    let others = "; the other recipients got the mail";
+    for (to, want, mails, is_retriable) in [
+        ("gone@b.test, ok@b.test", format!("{gone}{others}"), 1, false),
+        ("ok@b.test, gone@b.test, later@b.test", format!("{gone}; RCPT for later@b.test with code 450 4.2.0 greylisted{others}"), 1, true),
+        ("gone@b.test", gone.to_owned(), 0, true),
+    ] {
+        let server = Server::smtp(None, None, "PLAIN").await;
+        let error = send(&server, &format!("to: '{to}', require_tls: false")).await.unwrap_err();
+        assert_eq!((error.to_string(), error.is_retriable()), (want, is_retriable));
+        assert_eq!(server.log().iter().filter(|line| *line == "DATA").count(), mails);
+    }
+}

@@ -239,3 +239,16 @@ async fn an_interceptor_replaces_the_network() {
     let sent = notifier.send("w", &webhook(&server, "/", "")).await.unwrap();
     assert_eq!((sent.receiver_data["w"].as_str(), server.connections()), ("n1", 0));
 }
+
+#[tokio::test]
+async fn a_text_that_telegram_cannot_parse_is_sent_without_a_parse_mode() {
+    let server = Server::http("127.0.0.1", None, |request| {
+        let refusal = r#"{"ok":false,"description":"Bad Request: can't parse entities: Character '.' is reserved"}"#;
+        if request.contains("parse_mode") { response(400, "", refusal) } else { response(200, "", r#"{"ok":true}"#) }
+    })
+    .await;
+    let settings = format!("api_url: 'http://{}', bot_token: t, chat_id: 1, parse_mode: MarkdownV2, message: a.b", server.address);
+    local_notifier().send("w", &message("telegram", &settings)).await.unwrap();
+    let log = server.log();
+    assert!(log.len() == 2 && log[1].contains(r#""text":"a.b""#), "{log:?}");
+}

@@ -140,6 +140,8 @@ async fn serve_smtp(mut connection: Connection, log: Log, mut starttls: Option<T
             "AUTH CRAM-MD5" => ("334 PDE4OTYuNjk3MTcwOTUyQHBvc3RvZmZpY2UucmVzdG9uLm1jaS5uZXQ+", &["235 welcome"]),
             line if line.starts_with("AUTH PLAIN AHdyb25n") => ("535 5.7.139 hunter2 is not the password", &[]),
             line if line.starts_with("AUTH PLAIN") => ("235 welcome", &[]),
+            line if line.starts_with("RCPT TO:<gone@") => ("550 5.1.1 no such user", &[]),
+            line if line.starts_with("RCPT TO:<later@") => ("450 4.2.0 greylisted", &[]),
             line if line.starts_with("EHLO") => (&extensions, &[]),
             _ => ("250 ok", &[]),
         };

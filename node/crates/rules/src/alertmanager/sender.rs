@@ -12,12 +12,13 @@ use alerting::alertmanager::alert::labels_bytes;
 use alerting::alertmanager::dispatch::Delivery;
 use alerting::alertmanager::route::GroupId;
 use alerting::alertmanager::state::AttemptResult;
-use alerting::receivers::{self, Message, Notification};
+use alerting::receivers::{self, Content, Message, Notification};
 use base::task;
+use meta::LEVEL_RULE_ALERTS;
 use model::planted::{self, Bug};
-use notify::RETRY_AFTER_MAX;
+use notify::{RETRY_AFTER_MAX, SendError};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,9 +153,9 @@ impl Sender {
         let kind = delivery.integration(config).kind();
         let interval = Duration::from_millis(config.routes[delivery.route].settings.group_interval_ms.unsigned_abs());
         let mut deadline = Deadline { regular: Instant::now() + interval.max(RETRY_PERIOD_MIN), is_throttled: false };
-        let mut backoff = BACKOFF_MIN;
+        let (mut backoff, mut reached) = (BACKOFF_MIN, BTreeSet::new());
         for number in delivery.attempts + 1.. {
-            let Some(attempted) = self.attempt(delivery, &mut deadline).await else { return };
+            let Some(attempted) = self.attempt(delivery, &mut deadline, &mut reached).await else { return };
             let result = match attempted {
                 Ok(_) if planted::is(Bug::NotificationNotRecorded) => AttemptResult::Failed(String::new()),
                 Ok(receiver_data) => {
@@ -168,7 +169,14 @@ impl Sender {
                     metrics::count_notification(workspace, kind, Some(reason));
                     let (receiver, integration) = (&delivery.group.receiver, &delivery.integration_name);
                     tracing::debug!(workspace, receiver, integration, reason, "a notification failed");
-                    AttemptResult::Failed(message)
+                    if reached.is_empty() {
+                        AttemptResult::Failed(message)
+                    } else if self.node.meta().get().level >= LEVEL_RULE_ALERTS {
+                        AttemptResult::Partial(message)
+                    } else {
+                        tracing::warn!(workspace, receiver, integration, error = message, "a mail did not reach all recipients");
+                        AttemptResult::Delivered(BTreeMap::new())
+                    }
                 }
             };
             let is_last = !matches!(result, AttemptResult::Retrying(_));
@@ -182,18 +190,31 @@ impl Sender {
     }
 
     /// Makes one attempt and returns the receiver's data. Returns `None` if the notification is no longer this sender's to deliver.
-    async fn attempt(&self, delivery: &Arc<Delivery>, deadline: &mut Deadline) -> Option<Result<BTreeMap<String, String>, Failure>> {
+    ///
+    /// `reached` collects the addresses that already have the mail, which later attempts leave out.
+    async fn attempt(
+        &self,
+        delivery: &Arc<Delivery>,
+        deadline: &mut Deadline,
+        reached: &mut BTreeSet<String>,
+    ) -> Option<Result<BTreeMap<String, String>, Failure>> {
         let prepared = self.stop.run_until_cancelled(self.prepare(delivery, deadline)).await?;
         if self.stop.is_cancelled() || !self.leader.read(|state| delivery.is_pending(&state.alertmanager)) {
             return None;
         }
-        let prepared = match prepared {
+        let mut prepared = match prepared {
             Ok(prepared) => prepared,
             Err(failure) => return Some(Err(failure)),
         };
+        if let Content::Mail(mail) = &mut prepared.message.content {
+            mail.to.retain(|mailbox| !reached.contains(&format!("{}@{}", mailbox.local_part, mailbox.domain)));
+        }
         let (workspace, began) = (self.leader.workspace(), Instant::now());
         let result = Box::pin(self.node.notifier().send(workspace, &prepared.message)).await;
-        let retry_after = result.as_ref().err().and_then(notify::SendError::retry_after);
+        if let Err(SendError::Recipients { accepted, .. }) = &result {
+            reached.extend(accepted.iter().cloned());
+        }
+        let retry_after = result.as_ref().err().and_then(SendError::retry_after);
         self.throttles.report(prepared.destination, retry_after);
         deadline.is_throttled |= retry_after.is_some();
         metrics::observe_request(workspace, delivery.integration(&self.loaded.definition.config).kind(), began.elapsed(), result.is_ok());

@@ -1,5 +1,6 @@
 //! Takes one rule group through its slots, on the leader: waits for a slot, has a node evaluate it, and commits the result.
 
+mod namesakes;
 mod placement;
 mod retire;
 
@@ -50,6 +51,8 @@ pub(super) struct Driver {
     continuity: Option<(StoreId, DefinitionVersion)>,
     /// The version whose outputs are committed.
     committed_version: Option<DefinitionVersion>,
+    /// The definition whose keys the stored alerts have.
+    aligned: Option<Arc<Group>>,
     overruns: u32,
     sent: Sent,
 }
@@ -58,7 +61,19 @@ impl Driver {
     pub(super) fn new(node: Arc<RulesHandle>, leader: Arc<Leader>, id: GroupId, orders: watch::Receiver<Order>) -> Self {
         let placement = Placement::new(leader.workspace(), &id);
         let sent = Sent::default();
-        Self { node, leader, id, orders, placement, may_have_written: true, continuity: None, committed_version: None, overruns: 0, sent }
+        Self {
+            node,
+            leader,
+            id,
+            orders,
+            placement,
+            may_have_written: true,
+            continuity: None,
+            committed_version: None,
+            aligned: None,
+            overruns: 0,
+            sent,
+        }
     }
 
     /// Runs until the group has been removed.
@@ -93,6 +108,7 @@ impl Driver {
 
     /// Evaluates the next slot if it is due. Otherwise waits for it, or for another order.
     async fn advance(&mut self, revision: u64, assignment: &Assignment) -> Result<(), CallError> {
+        self.align(revision, assignment).await?;
         let now_ms = self.leader.now()?;
         let Some((sequence, last)) = self.read(|state| (state.sequence + 1, state.cursor)) else {
             // The cursor is committed before the first sample is written, so that a new leader knows where the group began.

@@ -9,7 +9,7 @@ use super::slots::duration;
 use super::state::{Command, Commit, Edit, GroupId, State};
 use crate::group::Leader;
 use alerting::template::table_link;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ const GRACE_MAX: Duration = Duration::from_secs(60);
 /// The pause before the result of a command is checked. A concurrent commit of the group makes it void.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Rules that agree in name and labels have consecutive keys. Those of other rules are hashes, and practically never this close.
-const KEY_DISTANCE_MAX: u64 = 1 << 20;
+pub(super) const KEY_DISTANCE_MAX: u64 = 1 << 20;
 /// Rules that one commit removes. It is not staged, because the group's driver may be staging one too.
 const REMOVALS_MAX: usize = 1000;
 
@@ -59,9 +59,12 @@ impl Orphans {
 
     /// Moves or resolves what is due, and returns when to call it again at the latest.
     pub(super) async fn settle(&mut self, leader: &Leader, may_move: bool) -> Option<Instant> {
+        // The keys of these groups may be about to change. Their drivers signal when that is done.
+        let unaligned: BTreeSet<GroupId> =
+            leader.evaluator().groups.lock().iter().filter(|(_, group)| group.is_unaligned()).map(|(id, _)| id.clone()).collect();
         let (orphans, now) = (leader.read(|state| self.find(&state.evaluator)), Instant::now());
         let (mut known, mut commands, mut expired) = (std::mem::take(&mut self.deadlines), Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for orphan in orphans {
+        for orphan in orphans.into_iter().filter(|orphan| !unaligned.contains(&orphan.id.0)) {
             let deadline = known.remove(&orphan.id).unwrap_or(now + orphan.grace);
             self.deadlines.insert(orphan.id.clone(), deadline);
             match self.heir(&orphan, deadline <= now).filter(|_| may_move) {
@@ -81,7 +84,8 @@ impl Orphans {
         }
         for command in commands {
             // The driver of a new group creates its state.
-            let is_early = matches!(&command, Command::Move { to, .. } if leader.read(|state| state.evaluator.group(&to.0).is_none()));
+            let is_ready = |id: &GroupId| !unaligned.contains(id) && leader.read(|state| state.evaluator.group(id).is_some());
+            let is_early = matches!(&command, Command::Move { to, .. } if !is_ready(&to.0));
             if !is_early && let Err(error) = propose(leader, command).await {
                 tracing::debug!(workspace = leader.workspace(), %error, "cannot settle the alerts of a removed rule");
             }

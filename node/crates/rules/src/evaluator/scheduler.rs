@@ -54,6 +54,16 @@ impl Volatile {
 pub(super) struct Running {
     pub(super) orders: watch::Sender<Order>,
     pub(super) progress: Arc<Progress>,
+    /// The definition whose keys the stored alerts have.
+    pub(super) aligned: Option<Arc<Group>>,
+}
+
+impl Running {
+    /// Whether the stored alerts may still have the keys of an earlier definition.
+    pub(super) fn is_unaligned(&self) -> bool {
+        let is_aligned = |group: &Arc<Group>| self.aligned.as_ref().is_some_and(|aligned| Arc::ptr_eq(aligned, group));
+        self.orders.borrow().assignment.as_ref().is_some_and(|assignment| !is_aligned(&assignment.group))
+    }
 }
 
 /// What a driver is to do.
@@ -177,7 +187,7 @@ fn distribute(node: &Arc<RulesHandle>, leader: &Arc<Leader>, revision: u64, assi
             continue;
         }
         let (orders, receiver) = watch::channel(order);
-        running.insert(id.clone(), Running { orders, progress: Arc::default() });
+        running.insert(id.clone(), Running { orders, progress: Arc::default(), aligned: None });
         let (driver, ended) = (Driver::new(Arc::clone(node), Arc::clone(leader), id, receiver), leader.ended().clone());
         leader.spawn(node.tasks(), "rule group", async move {
             ended.run_until_cancelled(Box::pin(driver.run())).await;

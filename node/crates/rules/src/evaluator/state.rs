@@ -144,6 +144,11 @@ pub enum Edit {
         /// The change.
         change: Change,
     },
+    /// Gives the alerts of rules other keys, all at once. Written from feature level 9 on.
+    Rekey {
+        /// Each old key with the new one, which no other rule has afterwards.
+        keys: Vec<(u64, u64)>,
+    },
     /// Resolves and removes all alerts of a rule that no longer exists.
     RemoveRule {
         /// The key of the rule.
@@ -293,6 +298,10 @@ impl GroupState {
             Edit::AddOutput(output) => self.outputs.push(output),
             Edit::Link { rule, generator_url } => self.rules.entry(rule).or_default().generator_url = generator_url,
             Edit::Alert { rule, change } => self.rules.entry(rule).or_default().change(change, bytes, publication),
+            Edit::Rekey { keys } => {
+                let moved: Vec<_> = keys.into_iter().filter_map(|(from, to)| self.rules.remove(&from).map(|rule| (to, rule))).collect();
+                self.rules.extend(moved);
+            }
             Edit::RemoveRule { rule } => {
                 let mut removed = self.rules.remove(&rule).unwrap_or_default();
                 for key in removed.alerts.0.alerts().map(Alert::key).collect::<Vec<_>>() {

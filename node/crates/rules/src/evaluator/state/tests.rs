@@ -183,6 +183,18 @@ fn moved_alerts_replace_younger_ones_and_change_nothing_in_alertmanager() {
 }
 
 #[test]
+fn rules_swap_their_alerts_and_change_nothing_in_alertmanager() {
+    let mut state = WorkspaceState::default();
+    edit(&mut state, "g", vec![firing(1, 0), firing(2, 0), Edit::Rekey { keys: vec![(9, 10)] }, firing(3, 0)]);
+    let (routed_before, swap) = (state.alertmanager.alerts().clone(), Edit::Rekey { keys: vec![(9, 10), (10, 9)] });
+    assert_eq!(serde_json::to_string(&swap).unwrap(), r#"{"rekey":{"keys":[[9,10],[10,9]]}}"#);
+    edit(&mut state, "g", vec![swap]);
+    assert_eq!(state.alertmanager.alerts(), &routed_before);
+    edit(&mut state, "g", vec![Edit::RemoveRule { rule: 9 }]);
+    assert_eq!(routed(&state), ["/3"]);
+}
+
+#[test]
 fn commands_of_level_9_have_golden_bytes() {
     let labels = BTreeMap::from([("a".to_owned(), "b".to_owned())]);
     for (command, golden) in [
