@@ -111,7 +111,7 @@ pub struct Note {
 pub enum AttemptResult {
     /// The receiver accepted the notification, and returned this data for the next one.
     Delivered(BTreeMap<String, String>),
-    /// Some recipients got the notification, so it is not repeated. The others were refused with this error. Written from feature level 9 on.
+    /// Some recipients got it, so it is not repeated. The others were refused with this error. Written from feature level 9 on.
     Partial(String),
     /// It failed with this error, and another attempt follows.
     Retrying(String),

@@ -3,6 +3,9 @@
 use crate::template::ParseError;
 use std::fmt;
 
+const MIMIRTOOL_HINT: &str =
+    "; this is a file for mimirtool: remove the line and name the namespace in the request, as with `flotilla ctl rules load --namespace`";
+
 /// The faults of a rule file, in the order of the file; at least one. Displays one per line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileErrors(pub Vec<FileError>);
@@ -42,11 +45,8 @@ pub enum Cause {
     #[error("aliases and group labels repeat too many queries, templates and labels; split the file")]
     TooRepetitive,
     /// A mapping has a key that it must not have.
-    #[error("field {field} not found in {place}; the fields are {}{}", known.join(", "), if field == "namespace" && known.contains(&"groups") {
-        "; this is a file for mimirtool: remove the line and name the namespace in the request, as with `flotilla ctl rules load --namespace`"
-    } else {
-        ""
-    })]
+    #[error("field {field} not found in {place}; the fields are {}{}", known.join(", "),
+            if field == "namespace" && known.contains(&"groups") { MIMIRTOOL_HINT } else { "" })]
     UnknownField {
         /// The key.
         field: String,
