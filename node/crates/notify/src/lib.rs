@@ -23,6 +23,6 @@ mod smtp_tls;
 mod tests;
 mod topics;
 
-pub use error::SendError;
+pub use error::{RefusedRecipient, SendError};
 pub use notifier::{Notifier, Parts, Sent};
 pub use retry_after::RETRY_AFTER_MAX;
