@@ -15,8 +15,8 @@ use proto::node::node_rpc_server::NodeRpc;
 use proto::node::{
     AdminReply, AdminRequest, BudgetsReply, BudgetsRequest, ExecuteFrame, ExecuteRequest, FetchMetaReply, FetchMetaRequest, Header,
     LeaseReply, LeaseRequest, LoadsReply, LoadsRequest, PingReply, PingRequest, ProbeReply, ProbeRequest, ProposeMetaReply,
-    ProposeMetaRequest, ReadFrame, ReadRequest, RecoveryReply, RecoveryRequest, RulesReply, RulesRequest, ScanReply, ScanRequest,
-    UsageReply, UsageRequest, WriteReply, WriteRequest,
+    ProposeMetaRequest, ReadFrame, ReadRequest, RecentSeriesReply, RecentSeriesRequest, RecoveryReply, RecoveryRequest, RulesReply,
+    RulesRequest, ScanReply, ScanRequest, UsageReply, UsageRequest, WriteReply, WriteRequest,
 };
 use proto::node::{FetchContentReply, FetchContentRequest, MetaPiece};
 use query::CancelOnDrop;
@@ -248,6 +248,12 @@ impl NodeRpc for NodeService {
         Ok(Response::new(series::serve(self.node.limits(), request.get_ref()).await))
     }
 
+    async fn recent_series(&self, request: Request<RecentSeriesRequest>) -> Result<Response<RecentSeriesReply>, Status> {
+        let left = self.admit(&request, |request| request.header.as_ref())?;
+        let reply = limits::continuing::serve(self.node.limits(), request.get_ref(), left).await;
+        reply.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
+    }
+
     async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<UsageReply>, Status> {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         Ok(Response::new(usage::serve(self.node.limits(), request.get_ref(), left).await))
@@ -354,6 +360,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn rules(&self, _: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn recent_series(&self, _: Request<RecentSeriesRequest>) -> Result<Response<RecentSeriesReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

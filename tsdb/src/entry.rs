@@ -3,7 +3,7 @@
 //! ```text
 //! entry:         format u8 = 2 | kind u8 | body
 //! Write:         time i64 | resolver_term u64 | part*                        (integers are little-endian)
-//! part:          batch_id u128 | hash u64 | generation u64 | [rejected] | origin | created n, (fp128 u128 | placement u64 | labels)* | columns | metadata n, metadata*
+//! part:          batch_id u128 | hash u64 | generation u64 | [rejected] | [continuing] | origin | created n, (fp128 u128 | placement u64 | labels)* | columns | metadata n, metadata*
 //! columns:       codec u8 | rows n | series* | ordinal* | samples* (codec 0) | timestamp* | value u64* | groups n, group* | (length | record)*
 //! group:         row delta | records                            (of a row that has more than plain floats)
 //! SetLimits:     version u64 | out_of_order_window_ms i64 | late_window_ms i64 | retention_ms i64 | exemplars_max u32
@@ -22,7 +22,9 @@
 //! LimitedImport: time i64 | batch_id u128 | hash u64 | generation u64 | limit u64 | share u64 | batch
 //! StepBack:      time i64
 //! EvictBefore:   time i64 | before_ms i64
+//! EvictMoved:    time i64 | rev u64
 //! rejected:      see `rejected`
+//! continuing:    see `continuing`
 //! ForgetSeries:  see `forget`
 //! generation:    gen u64 | rev u64 | from_ms i64 | shards n, u64*
 //! matchers:      n, (op u8 | name | value)*
@@ -32,6 +34,7 @@
 
 mod budgets;
 mod columns;
+mod continuing;
 mod delete;
 mod forget;
 mod origin;
@@ -43,6 +46,7 @@ mod version;
 pub use budgets::{Budget, Budgets, LabelSetBudget, set_budgets};
 pub(crate) use budgets::{put_budgets, read_budgets};
 pub(crate) use columns::{ColumnsBuilder, SeriesRef, WriteRow, WriteRows};
+pub use continuing::Continuing;
 pub use delete::{DayDigest, Delete, DeleteError, MATCHERS_BYTES_MAX, day_digest, delete};
 pub(crate) use delete::{put_matchers, read_matchers};
 pub(crate) use forget::{ForgetSeries, encode_id_range, id_ranges, read_id_range};
@@ -83,6 +87,7 @@ enum Kind {
     StepBack = 15,
     EvictBefore = 16,
     LimitedImport = 17,
+    EvictMoved = 18,
     ForgetSeries = 20,
 }
 
@@ -132,6 +137,7 @@ pub(crate) struct Part<'a> {
     pub(crate) left_out: Option<LeftOut>,
     /// The rows of new series that the leader removed for lack of memory.
     pub(crate) rejected: Option<RejectedRows>,
+    pub(crate) continuing: Continuing,
     pub(crate) created: Vec<Created<'a>>,
     pub(crate) rows: WriteRows<'a>,
     pub(crate) metadata: Vec<FamilyMetadata<'a>>,
@@ -186,6 +192,7 @@ pub(crate) enum Entry<'a> {
     StepBack { time_ms: Timestamp },
     EvictIdle { time_ms: Timestamp },
     EvictBefore { time_ms: Timestamp, before_ms: Timestamp },
+    EvictMoved { time_ms: Timestamp, rev: u64 },
     DropDay { time_ms: Timestamp, before_ms: Timestamp },
     ForgetSeries(ForgetSeries),
     Delete(Delete),
@@ -209,13 +216,13 @@ impl<'a> Parts<'a> {
         }
         let r = &mut self.reader;
         let key = read_key(r)?;
-        let rejected = RejectedRows::read(r)?;
+        let (rejected, continuing) = (RejectedRows::read(r)?, Continuing::read(r)?);
         let (origin, left_out) = Origin::read(r)?;
         let created = read_created(r)?;
         let rows = WriteRows::read(r, created.len())?;
         let n = r.count(4)?;
         let metadata = (0..n).map(|_| FamilyMetadata::read(r)).collect::<Result<_, _>>()?;
-        Ok(Some(Part { key, origin, left_out, rejected, created, rows, metadata }))
+        Ok(Some(Part { key, origin, left_out, rejected, continuing, created, rows, metadata }))
     }
 }
 
@@ -265,6 +272,7 @@ impl<'a> Entry<'a> {
             k if k == Kind::EvictBefore as u8 => {
                 Self::EvictBefore { time_ms: i64::from_le_bytes(r.array()?), before_ms: i64::from_le_bytes(r.array()?) }
             }
+            k if k == Kind::EvictMoved as u8 => Self::EvictMoved { time_ms: i64::from_le_bytes(r.array()?), rev: r.u64_le()? },
             k if k == Kind::DayDigest as u8 => {
                 Self::DayDigest(DayDigest { day: u16::from_le_bytes(r.array()?), at_index: r.u64_le()?, digest: r.u64_le()? })
             }
@@ -346,17 +354,19 @@ pub(crate) struct PartContent<'a> {
     pub(crate) metadata: &'a [FamilyMetadata<'a>],
 }
 
-/// Appends one part to a `Write`.
-pub(crate) fn put_part(out: &mut Vec<u8>, key: &PartKey, origin: Origin<'_>, content: PartContent<'_>) {
+/// Appends one part to a `Write`, with the leader's decisions about its series. There are none before feature level 9.
+pub(crate) fn put_part(
+    out: &mut Vec<u8>,
+    key: &PartKey,
+    (rejected, continuing): (Option<&RejectedRows>, &Continuing),
+    origin: Origin<'_>,
+    content: PartContent<'_>,
+) {
     put_key(out, key);
-    origin.write(None, out);
-    put_content(out, content);
-}
-
-/// Appends a part from which the leader has removed the rows of new series. Written from feature level 9 on.
-pub(crate) fn put_reduced_part(out: &mut Vec<u8>, key: &PartKey, rejected: &RejectedRows, origin: Origin<'_>, content: PartContent<'_>) {
-    put_key(out, key);
-    rejected.write(out);
+    if let Some(rejected) = rejected {
+        rejected.write(out);
+    }
+    continuing.write(out);
     origin.write(None, out);
     put_content(out, content);
 }
@@ -453,6 +463,16 @@ pub fn evict_before(time_ms: Timestamp, before_ms: Timestamp) -> Bytes {
     let mut out = begin(Kind::EvictBefore);
     out.extend_from_slice(&time_ms.to_le_bytes());
     out.extend_from_slice(&before_ms.to_le_bytes());
+    out.into()
+}
+
+/// Encodes the entry at which the series that the generation of revision `rev` has moved away may leave the head. That generation must be
+/// decided. Written from feature level 9 on.
+#[must_use]
+pub fn evict_moved(time_ms: Timestamp, rev: u64) -> Bytes {
+    let mut out = begin(Kind::EvictMoved);
+    out.extend_from_slice(&time_ms.to_le_bytes());
+    out.extend_from_slice(&rev.to_le_bytes());
     out.into()
 }
 

@@ -106,6 +106,15 @@ impl Head {
         Some((sid, fp128))
     }
 
+    /// Moves the series in `slot`, if there is one, into the lowest free slot.
+    pub(crate) fn move_to_lowest_slot(&mut self, slot: u32) {
+        let Some(Series { sid, metric, fp128, placement, pairs }) = self.series.get(slot) else { return };
+        let pairs = pairs.to_vec();
+        let line = self.change(slot, std::mem::take);
+        self.remove(slot);
+        self.insert(Series { sid, metric, fp128, placement, pairs: &pairs }, line);
+    }
+
     /// Takes a series that ended out of its slot, and keeps in mind what its labels do not tell.
     pub(crate) fn retire(&mut self, slot: u32) {
         let newest = self.line(slot).and_then(Line::newest_sample);

@@ -6,7 +6,7 @@ mod tests;
 
 pub use admission::{Admission, NewSeries};
 
-use crate::entry::{self, ColumnsBuilder, Created, LeftOut, Origin, PartContent, PartKey, SeriesRef};
+use crate::entry::{self, ColumnsBuilder, Continuing, Created, LeftOut, Origin, PartContent, PartKey, SeriesRef};
 use crate::head::Head;
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
@@ -80,10 +80,11 @@ impl EntryBuilder {
     /// # Errors
     /// See [`PartError`]; the entry is then as before.
     pub fn add_part(&mut self, shard: &Shard, input: PartInput<'_>) -> Result<(), PartError> {
-        self.add_part_with(shard, input, |_| Admission::Admit)
+        self.add_part_with(shard, input, &Continuing::default(), |_| Admission::Admit)
     }
 
     /// As [`EntryBuilder::add_part`]. If the part has series that are not in the head, `admit` decides what becomes of them.
+    /// The rows in `continuing` are never rejected.
     ///
     /// # Errors
     /// See [`PartError`]; the entry is then as before.
@@ -91,6 +92,7 @@ impl EntryBuilder {
         &mut self,
         shard: &Shard,
         input: PartInput<'_>,
+        continuing: &Continuing,
         admit: impl FnOnce(NewSeries) -> Admission,
     ) -> Result<(), PartError> {
         let PartInput { batch_id, generation, origin, rows } = input;
@@ -98,16 +100,17 @@ impl EntryBuilder {
             return Ok(());
         }
         self.columns.clear();
-        let mut resolver = Resolver { predicted: self.predicted, ..Resolver::default() };
+        let mut resolver = Resolver { predicted: self.predicted, continuing: Some(continuing), ..Resolver::default() };
         let resolved = shard.with_head(|head| resolver.resolve(head, rows, &mut self.columns));
         resolver.ways.count();
         let mut metadata = resolved?;
-        match NewSeries::of(&resolver.created).map_or(Admission::Admit, admit) {
+        match if resolver.created.is_empty() { Admission::Admit } else { admit(resolver.new) } {
             Admission::Admit => {}
             Admission::Defer => return Err(PartError::NewSeries),
             Admission::Reject { growth } => {
                 self.columns.clear();
-                resolver = Resolver { predicted: self.predicted, rejector: Some(Rejector::new(shard, growth)), ..Resolver::default() };
+                let rejector = Some(Rejector::new(shard, growth));
+                resolver = Resolver { predicted: self.predicted, continuing: Some(continuing), rejector, ..Resolver::default() };
                 metadata = shard.with_head(|head| resolver.resolve(head, rows, &mut self.columns))?;
             }
         }
@@ -117,10 +120,8 @@ impl EntryBuilder {
         shard.retain_new_metadata(&mut metadata);
         let key = PartKey { batch_id, hash: resolver.hash.finish(), generation };
         let content = PartContent { created: &resolver.created, columns: &self.columns, metadata: &metadata };
-        match resolver.rejector.and_then(Rejector::finish) {
-            Some(rejected) => entry::put_reduced_part(&mut self.entry, &key, &rejected, origin, content),
-            None => entry::put_part(&mut self.entry, &key, origin, content),
-        }
+        let rejected = resolver.rejector.and_then(Rejector::finish);
+        entry::put_part(&mut self.entry, &key, (rejected.as_ref(), continuing), origin, content);
         self.parts += 1;
         self.samples += resolver.samples;
         Ok(())
@@ -202,6 +203,9 @@ struct Resolver<'a> {
     predicted: u32,
     ways: Ways,
     samples: u64,
+    /// Describes `created`.
+    new: NewSeries,
+    continuing: Option<&'a Continuing>,
     /// Set if the rows of new series are to be removed.
     rejector: Option<Rejector>,
 }
@@ -232,8 +236,8 @@ impl<'a> Resolver<'a> {
             let series = match self.known(head, row.fp128) {
                 Some(sid) => SeriesRef::Known(sid),
                 None if row.labels.is_empty() => return Err(PartError::NeedsLabels),
-                None if self.reject(&row)? => continue,
-                None => SeriesRef::Created(self.create(Created { fp128: row.fp128, placement: row.placement, labels: row.labels })?),
+                None if !self.continues(&row) && self.reject(&row)? => continue,
+                None => SeriesRef::Created(self.create(&row)?),
             };
             self.samples += samples.len() as u64;
             let hash = &mut self.hash;
@@ -263,6 +267,10 @@ impl<'a> Resolver<'a> {
         Ok(is_rejected)
     }
 
+    fn continues(&self, row: &Row<'_>) -> bool {
+        self.continuing.is_some_and(|continuing| continuing.ordinals.contains(&row.ordinal))
+    }
+
     fn known(&mut self, head: &Head, fp128: u128) -> Option<u32> {
         if let Some(series) = head.series(self.predicted)
             && series.fp128 == fp128
@@ -281,12 +289,14 @@ impl<'a> Resolver<'a> {
     }
 
     /// Labels are read here, once, so that no replica meets an entry it cannot apply.
-    fn create(&mut self, created: Created<'a>) -> Result<u32, RowError> {
+    fn create(&mut self, row: &Row<'a>) -> Result<u32, RowError> {
+        let created = Created { fp128: row.fp128, placement: row.placement, labels: row.labels };
         if let Some(&at) = self.created_at.get(&created.fp128) {
             return Ok(at);
         }
         rows::labels_of(created.labels)?;
         let at = self.created.len() as u32;
+        self.new = self.new.with(&created, self.continues(row));
         self.created.push(created);
         self.created_at.insert(created.fp128, at);
         Ok(at)

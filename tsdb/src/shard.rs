@@ -14,6 +14,7 @@ mod apply;
 pub mod changes;
 mod checkpoint;
 mod compact;
+mod continuing;
 mod damage;
 mod delete;
 mod digest;
@@ -39,6 +40,7 @@ pub use active::{BudgetUse, HOT_METRICS_MAX, ShardUsage};
 pub use apply::ApplyError;
 pub use changes::Changes;
 pub use checkpoint::CheckpointReason;
+pub use continuing::RowsByShard;
 pub use damage::drop_damaged_file;
 pub use delete::TOMBSTONES_MAX;
 pub use digest::DigestCheck;
@@ -89,6 +91,8 @@ pub struct Shard {
     /// Chunks that parts list by now, waiting for readers with older views. Taken before `head`.
     listed: Mutex<Vec<checkpoint::Listed>>,
     checkpointing: Mutex<()>,
+    /// Held for reading by whoever walks the slots of the head in several sections, so that no series changes its slot meanwhile.
+    pub(crate) slots_pinned: RwLock<()>,
     /// What the log says of days that are over; follows the log, but is no part of the state.
     digests: Mutex<digest::Digests>,
     /// Work that imports have left. No other lock is taken while it is held.
@@ -99,6 +103,8 @@ pub struct Shard {
     last_evict_ms: AtomicI64,
     /// The newest sample there was at that entry.
     last_evict_newest_ms: AtomicI64,
+    /// See [`Shard::early_evictions`].
+    early_evictions: AtomicU64,
     /// Set when apply stopped half-way through an entry: nothing may be made durable from then on.
     halted: AtomicBool,
 }
@@ -170,11 +176,13 @@ impl Shard {
             since_checkpoint: Mutex::default(),
             listed: Mutex::default(),
             checkpointing: Mutex::default(),
+            slots_pinned: RwLock::default(),
             digests: Mutex::default(),
             imports: Mutex::default(),
             cleanup: Mutex::default(),
             last_evict_ms: AtomicI64::new(0),
             last_evict_newest_ms: AtomicI64::new(0),
+            early_evictions: AtomicU64::new(0),
             halted: AtomicBool::new(false),
         };
         shard.reload(store)?;

@@ -154,6 +154,20 @@ impl Replicated {
         now_ms >= cutoff_ms && before_ms.is_none_or(|before_ms| before_ms < cutoff_ms)
     }
 
+    /// The number of continuing series that have become active here since the shard learned of its newest generation.
+    pub(crate) fn arrived_series(&self) -> u64 {
+        let arrived = self.meter.as_ref().and_then(|meter| meter.arrived_series);
+        arrived.filter(|(rev, _)| *rev == self.map.newest_rev()).map_or(0, |(_, series)| series)
+    }
+
+    /// Counts a continuing series that became active.
+    pub(crate) fn count_arrival(&mut self) {
+        let arrived = (self.map.newest_rev(), self.arrived_series() + 1);
+        if let Some(meter) = &mut self.meter {
+            meter.arrived_series = Some(arrived);
+        }
+    }
+
     /// Records that entry `index` added samples between two timestamps.
     pub(crate) fn version_days(&mut self, first_ms: Timestamp, last_ms: Timestamp, index: u64) {
         if self.rules_version >= RulesVersion::V2 {

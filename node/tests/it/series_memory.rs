@@ -5,11 +5,13 @@ use crate::integrity::metric;
 use crate::limits::shards_with_share;
 use crate::local::{Up, free_ports};
 use crate::members::{Joined, caller, id_of, wait_placed};
+use crate::scale::scale;
 use crate::senders::wait_level;
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::ops::Range;
+use std::time::Duration;
 
 const SMALL: &str = "--storage.memory=64MiB";
 /// The `heads` pool of a node with [`SMALL`].
@@ -99,6 +101,71 @@ async fn c9_a_cardinality_explosion_stops_only_its_own_new_series_until_a_drop_r
     let is_accepted = || async { (caller.write(0, WRITE, healthy(50..5000, t)).await.0 == StatusCode::NO_CONTENT).then_some(()) };
     eventually_async("new series are accepted again", is_accepted).await;
     assert_eq!(caller.result(0, "count(requests_total)", t - 5 * MINUTE_MS).await[0]["value"][1], accepted.to_string());
+}
+
+/// Writes the first `count` series of [`explode`] again. None may be rejected.
+async fn resend(caller: &Caller, count: usize, t: i64) {
+    for first in (0..count).step_by(BATCH) {
+        assert_eq!(caller.write(0, WRITE, requests(first..first + BATCH, t)).await, (StatusCode::NO_CONTENT, String::new()));
+    }
+}
+
+async fn active_series(caller: &Caller) -> Value {
+    caller.get(0, "/workspaces/default/usage", &[]).await.1["data"]["active_series"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c9_across_a_reshard_at_max_series_active_series_continue_and_new_ones_stay_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(3, &dir, &["--cluster.scale-lead=5s", "--cluster.initial-shards=1"]);
+    up.wait_ready();
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    assert_eq!(caller.write(0, WRITE, healthy(0..100, now_ms())).await.0, StatusCode::NO_CONTENT);
+    put(&caller, "limits", json!({"max_series": 100})).await;
+    eventually_async("the limit has reached the shard", || async { (shards_with_share(&up).await == 1).then_some(()) }).await;
+    let url = caller.urls[0].clone();
+    let resharding = std::thread::spawn(move || scale(&url, 3));
+    let mut rounds_after = 0;
+    while rounds_after < 10 {
+        let t = now_ms();
+        assert_eq!(caller.write(1, WRITE, healthy(100..600, t)).await.0, StatusCode::BAD_REQUEST);
+        assert_eq!(caller.write(2, WRITE, healthy(0..100, t)).await, (StatusCode::NO_CONTENT, String::new()));
+        rounds_after += u32::from(resharding.is_finished());
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+    resharding.join().unwrap();
+    assert_eq!(caller.result(0, "count(up)", now_ms()).await[0]["value"][1], "100");
+    assert_eq!(active_series(&caller).await, 100);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c9_the_series_of_a_workspace_at_its_fair_share_continue_across_a_reshard() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_up, caller) = start_one(&dir, &[SMALL, "--cluster.scale-lead=4s"]);
+    let other = format!("/workspaces/{}{WRITE}", create(&caller).await);
+    let (accepted, _) = explode(&caller, WRITE, now_ms()).await;
+    scale(&caller.urls[0], 3);
+    assert_eq!(caller.write(0, WRITE, requests(20_000..20_000 + 10 * BATCH, now_ms())).await.0, StatusCode::BAD_REQUEST);
+    resend(&caller, accepted, now_ms()).await;
+    assert_eq!(caller.write(0, &other, healthy(0..500, now_ms())).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(active_series(&caller).await, accepted);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c9_a_full_workspace_stays_full_after_a_crash_until_its_idle_series_leave_and_those_may_return() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut up, caller) = start_one(&dir, &[SMALL]);
+    let (accepted, _) = explode(&caller, WRITE, now_ms() - 5 * MINUTE_MS).await;
+    let new = requests(20_000..20_000 + 10 * BATCH, now_ms());
+    up.kill(1..=1);
+    assert_eq!(caller.write(0, WRITE, new).await.0, StatusCode::BAD_REQUEST);
+
+    wait_pool_ratio(&caller, 0, 0.8..0.97).await;
+    wait_pool_ratio(&caller, 0, 0.0..0.2).await;
+    let is_accepted = || async { (caller.write(0, WRITE, healthy(0..5000, now_ms())).await.0 == StatusCode::NO_CONTENT).then_some(()) };
+    eventually_async("new series are accepted again", is_accepted).await;
+    resend(&caller, accepted, now_ms()).await;
 }
 
 #[tokio::test]

@@ -22,7 +22,13 @@ fn write_entry() -> Vec<u8> {
     let mut out = begin_write(0x0102, 3);
     let key = PartKey { batch_id: 0xabcd, hash: 0x1122, generation: 5 };
     let created = [Created { fp128: 0xff, placement: 0xee, labels: b"\x01a\x01b" }];
-    put_part(&mut out, &key, Origin::RemoteWrite, PartContent { created: &created, columns: &columns, metadata: &[] });
+    put_part(
+        &mut out,
+        &key,
+        (None, &Continuing::default()),
+        Origin::RemoteWrite,
+        PartContent { created: &created, columns: &columns, metadata: &[] },
+    );
     out
 }
 
@@ -90,7 +96,13 @@ fn encoding_of_parts_of_one_of_several_senders_is_frozen() {
     let mut out = begin_write(1, 2);
     let origin = Origin::Twin(Twin { cluster: "eu", replica: "a" });
     let key = PartKey { batch_id: 3, hash: 4, generation: 5 };
-    put_part(&mut out, &key, origin, PartContent { created: &[], columns: &ColumnsBuilder::default(), metadata: &[] });
+    put_part(
+        &mut out,
+        &key,
+        (None, &Continuing::default()),
+        origin,
+        PartContent { created: &[], columns: &ColumnsBuilder::default(), metadata: &[] },
+    );
     let left_out = LeftOut { samples: 300, histograms: 2, exemplars: 1, seen_rev: 9 };
     put_left_out(&mut out, &key, origin, left_out, &[]);
     let of_both = "030000000000000000000000000000000400000000000000";
@@ -181,7 +193,7 @@ proptest! {
                 }
             }
             let content = PartContent { created: &created, columns: &columns, metadata: &metadata };
-            put_part(&mut out, &PartKey { batch_id: n as u128, hash: 1, generation: 2 }, Origin::Rule, content);
+            put_part(&mut out, &PartKey { batch_id: n as u128, hash: 1, generation: 2 }, (None, &Continuing::default()), Origin::Rule, content);
         }
         let Entry::Write { time_ms: -5, resolver_term: 9, parts: mut decoded } = Entry::decode(&out).unwrap() else { panic!("kind") };
         for (n, rows) in parts.iter().enumerate() {

@@ -24,6 +24,8 @@ pub enum RulesVersion {
     ///
     /// - Series limits apply to an inactive series that becomes active again, as they do to a new one.
     /// - An imported series that is not active counts as soon as it becomes active.
+    /// - A write or import first counts the active series again if the last count is old, so that old samples make no series active.
+    /// - A series without a sample since the previous generation began is inactive.
     V3 = 3,
 }
 

@@ -13,16 +13,21 @@ const SERIES_BYTES: u64 = 320;
 /// The series of a part that are not in the head. The shard may have had them before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NewSeries {
-    /// Their number.
+    /// The number of those that are not [continuing](crate::entry::Continuing).
     pub count: u64,
     /// The memory that they would take. This is too high where they share labels.
     pub bytes: u64,
+    /// The number of the others.
+    pub continuing: u64,
 }
 
 impl NewSeries {
-    pub(super) fn of(created: &[Created<'_>]) -> Option<Self> {
-        let bytes = created.iter().map(|series| SERIES_BYTES + series.labels.len() as u64).sum();
-        (!created.is_empty()).then_some(Self { count: created.len() as u64, bytes })
+    pub(super) fn with(self, series: &Created<'_>, is_continuing: bool) -> Self {
+        if is_continuing {
+            Self { continuing: self.continuing + 1, ..self }
+        } else {
+            Self { count: self.count + 1, bytes: self.bytes + SERIES_BYTES + series.labels.len() as u64, ..self }
+        }
     }
 }
 

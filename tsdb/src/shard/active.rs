@@ -1,6 +1,6 @@
 //! Active series and what of its workspace's limits the shard uses (`invariants.md` C9): counted anew at some entries, kept up by writes in between.
 
-use super::Shard;
+use super::{EVICT_EVERY_MS, Shard};
 use crate::entry::{Budgets, RulesVersion, put_budgets, read_budgets};
 use crate::error::Corruption;
 use crate::head::{Head, Series};
@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// Slots of the head that are looked at before others get their turn.
 const SECTION_SLOTS: u32 = 4096;
+/// How far the cutoff may lag before a write counts again. While the head has series, `EvictIdle` entries keep it closer.
+const CUTOFF_LAG_MS_MAX: i64 = 2 * EVICT_EVERY_MS;
 /// Metrics that a shard tells of, and that have a share of their own, at most.
 pub const HOT_METRICS_MAX: usize = 1000;
 
@@ -108,9 +110,14 @@ impl Shard {
     }
 
     /// Counts anew if another generation than at the last count says which series are here: those that moved are not this shard's any more.
+    /// Also if the cutoff lags, as in a shard that was new or empty until this entry.
     pub(super) fn count_moved(&self, state: &mut Replicated) {
         let rev = state.map.covering(state.time_ms).map_or(0, |generation| generation.rev);
-        if state.meter.as_ref().is_some_and(|meter| meter.map_rev != rev) {
+        let lags = |meter: &Meter| {
+            let young_ms = state.time_ms.saturating_sub(meter.budgets.active_ms);
+            state.rules_version >= RulesVersion::V3 && young_ms.saturating_sub(meter.cutoff_ms) > CUTOFF_LAG_MS_MAX
+        };
+        if state.meter.as_ref().is_some_and(|meter| meter.map_rev != rev || lags(meter)) {
             self.count_active(state);
         }
     }
@@ -119,8 +126,12 @@ impl Shard {
     pub(super) fn count_active(&self, state: &mut Replicated) {
         let (time_ms, first_new, ended_before_ms) = (state.time_ms, state.next_sid, state.ended_before_ms());
         let here = state.map.covering(time_ms);
+        // Series that the previous generation moved away may have left the heads of some replicas, and this one may bring them back.
+        let previous = state.map.generations.iter().rev().filter(|generation| generation.from_ms <= time_ms).nth(1);
+        let moved_before_ms =
+            previous.filter(|_| state.rules_version >= RulesVersion::V3).map_or(Timestamp::MIN, |previous| previous.from_ms);
         let Some(meter) = &mut state.meter else { return };
-        let young_ms = time_ms.saturating_sub(meter.budgets.active_ms).max(ended_before_ms);
+        let young_ms = time_ms.saturating_sub(meter.budgets.active_ms).max(ended_before_ms).max(moved_before_ms);
         meter.cutoff_ms = meter.cutoff_ms.max(young_ms);
         (meter.first_new, meter.map_rev) = (first_new, here.map_or(0, |generation| generation.rev));
         let mut active = Active::default();
@@ -164,6 +175,7 @@ impl Shard {
 
     /// Hands over the series in the head with a sample at `since_ms` or later, in short sections of the head's lock.
     pub(crate) fn each_since(&self, since_ms: Timestamp, mut visit: impl FnMut(Series<'_>)) {
+        let _pinned = self.slots_pinned.read_recursive();
         let slots = self.head.read().slot_count();
         for from in (0..slots).step_by(SECTION_SLOTS as usize) {
             let head = self.head.read();
@@ -191,13 +203,13 @@ impl Shard {
         is_here && state.meter.as_ref().is_some_and(|meter| series.sid < meter.first_new)
     }
 
-    /// Returns the limit that the inactive series in `slot` would exceed by becoming active.
+    /// Returns the limit that the inactive series in `slot` would exceed by becoming active, if `awaited` series are still to arrive.
     #[cold]
-    pub(super) fn exceeded_on_wake(&self, state: &Replicated, head: &Head, slot: u32) -> Option<Excess> {
+    pub(super) fn exceeded_on_wake(&self, state: &Replicated, head: &Head, slot: u32, awaited: u64) -> Option<Excess> {
         let meter = state.meter.as_ref().filter(|meter| state.rules_version >= RulesVersion::V3 && meter.budgets.has_limits())?;
         let series = head.series(slot).filter(|series| self.counts_on_wake(state, series))?;
         let labels = self.labels_of_series(series);
-        meter.exceeded(series.metric, &labels).map(|(kind, budget)| Excess::new(kind, budget, &labels))
+        meter.exceeded(series.metric, &labels, awaited).map(|(kind, budget)| Excess::new(kind, budget, &labels))
     }
 
     /// Active series; before the shard has budgets, those in its head. Waits for nothing.

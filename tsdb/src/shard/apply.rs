@@ -106,7 +106,7 @@ impl Fault {
 }
 
 /// Slots that one section of the head's lock looks at.
-const SWEEP_SLOTS: u32 = 4096;
+pub(super) const SWEEP_SLOTS: u32 = 4096;
 
 impl Shard {
     /// Applies one entry; gives the encoded [`ApplyResponse`]. One caller at a time, entries in the order of the log.
@@ -226,11 +226,13 @@ impl Shard {
                 self.imports.lock().evicted();
                 self.release_listed();
                 self.count_active(replicated);
-                self.evict_idle(replicated, Head::retire);
+                let before_ms = replicated.ended_before_ms();
+                self.evict(replicated, |_, latest_ms| latest_ms < before_ms, Head::retire);
                 self.last_evict_ms.store(replicated.time_ms, Ordering::SeqCst);
                 self.last_evict_newest_ms.store(replicated.bounds.map_or(0, |(_, newest)| newest), Ordering::SeqCst);
             }
             Entry::EvictBefore { time_ms, before_ms } => self.evict_before(replicated, time_ms, before_ms),
+            Entry::EvictMoved { time_ms, rev } => self.evict_moved(replicated, time_ms, rev),
             Entry::DropDay { time_ms, before_ms } => self.drop_days(replicated, time_ms, before_ms, point.index),
             Entry::ForgetSeries(forget) => self.forget_series(replicated, forget, point.index),
             Entry::DayDigest(digest) => self.expect_digest(digest),
@@ -272,13 +274,13 @@ impl Shard {
             }
             Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule => true,
         };
-        let Part { key, origin, left_out, rejected, created, rows, metadata } = part;
+        let Part { key, origin, left_out, rejected, continuing, created, rows, metadata } = part;
         // The leader believed otherwise when it left the rows out: they have to come.
         if left_out.is_some_and(|left_out| is_taken || left_out.seen_rev != replicated.map.seen_rev) {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
         }
         let Written { mut verdict, shortest_distance_ms } =
-            Writer::new(self, log_index, &created, is_taken).with_rejected(rejected).write(replicated, rows, &metadata)?;
+            Writer::new(self, log_index, &created, is_taken).with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
         if let (Origin::Twin(twin), Some(distance_ms)) = (origin, shortest_distance_ms)
             && replicated.rules_version >= RulesVersion::V2
         {
@@ -308,10 +310,9 @@ impl Shard {
     }
 
     /// Seals what idle series have open and lets those go of which the store holds everything: samples, number and labels. Which those
-    /// are differs among replicas; that a series is known, and by which number, must not. `remove` takes a series out of its slot. Returns the
-    /// number of series sealed.
-    pub(super) fn evict_idle(&self, replicated: &Replicated, remove: fn(&mut Head, u32)) -> u64 {
-        let before_ms = replicated.ended_before_ms();
+    /// are differs among replicas; that a series is known, and by which number, must not. `remove` takes a series out of its slot. `is_idle` gets
+    /// the placement hash and the newest timestamp of a series.
+    pub(super) fn evict(&self, replicated: &Replicated, is_idle: impl Fn(u64, Timestamp) -> bool, remove: fn(&mut Head, u32)) {
         let slots = {
             let mut head = self.head.write();
             head.make_room_for_ended(replicated.time_ms);
@@ -322,18 +323,24 @@ impl Shard {
         for from in (0..slots).step_by(SWEEP_SLOTS as usize) {
             let (mut head, to) = (self.head.write(), slots.min(from.saturating_add(SWEEP_SLOTS)));
             for slot in from..to {
-                sealed += u64::from(self.evict_slot(&mut head, &stored, slot, before_ms, remove));
+                sealed += u64::from(self.evict_slot(&mut head, &stored, slot, &is_idle, remove));
             }
             head.give_up_pages(from, to);
         }
         self.since_checkpoint.lock().changes += sealed;
-        sealed
     }
 
     /// Tells whether it sealed what the series had open.
-    fn evict_slot(&self, head: &mut Head, stored: &StoreView, slot: u32, before_ms: Timestamp, remove: fn(&mut Head, u32)) -> bool {
+    fn evict_slot(
+        &self,
+        head: &mut Head,
+        stored: &StoreView,
+        slot: u32,
+        is_idle: impl Fn(u64, Timestamp) -> bool,
+        remove: fn(&mut Head, u32),
+    ) -> bool {
         let (Some(series), Some(line)) = (head.series(slot), head.line(slot)) else { return false };
-        if line.latest_ms().is_some_and(|t| t >= before_ms) {
+        if line.latest_ms().is_some_and(|t| !is_idle(series.placement, t)) {
             return false;
         }
         if line.is_all_stored() {

@@ -145,6 +145,7 @@ impl Shard {
     /// Returns the series whose chunks in the head may hold samples from `first_ms` on, and the other series of the head.
     fn split_head(&self, first_ms: Timestamp) -> (RoaringBitmap, RoaringBitmap) {
         let (mut with_samples, mut others) = (RoaringBitmap::new(), RoaringBitmap::new());
+        let _pinned = self.slots_pinned.read_recursive();
         let slots = self.head.read().slot_count();
         for from in (0..slots).step_by(SECTION_SLOTS as usize) {
             let head = self.head.read();

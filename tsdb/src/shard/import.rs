@@ -256,7 +256,7 @@ impl<'a> Importer<'a> {
     fn exceeded_by_new(&self, state: &Replicated, metric: u32, labels: &Labels, is_active: bool) -> Option<Excess> {
         let meter = state.meter.as_ref()?;
         let spent = self.quota.filter(|quota| meter.imported_on(today(state)) >= quota.share).map(|quota| (SeriesLimit::Import, quota));
-        let (kind, budget) = spent.or_else(|| if is_active { meter.exceeded(metric, labels) } else { None })?;
+        let (kind, budget) = spent.or_else(|| if is_active { meter.exceeded(metric, labels, 0) } else { None })?;
         Some(Excess::new(kind, budget, labels))
     }
 
@@ -264,7 +264,7 @@ impl<'a> Importer<'a> {
     fn exceeded_by_known(&self, state: &Replicated, slot: u32, last_ms: Timestamp) -> Option<Excess> {
         let head = self.shard.head.read();
         let wakes = self.quota.is_some() && state.wakes(head.line(slot)?.latest_ms(), last_ms);
-        if wakes { self.shard.exceeded_on_wake(state, &head, slot) } else { None }
+        if wakes { self.shard.exceeded_on_wake(state, &head, slot, 0) } else { None }
     }
 
     /// Refuses all samples of the current series.

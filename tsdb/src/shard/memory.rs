@@ -1,11 +1,14 @@
 //! The memory that series take in the head: how much it is, which metric made it grow, and freeing it early.
 
 use super::Shard;
-use crate::state::Replicated;
+use super::apply::SWEEP_SLOTS;
+use crate::head::Line;
+use crate::state::{Replicated, is_on};
 use model::labels::METRIC_NAME;
 use model::{Labels, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 /// Series whose labels are read to find what grew.
 const SAMPLED_SERIES: u64 = 1024;
@@ -71,12 +74,70 @@ impl Shard {
         if let Some(meter) = &mut state.meter {
             meter.evicted_before_ms = meter.evicted_before_ms.max(Some(before_ms.min(state.time_ms)));
         }
-        self.release_listed();
         self.count_active(state);
-        // These series are not expected back, so the head keeps no record of them.
-        let sealed = self.evict_idle(state, |head, slot| _ = head.remove(slot));
-        if sealed > self.series_in_head() / CHECKPOINT_FRACTION {
-            self.since_checkpoint.lock().blocks_eviction = true;
+        self.seal_out_of_order();
+        let before_ms = state.ended_before_ms();
+        self.evict_early(state, |_, latest_ms| latest_ms < before_ms);
+    }
+
+    /// Applies an `EvictMoved` entry, in the same two steps. The series that leave are not active here, so the count stays.
+    pub(super) fn evict_moved(&self, state: &mut Replicated, time_ms: Timestamp, rev: u64) {
+        state.advance(time_ms);
+        self.count_moved(state);
+        if let Some(here) = state.map.covering(state.time_ms).filter(|here| here.rev == rev) {
+            self.evict_early(state, |placement, latest_ms| latest_ms < here.from_ms && !is_on(here, self.id, placement));
         }
     }
+
+    /// The number of early evictions since the replica was opened. Each one outdates the results of [`Shard::possibly_continuing`].
+    #[must_use]
+    pub fn early_evictions(&self) -> u64 {
+        self.early_evictions.load(Ordering::SeqCst)
+    }
+
+    fn evict_early(&self, state: &Replicated, is_idle: impl Fn(u64, Timestamp) -> bool) {
+        self.release_listed();
+        // These series are not expected back, so the head keeps no record of them.
+        self.evict(state, is_idle, |head, slot| _ = head.remove(slot));
+        self.told.time(state);
+        self.early_evictions.fetch_add(1, Ordering::SeqCst);
+        self.pack();
+        let head = self.head.read();
+        let unflushed = (0..head.slot_count()).filter_map(|slot| head.line(slot)).filter(|line| waits_for_checkpoint(line)).count();
+        let is_due = unflushed as u64 > head.live() / CHECKPOINT_FRACTION;
+        drop(head);
+        self.since_checkpoint.lock().blocks_eviction |= is_due;
+    }
+
+    /// Turns the out-of-order samples of all series into chunks, which a checkpoint frees.
+    fn seal_out_of_order(&self) {
+        let slots = self.head.read().slot_count();
+        for from in (0..slots).step_by(SWEEP_SLOTS as usize) {
+            let mut head = self.head.write();
+            for slot in from..slots.min(from.saturating_add(SWEEP_SLOTS)) {
+                if head.line(slot).is_some_and(|line| line.out_of_order().is_some()) {
+                    head.change(slot, Line::seal_out_of_order);
+                }
+            }
+        }
+    }
+
+    /// Moves the series into the lowest slots, because only whole pages of slots can be freed. Does nothing while a checkpoint or a scan
+    /// relies on the slots.
+    fn pack(&self) {
+        let guards =
+            (self.checkpointing.try_lock(), self.listed.try_lock().filter(|listed| listed.is_empty()), self.slots_pinned.try_write());
+        let (Some(_), Some(_), Some(_)) = &guards else { return };
+        let (live, slots) = self.with_head(|head| (head.live(), head.slot_count()));
+        for from in (0..slots).step_by(SWEEP_SLOTS as usize) {
+            let (mut head, to) = (self.head.write(), slots.min(from.saturating_add(SWEEP_SLOTS)));
+            (from..to).filter(|slot| u64::from(*slot) >= live).for_each(|slot| head.move_to_lowest_slot(slot));
+            head.give_up_pages(from, to);
+        }
+    }
+}
+
+/// Whether the line has sealed chunks that no part holds yet.
+fn waits_for_checkpoint(line: &Line) -> bool {
+    !line.unlisted().is_empty()
 }

@@ -23,7 +23,9 @@ impl Shard {
         state.elections.step_back(time_ms);
         state.tombstones.step_back(time_ms);
         Arc::make_mut(&mut state.families).step_back(time_ms);
-        self.return_from(state, time_ms)?;
+        // Time may go back to before a generation, whose moved series then count here again.
+        let cutoff_ms = state.meter.as_ref().filter(|_| state.map.has_changed).map_or(time_ms, |meter| meter.cutoff_ms);
+        self.return_from(state, time_ms.min(cutoff_ms))?;
         self.reopen_dropped_days(state, log_index);
         if let Some(meter) = &mut state.meter {
             meter.cutoff_ms = meter.cutoff_ms.min(time_ms);

@@ -22,6 +22,10 @@ pub(super) struct Told {
     newest_ms: AtomicI64,
     /// Active series; [`UNCOUNTED`] before they are counted.
     active: AtomicU64,
+    /// The cutoff of active series.
+    cutoff_ms: AtomicI64,
+    /// Series without a sample since this time were evicted early.
+    evicted_before_ms: AtomicI64,
     /// Begin of the first day of which samples count as stored; [`NONE_STORED`] if there is none.
     stored_since_ms: AtomicI64,
     /// Revision of the generation by which active series were counted last.
@@ -51,6 +55,8 @@ impl Told {
         self.time_ms.store(state.time_ms, Ordering::Release);
         self.newest_ms.store(state.bounds.map_or(0, |(_, newest)| newest), Ordering::Release);
         self.active.store(state.meter.as_ref().map_or(UNCOUNTED, |meter| meter.active.series), Ordering::Release);
+        self.cutoff_ms.store(state.meter.as_ref().map_or(0, |meter| meter.cutoff_ms), Ordering::Release);
+        self.evicted_before_ms.store(state.meter.as_ref().and_then(|meter| meter.evicted_before_ms).unwrap_or(0), Ordering::Release);
         let first_stored = state.meter.as_ref().and_then(|meter| meter.stored.first_key_value());
         self.stored_since_ms.store(first_stored.map_or(NONE_STORED, |(day, _)| Day(*day).first_ms()), Ordering::Release);
     }
@@ -112,6 +118,14 @@ impl Told {
     /// Time of the newest sample that was ever accepted; 0 if there was none.
     pub(super) fn newest_ms(&self) -> Timestamp {
         self.newest_ms.load(Ordering::Acquire)
+    }
+
+    pub(super) fn cutoff_ms(&self) -> Timestamp {
+        self.cutoff_ms.load(Ordering::Acquire)
+    }
+
+    pub(super) fn evicted_before_ms(&self) -> Timestamp {
+        self.evicted_before_ms.load(Ordering::Acquire)
     }
 
     /// Active series, once they are counted.

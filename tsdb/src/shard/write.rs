@@ -5,7 +5,7 @@ mod newcomers;
 use super::Shard;
 use super::apply::Fault;
 use super::judge::{Decision, judge, newest_of, settled};
-use crate::entry::{Created, EntryError, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
+use crate::entry::{Continuing, Created, EntryError, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
 use crate::head::{Decoded, Head, Line, join};
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
@@ -50,6 +50,7 @@ pub(super) struct Writer<'a> {
     log_index: u64,
     created: &'a [Created<'a>],
     targets: Targets,
+    continuing: Continuing,
     /// Whether samples of series that were accepted once may belong elsewhere.
     checks_known: bool,
     /// Whether samples are taken: those of a sender that the shard does not follow are passed over.
@@ -73,6 +74,7 @@ impl<'a> Writer<'a> {
             log_index,
             created,
             targets: Targets::default(),
+            continuing: Continuing::default(),
             checks_known: true,
             is_taken,
             verdict: PartVerdict::default(),
@@ -84,9 +86,9 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Starts the result with the rows that the leader removed from the part.
-    pub(super) fn with_rejected(self, rejected: Option<RejectedRows>) -> Self {
-        Self { verdict: rejected.map(|rows| rows.into_verdict(self.is_taken)).unwrap_or_default(), ..self }
+    /// Starts the result with the rows that the leader removed from the part, and exempts its continuing rows from the series limits.
+    pub(super) fn with_admission(self, rejected: Option<RejectedRows>, continuing: Continuing) -> Self {
+        Self { verdict: rejected.map(|rows| rows.into_verdict(self.is_taken)).unwrap_or_default(), continuing, ..self }
     }
 
     /// Applies a part; nothing of it if it names a series that the shard never had.

@@ -70,6 +70,11 @@ impl ShardMap {
         covering(&self.generations, t)
     }
 
+    /// The revision of the newest generation, decided or not.
+    pub(crate) fn newest_rev(&self) -> u64 {
+        self.generations.last().map_or(0, |newest| newest.rev)
+    }
+
     /// Whether a series that was accepted once belongs here at every time, so that its samples need no check.
     pub(crate) fn keeps_accepted_series(&self) -> bool {
         planted::is(Bug::SeriesNotRechecked) || !self.has_changed && self.generations.len() == 1

@@ -29,6 +29,8 @@ pub(crate) struct Meter {
     pub(crate) evicted_before_ms: Option<Timestamp>,
     /// The day of entry time on which a `LimitedImport` entry last created a series, and how many such entries created on that day.
     pub(crate) imported_series: Option<(u16, u64)>,
+    /// The revision of the newest generation when a continuing series last became active here, and how many did under that revision.
+    pub(crate) arrived_series: Option<(u64, u64)>,
 }
 
 /// Numbers of active series.
@@ -55,10 +57,10 @@ impl Meter {
         }
     }
 
-    /// The limit that another series of this metric with these labels would exceed.
-    pub(crate) fn exceeded(&self, metric: u32, labels: &Labels) -> Option<(SeriesLimit, Budget)> {
+    /// The limit that another series of this metric with these labels would exceed, if `awaited` series are still to arrive.
+    pub(crate) fn exceeded(&self, metric: u32, labels: &Labels, awaited: u64) -> Option<(SeriesLimit, Budget)> {
         let full = |budget: Option<Budget>, active: u64| budget.filter(|budget| active >= budget.share);
-        if let Some(budget) = full(self.budgets.series, self.active.series) {
+        if let Some(budget) = full(self.budgets.series, self.active.series.saturating_add(awaited)) {
             return Some((SeriesLimit::Workspace, budget));
         }
         let of_metric = self.active.metrics.get(&metric).copied().unwrap_or(0);
@@ -87,7 +89,18 @@ impl Meter {
 
     /// Appends everything but the counts of metrics and the fields of feature level 9, which are records of their own.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
-        let Self { budgets, cutoff_ms, first_new, map_rev, active, stored, refused, evicted_before_ms: _, imported_series: _ } = self;
+        let Self {
+            budgets,
+            cutoff_ms,
+            first_new,
+            map_rev,
+            active,
+            stored,
+            refused,
+            evicted_before_ms: _,
+            imported_series: _,
+            arrived_series: _,
+        } = self;
         put_budgets(out, budgets);
         out.extend_from_slice(&cutoff_ms.to_le_bytes());
         put_varint(out, u64::from(*first_new));
@@ -116,7 +129,7 @@ impl Meter {
         let n = r.count(3)?;
         let stored = (0..n).map(|_| Ok((u16::from_le_bytes(r.array()?), r.varint()?))).collect::<Result<_, Corruption>>()?;
         let active = Active { series, metrics: BTreeMap::new(), label_sets };
-        Ok(Self { budgets, cutoff_ms, first_new, map_rev, active, stored, refused, evicted_before_ms: None, imported_series: None })
+        Ok(Self { budgets, cutoff_ms, first_new, map_rev, active, stored, refused, ..Self::default() })
     }
 
     /// Each metric's count as a record of its own.

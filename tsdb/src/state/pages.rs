@@ -66,6 +66,8 @@ enum Kind {
     EvictedBefore = 16,
     /// Written only after a `LimitedImport` entry: from feature level 9 on.
     ImportedSeries = 17,
+    /// Written only after a part with continuing rows: from feature level 9 on.
+    ArrivedSeries = 18,
     /// Written only after a `ForgetSeries` entry: from feature level 9 on.
     Forgotten = 20,
 }
@@ -233,6 +235,9 @@ fn write_meter(meter: &Meter, mut record: impl FnMut(Kind, &[u8])) {
     if let Some(before_ms) = meter.evicted_before_ms {
         record(Kind::EvictedBefore, &before_ms.to_le_bytes());
     }
+    if let Some((rev, series)) = meter.arrived_series {
+        record(Kind::ArrivedSeries, &[rev.to_le_bytes(), series.to_le_bytes()].concat());
+    }
     if let Some((day, series)) = meter.imported_series {
         record(Kind::ImportedSeries, &[&day.to_le_bytes()[..], &series.to_le_bytes()].concat());
     }
@@ -327,6 +332,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::ActiveMetric as u8 => meter_of(into)?.read_metric(&mut r)?,
             k if k == Kind::EvictedBefore as u8 => meter_of(into)?.evicted_before_ms = Some(i64::from_le_bytes(r.array()?)),
             k if k == Kind::ImportedSeries as u8 => meter_of(into)?.imported_series = Some((u16::from_le_bytes(r.array()?), r.u64_le()?)),
+            k if k == Kind::ArrivedSeries as u8 => meter_of(into)?.arrived_series = Some((r.u64_le()?, r.u64_le()?)),
             k if k == Kind::Tombstone as u8 => into.tombstone(Tombstone::read(&mut r)?),
             k if k == Kind::Forgotten as u8 => into.forgotten(read_id_range(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),

@@ -215,8 +215,15 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
 pub async fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_import: bool, left: Duration) -> Outcome {
     let Some(local) = node.shards().get(shard) else { return Outcome::Unavailable(format!("shard {shard} has no replica on this node")) };
     local.group.stir();
-    let outcome =
-        async { if is_import { storage::shard::import::submit(node, &local, part).await } else { local.queue.write(part).await } };
+    let outcome = async {
+        if is_import {
+            return storage::shard::import::submit(node, &local, part).await;
+        }
+        match limits::continuing::look_up(node, &local, &part).await {
+            Ok(lookup) => local.queue.write_with(part, lookup).await,
+            Err(error) => Outcome::Unavailable(error.to_string()),
+        }
+    };
     tokio::time::timeout(left, outcome).await.unwrap_or(Outcome::Unknown)
 }
 

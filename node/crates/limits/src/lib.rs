@@ -6,10 +6,12 @@
 //! | [`precedence`] | a workspace beyond that rate gives way to the others |
 //! | [`shares`], [`series`] | limits of active series: split over the shards, which enforce them in apply |
 //! | [`memory`] | the fair shares of workspaces in each node's memory for series |
+//! | [`continuing`] | series that are active in the workspace but not in their shard, which neither kind of limit rejects |
 //! | [`ledger`] | what only nodes see, told to the meta group |
 //! | [`usage`] | the exact usage of a workspace |
 
 pub mod bucket;
+pub mod continuing;
 mod handle;
 pub mod leases;
 pub mod ledger;

@@ -22,10 +22,13 @@ use std::time::Duration;
 use storage::metrics::set_series_memory_ratio;
 use storage::shard::LocalShard;
 use storage::shard::allowance::Measurement;
-use tokio::time::MissedTickBehavior;
+use storage::shard::desk::MOVING_MS;
+use tokio::time::{Instant, MissedTickBehavior};
 use tsdb::shard::SeriesMemory;
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// How long after a start the replicas of a workspace wait for each other's replay before they are measured.
+const REPLAY_WAIT: Duration = Duration::from_secs(30);
 /// A workspace may use this many times the free memory.
 const THRESHOLD_FACTOR: u64 = 10;
 /// Room of less than one in this many of the bytes in use counts as none, so that a workspace reaches its limit in a few steps.
@@ -74,13 +77,14 @@ pub async fn run(node: Arc<LimitsHandle>) {
     let mut rounds = tokio::time::interval(INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut published = BTreeSet::<String>::new();
+    let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
     loop {
         rounds.tick().await;
         let meta = node.meta().get();
         if meta.level < LEVEL_WRITE_RULES_V3 {
             continue;
         }
-        let ratios = measure(&node, &meta);
+        let ratios = measure(&node, &meta, &mut before_moves, started.elapsed() < REPLAY_WAIT);
         published.iter().filter(|id| !ratios.contains_key(*id)).for_each(|id| set_series_memory_ratio(id, 0.0));
         ratios.iter().for_each(|(id, ratio)| set_series_memory_ratio(id, *ratio));
         published = ratios.into_keys().collect();
@@ -88,21 +92,46 @@ pub async fn run(node: Arc<LimitsHandle>) {
 }
 
 /// Gives each replica its room. Returns the used part of the fair share for the workspaces where it is worth publishing.
-fn measure(node: &LimitsHandle, meta: &MetaState) -> BTreeMap<String, f64> {
+///
+/// `before_moves` keeps the memory that each workspace used just before its newest generation began.
+fn measure(
+    node: &LimitsHandle,
+    meta: &MetaState,
+    before_moves: &mut BTreeMap<String, SeriesMemory>,
+    is_starting: bool,
+) -> BTreeMap<String, f64> {
     let replicas = node.shards().all();
+    // Read before the memory, so that no replica gets a measurement from the middle of its replay.
+    let replaying: BTreeSet<_> = replicas.iter().filter(|local| !local.is_recovered()).map(|local| local.id).collect();
     let mut by_workspace = BTreeMap::<&str, Vec<(&LocalShard, SeriesMemory)>>::new();
     for local in &replicas {
         by_workspace.entry(local.workspace.as_str()).or_default().push((local.as_ref(), local.shard.series_memory()));
     }
     let used: Vec<_> = by_workspace.values().map(|replicas| total(replicas.iter().map(|(_, memory)| *memory))).collect();
-    let pool = Pool::new(node.shares().heads, &used);
+    let now_ms = node.time().latest();
+    let age_ms = |id: &str| Some(now_ms.saturating_sub(meta.workspaces.get(id)?.generations.last()?.from_ms));
+    before_moves.retain(|id, _| age_ms(id).is_some_and(|age_ms| age_ms < MOVING_MS));
+    for (id, used) in by_workspace.keys().zip(&used).filter(|(id, _)| age_ms(id).is_some_and(|age_ms| age_ms < 0)) {
+        before_moves.insert((*id).to_owned(), *used);
+    }
+    // A moving series is in two heads for a while, or in none. The other workspaces are not charged for the second copy, and the
+    // workspace's own new series do not take the room of the missing one.
+    let bounds = by_workspace.keys().zip(used).map(|(id, used)| {
+        let before = before_moves.get(*id).copied().unwrap_or(used);
+        if before.bytes() < used.bytes() { (before, used) } else { (used, before) }
+    });
+    let (least, most): (Vec<_>, Vec<_>) = bounds.unzip();
+    let common = Pool::new(node.shares().heads, &least);
     let mut ratios = BTreeMap::new();
-    for ((id, replicas), used) in by_workspace.into_iter().zip(used) {
-        let Measurement { used_bytes, room_bytes, is_reserved } = pool.measure(used.bytes());
+    for (at, (id, replicas)) in by_workspace.into_iter().enumerate() {
+        let with_own_most = || [&least[..at], &most[at..=at], &least[at + 1..]].concat();
+        let pool = if least[at] == most[at] { common } else { Pool::new(common.bytes, &with_own_most()) };
+        let Measurement { used_bytes, room_bytes, is_reserved } = pool.measure(most[at].bytes());
+        let is_replaying = is_starting && replicas.iter().any(|(local, _)| replaying.contains(&local.id));
         // New series spread evenly over the shards of the current generation.
         let current = meta.workspaces.get(id).map_or(&[][..], |workspace| workspace.current_shards());
         let shards = replicas.iter().filter(|(local, _)| current.contains(&local.id.0)).count().max(1) as u64;
-        for (local, memory) in replicas {
+        for (local, memory) in replicas.into_iter().filter(|(local, _)| !is_replaying && !replaying.contains(&local.id)) {
             local.allowance.set_local(Measurement { used_bytes: memory.bytes(), room_bytes: room_bytes / shards, is_reserved });
         }
         let ratio = if room_bytes == 0 { 1.0 } else { used_bytes as f64 / (used_bytes + room_bytes) as f64 };

@@ -16,7 +16,7 @@ use proto::node::{BudgetsReply, BudgetsRequest, ShardBudgets, ShardUse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::desk::{ACTIVE_MS, MOVING_MS};
+use storage::shard::desk::{ACTIVE_MS, MOVING_MS, first_version};
 use tokio::time::MissedTickBehavior;
 use tsdb::entry::{Budget, Budgets, LabelSetBudget};
 use tsdb::shard::{BudgetUse, HOT_METRICS_MAX};
@@ -33,6 +33,10 @@ pub struct Told {
     pub used: BudgetUse,
     /// Its active series by their shard in the newest generation, while that begins.
     pub leaving: BTreeMap<u64, u64>,
+    /// Series in `used` that the newest generation puts on other shards.
+    pub departing: u64,
+    /// Series that the newest generation puts here and that are not in `used` yet.
+    pub awaited: u64,
     /// Budgets that it was given since: by now it has them, or still those before.
     pub given: Option<Budgets>,
 }
@@ -53,18 +57,25 @@ pub fn plan(workspace: &WorkspaceRecord, told: &BTreeMap<u64, Told>, now_ms: Tim
     // Series also come from shards that take no more samples.
     let previous = workspace.generations.iter().rfind(|generation| generation.from_ms < from_ms).map_or(&[][..], |found| &found.shards);
     let sent = |from: &u64, to: &u64| told.get(from).and_then(|told| told.leaving.get(to)).copied().unwrap_or(0);
+    let has_begun = now_ms >= from_ms;
     let member = |id: &u64| {
         let coming = previous.iter().map(|from| sent(from, id)).sum();
-        Member { id: *id, used: &told[id].used, given: told[id].given.as_ref(), coming, is_receiving: coming > sent(id, id) }
+        let Told { used, departing, awaited, given, .. } = &told[id];
+        let series = if has_begun { used.series.saturating_sub(*departing) + awaited } else { used.series };
+        Member { id: *id, used, series, given: given.as_ref(), coming, is_receiving: coming > sent(id, id) }
     };
     let is_moving = (from_ms.saturating_sub(AHEAD_MS)..from_ms.saturating_add(MOVING_MS)).contains(&now_ms);
-    Planner { has_begun: now_ms >= from_ms, is_moving, shards: ids.iter().map(member).collect() }.budgets(workspace)
+    let version_min =
+        taking.last().filter(|_| has_begun && workspace.quotas.max_series.is_some()).map_or(0, |newest| first_version(newest));
+    Planner { has_begun, is_moving, version_min, shards: ids.iter().map(member).collect() }.budgets(workspace)
 }
 
 /// A shard that takes samples, or soon will.
 struct Member<'t> {
     id: u64,
     used: &'t BudgetUse,
+    /// Its active series. Once the newest generation has begun, these are the ones that it assigns here, arrived or not.
+    series: u64,
     /// Budgets under way.
     given: Option<&'t Budgets>,
     /// The series of the previous generation that the newest one assigns to it, including those that stay.
@@ -85,6 +96,8 @@ struct Planner<'t> {
     shards: Vec<Member<'t>>,
     has_begun: bool,
     is_moving: bool,
+    /// Budgets of a lower version are replaced even by equal ones, because new series wait for that.
+    version_min: u64,
 }
 
 impl Planner<'_> {
@@ -94,7 +107,7 @@ impl Planner<'_> {
         let series = quotas.max_series.map(|limit| {
             let uses = self.shards.iter().map(|shard| {
                 let share = shard.share(|budgets| budgets.series.map(|budget| budget.share));
-                Use { active: shard.used.series, share, coming: shard.coming }
+                Use { active: shard.series, share, coming: shard.coming }
             });
             let shares = self.shares(limit, &uses.collect::<Vec<_>>(), self.has_begun);
             shares.into_iter().map(|share| Budget { limit, share }).collect::<Vec<_>>()
@@ -112,8 +125,8 @@ impl Planner<'_> {
             let series = series.as_ref().map(|shares| shares[at]);
             let metric = metric.map(|all| if self.receives(at) { Budget { share: all.limit, ..all } } else { all });
             let budgets = Budgets { version: known.version, active_ms: ACTIVE_MS, series, metric, metrics, label_sets };
-            if budgets != *known {
-                changed.insert(shard.id, Budgets { version: known.version + 1, ..budgets });
+            if budgets != *known || known.version < self.version_min {
+                changed.insert(shard.id, Budgets { version: self.version_min.max(known.version + 1), ..budgets });
             }
         }
         changed
@@ -254,7 +267,7 @@ impl Watch {
     }
 }
 
-fn is_limited(workspace: &WorkspaceRecord) -> bool {
+pub(crate) fn is_limited(workspace: &WorkspaceRecord) -> bool {
     let WorkspaceRecord { quotas, service, .. } = workspace;
     quotas.max_series.is_some() || quotas.max_series_per_metric.is_some() || !service.label_set_limits.is_empty()
 }
@@ -288,7 +301,7 @@ async fn exchange(node: &Arc<LimitsHandle>, meta: &MetaState, mut common: Budget
 fn decode(of: ShardUse) -> Option<(u64, Told)> {
     let used = BudgetUse::decode(&of.used).inspect_err(|error| tracing::error!(shard = of.shard, %error, "use of budgets")).ok()?;
     let leaving = of.leaving.into_iter().map(|leaving| (leaving.to_shard, leaving.series)).collect();
-    Some((of.shard, Told { used, leaving, given: None }))
+    Some((of.shard, Told { used, leaving, departing: of.departing, awaited: of.awaited, given: None }))
 }
 
 /// Takes over what the shards led here should have, and tells what they use.
@@ -306,9 +319,13 @@ pub async fn serve(node: &Arc<LimitsHandle>, request: &BudgetsRequest) -> Budget
     });
     let led: Vec<_> = asked.filter_map(|shard| node.shards().get(ShardId(shard))).filter(|local| local.group.is_leader()).collect();
     for local in led {
+        // Read before the use: series that are subtracted twice still count as coming, but no series may count twice.
+        let is_outdated = local.shard.counts_by_older_generation();
         let Some(used) = local.shard.budget_use() else { continue };
+        let awaited = local.moving_series(node.time().latest()).saturating_sub(local.shard.arrived_series());
         let leaving = local.desk.leaving(&local.shard, node.clock().monotonic()).await;
-        shards.push(ShardUse { shard: local.id.0, used: used.encode().into(), leaving });
+        let departing = leaving.iter().filter(|to| is_outdated && to.to_shard != local.id.0).map(|to| to.series).sum();
+        shards.push(ShardUse { shard: local.id.0, used: used.encode().into(), leaving, departing, awaited });
     }
     BudgetsReply { shards, rooms: memory::follower_rooms(node) }
 }

@@ -2,7 +2,7 @@
 
 use super::import::float_imports;
 use super::*;
-use crate::entry::{Budget, Budgets, Twin};
+use crate::entry::{Budget, Budgets, Continuing, Twin};
 use crate::resolve::Admission;
 use crate::verdict::SeriesLimit;
 use std::ops::Range;
@@ -36,7 +36,16 @@ fn import(replica: &mut Replica, now_ms: i64, quota: Option<u64>, rows: &[(Label
 fn write_rejecting(replica: &mut Replica, origin: Origin<'_>, batch_id: u128, rows: &[(Labels, i64, f64)]) -> PartVerdict {
     let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
     let input = PartInput { batch_id, generation: 1, origin, rows: &rows };
-    builder.add_part_with(&replica.shard, input, |_| Admission::Reject { growth: "Why. ".to_owned() }).unwrap();
+    builder.add_part_with(&replica.shard, input, &Continuing::default(), |_| Admission::Reject { growth: "Why. ".to_owned() }).unwrap();
+    ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0)
+}
+
+/// Writes a part whose first `continuing` rows are continuing.
+fn write_continuing(replica: &mut Replica, (continuing, moving_series): (u32, u64), rows: &[(Labels, i64, f64)]) -> PartVerdict {
+    let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
+    let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin: Origin::RemoteWrite, rows: &rows };
+    let continuing = Continuing { ordinals: (0..continuing).collect(), moving_series };
+    builder.add_part_with(&replica.shard, input, &continuing, |_| Admission::Admit).unwrap();
     ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts.remove(0)
 }
 
@@ -160,6 +169,68 @@ fn early_eviction_frees_the_memory_of_what_grew_and_loses_no_sample() {
 }
 
 #[test]
+fn c9_new_series_leave_room_for_moving_ones_and_no_limit_refuses_those() {
+    let mut replica = limited(RulesVersion::V3, 10);
+    assert_eq!(write_continuing(&mut replica, (0, 8), &rows(100..101, T0)).accepted, 1);
+    assert_eq!(write_continuing(&mut replica, (5, 8), &rows(0..5, T0)).accepted, 5);
+    let mut replica = assert_replicas_agree(replica);
+    assert_eq!(write_continuing(&mut replica, (0, 8), &rows(101..110, T0)).accepted, 1);
+    assert_eq!(write_continuing(&mut replica, (4, 8), &rows(5..20, T0)).accepted, 4);
+    import(&mut replica, T0, None, &rows(200..202, T0 - 4 * HOUR));
+    assert_eq!(write_continuing(&mut replica, (1, 8), &rows(200..202, T0)).accepted, 1);
+    assert_eq!(assert_replicas_agree(replica).shard.usage().active, 12);
+}
+
+#[test]
+fn c8_moved_series_leave_the_head_and_are_still_found_and_counted_alike_by_all_replicas() {
+    let mut replica = limited(RulesVersion::V3, 100_000);
+    replica.write(T0, 1, &rows(0..3000, T0));
+    let generation = |n: u64, shards: &[ShardId]| Generation { generation: n, rev: n, from_ms: T0 + n as i64, shards: shards.to_vec() };
+    replica.apply(entry::fence(T0, &generation(2, &[SHARD, ShardId(8), ShardId(9)])));
+    let (before, contents) = (replica.shard.series_memory().bytes(), replica.contents(&[]));
+    replica.apply(entry::evict_moved(T0 + 2, 2));
+    assert_eq!(replica.shard.wants_checkpoint(false), Some(CheckpointReason::HeadBytes));
+    replica.shard.checkpoint().unwrap();
+    replica.apply(entry::evict_moved(T0 + 2, 2));
+    assert!(replica.shard.series_memory().bytes() < before * 2 / 5, "{:?} of {before}", replica.shard.series_memory());
+    assert_eq!((replica.shard.series_in_head(), replica.contents(&[])), (replica.shard.usage().active, contents));
+    let hashes: Vec<u128> = (0..4000).map(|n| hash::fp128(&series(n), KEY)).collect();
+    assert_eq!([T0, T0 + 1].map(|since_ms| replica.shard.written_since(&hashes, since_ms).unwrap().len()), [3000, 0]);
+    replica.apply(entry::fence(T0 + 2, &generation(3, &[SHARD])));
+    assert_eq!(replica.write(T0 + 3, 2, &rows(0..2000, T0 + 3)).accepted, 2000);
+    assert_eq!(assert_replicas_agree(replica).shard.usage().active, 2000);
+}
+
+#[test]
+fn early_eviction_flushes_the_out_of_order_samples_of_active_series() {
+    let mut replica = limited(RulesVersion::V3, 100_000);
+    replica.write(T0, 1, &rows(0..1000, T0));
+    let before = replica.shard.series_memory();
+    assert_eq!(replica.write(T0, 2, &rows(0..1000, T0 - 10 * MINUTE)).accepted, 1000);
+    let contents = replica.contents(&[]);
+    replica.apply(entry::evict_before(T0, T0 - MINUTE));
+    assert_eq!(replica.shard.wants_checkpoint(false), Some(CheckpointReason::HeadBytes));
+    replica.shard.checkpoint().unwrap();
+    assert!(replica.shard.head_bytes() <= before.bytes(), "{} after {before:?}", replica.shard.head_bytes());
+    assert_eq!(assert_replicas_agree(replica).contents(&[]), contents);
+}
+
+#[test]
+fn c9_old_series_are_not_active_in_a_shard_that_was_new_or_empty() {
+    for was_used in [false, true] {
+        let mut replica = Replica::blank();
+        let metric = Some(Budget { limit: 10, share: 10 });
+        let budgets = entry::set_budgets(&Budgets { version: 1, active_ms: 2 * HOUR, metric, ..Budgets::default() });
+        let used = was_used.then(|| entry::evict_idle(T0 - 100 * HOUR));
+        for entry in [entry::enable_version(RulesVersion::V3), one_generation(), budgets].into_iter().chain(used) {
+            replica.apply(entry);
+        }
+        assert_eq!(import(&mut replica, T0, Some(1000), &rows(0..200, T0 - 72 * HOUR)).accepted, 200);
+        assert_eq!(assert_replicas_agree(replica).shard.usage().active, 0);
+    }
+}
+
+#[test]
 fn series_memory_leaves_out_what_a_checkpoint_frees() {
     let mut replica = Replica::new();
     replica.write(T0, 1, &(0..5000).map(|n| (series(0), T0 - 5000 + n, (n as f64).sqrt())).collect::<Vec<_>>());
@@ -180,4 +251,7 @@ fn the_records_of_level_9_keep_their_bytes() {
     write_rejecting(&mut replica, Origin::RemoteWrite, 1, &[(Labels::from_pairs([("a", "b")]), T0, 1.0)]);
     let rejected = [&[0x20, 0, 1, 0, 0, 1, 0, 3, 0, 0, 7][..], br#"{a="b"}"#, b"\x05Why. "].concat();
     assert!(replica.log.last().unwrap()[50..].starts_with(&rejected));
+    assert_eq!(entry::evict_moved(1, 2)[..], [2, 18, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
+    write_continuing(&mut replica, (2, 7), &rows(0..3, T0));
+    assert!(replica.log.last().unwrap()[50..].starts_with(&[0x21, 7, 2, 0, 1]));
 }

@@ -93,7 +93,9 @@ impl<'a> Writer<'a> {
             return Ok(First::Refused);
         }
         let metric = metric_number(labels.metric_name(), state.map.placement_key);
-        if let Some((kind, budget)) = state.meter.as_ref().and_then(|meter| meter.exceeded(metric, &labels)) {
+        let is_continuing = self.continuing.ordinals.contains(&ordinal);
+        let meter = state.meter.as_ref().filter(|_| !is_continuing);
+        if let Some((kind, budget)) = meter.and_then(|meter| meter.exceeded(metric, &labels, self.awaited(state))) {
             self.verdict.exceed(ordinal, kind, || Excess::new(kind, budget, &labels));
             return Ok(First::Beyond(kind));
         }
@@ -107,6 +109,9 @@ impl<'a> Writer<'a> {
             _ => line.append_record(record, self.log_index),
         }
         let slot = self.shard.create(state, head, Newcomer { created, labels, metric, line });
+        if is_continuing {
+            state.count_arrival();
+        }
         self.targets.created[at] = Some(slot);
         self.verdict.histograms += u32::from(content.is_histogram());
         self.count(state, timestamp_ms);
@@ -115,14 +120,23 @@ impl<'a> Writer<'a> {
 
     /// Refuses a sample that would make an inactive series active beyond a limit, and returns whether it did.
     #[inline]
-    pub(super) fn refuses_wake(&mut self, state: &Replicated, head: &Head, (slot, ordinal): (u32, u32), times: Appended) -> bool {
+    pub(super) fn refuses_wake(&mut self, state: &mut Replicated, head: &Head, (slot, ordinal): (u32, u32), times: Appended) -> bool {
         let (before_ms, now_ms) = times;
         if !state.wakes(before_ms, now_ms) {
             return false;
         }
-        let Some(excess) = self.shard.exceeded_on_wake(state, head, slot) else { return false };
+        if self.continuing.ordinals.contains(&ordinal) {
+            state.count_arrival();
+            return false;
+        }
+        let Some(excess) = self.shard.exceeded_on_wake(state, head, slot, self.awaited(state)) else { return false };
         self.verdict.exceed(ordinal, excess.kind, || excess);
         true
+    }
+
+    /// The series that resharding moves here and that have not arrived.
+    fn awaited(&self, state: &Replicated) -> u64 {
+        self.continuing.moving_series.saturating_sub(state.arrived_series())
     }
 
     /// Counts what is left of the row of a series that is not begun because of a limit.

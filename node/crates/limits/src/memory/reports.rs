@@ -39,13 +39,16 @@ pub(crate) fn is_resharding(workspace: &WorkspaceRecord, now_ms: Timestamp) -> b
     workspace.pending.is_some() || (from_ms.saturating_sub(AHEAD_MS)..from_ms.saturating_add(MOVING_MS)).contains(&now_ms)
 }
 
-/// Returns the active series that resharding brings to each shard.
+/// Returns the active series that resharding brings to each shard from other shards.
 pub(crate) fn moving(meta: &MetaState, told: &BTreeMap<u64, Told>, now_ms: Timestamp) -> Vec<LeavingSeries> {
     let mut arriving = BTreeMap::<u64, u64>::new();
     for (shard, told) in told.iter().filter(|(_, told)| !told.leaving.is_empty()) {
         let workspace = meta.shards.get(shard).and_then(|shard| meta.workspaces.get(&shard.workspace));
         if workspace.is_some_and(|workspace| workspace.pending.is_none() && is_resharding(workspace, now_ms)) {
-            told.leaving.iter().for_each(|(to_shard, series)| *arriving.entry(*to_shard).or_default() += series);
+            told.leaving
+                .iter()
+                .filter(|(to_shard, _)| *to_shard != shard)
+                .for_each(|(to_shard, series)| *arriving.entry(*to_shard).or_default() += series);
         }
     }
     arriving.into_iter().map(|(to_shard, series)| LeavingSeries { to_shard, series }).collect()
@@ -59,7 +62,7 @@ pub(crate) fn accept(node: &LimitsHandle, request: &BudgetsRequest) {
         }
     }
     for local in node.shards().all() {
-        local.allowance.set_moving(request.moving.iter().find(|moving| moving.to_shard == local.id.0).map_or(0, |moving| moving.series));
+        local.desk.set_moving(request.moving.iter().find(|moving| moving.to_shard == local.id.0).map_or(0, |moving| moving.series));
     }
 }
 

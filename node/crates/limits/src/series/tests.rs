@@ -148,6 +148,25 @@ fn c8_shards_that_get_series_of_others_have_room_for_them_before_they_come() {
 }
 
 #[test]
+fn c8_series_count_once_at_the_start_of_a_generation_whether_or_not_their_shards_have_counted_again() {
+    for (series, departing) in [(100, 25), (75, 0)] {
+        let mut world = World::new(Quotas { max_series: Some(300), ..Quotas::default() }, Vec::new());
+        world.settle();
+        let shards = [world.workspace.current_shards(), &[99]].concat();
+        let generation = GenerationRecord { generation: 2, rev: 2, from_ms: 1500, shards };
+        let version = first_version(&generation);
+        world.workspace.generations.push(generation);
+        for (shard, told) in &mut world.told {
+            (told.used.series, told.departing, told.leaving) = (series, departing, BTreeMap::from([(*shard, 75), (99, 25)]));
+        }
+        let used = BudgetUse { budgets: unlimited(), series: 5, ..BudgetUse::default() };
+        world.told.insert(99, Told { used, awaited: 70, ..Told::default() });
+        let planned: Vec<_> = plan(&world.workspace, &world.told, 1500).values().map(|new| (new.version, share(new.series))).collect();
+        assert_eq!(planned, [(version, 75); 4]);
+    }
+}
+
+#[test]
 fn a_replica_that_led_before_takes_nothing_back() {
     let told = |version, series| {
         let used = BudgetUse { budgets: Budgets { version, ..unlimited() }, series, ..BudgetUse::default() };

@@ -16,6 +16,10 @@ const VALID_FOR: Duration = Duration::from_secs(30);
 const GROWTH_VALID_FOR: Duration = Duration::from_secs(5);
 /// Imports wait unless the room is at least one in this many of the bytes in use. The rest is for live writes.
 const IMPORT_MARGIN: u64 = 16;
+/// A head of this size takes no new series before its first measurement, as after a restart.
+const UNMEASURED_BYTES_MAX: u64 = 256 << 10;
+/// The estimated memory of a series is less than this many times the size of its row.
+const BYTES_PER_ROW_BYTE: u64 = 8;
 
 /// A node's measurement for one of its replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,9 +59,6 @@ struct State {
     measured: Measurement,
     local: Option<Grant>,
     followers: Option<Grant>,
-    /// Active series that resharding brings here, and the series admitted since that is known.
-    moving_series: u64,
-    arrived_series: u64,
     growth: Option<(Instant, String)>,
 }
 
@@ -78,22 +79,26 @@ impl State {
     }
 
     fn decide(&mut self, new: NewSeries, has_pool_room: bool) -> Decision {
-        // A series that moves is not new to its workspace (`invariants.md` C9).
-        let is_moving = self.arrived_series < self.moving_series;
-        if !is_moving && new.bytes > self.room_bytes() {
+        let has_pool_room = has_pool_room || self.measured.is_reserved;
+        // Continuing series are never rejected (`invariants.md` C9), so they only wait for the pool.
+        if new.continuing > 0 && !has_pool_room {
+            return Decision::Defer;
+        }
+        if new.count == 0 {
+            return Decision::Admit;
+        }
+        if new.bytes > self.room_bytes() {
             return Decision::Reject;
         }
-        let is_exhausted = !is_moving && self.grants().any(|grant| grant.is_exhausted_by(new.bytes));
-        if is_exhausted || !(has_pool_room || self.measured.is_reserved) {
+        if !has_pool_room || self.grants().any(|grant| grant.is_exhausted_by(new.bytes)) {
             return Decision::Defer;
         }
         self.grants().for_each(|grant| grant.admitted_bytes += new.bytes);
-        self.arrived_series += new.count;
         Decision::Admit
     }
 }
 
-/// The room of one shard, as its replica on this node knows it. Unlimited until it is measured.
+/// The room of one shard, as its replica on this node knows it.
 #[derive(Debug, Default)]
 pub struct Allowance(Mutex<State>);
 
@@ -116,17 +121,18 @@ impl Allowance {
         state.followers = Some(Grant::after(state.followers, room_bytes));
     }
 
-    /// Records how many active series resharding brings to the shard. That many new series are not rejected.
-    pub fn set_moving(&self, series: u64) {
+    /// Whether the room may not suffice for the new series in a part of `part_bytes`, now or by the time that it is proposed.
+    #[must_use]
+    pub fn may_reject(&self, part_bytes: usize) -> bool {
         let mut state = self.0.lock();
-        if state.moving_series == 0 {
-            state.arrived_series = 0;
-        }
-        state.moving_series = series;
+        state.local.is_none() || state.room_bytes() < state.measured.used_bytes + BYTES_PER_ROW_BYTE * part_bytes as u64
     }
 
     /// Decides about the new series of a part, and counts those that it admits.
     pub(super) fn admit(&self, shard: &Shard, new: NewSeries, pool: &HeadRoom) -> Admission {
+        if self.local_room_bytes().is_none() && shard.head_bytes() >= UNMEASURED_BYTES_MAX {
+            return Admission::Defer;
+        }
         let decision = self.0.lock().decide(new, pool.is_left());
         match decision {
             Decision::Admit => Admission::Admit,
@@ -172,7 +178,7 @@ mod tests {
     use super::*;
 
     fn decide(allowance: &Allowance, bytes: u64) -> Decision {
-        allowance.0.lock().decide(NewSeries { count: 1, bytes }, true)
+        allowance.0.lock().decide(NewSeries { count: 1, bytes, continuing: 0 }, true)
     }
 
     fn room(room_bytes: u64) -> Measurement {
@@ -208,18 +214,15 @@ mod tests {
         let allowance = Allowance::default();
         for (is_reserved, expected) in [(false, Defer), (true, Admit)] {
             allowance.set_local(Measurement { is_reserved, ..room(1000) });
-            assert_eq!(allowance.0.lock().decide(NewSeries { count: 1, bytes: 1 }, false), expected);
+            assert_eq!(allowance.0.lock().decide(NewSeries { count: 1, bytes: 1, continuing: 0 }, false), expected);
         }
     }
 
     #[test]
-    fn c8_as_many_series_as_move_here_are_not_rejected() {
+    fn c9_continuing_series_need_no_room_and_wait_while_the_pool_is_full() {
         let allowance = Allowance::default();
-        decide(&allowance, 1);
         allowance.set_local(room(0));
-        allowance.set_moving(2);
-        assert_eq!(decide(&allowance, 5), Admit);
-        allowance.set_moving(2);
-        assert_eq!([5, 5].map(|bytes| decide(&allowance, bytes)), [Admit, Reject]);
+        let decide = |count, has_pool_room| allowance.0.lock().decide(NewSeries { count, bytes: count, continuing: 5 }, has_pool_room);
+        assert_eq!([decide(0, true), decide(1, true), decide(0, false), decide(1, false)], [Admit, Reject, Defer, Defer]);
     }
 }

@@ -4,12 +4,13 @@ use super::allowance::Allowance;
 use super::runner::WriteQueue;
 use super::scrubber::Suspicion;
 use crate::shard::desk::Desk;
-use model::{ReplicaId, ShardId, WorkspaceId};
+use model::{ReplicaId, ShardId, Timestamp, WorkspaceId};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_util::sync::CancellationToken;
+use tsdb::entry::RulesVersion;
 use tsdb::shard::Shard;
 
 /// One open replica.
@@ -70,6 +71,13 @@ impl LocalShard {
     /// Notes that it has.
     pub fn set_recovered(&self) {
         self.recovered.store(true, Ordering::Release);
+    }
+
+    /// The active series that the newest generation moves here from other shards, in the first minutes after its start.
+    #[must_use]
+    pub fn moving_series(&self, now_ms: Timestamp) -> u64 {
+        let has_begun = || self.shard.generations().last().is_some_and(|newest| newest.from_ms <= now_ms);
+        Some(self.desk.moving()).filter(|series| *series > 0 && self.shard.rules_version() >= RulesVersion::V3 && has_begun()).unwrap_or(0)
     }
 }
 

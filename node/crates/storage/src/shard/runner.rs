@@ -12,6 +12,7 @@ mod settings;
 pub use queue::WriteQueue;
 
 use super::allowance::Allowance;
+use super::desk;
 use super::registry::LocalShard;
 use crate::shard::twin::Twin;
 use base::memory::HeadRoom;
@@ -29,11 +30,12 @@ use model::limits::ENTRY_BYTES_TARGET;
 use model::seal::Seal;
 use queue::Waiting;
 use raft::ProposeError;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tsdb::entry::{Origin, RulesVersion};
+use tsdb::entry::{Continuing, Origin, RulesVersion};
 use tsdb::resolve::{Admission, EntryBuilder, NewSeries, PartError, PartInput};
 use tsdb::verdict::{ApplyResponse, PartVerdict, SeriesLimit};
 
@@ -62,6 +64,15 @@ pub struct Part {
     pub twin: Option<Arc<Twin>>,
     /// Whether an imported batch comes from a backup, and so is exempt from the import quota.
     pub is_restore: bool,
+}
+
+/// Which series of a part are active in the workspace, but not in the shard.
+#[derive(Clone, Debug)]
+pub struct Lookup {
+    /// The ordinals of their rows. No series limit applies to them.
+    pub continuing: BTreeSet<u32>,
+    /// [`tsdb::Shard::early_evictions`] before the lookup.
+    pub early_evictions: u64,
 }
 
 /// What became of a part.
@@ -260,10 +271,17 @@ impl Runner {
         };
         let mut builder = EntryBuilder::new(time_ms, term);
         let (mut replies, mut new_series) = (Vec::new(), NewSeries::default());
-        for Waiting { part, reply, .. } in self.local.queue.take() {
+        let moving_series = self.local.moving_series(time_ms);
+        for Waiting { part, lookup, reply, .. } in self.local.queue.take() {
+            // A series that was evicted after the lookup would be taken for a new one. The router repeats the part.
+            if lookup.as_ref().is_some_and(|lookup| lookup.early_evictions != self.local.shard.early_evictions()) {
+                let _ = reply.send(Outcome::Overloaded);
+                continue;
+            }
+            let continuing = Continuing { ordinals: lookup.map(|lookup| lookup.continuing).unwrap_or_default(), moving_series };
             let origin = part.twin.as_deref().map_or(Origin::RemoteWrite, Twin::origin);
             let input = PartInput { batch_id: part.batch_id, generation: part.generation, origin, rows: &part.rows };
-            match builder.add_part_with(&self.local.shard, input, |new| self.admit(new, &mut new_series)) {
+            match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, time_ms, &mut new_series)) {
                 Ok(()) => replies.push(reply),
                 Err(PartError::NeedsLabels) => {
                     let _ = reply.send(Outcome::NeedsLabels);
@@ -283,18 +301,25 @@ impl Runner {
     }
 
     /// Decides about the new series of a part. Those that it admits take room, and are added to `admitted`.
-    fn admit(&self, new: NewSeries, admitted: &mut NewSeries) -> Admission {
-        let LocalShard { shard, allowance, .. } = &*self.local;
-        let admission = if shard.rules_version() >= RulesVersion::V3 {
-            allowance.admit(shard, new, &self.head_room)
-        } else if self.head_room.is_left() {
-            Admission::Admit
-        } else {
+    fn admit(&self, new: NewSeries, time_ms: i64, admitted: &mut NewSeries) -> Admission {
+        let LocalShard { shard, allowance, workspace, .. } = &*self.local;
+        let awaits_budgets = || self.meta.workspace(workspace.as_str()).is_some_and(|of| desk::awaits_budgets(shard, &of.record, time_ms));
+        let admission = if shard.rules_version() < RulesVersion::V3 {
+            if self.head_room.is_left() { Admission::Admit } else { Admission::Defer }
+        } else if !self.local.is_recovered() || (new.count > 0 && awaits_budgets()) {
+            // Until the log is replayed, the head lacks existing series and their memory.
             Admission::Defer
+        } else {
+            allowance.admit(shard, new, &self.head_room)
         };
-        if admission == Admission::Admit {
-            self.head_room.take(new.count);
-            *admitted = NewSeries { count: admitted.count + new.count, bytes: admitted.bytes + new.bytes };
+        match admission {
+            Admission::Admit => {
+                self.head_room.take(new.count + new.continuing);
+                admitted.count += new.count;
+                admitted.bytes += new.bytes;
+            }
+            Admission::Reject { .. } => self.head_room.take(new.continuing),
+            Admission::Defer => {}
         }
         admission
     }
@@ -374,9 +399,10 @@ impl Runner {
         if let Some(before_ms) = shard.wants_drop_day(self.meta.safe_ms(now)) {
             return Some(tsdb::entry::drop_day(now, before_ms));
         }
-        let is_tight = self.local.allowance.is_tight() && shard.rules_version() >= RulesVersion::V3;
-        if let Some(before_ms) = self.eviction.due(&workspace.record.service.ingest.write_relabel_configs, is_tight, now) {
-            return Some(tsdb::entry::evict_before(now, before_ms));
+        if shard.rules_version() >= RulesVersion::V3
+            && let Some(entry) = self.eviction.due(&self.local, &workspace.record, now)
+        {
+            return Some(entry);
         }
         shard.wants_evict_idle(now).then(|| tsdb::entry::evict_idle(now))
     }

@@ -1,6 +1,6 @@
 //! Parts that wait for the next entry of their shard.
 
-use super::{Outcome, Part};
+use super::{Lookup, Outcome, Part};
 use model::limits::{ENTRY_BYTES_TARGET, SHARD_PENDING_BYTES_MAX};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -15,6 +15,7 @@ const WAITING_MAX: Duration = Duration::from_secs(2);
 /// A part and who waits for its outcome.
 pub(super) struct Waiting {
     pub(super) part: Part,
+    pub(super) lookup: Option<Lookup>,
     since: Instant,
     pub(super) reply: oneshot::Sender<Outcome>,
 }
@@ -42,6 +43,11 @@ impl std::fmt::Debug for WriteQueue {
 impl WriteQueue {
     /// Puts a part into the queue and waits for its outcome. Dropping the future leaves the part in the queue.
     pub async fn write(&self, part: Part) -> Outcome {
+        self.write_with(part, None).await
+    }
+
+    /// As [`WriteQueue::write`], for a part whose series may have been looked up.
+    pub async fn write_with(&self, part: Part, lookup: Option<Lookup>) -> Outcome {
         let (reply, outcome) = oneshot::channel();
         {
             let mut queue = self.queue.lock();
@@ -57,7 +63,7 @@ impl WriteQueue {
                 return Outcome::Overloaded;
             }
             queue.bytes += part.rows.len();
-            queue.parts.push_back(Waiting { part, since: Instant::now(), reply });
+            queue.parts.push_back(Waiting { part, lookup, since: Instant::now(), reply });
         }
         self.arrived.notify_one();
         outcome.await.unwrap_or(Outcome::Unknown)
@@ -143,7 +149,7 @@ mod tests {
 
         let (reply, still) = oneshot::channel();
         let since = Instant::now().checked_sub(WAITING_MAX * 2).unwrap();
-        queue.queue.lock().parts.push_back(Waiting { part: part(0), since, reply });
+        queue.queue.lock().parts.push_back(Waiting { part: part(0), lookup: None, since, reply });
         assert_eq!(queue.write(part(1)).await, Outcome::Overloaded);
         queue.close();
         queue.refuse_all(&Outcome::Overloaded);

@@ -23,7 +23,7 @@ async fn c9_series_beyond_a_limit_take_no_room_from_others() {
     let (reply, outcome) = oneshot::channel();
     let response = ApplyResponse { parts: vec![verdict.clone()] };
     answer(
-        Proposed { replies: vec![reply], new_series: NewSeries { count: 2, bytes: 800 } },
+        Proposed { replies: vec![reply], new_series: NewSeries { count: 2, bytes: 800, continuing: 0 } },
         Ok(response.encode()),
         &room,
         &Allowance::default(),
