@@ -26,6 +26,7 @@ pub enum RulesVersion {
     /// - An imported series that is not active counts as soon as it becomes active.
     /// - A write or import first counts the active series again if the last count is old, so that old samples make no series active.
     /// - A series without a sample since the previous generation began is inactive.
+    /// - A shard counts its series before its first generation has begun.
     V3 = 3,
 }
 

@@ -9,7 +9,7 @@ use crate::state::{Active, Meter, Replicated, is_on, shard_of};
 use crate::store::Day;
 use crate::verdict::{Excess, REASONS};
 use crate::wire::{Reader, put_varint};
-use model::{ShardId, Timestamp};
+use model::{Generation, ShardId, Timestamp};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 
@@ -134,6 +134,10 @@ impl Shard {
         let young_ms = time_ms.saturating_sub(meter.budgets.active_ms).max(ended_before_ms).max(moved_before_ms);
         meter.cutoff_ms = meter.cutoff_ms.max(young_ms);
         (meter.first_new, meter.map_rev) = (first_new, here.map_or(0, |generation| generation.rev));
+        // A shard that was created for a later generation can get samples before entry time reaches it.
+        let is_listed = |generation: &&Generation| generation.shards.contains(&self.id);
+        let first = state.map.generations.iter().find(is_listed);
+        let here = first.filter(|first| state.rules_version >= RulesVersion::V3 && first.from_ms > time_ms).or(here);
         let mut active = Active::default();
         let mut sids = RoaringBitmap::new();
         self.each_since(meter.cutoff_ms, |series| {

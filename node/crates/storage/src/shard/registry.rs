@@ -73,10 +73,14 @@ impl LocalShard {
         self.recovered.store(true, Ordering::Release);
     }
 
-    /// The active series that the newest generation moves here from other shards, in the first minutes after its start.
+    /// The active series that the newest generation moves here from other shards, in the first minutes after its start. A shard that
+    /// was created for it has them from the beginning, because samples may be ahead of the clock.
     #[must_use]
     pub fn moving_series(&self, now_ms: Timestamp) -> u64 {
-        let has_begun = || self.shard.generations().last().is_some_and(|newest| newest.from_ms <= now_ms);
+        let has_begun = || match &*self.shard.generations() {
+            [.., previous, newest] => newest.from_ms <= now_ms || !previous.shards.contains(&self.id),
+            _ => false,
+        };
         Some(self.desk.moving()).filter(|series| *series > 0 && self.shard.rules_version() >= RulesVersion::V3 && has_begun()).unwrap_or(0)
     }
 }

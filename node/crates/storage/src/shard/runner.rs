@@ -271,7 +271,9 @@ impl Runner {
         };
         let mut builder = EntryBuilder::new(time_ms, term);
         let (mut replies, mut new_series) = (Vec::new(), NewSeries::default());
-        let moving_series = self.local.moving_series(time_ms);
+        // The entry time of a new shard can lag behind the samples that it gets.
+        let now_ms = time_ms.max(self.time.latest());
+        let moving_series = self.local.moving_series(now_ms);
         for Waiting { part, lookup, reply, .. } in self.local.queue.take() {
             // A series that was evicted after the lookup would be taken for a new one. The router repeats the part.
             if lookup.as_ref().is_some_and(|lookup| lookup.early_evictions != self.local.shard.early_evictions()) {
@@ -281,7 +283,7 @@ impl Runner {
             let continuing = Continuing { ordinals: lookup.map(|lookup| lookup.continuing).unwrap_or_default(), moving_series };
             let origin = part.twin.as_deref().map_or(Origin::RemoteWrite, Twin::origin);
             let input = PartInput { batch_id: part.batch_id, generation: part.generation, origin, rows: &part.rows };
-            match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, time_ms, &mut new_series)) {
+            match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, now_ms, &mut new_series)) {
                 Ok(()) => replies.push(reply),
                 Err(PartError::NeedsLabels) => {
                     let _ = reply.send(Outcome::NeedsLabels);
@@ -301,9 +303,9 @@ impl Runner {
     }
 
     /// Decides about the new series of a part. Those that it admits take room, and are added to `admitted`.
-    fn admit(&self, new: NewSeries, time_ms: i64, admitted: &mut NewSeries) -> Admission {
+    fn admit(&self, new: NewSeries, now_ms: i64, admitted: &mut NewSeries) -> Admission {
         let LocalShard { shard, allowance, workspace, .. } = &*self.local;
-        let awaits_budgets = || self.meta.workspace(workspace.as_str()).is_some_and(|of| desk::awaits_budgets(shard, &of.record, time_ms));
+        let awaits_budgets = || self.meta.workspace(workspace.as_str()).is_some_and(|of| desk::awaits_budgets(shard, &of.record, now_ms));
         let admission = if shard.rules_version() < RulesVersion::V3 {
             if self.head_room.is_left() { Admission::Admit } else { Admission::Defer }
         } else if !self.local.is_recovered() || (new.count > 0 && awaits_budgets()) {
