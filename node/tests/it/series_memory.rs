@@ -149,7 +149,12 @@ async fn c9_the_series_of_a_workspace_at_its_fair_share_continue_across_a_reshar
     assert_eq!(caller.write(0, WRITE, requests(20_000..20_000 + 10 * BATCH, now_ms())).await.0, StatusCode::BAD_REQUEST);
     resend(&caller, accepted, now_ms()).await;
     assert_eq!(caller.write(0, &other, healthy(0..500, now_ms())).await.0, StatusCode::NO_CONTENT);
-    assert_eq!(active_series(&caller).await, accepted);
+    // On a slow machine the workspace shrinks again meanwhile, and the series that this moves count from their next sample on.
+    let are_all_counted = || async {
+        resend(&caller, accepted, now_ms()).await;
+        (active_series(&caller).await == accepted).then_some(())
+    };
+    eventually_async("each series counts once", are_all_counted).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
