@@ -21,8 +21,8 @@ use std::sync::Arc;
 use tsdb::error::StoreError;
 use tsdb::store::{CheckpointWriter, ShardStore, StoreView};
 
-/// The size of the pages of a text. It is part of the format.
-const PAGE_BYTES: usize = 256 << 10;
+/// The size of the pieces of a text, which leaves room in a page for the envelope of its encryption. It is part of the format.
+const PAGE_BYTES: usize = 255 << 10;
 const HEADER_MARK: u8 = 0;
 /// The bytes of contents in memory at which a checkpoint is due.
 const UNSAVED_BYTES_MAX: usize = 64 << 20;
