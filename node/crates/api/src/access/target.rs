@@ -78,7 +78,7 @@ pub(super) async fn add_request(
     Ok(Request::from_parts(head, body))
 }
 
-/// Whether the body has only limits, retention periods or tags, and so no secret.
+/// Whether the body has only limits or retention periods, and so no secret.
 fn sets_values(endpoint: Endpoint) -> bool {
     matches!(
         endpoint,
@@ -86,7 +86,7 @@ fn sets_values(endpoint: Endpoint) -> bool {
             | Endpoint::PutCeilings
             | Endpoint::PutBlockedQueries
             | Endpoint::Retention(RetentionEndpoint::Put)
-            | Endpoint::Control(Operation::UpdateWorkspaceConfiguration | Operation::TagResource)
+            | Endpoint::Control(Operation::UpdateWorkspaceConfiguration)
     )
 }
 
@@ -128,10 +128,6 @@ fn add_identities(details: &mut Details, command: &str, fields: &Map<String, Val
     }
     if let Some(time_ms) = fields.get("not_before_ms").and_then(Value::as_i64) {
         details.add_target("notBeforeMs", &time_ms.to_string());
-    }
-    // Conditions on tags grant access.
-    if let Some(tags) = fields.get("tags").filter(|_| command == "set-tags") {
-        details.add_target("values", &tags.to_string());
     }
     if let Some(is_active) = fields.get("is_active").and_then(Value::as_bool) {
         details.add_target("isActive", &is_active.to_string());
