@@ -21,6 +21,7 @@ const NETWORK: &[&str] = &["tokio", "hyper", "axum", "tonic", "reqwest", "rustls
 const LAYERS: &[&str] = &[
     "base",
     "meta",
+    "scrape",
     "egress",
     "notify",
     "tool",
@@ -34,6 +35,7 @@ const LAYERS: &[&str] = &[
     "control",
     "rules",
     "backup",
+    "collector",
     "api",
     "node",
 ];
@@ -52,15 +54,16 @@ const TABLE: &[Row] = &[
     Row { name: "exchange", may_import: &["model"], never: &["rocksdb", "openraft"] },
     Row { name: "base", may_import: &[], never: &[] },
     Row { name: "meta", may_import: &[], never: &["axum"] },
+    Row { name: "scrape", may_import: &["meta"], never: &[] },
     Row { name: "egress", may_import: &["base"], never: &["lettre"] },
     Row { name: "notify", may_import: &["base", "egress"], never: &[] },
-    Row { name: "tool", may_import: &["base"], never: &[] },
+    Row { name: "tool", may_import: &["base", "scrape"], never: &[] },
     Row { name: "objects", may_import: &["base"], never: &["aws-lc-rs"] },
     Row { name: "cluster", may_import: &["base", "meta"], never: &[] },
     Row { name: "storage", may_import: &["base", "meta", "objects", "cluster"], never: &[] },
     Row { name: "control_groups", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
     Row { name: "limits", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
-    Row { name: "ingest", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
+    Row { name: "ingest", may_import: &["base", "meta", "scrape", "cluster", "storage", "limits"], never: &[] },
     Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row {
@@ -74,8 +77,28 @@ const TABLE: &[Row] = &[
         never: &["aws-lc-rs"],
     },
     Row {
+        name: "collector",
+        may_import: &["base", "meta", "scrape", "egress", "cluster", "storage", "control_groups", "limits", "ingest", "rules"],
+        never: &["aws-lc-rs"],
+    },
+    Row {
         name: "api",
-        may_import: &["base", "meta", "notify", "objects", "cluster", "storage", "limits", "ingest", "query", "control", "rules", "backup"],
+        may_import: &[
+            "base",
+            "meta",
+            "notify",
+            "objects",
+            "cluster",
+            "storage",
+            "limits",
+            "ingest",
+            "query",
+            "control",
+            "rules",
+            "backup",
+            "scrape",
+            "collector",
+        ],
         never: &[],
     },
     Row { name: "node", may_import: LAYERS, never: &[] },
@@ -90,7 +113,7 @@ const TABLE: &[Row] = &[
 ];
 
 /// Crates that decide and store, and move nothing.
-const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "alerting", "exchange", "meta"];
+const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "alerting", "exchange", "meta", "scrape"];
 
 /// Crates that import openraft themselves.
 const IMPORTS_OPENRAFT: &[&str] = &["raft"];

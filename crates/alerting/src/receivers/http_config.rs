@@ -85,7 +85,7 @@ pub struct TlsConfig {
 }
 
 /// A version of TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum TlsVersion {
     /// TLS 1.0, which is never negotiated.
     V1_0,

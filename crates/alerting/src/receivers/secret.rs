@@ -20,8 +20,16 @@ const SECRET_IN: [(&str, &str); 4] =
 const LABEL_SECTIONS: [&str; 3] = ["route", "inhibit_rules", "labels"];
 
 /// Text that `Debug` hides. Cloning shares it.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash, serde::Deserialize)]
+#[serde(from = "String")]
 pub struct Secret(Arc<str>);
+
+/// Writes the text itself, for messages between nodes.
+impl serde::Serialize for Secret {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0)
+    }
+}
 
 impl Secret {
     /// Returns the text.

@@ -3,6 +3,7 @@
 use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
 use crate::prometheus::status::Build;
+use collector::CollectorHandle;
 use control::ControlHandle;
 use ingest::IngestHandle;
 use limits::LimitsHandle;
@@ -18,6 +19,7 @@ pub struct ApiHandle {
     query: Arc<QueryHandle>,
     control: Arc<ControlHandle>,
     rules: Arc<RulesHandle>,
+    collector: Arc<CollectorHandle>,
     gate: Gate,
     audit: Recorder,
     monitor: Monitor,
@@ -32,6 +34,7 @@ impl ApiHandle {
         let (ingest, query) = (Arc::clone(rules.ingest()), Arc::clone(rules.query()));
         let start_time_ms = ingest.clock().now_ms();
         Self {
+            collector: Arc::new(CollectorHandle::new(Arc::clone(&rules))),
             gate: Gate::new(ingest.config()),
             audit: Recorder::default(),
             monitor: Monitor::default(),
@@ -72,6 +75,12 @@ impl ApiHandle {
     #[must_use]
     pub fn rules(&self) -> &Arc<RulesHandle> {
         &self.rules
+    }
+
+    /// The collector layer.
+    #[must_use]
+    pub fn collector(&self) -> &Arc<CollectorHandle> {
+        &self.collector
     }
 
     /// The source that this binary was built from.

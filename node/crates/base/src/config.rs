@@ -20,6 +20,7 @@ mod layers;
 mod machine;
 mod resolve;
 mod rules;
+mod scrape;
 pub mod settings;
 mod tls;
 mod value;
@@ -41,6 +42,7 @@ pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use machine::Machine;
 pub use resolve::Effective;
 pub use rules::RulesConfig;
+pub use scrape::ScrapeConfig;
 pub use settings::{Flags, Setting};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
@@ -66,6 +68,8 @@ pub struct Config {
     pub query: QueryConfig,
     /// The evaluation of rules.
     pub rules: RulesConfig,
+    /// Scraping.
+    pub scrape: ScrapeConfig,
     /// Who may do what.
     pub auth: AuthConfig,
     /// The audit log.

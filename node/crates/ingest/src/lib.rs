@@ -5,6 +5,7 @@
 //! | [`mod@write`] | the pipeline, which calls the modules below |
 //! | [`decode`] | snappy and protobuf, as slices of one buffer |
 //! | [`otlp`] | OpenTelemetry metrics, translated into series |
+//! | [`mod@scrape`] | the bodies of scrapes, turned into series |
 //! | [`admit`] | labels and timestamps of each series |
 //! | [`known`] | series seen before, by the bytes of their labels |
 //! | [`dry_run`] | what relabel rules would do to stored series |
@@ -24,6 +25,7 @@ pub mod known;
 pub mod metrics;
 pub mod otlp;
 pub mod route;
+pub mod scrape;
 pub mod self_metrics;
 pub mod split;
 pub mod twins;

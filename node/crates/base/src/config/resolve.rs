@@ -193,6 +193,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             features: reader.read(&s::QUERY_ENABLE_FEATURE, |text| QueryFeatures::parse(text).map_err(ValueError::Feature)),
         },
         rules: super::rules::read(reader),
+        scrape: super::scrape::read(reader),
         egress: super::egress::read(reader),
         emergency: super::egress::read_emergency(reader),
         self_metrics: SelfMetricsConfig {

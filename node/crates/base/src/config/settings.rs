@@ -166,6 +166,10 @@ settings! {
     QUERY_ENABLE_FEATURE = "query.enable_feature", "enable-feature", "A,B,C", "", "Comma-separated experimental PromQL features: promql-experimental-functions, promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal, promql-per-step-stats, use-start-timestamps, type-and-unit-labels.";
     RULES_EVALUATION_INTERVAL = "rules.evaluation_interval", "rules.evaluation-interval", "DURATION", "1m", "Evaluation interval of rule groups that set none. Should be the same on all nodes.";
     RULES_RESEND_DELAY = "rules.resend_delay", "rules.alert.resend-delay", "DURATION", "1m", "Interval at which an unchanged alert is sent to external Alertmanagers again.";
+    SCRAPE_CONFIG_FILE = "scrape.config_file", "scrape.config-file", "PATH", "", "A `prometheus.yml` whose jobs are scraped and whose rules are evaluated. Should be the same on all nodes. It is reloaded when it changes.";
+    SCRAPE_WORKSPACE = "scrape.workspace", "scrape.workspace", "ID", "default", "Workspace that --scrape.config-file applies to.";
+    SCRAPE_ADD_EXTERNAL_LABELS = "scrape.add_external_labels", "scrape.add-external-labels", "BOOL", "false", "Store the `external_labels` of --scrape.config-file with the scraped samples.";
+    SCRAPE_SOURCES_FILE = "scrape.sources_file", "scrape.sources-file", "PATH", "", "File that defines the networks and Kubernetes clusters that tenants may scrape. Should be the same on all nodes. It is reloaded when it changes.";
     EGRESS_ALLOW = "egress.allow", "egress.allow", "A,B,C", "", "Networks (CIDR) that receivers may connect to although they are denied by default or by --egress.deny. The longest matching prefix decides. RPC ports are always denied.";
     EGRESS_DENY = "egress.deny", "egress.deny", "A,B,C", "", "Networks (CIDR) that receivers must not connect to, in addition to loopback, link-local, unspecified, multicast and cloud metadata addresses.";
     EGRESS_PROXY = "egress.proxy", "egress.proxy", "URL", "", "HTTP proxy through which this node sends HTTP notifications with CONNECT, as http://[USER:PASSWORD@]HOST:PORT. Mail does not use it.";

@@ -1,0 +1,73 @@
+//! The handle that the functions of this crate take.
+
+use crate::discovery::kubernetes::Watches;
+use crate::fetch::Fetcher;
+use crate::file::Files;
+use crate::queue::WriteQueue;
+use limits::LimitsHandle;
+use rules::RulesHandle;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+#[derive(Debug)]
+pub struct CollectorHandle {
+    rules: Arc<RulesHandle>,
+    files: Files,
+    fetcher: Fetcher,
+    queue: WriteQueue,
+    watches: Watches,
+}
+
+impl CollectorHandle {
+    /// Creates the layer. Starts no task.
+    #[must_use]
+    pub fn new(rules: Arc<RulesHandle>) -> Self {
+        let cluster = rules.ingest().cluster();
+        Self {
+            files: Files::default(),
+            fetcher: Fetcher::new(cluster),
+            queue: WriteQueue::new(cluster),
+            watches: Watches::default(),
+            rules,
+        }
+    }
+
+    /// The rules layer.
+    #[must_use]
+    pub fn rules(&self) -> &Arc<RulesHandle> {
+        &self.rules
+    }
+
+    /// The operator's files on this node.
+    #[must_use]
+    pub fn files(&self) -> &Files {
+        &self.files
+    }
+
+    /// The HTTP client for targets and discovery.
+    #[must_use]
+    pub fn fetcher(&self) -> &Fetcher {
+        &self.fetcher
+    }
+
+    /// The samples that wait to be written.
+    #[must_use]
+    pub fn queue(&self) -> &WriteQueue {
+        &self.queue
+    }
+
+    /// The watches of Kubernetes objects, which all jobs share.
+    #[must_use]
+    pub fn watches(&self) -> &Watches {
+        &self.watches
+    }
+}
+
+impl Deref for CollectorHandle {
+    type Target = LimitsHandle;
+
+    fn deref(&self) -> &LimitsHandle {
+        &self.rules
+    }
+}

@@ -1,0 +1,22 @@
+//! What to scrape: configuration files, jobs, and the labels of targets. No I/O; the crate `collector` runs the scrapes.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | [`job`] | A validated scrape job |
+//! | [`http`] | The settings of an HTTP client |
+//! | [`discovery`] | The settings of service discovery, and the groups of targets that it finds |
+//! | [`config`] | Reading `prometheus.yml` and the configurations of scrapers |
+//! | [`target`] | From discovered labels to a target |
+//! | [`source`] | What the operator lets tenants reach |
+//! | [`monitor`] | Translating the objects of the Prometheus Operator |
+
+pub mod config;
+pub mod discovery;
+pub mod http;
+pub mod job;
+pub mod monitor;
+pub mod source;
+pub mod target;
+
+/// Labels in the form of configurations, API responses and messages between nodes.
+pub type LabelSet = std::collections::BTreeMap<String, String>;

@@ -1,0 +1,1 @@
+//! Translates the objects of the Prometheus Operator into jobs and rule files.

@@ -1,0 +1,87 @@
+//! Sources: what the operator lets tenants reach, from the file that `--scrape.sources-file` names.
+
+use crate::discovery::KubernetesApi;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+/// In a tenant's configuration, this path stands for the token of the source.
+pub const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+/// In a tenant's configuration, this path stands for the CA of the source.
+pub const CA_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
+
+/// What the requests of a job may reach.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Access {
+    /// Any address and file.
+    Operator,
+    /// What both the egress policy and the source of this name allow.
+    Source(String),
+}
+
+/// All sources of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sources {
+    /// The sources. Their names differ.
+    pub sources: Vec<Source>,
+}
+
+/// One source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Source {
+    /// The name. A scraper selects it as the name of an EKS cluster or as its first subnet ID.
+    pub name: String,
+    /// The networks that targets may be in.
+    pub networks: Vec<IpNet>,
+    /// The ports that targets may have. Empty means all.
+    pub ports: Vec<RangeInclusive<u16>>,
+    /// The directory for file discovery.
+    pub file_directory: Option<PathBuf>,
+    /// The Kubernetes cluster.
+    pub kubernetes: Option<KubernetesSource>,
+}
+
+/// The Kubernetes cluster of a source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KubernetesSource {
+    /// The account that discovers targets and reads monitors and their Secrets. Tenants never send its token.
+    pub api: KubernetesApi,
+    /// The file that [`TOKEN_PATH`] stands for. Its account must not be able to read Secrets.
+    pub scrape_token_file: Option<PathBuf>,
+    /// The file that [`CA_PATH`] stands for.
+    pub ca_file: Option<PathBuf>,
+    /// The addresses that may be sent the token, in addition to the API server: networks and their ports.
+    pub token_recipients: Vec<(IpNet, RangeInclusive<u16>)>,
+    /// The objects of the Prometheus Operator that are read.
+    pub monitors: Vec<MonitorSelection>,
+}
+
+/// Assigns objects of the Prometheus Operator to a workspace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MonitorSelection {
+    /// The ID of the workspace.
+    pub workspace: String,
+    /// The namespaces of the objects. Empty means all.
+    pub namespaces: Vec<String>,
+    /// A label selector for those namespaces, or empty.
+    pub namespace_selector: String,
+    /// A label selector for the objects, or empty.
+    pub selector: String,
+}
+
+impl Sources {
+    /// Reads a sources file. Paths are relative to `directory`.
+    ///
+    /// # Errors
+    /// The file is invalid.
+    pub fn parse(_bytes: &[u8], _directory: &Path) -> Result<Self, crate::config::ConfigError> {
+        unimplemented!("SKELETON config")
+    }
+
+    /// Returns the source of this name.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&Source> {
+        self.sources.iter().find(|source| source.name == name)
+    }
+}
