@@ -178,20 +178,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             late_window: reader.read(&s::LIMITS_LATE_WINDOW, value::duration),
             out_of_order_window: reader.read(&s::LIMITS_OUT_OF_ORDER_WINDOW, value::duration),
         },
-        query: QueryConfig {
-            timeout: reader.read(&s::QUERY_TIMEOUT, value::positive_duration),
-            lookback_delta: reader.read(&s::QUERY_LOOKBACK_DELTA, value::positive_duration),
-            max_concurrency: reader.read(&s::QUERY_MAX_CONCURRENCY, value::count),
-            max_samples: reader.read(&s::QUERY_MAX_SAMPLES, value::count),
-            memory_bytes: reader.read(&s::QUERY_MEMORY, value::query_memory),
-            lengths: promql::Limits {
-                query_bytes: reader.read(&s::QUERY_MAX_LENGTH, |text| value::length(text, model::limits::QUERY_BYTES_MAX)),
-                regex_bytes: reader.read(&s::QUERY_MAX_REGEX_LENGTH, |text| value::length(text, model::limits::REGEX_BYTES_MAX)),
-            },
-            cache_bytes: reader.read(&s::QUERY_CACHE, value::bytes),
-            cache_min_time: reader.read(&s::QUERY_CACHE_MIN_TIME, value::duration),
-            features: reader.read(&s::QUERY_ENABLE_FEATURE, |text| QueryFeatures::parse(text).map_err(ValueError::Feature)),
-        },
+        query: read_query(reader),
         rules: super::rules::read(reader),
         scrape: super::scrape::read(reader),
         egress: super::egress::read(reader),
@@ -203,6 +190,23 @@ fn read(reader: &mut Reader<'_>) -> Config {
         backup: super::backup::read(reader, &aws),
         aws,
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
+    }
+}
+
+fn read_query(reader: &mut Reader<'_>) -> QueryConfig {
+    QueryConfig {
+        timeout: reader.read(&s::QUERY_TIMEOUT, value::positive_duration),
+        lookback_delta: reader.read(&s::QUERY_LOOKBACK_DELTA, value::positive_duration),
+        max_concurrency: reader.read(&s::QUERY_MAX_CONCURRENCY, value::count),
+        max_samples: reader.read(&s::QUERY_MAX_SAMPLES, value::count),
+        memory_bytes: reader.read(&s::QUERY_MEMORY, value::query_memory),
+        lengths: promql::Limits {
+            query_bytes: reader.read(&s::QUERY_MAX_LENGTH, |text| value::length(text, model::limits::QUERY_BYTES_MAX)),
+            regex_bytes: reader.read(&s::QUERY_MAX_REGEX_LENGTH, |text| value::length(text, model::limits::REGEX_BYTES_MAX)),
+        },
+        cache_bytes: reader.read(&s::QUERY_CACHE, value::bytes),
+        cache_min_time: reader.read(&s::QUERY_CACHE_MIN_TIME, value::duration),
+        features: reader.read(&s::QUERY_ENABLE_FEATURE, |text| QueryFeatures::parse(text).map_err(ValueError::Feature)),
     }
 }
 
