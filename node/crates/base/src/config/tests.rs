@@ -173,7 +173,7 @@ fn every_setting_can_come_from_every_layer() {
         let is_paired = is_paired || key.strip_prefix("backup.").is_some_and(|name| of_backups.contains(&name));
         let of_aws = key.starts_with("aws.") && !["aws.region", "aws.account_id"].contains(&key);
         let is_paired = is_paired || of_aws || ["sns.", "backup.azure_", "backup.sse_"].iter().any(|start| key.starts_with(start));
-        is_paired || ["web.tls", "web.tls_client_auth", "rpc.tls"].contains(&key)
+        is_paired || ["web.tls", "web.tls_client_auth", "rpc.tls", "egress.proxy_hosts", "egress.no_proxy"].contains(&key)
     };
     let paired = settings::SETTINGS.iter().filter(|setting| needs_others(setting.key)).count();
     assert_eq!(GIVEN.len() + paired, settings::SETTINGS.len(), "those that need others have tests of their own");
@@ -187,6 +187,14 @@ fn every_setting_can_come_from_every_layer() {
         assert_eq!(from_file, with("", &[(&setting.env_name(), text)], &[]), "{key}");
         assert_eq!(from_file, with("", &[], &[&format!("--{}={text}", setting.flag)]), "{key}");
     }
+}
+
+#[test]
+fn the_lists_of_hosts_belong_to_the_proxy() {
+    let flags = ["--egress.proxy=http://127.0.0.1:1", "--egress.proxy-hosts=a.test", "--egress.no-proxy=b.test"];
+    let proxy = Given { yaml: "", env: &[], flags: &flags }.config().egress.proxy.unwrap();
+    assert_eq!(proxy.hosts, [HostPattern::Name("a.test".to_owned())]);
+    assert_eq!(proxy.bypass, [HostPattern::Name("b.test".to_owned())]);
 }
 
 #[test]

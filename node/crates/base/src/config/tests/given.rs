@@ -58,8 +58,6 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("egress.allow", "127.0.0.1"),
     ("egress.deny", "10.0.0.0/8"),
     ("egress.proxy", "http://127.0.0.1:1"),
-    ("egress.proxy_hosts", "hooks.example.org"),
-    ("egress.no_proxy", "10.0.0.0/8"),
     ("emergency.webhook_url", "http://127.0.0.1:1/hook"),
     ("emergency.after", "30s"),
     ("self_metrics.interval", "0s"),
