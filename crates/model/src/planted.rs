@@ -15,6 +15,8 @@ pub enum Level {
     Nodes,
     /// Whole nodes that evaluate rules and send notifications.
     Alerts,
+    /// Whole nodes that scrape.
+    Scrapes,
     /// No simulation: the random histories of shard maps among the tests of `node`.
     Histories,
     /// No simulation: real processes under `jepsen`.
@@ -134,6 +136,10 @@ bugs! {
     CheckpointDropsAlertmanager = "checkpoint-drops-alertmanager", Alerts, "a checkpoint omits alerts, silences and the notification log";
     /// See [`BUGS`].
     NotificationNotRecorded = "notification-not-recorded", Alerts, "a delivered notification is not entered in the notification log";
+    /// See [`BUGS`].
+    ScrapeFailureUnconfirmed = "scrape-failure-unconfirmed", Scrapes, "a node that is cut off records its failed scrapes";
+    /// See [`BUGS`].
+    HandoverEndsSeries = "handover-ends-series", Scrapes, "a node that hands a target over writes stale markers for it";
     /// See [`BUGS`].
     BackupKeepsStaleDay = "backup-keeps-stale-day", Processes, "a backup reuses the object of a day that has changed since";
     /// See [`BUGS`].

@@ -49,6 +49,8 @@ pub struct Shares {
     pub known_series: u64,
     /// Write requests being read, split and routed.
     pub write_room: u64,
+    /// Scraped samples that wait to be written.
+    pub scrape_queue: u64,
     /// Results of range queries.
     pub results: u64,
 }
@@ -59,13 +61,18 @@ impl Shares {
     pub fn of(budget: u64, results: u64) -> Self {
         let results = results.min(budget / 16);
         let part = (budget - results) / 32;
+        let (log_memtables, log_queue) = (part.min(LOG_MEMTABLES_MAX), part.min(LOG_QUEUE_MAX));
+        let (log_tail, log_cache) = ((part / 2).min(LOG_TAIL_MAX), (part / 2).min(LOG_CACHE_MAX));
+        // Scrapes get what the log leaves of its three parts. On a small node that is too little, and the block cache gives up the rest.
+        let spare = 3 * part - (log_memtables + log_queue + log_tail + log_cache);
         Self {
             heads: 16 * part,
-            chunk_db: 5 * part,
-            log_memtables: part.min(LOG_MEMTABLES_MAX),
-            log_tail: (part / 2).min(LOG_TAIL_MAX),
-            log_cache: (part / 2).min(LOG_CACHE_MAX),
-            log_queue: part.min(LOG_QUEUE_MAX),
+            chunk_db: 5 * part - part.saturating_sub(spare),
+            scrape_queue: spare.clamp(part, 2 * part),
+            log_memtables,
+            log_tail,
+            log_cache,
+            log_queue,
             proposals: (3 * part).min(limits::NODE_PENDING_BYTES_MAX as u64),
             known_series: 2 * part,
             write_room: 3 * part,
@@ -73,8 +80,20 @@ impl Shares {
         }
     }
 
-    fn named(&self) -> [(&'static str, u64); 10] {
-        let Self { heads, chunk_db, log_memtables, log_tail, log_cache, log_queue, proposals, known_series, write_room, results } = *self;
+    fn named(&self) -> [(&'static str, u64); 11] {
+        let Self {
+            heads,
+            chunk_db,
+            log_memtables,
+            log_tail,
+            log_cache,
+            log_queue,
+            proposals,
+            known_series,
+            write_room,
+            scrape_queue,
+            results,
+        } = *self;
         [
             ("heads", heads),
             ("chunk_db", chunk_db),
@@ -85,6 +104,7 @@ impl Shares {
             ("proposals", proposals),
             ("known_series", known_series),
             ("write_room", write_room),
+            ("scrape_queue", scrape_queue),
             ("results", results),
         ]
     }

@@ -96,6 +96,16 @@ impl ClusterTime {
         self.readings.lock().offsets.insert(store, (their_ms.saturating_sub(millis(at)), at));
     }
 
+    /// The newest time of the monotonic clock since which a majority of nodes, this one included, has answered.
+    #[must_use]
+    pub fn majority_seen_at(&self) -> Option<Duration> {
+        let readings = self.readings.lock();
+        let mut times: Vec<Duration> = readings.peers.iter().filter_map(|store| readings.offsets.get(store)).map(|(_, at)| *at).collect();
+        times.push(self.clock.monotonic());
+        times.sort_unstable();
+        times.into_iter().nth_back(readings.peers.len().div_ceil(2))
+    }
+
     /// What a majority of clocks, the own one among them, say that the time is: also where the own one is off.
     ///
     /// # Errors
@@ -304,5 +314,19 @@ mod tests {
         let mut stamp = Stamp::elected(before_ms, Duration::ZERO);
         assert_eq!(stamp.next(now_ms, Duration::ZERO, Some(before_ms)), Err(NoTime::Unconfirmed { lag_ms: 3_595_000 }));
         assert_eq!(stamp.next(now_ms, Duration::ZERO, Some(now_ms - 500)), Ok(now_ms - 500));
+    }
+
+    #[test]
+    fn a_majority_was_seen_when_its_last_member_answered() {
+        let clock = Arc::new(ManualClock::new(0));
+        clock.advance(Duration::from_secs(9));
+        let time = ClusterTime::new(clock);
+        assert_eq!(time.majority_seen_at(), Some(Duration::from_secs(9)));
+        time.set_peers(&[2, 3, 4, 5].map(StoreId));
+        time.observe(StoreId(2), 0, Duration::from_secs(8));
+        assert_eq!(time.majority_seen_at(), None);
+        time.observe(StoreId(3), 0, Duration::from_secs(1));
+        time.observe(StoreId(4), 0, Duration::from_secs(5));
+        assert_eq!(time.majority_seen_at(), Some(Duration::from_secs(5)));
     }
 }

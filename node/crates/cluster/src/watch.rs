@@ -53,7 +53,8 @@ async fn ping(node: &ClusterHandle, address: &str) {
         address: node.config().rpc.advertise_address.to_string(),
     };
     let sent = node.clock().monotonic();
-    let Ok(reply) = client.ping(request(message, PING_TIMEOUT)).await else { return };
+    // The deadline of the request does not cover connecting, and one unreachable node must not delay the pings of the others.
+    let Ok(Ok(reply)) = tokio::time::timeout(PING_TIMEOUT, client.ping(request(message, PING_TIMEOUT))).await else { return };
     let reply = reply.into_inner();
     let store = StoreId(reply.store_id);
     if store == node.store_id() || node.raft_identity().is_fenced(store) {

@@ -13,12 +13,22 @@ use std::fmt::Display;
 use std::time::Duration;
 use storage::StorageHandle;
 use tokio::time::Instant;
+use tonic::Code;
 
 /// How long a request looks for the leader.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long one node may take before another one is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// The receiver of a message. Each has its own RPC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    /// Rules and Alertmanager.
+    Rules,
+    /// Scraping. A node of an older release answers [`CallError::Malformed`].
+    Collector,
+}
 
 /// Why a request has no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -96,7 +106,7 @@ fn control_group(node: &ClusterHandle, workspace: &str) -> Result<ShardId, CallE
 pub async fn call<T: DeserializeOwned, F: Future<Output = Bytes>>(
     node: &StorageHandle,
     workspace: &str,
-    message: &impl Serialize,
+    (service, message): (Service, &impl Serialize),
     serve: impl Fn(Bytes) -> F + Copy,
 ) -> Result<T, CallError> {
     if control_group(node, workspace).is_err() {
@@ -111,7 +121,7 @@ pub async fn call<T: DeserializeOwned, F: Future<Output = Bytes>>(
         let timeout = ATTEMPT_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
         let leader = node.leaders().leader(node, &node.meta().get(), group, attempt);
         let result = match leader {
-            Some(store) => send(node, store, workspace, payload.clone(), timeout, serve).await,
+            Some(store) => send(node, store, workspace, (service, payload.clone()), timeout, serve).await,
             None => Err(CallError::unavailable("its replicas are not known")),
         };
         let is_unavailable = matches!(result, Err(CallError::Unavailable { .. }));
@@ -137,7 +147,7 @@ pub async fn send<T: DeserializeOwned, F: Future<Output = Bytes>>(
     node: &ClusterHandle,
     store: StoreId,
     workspace: &str,
-    payload: Bytes,
+    (service, payload): (Service, Bytes),
     timeout: Duration,
     serve: impl FnOnce(Bytes) -> F,
 ) -> Result<T, CallError> {
@@ -148,8 +158,17 @@ pub async fn send<T: DeserializeOwned, F: Future<Output = Bytes>>(
         let address = node.others().remove(&store).ok_or_else(|| CallError::unavailable(format_args!("node {store} is not known")))?;
         let mut client = node.peers().client(&address).map_err(CallError::unavailable)?;
         let header = Some(header(&node.cluster_id(), node.store_id().0, timeout));
-        let reply = client.rules(request(RulesRequest { header, workspace: workspace.to_owned(), payload }, timeout)).await;
-        reply.map(|reply| reply.into_inner().payload).map_err(|status| CallError::unavailable(status.message()))
+        let request = request(RulesRequest { header, workspace: workspace.to_owned(), payload }, timeout);
+        let reply = match service {
+            Service::Rules => client.rules(request).await,
+            Service::Collector => client.collector(request).await,
+        };
+        reply.map(|reply| reply.into_inner().payload).map_err(|status| match (service, status.code()) {
+            (Service::Collector, Code::Unimplemented) => {
+                CallError::malformed(format_args!("node {store} runs a release that cannot scrape"))
+            }
+            _ => CallError::unavailable(status.message()),
+        })
     };
     let reply =
         tokio::time::timeout(timeout, reply).await.map_err(|_| CallError::unavailable(format_args!("node {store} timed out")))??;

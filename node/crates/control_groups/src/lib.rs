@@ -20,7 +20,7 @@ mod state;
 mod supervisor;
 
 pub use checkpoints::{checkpoint_all, digest, run_checkpoints};
-pub use client::{CallError, call, ensure_control_group, send};
+pub use client::{CallError, Service, call, ensure_control_group, send};
 pub use leader::{Leader, Leaders, Leadership};
 pub use machine::Machines;
 pub use placement::Placement;

@@ -4,7 +4,7 @@ use crate::alertmanager::test_notification;
 use crate::builtin::fallback::Reported;
 use crate::evaluator::Cache;
 use crate::fair_share::FairShare;
-use crate::group::{Leaders, Machines};
+use crate::group::{Leader, Leaders, Machines};
 use base::config::Address;
 use cluster::ClusterHandle;
 use ingest::IngestHandle;
@@ -64,6 +64,12 @@ impl RulesHandle {
     #[must_use]
     pub fn query(&self) -> &Arc<QueryHandle> {
         &self.query
+    }
+
+    /// The leader of a workspace, if it is on this node.
+    #[must_use]
+    pub fn leader(&self, workspace: &str) -> Option<Arc<Leader>> {
+        self.leaders.get(workspace)
     }
 
     pub(crate) fn fallback_alerts(&self) -> &Reported {

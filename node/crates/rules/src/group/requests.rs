@@ -2,7 +2,7 @@
 
 use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
-use control_groups::{CallError, decode, encode, send};
+use control_groups::{CallError, Service, decode, encode, send};
 use model::StoreId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -55,11 +55,11 @@ pub async fn execute_on(
         return tokio::time::timeout(timeout, evaluator::execute(node, workspace, task)).await.map_err(CallError::unavailable);
     }
     let payload = encode(&Message::Task(task)).map_err(CallError::malformed)?;
-    send(node, store, workspace, payload, timeout, |payload| serve_local(node, workspace, payload)).await
+    send(node, store, workspace, (Service::Rules, payload), timeout, |payload| serve_local(node, workspace, payload)).await
 }
 
 async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
-    control_groups::call(node, workspace, message, |payload| serve_local(node, workspace, payload)).await
+    control_groups::call(node, workspace, (Service::Rules, message), |payload| serve_local(node, workspace, payload)).await
 }
 
 async fn serve_local(node: &Arc<RulesHandle>, workspace: &str, payload: Bytes) -> Bytes {
