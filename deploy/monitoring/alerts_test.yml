@@ -299,6 +299,35 @@ tests:
         summary: Workspace w uses more than 75% of its fair share of series memory. At 100%, new series are rejected.
         runbook: docs/operate/runbooks.md#flotillaseriesmemoryhigh
 
+- name: one loss of scraped samples fires at once, and ends
+  input_series:
+  - {series: 'flotilla_scrape_dropped_samples_total{workspace="w"}', values: '0 0 900x15'}
+  - {series: 'flotilla_scrape_dropped_samples_total{workspace="v"}', values: '0x17'}
+  alert_rule_test:
+  - {alertname: FlotillaScrapedSamplesDropped, eval_time: 1m}
+  - alertname: FlotillaScrapedSamplesDropped
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: warning, workspace: w}
+      exp_annotations:
+        summary: Scraped samples of workspace w were lost, because they could not be written and the queue was full.
+        runbook: docs/operate/runbooks.md#flotillascrapedsamplesdropped
+  - {alertname: FlotillaScrapedSamplesDropped, eval_time: 13m}
+
+- name: the scrapes that one pause skips are tolerated
+  input_series:
+  - {series: 'flotilla_scrape_missed_slots_total{workspace="w"}', values: '0+1x17'}
+  - {series: 'flotilla_scrape_missed_slots_total{workspace="v"}', values: '0 9x16'}
+  alert_rule_test:
+  - {alertname: FlotillaScrapesMissed, eval_time: 15m}
+  - alertname: FlotillaScrapesMissed
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: warning, workspace: w}
+      exp_annotations:
+        summary: Nodes keep skipping scrapes of workspace w.
+        runbook: docs/operate/runbooks.md#flotillascrapesmissed
+
 - name: the rules of a real Prometheus are ignored
   input_series:
   - {series: 'prometheus_rule_evaluation_failures_total{workspace="w"}', values: '0+1x17'}

@@ -386,6 +386,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("control group checkpoints", rules::group::run_checkpoints(Arc::clone(node.rules())));
     tasks.spawn("emergency notifications", rules::emergency::run(Arc::clone(node.rules())));
     tasks.spawn("built-in alert rules", rules::builtin::run(Arc::clone(node.rules())));
+    collector::start(node.collector());
     if let Some(period) = node.config().storage.scrub_period {
         tasks.spawn("scrubber", scrubber::run(Arc::clone(node.storage()), period));
     }
@@ -399,6 +400,8 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
 /// Stops a node so that its next start has nothing to replay: leadership away, requests done, checkpoints written, log purged.
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, rpc } = started;
+    // First, because the last scrapes need shards that still have leaders, also when all nodes stop together.
+    collector::stop(node.collector()).await;
     node.begin_shutdown();
     upkeep::give_away(node.control()).await;
     http_stop.cancel();

@@ -22,6 +22,7 @@ pub fn install() -> Option<Exposition> {
     control::metrics::describe();
     rules::metrics::describe();
     backup::metrics::describe();
+    collector::metrics::describe();
     api::metrics::describe();
     describe_gauge!(BUILD_INFO, "Always 1. The labels give the version of this binary.");
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "revision" => crate::BUILD.revision, "application" => "flotilla").set(1.0);
@@ -43,6 +44,7 @@ mod tests {
             include_str!("../crates/rules/src/metrics.rs"),
             include_str!("../crates/rules/src/alertmanager/metrics.rs"),
             include_str!("../crates/backup/src/metrics.rs"),
+            include_str!("../crates/collector/src/metrics/scrapes.rs"),
             include_str!("../crates/api/src/metrics.rs"),
             include_str!("../crates/ingest/src/usage_report.rs"),
             include_str!("../crates/ingest/src/self_metrics/health.rs"),

@@ -259,6 +259,12 @@ impl NodeRpc for NodeService {
         Ok(Response::new(usage::serve(self.node.limits(), request.get_ref(), left).await))
     }
 
+    async fn collector(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        let RulesRequest { workspace, payload, .. } = request.get_ref();
+        Ok(Response::new(RulesReply { payload: collector::serve_remote(self.node.collector(), workspace, payload).await }))
+    }
+
     async fn rules(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         let RulesRequest { workspace, payload, .. } = request.get_ref();
@@ -356,6 +362,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn budgets(&self, _: Request<BudgetsRequest>) -> Result<Response<BudgetsReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn collector(&self, _: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

@@ -155,6 +155,19 @@ groups:
     annotations:
       summary: Workspace {{ $labels.workspace }} uses more than 75% of its fair share of series memory. At 100%, new series are rejected.
       runbook: docs/operate/runbooks.md#flotillaseriesmemoryhigh
+  - alert: FlotillaScrapedSamplesDropped
+    expr: sum by (cluster, namespace, job, workspace) (increase(flotilla_scrape_dropped_samples_total[10m])) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: Scraped samples of workspace {{ $labels.workspace }} were lost, because they could not be written and the queue was full.
+      runbook: docs/operate/runbooks.md#flotillascrapedsamplesdropped
+  - alert: FlotillaScrapesMissed
+    expr: sum by (cluster, namespace, job, workspace) (rate(flotilla_scrape_missed_slots_total[10m])) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: Nodes keep skipping scrapes of workspace {{ $labels.workspace }}.
+      runbook: docs/operate/runbooks.md#flotillascrapesmissed
   - alert: FlotillaRuleFailures
     expr: sum by (cluster, namespace, job, workspace) (rate(prometheus_rule_evaluation_failures_total{workspace!=""}[10m])) > 0
     for: 15m

@@ -3,7 +3,10 @@
 use crate::discovery::kubernetes::Watches;
 use crate::fetch::Fetcher;
 use crate::file::Files;
+use crate::lists::Lists;
 use crate::queue::WriteQueue;
+use crate::scheduler::Scheduler;
+use crate::supervisor::Leaders;
 use limits::LimitsHandle;
 use rules::RulesHandle;
 use std::ops::Deref;
@@ -15,6 +18,9 @@ pub struct CollectorHandle {
     rules: Arc<RulesHandle>,
     files: Files,
     fetcher: Fetcher,
+    leaders: Leaders,
+    lists: Lists,
+    scheduler: Scheduler,
     queue: WriteQueue,
     watches: Watches,
 }
@@ -27,6 +33,9 @@ impl CollectorHandle {
         Self {
             files: Files::default(),
             fetcher: Fetcher::new(cluster),
+            leaders: Leaders::default(),
+            lists: Lists::default(),
+            scheduler: Scheduler::default(),
             queue: WriteQueue::new(cluster),
             watches: Watches::default(),
             rules,
@@ -49,6 +58,18 @@ impl CollectorHandle {
     #[must_use]
     pub fn fetcher(&self) -> &Fetcher {
         &self.fetcher
+    }
+
+    pub(crate) fn leaders_of_scrapes(&self) -> &Leaders {
+        &self.leaders
+    }
+
+    pub(crate) fn lists(&self) -> &Lists {
+        &self.lists
+    }
+
+    pub(crate) fn scheduler(&self) -> &Scheduler {
+        &self.scheduler
     }
 
     /// The samples that wait to be written.

@@ -9,6 +9,9 @@
 //! | [`owned_rules`] | Rule namespaces that follow files or Kubernetes objects |
 //! | [`discovery`] | Static, file, HTTP, DNS and Kubernetes discovery |
 //! | [`fetch`] | HTTP requests to targets |
+//! | `supervisor`, `leader` | The leader of a workspace, which runs discovery and publishes lists of targets |
+//! | `list`, `lists`, `sync`, `rpc` | Those lists, and how they reach all nodes |
+//! | `scheduler` | The owner and the slots of each target, and its scrapes |
 //! | [`queue`] | Samples that wait to be written |
 //! | [`status`] | The state of pools and targets, gathered from all nodes |
 
@@ -17,10 +20,20 @@ pub mod discovery;
 pub mod fetch;
 pub mod file;
 mod handle;
+mod leader;
+mod list;
+mod lists;
+pub mod metrics;
 pub mod monitors;
 pub mod owned_rules;
 pub mod queue;
+mod rpc;
+mod scheduler;
 pub mod scrapers;
 pub mod status;
+mod supervisor;
+mod sync;
 
 pub use handle::CollectorHandle;
+pub use rpc::serve_remote;
+pub use supervisor::{start, stop, warnings};

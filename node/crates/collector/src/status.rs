@@ -1,13 +1,17 @@
 //! The state of the pools and targets of a workspace, gathered from all nodes.
 
-use crate::CollectorHandle;
+mod gather;
+
+pub use gather::gather;
+
 use crate::definitions::Problem;
-use control_groups::CallError;
+use crate::list::Version;
 use ingest::scrape::FamilyMetadata;
 use scrape::LabelSet;
 use scrape::job::Job;
 use scrape::target::Target;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What to gather.
@@ -39,7 +43,7 @@ pub struct Status {
 pub struct PoolStatus {
     /// The name.
     pub name: String,
-    /// The job. It holds credentials.
+    /// The job, without its discovery settings. It holds credentials.
     pub job: Arc<Job>,
     /// The active targets.
     pub active: Vec<TargetStatus>,
@@ -75,10 +79,44 @@ pub struct LastScrape {
     pub write_error: Option<String>,
 }
 
-/// Gathers the status. A workspace that has nothing to scrape has an empty one.
-///
-/// # Errors
-/// The leader of the workspace does not answer.
-pub async fn gather(_node: &CollectorHandle, _workspace: &str, _filter: &Filter) -> Result<Status, CallError> {
-    unimplemented!("SKELETON spread")
+impl Filter {
+    pub(crate) fn has_pool(&self, name: &str) -> bool {
+        self.pool.as_ref().is_none_or(|pool| pool == name)
+    }
+}
+
+/// What the leader adds to its list.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The leader's node, and the version of its list.
+    pub(crate) store: u64,
+    pub(crate) version: Option<Version>,
+    /// Whether that node knows that the workspace has something to scrape.
+    pub(crate) is_configured: bool,
+    pub(crate) problems: Vec<Problem>,
+    /// By pool.
+    pub(crate) dropped: BTreeMap<String, Dropped>,
+}
+
+/// The dropped targets of a pool.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Dropped {
+    pub(crate) labels: Vec<LabelSet>,
+    pub(crate) count: u64,
+}
+
+/// What its owner knows of a target.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    pub(crate) last: LastScrape,
+    pub(crate) metadata: Vec<FamilyMetadata>,
+}
+
+/// One page of the outcomes of a node.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Outcomes {
+    /// Each with the ID of the target in its pool.
+    pub(crate) targets: Vec<(u64, Outcome)>,
+    /// The hash at which the next page begins.
+    pub(crate) next: Option<u64>,
 }

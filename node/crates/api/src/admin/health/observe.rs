@@ -32,7 +32,14 @@ pub(crate) struct Observations {
 /// Returns the `warnings` of the status. Each of them makes the cluster degraded.
 fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     let (clock, recovery) = (Vec::from_iter(control::clock::warning(node)), control::recovery::warnings(node.control(), meta));
-    [storage::conditions::warnings(node, meta), clock, recovery, backup::health::warnings(node, meta)].concat()
+    [
+        storage::conditions::warnings(node, meta),
+        clock,
+        recovery,
+        backup::health::warnings(node, meta),
+        collector::warnings(node.collector()),
+    ]
+    .concat()
 }
 
 impl Observations {

@@ -1,0 +1,168 @@
+//! The lists that this node holds, and those that the other nodes have announced.
+
+use crate::list::{List, Version};
+use cluster::ClusterHandle;
+use model::StoreId;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// A node that has not answered a ping for this long loses its targets. It is less than a quarter of 15 s, so their slots can be caught up.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+
+/// What one node tells all others whenever it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Announcement {
+    pub(crate) store: u64,
+    /// Identifies the process, as in ping replies. A restart voids the announcement.
+    pub(crate) process: u64,
+    /// Orders the announcements of one process. It is 0 until the process has had something to announce.
+    pub(crate) number: u64,
+    /// Whether the node is stopping.
+    pub(crate) is_leaving: bool,
+    /// The version of the list of each workspace.
+    pub(crate) versions: BTreeMap<String, Version>,
+    /// For each workspace that the node leads, how many pools of the operator's file have problems. Zeros are left out.
+    pub(crate) faulty_pools: BTreeMap<String, usize>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    held: BTreeMap<String, Arc<List>>,
+    own: Announcement,
+    others: BTreeMap<StoreId, Arc<Announcement>>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Lists {
+    state: Mutex<State>,
+    changes: watch::Sender<()>,
+}
+
+impl Lists {
+    /// Is notified of every change of a list or an announcement.
+    pub(crate) fn watch(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    pub(crate) fn get(&self, workspace: &str) -> Option<Arc<List>> {
+        self.state.lock().held.get(workspace).cloned()
+    }
+
+    /// The lists that have pools. The empty list of a workspace is kept only so that it supersedes older ones.
+    pub(crate) fn with_pools(&self) -> BTreeMap<String, Arc<List>> {
+        self.state.lock().held.iter().filter(|(_, list)| !list.pools.is_empty()).map(|(id, list)| (id.clone(), Arc::clone(list))).collect()
+    }
+
+    /// Holds `list` from now on, if it is newer than the current one.
+    pub(crate) fn install(&self, workspace: &str, list: List) {
+        self.change(|state| {
+            let is_newer = state.held.get(workspace).is_none_or(|held| held.version < list.version);
+            if is_newer {
+                state.own.versions.insert(workspace.to_owned(), list.version);
+                state.held.insert(workspace.to_owned(), Arc::new(list));
+            }
+            is_newer
+        });
+    }
+
+    /// Drops the lists of deleted workspaces and the announcements of removed nodes.
+    pub(crate) fn remove_deleted(&self, node: &ClusterHandle) {
+        let meta = node.meta().get();
+        self.change(|state| {
+            let before = state.held.len();
+            state.held.retain(|workspace, list| is_of_current(node, workspace, list.version));
+            state.own.versions.retain(|workspace, _| state.held.contains_key(workspace));
+            state.others.retain(|store, _| !meta.removed_stores.contains_key(&store.0));
+            state.held.len() < before
+        });
+    }
+
+    pub(crate) fn set_faulty_pools(&self, workspace: &str, count: usize) {
+        self.change(|state| {
+            let faulty = &mut state.own.faulty_pools;
+            let before = if count > 0 { faulty.insert(workspace.to_owned(), count) } else { faulty.remove(workspace) };
+            before.unwrap_or(0) != count
+        });
+    }
+
+    pub(crate) fn leave(&self) {
+        self.change(|state| !std::mem::replace(&mut state.own.is_leaving, true));
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.state.lock().own.is_leaving
+    }
+
+    /// Runs `change`, which returns whether this node has something new to announce.
+    fn change(&self, change: impl FnOnce(&mut State) -> bool) {
+        let mut state = self.state.lock();
+        if change(&mut state) {
+            state.own.number += 1;
+            self.changes.send_replace(());
+        }
+    }
+
+    pub(crate) fn announcement(&self, node: &ClusterHandle) -> Announcement {
+        Announcement { store: node.store_id().0, process: node.started(), ..self.state.lock().own.clone() }
+    }
+
+    /// Records the announcement of another node, unless a later one has overtaken it.
+    pub(crate) fn receive(&self, announcement: Announcement) {
+        let (store, mut state) = (StoreId(announcement.store), self.state.lock());
+        if state.others.get(&store).is_none_or(|known| known.process != announcement.process || known.number < announcement.number) {
+            state.others.insert(store, Arc::new(announcement));
+            self.changes.send_replace(());
+        }
+    }
+
+    /// The announcements of the other nodes, including those of processes that have ended.
+    pub(crate) fn announced(&self) -> Vec<Arc<Announcement>> {
+        self.state.lock().others.values().cloned().collect()
+    }
+
+    /// The announcements of the other processes that answer pings.
+    pub(crate) fn reachable(&self, node: &ClusterHandle) -> Vec<Arc<Announcement>> {
+        let (mut all, processes) = (self.announced(), node.liveness().process_starts());
+        all.retain(|other| processes.get(&StoreId(other.store)) == Some(&other.process) && is_reachable(node, StoreId(other.store)));
+        all
+    }
+}
+
+pub(crate) fn is_reachable(node: &ClusterHandle, store: StoreId) -> bool {
+    !node.is_silent_for(store, UNREACHABLE_AFTER)
+}
+
+/// Whether a list belongs to the workspace that has this ID now.
+pub(crate) fn is_of_current(node: &ClusterHandle, workspace: &str, version: Version) -> bool {
+    node.meta().workspace(workspace).is_some_and(|current| current.record.created_ms == version.created_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_a_deposed_leader_does_not_replace_a_newer_one() {
+        let lists = Lists::default();
+        for (term, sequence) in [(1, 1), (2, 1), (1, 9)] {
+            lists.install("w", List { version: Version { created_ms: 5, term, sequence }, ..List::default() });
+        }
+        assert_eq!(lists.get("w").unwrap().version, Version { created_ms: 5, term: 2, sequence: 1 });
+        assert_eq!(lists.state.lock().own.number, 2);
+    }
+
+    #[test]
+    fn a_late_announcement_is_ignored_and_that_of_a_new_process_is_not() {
+        let lists = Lists::default();
+        let receive = |process, number| {
+            lists.receive(Announcement { store: 2, process, number, ..Announcement::default() });
+            lists.announced()[0].number
+        };
+        assert_eq!([receive(7, 5), receive(7, 4), receive(8, 1)], [5, 5, 1]);
+    }
+}

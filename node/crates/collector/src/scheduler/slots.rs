@@ -1,0 +1,66 @@
+//! The times at which a target is scraped: multiples of its interval, plus an offset from the hash of its labels.
+
+/// Offsets are multiples of this if the interval is, so that scrapes start together and their writes share log entries.
+pub(crate) const TICK_MS: i64 = 250;
+
+/// The slots of one target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Slots {
+    interval_ms: i64,
+    offset_ms: i64,
+}
+
+impl Slots {
+    pub(crate) fn new(hash: u64, interval_ms: i64) -> Self {
+        let interval_ms = interval_ms.max(1);
+        let offset_ms = (hash % interval_ms.unsigned_abs()).cast_signed();
+        Self { interval_ms, offset_ms: if interval_ms % TICK_MS == 0 { offset_ms - offset_ms % TICK_MS } else { offset_ms } }
+    }
+
+    pub(crate) fn interval_ms(self) -> i64 {
+        self.interval_ms
+    }
+
+    /// The last slot at or before `time_ms`.
+    pub(crate) fn latest(self, time_ms: i64) -> i64 {
+        time_ms - (time_ms - self.offset_ms).rem_euclid(self.interval_ms)
+    }
+
+    /// The first slot after `time_ms`.
+    pub(crate) fn next(self, time_ms: i64) -> i64 {
+        self.latest(time_ms).saturating_add(self.interval_ms)
+    }
+
+    /// Whether a scrape that starts at `now_ms` may still have the timestamp `slot_ms`.
+    pub(crate) fn is_in_time(self, slot_ms: i64, now_ms: i64) -> bool {
+        (now_ms - slot_ms).saturating_mul(4) < self.interval_ms
+    }
+
+    /// Whether a target that shares these slots, and has an interval at least as long, is scraped in `slot_ms`.
+    pub(crate) fn includes(self, slot_ms: i64, own_interval_ms: i64) -> bool {
+        slot_ms.div_euclid(self.interval_ms) % (own_interval_ms / self.interval_ms).max(1) == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn slots_are_one_interval_apart_and_spread_over_the_ticks() {
+        let slots = Slots::new(15_000 * 7 + 1_300, 15_000);
+        assert_eq!((slots.latest(31_249), slots.latest(31_250), slots.next(31_250)), (16_250, 31_250, 46_250));
+        assert!(slots.is_in_time(31_250, 34_999) && !slots.is_in_time(31_250, 35_000));
+        assert_eq!(Slots::new(1_037, 100).next(0), 37);
+        let offsets: BTreeSet<i64> = (0..10_000).map(|hash| Slots::new(hash * 7_919, 15_000).next(-1)).collect();
+        assert_eq!(offsets, (0..60).map(|tick| tick * TICK_MS).collect());
+    }
+
+    #[test]
+    fn a_target_with_a_longer_interval_takes_every_nth_slot() {
+        let slots = Slots::new(500, 15_000);
+        let taken = |interval_ms| (0..8).filter(|n| slots.includes(500 + n * 15_000, interval_ms)).count();
+        assert_eq!([15_000, 20_000, 60_000].map(taken), [8, 8, 2]);
+    }
+}

@@ -1,0 +1,191 @@
+//! Scraping on several nodes: owners, handovers, pauses and stale markers.
+
+use crate::cluster::{Caller, eventually_async, now_ms};
+use crate::local::Up;
+use axum::extract::Path;
+use reqwest::StatusCode;
+use rustix::process::{Signal, kill_process};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+const TARGETS: usize = 24;
+const INTERVAL_MS: i64 = 4_000;
+/// Long enough that scrapes are running whenever a node is stopped or paused.
+const ANSWER_DELAY: Duration = Duration::from_millis(1_000);
+
+struct Cluster {
+    up: Up,
+    caller: Caller,
+    file: PathBuf,
+    address: String,
+    _exporter: AbortOnDropHandle<()>,
+    _dir: TempDir,
+}
+
+/// `/broken` fails, and any other path has the series `steady` and one of its own.
+async fn answer(Path(name): Path<String>) -> (StatusCode, [(&'static str, &'static str); 1], String) {
+    sleep(ANSWER_DELAY).await;
+    let status = if name == "broken" { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK };
+    (status, [("content-type", "text/plain; version=0.0.4")], format!("steady 1\nof_{name} 1\n"))
+}
+
+fn numbered(count: usize) -> Vec<(String, &'static str)> {
+    (0..count).map(|number| (number.to_string(), "first")).collect()
+}
+
+impl Cluster {
+    /// Starts the nodes without jobs.
+    async fn start(nodes: u16) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let routes = axum::Router::new().route("/{name}", axum::routing::get(answer));
+        let _exporter = AbortOnDropHandle::new(tokio::spawn(async move { axum::serve(listener, routes).await.unwrap() }));
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("prometheus.yml");
+        std::fs::write(&file, "scrape_configs: []\n").unwrap();
+        let mut up = Up::start_with(nodes, &dir, &["--self-metrics.interval=0", "--scrape.config-file", file.to_str().unwrap()]);
+        up.wait_ready();
+        Self { caller: Caller::new(&up), up, file, address, _exporter, _dir: dir }
+    }
+
+    /// Configures one job, with an instance and a path for each target.
+    fn configure(&self, targets: &[(String, &str)], more: &str) {
+        let target = |(instance, path): &(String, &str)| {
+            format!("  - {{targets: ['{}'], labels: {{instance: '{instance}', __metrics_path__: /{path}}}}}\n", self.address)
+        };
+        let targets: String = targets.iter().map(target).collect();
+        let job = format!("- job_name: test\n  scrape_interval: {INTERVAL_MS}ms\n  scrape_timeout: 3s\n{more}  static_configs:\n{targets}");
+        let new = self.file.with_extension("new");
+        std::fs::write(&new, format!("scrape_configs:\n{job}")).unwrap();
+        std::fs::rename(new, &self.file).unwrap();
+    }
+
+    async fn query(&self, query: &str) -> Vec<Value> {
+        eventually_async(query, || async {
+            let (status, mut body) = self.caller.get(0, "/api/v1/query", &[("query", query)]).await;
+            (status == StatusCode::OK).then(|| serde_json::from_value(body["data"]["result"].take()).unwrap())
+        })
+        .await
+    }
+
+    async fn until(&self, query: &str, series: usize) {
+        eventually_async(query, || async { (self.query(query).await.len() == series).then_some(()) }).await;
+    }
+
+    /// Waits until so many targets have been scraped from now on. Returns the time at which the wait began.
+    async fn until_scraped(&self, targets: usize) -> i64 {
+        let since_ms = now_ms();
+        self.until(&format!("timestamp(up) * 1000 >= {since_ms}"), targets).await;
+        since_ms
+    }
+
+    /// The number of targets that each node owns.
+    async fn owned(&self) -> Vec<usize> {
+        let mut owned = Vec::new();
+        for url in &self.caller.urls {
+            let text = self.caller.client.get(format!("{url}/metrics")).send().await.unwrap().text().await.unwrap();
+            let line = text.lines().find_map(|line| line.strip_prefix("flotilla_scrape_targets{workspace=\"default\"} "));
+            owned.push(line.map_or(0, |count| count.parse().unwrap()));
+        }
+        owned
+    }
+
+    async fn until_spread(&self) {
+        let is_spread = |owned: Vec<usize>| owned.iter().sum::<usize>() == TARGETS && !owned.contains(&0);
+        eventually_async("each target has one owner", || async { is_spread(self.owned().await).then_some(()) }).await;
+    }
+
+    /// The most slots that a target has missed since `since_ms`. Asserts that no sample is between two slots.
+    async fn most_missed(&self, since_ms: i64) -> i64 {
+        let missed = |series: &Value| {
+            let times = series["values"].as_array().unwrap().iter().map(|point| (point[0].as_f64().unwrap() * 1000.0).round() as i64);
+            let times: Vec<i64> = times.filter(|time_ms| *time_ms >= since_ms).collect();
+            assert!(times.len() > 1 && times.iter().all(|time_ms| (time_ms - times[0]) % INTERVAL_MS == 0), "{series}");
+            (times[times.len() - 1] - since_ms) / INTERVAL_MS + 1 - times.len() as i64
+        };
+        self.query("steady[10m]").await.iter().map(missed).max().unwrap()
+    }
+
+    async fn assert_nothing_failed(&self) {
+        for query in ["min_over_time(up[10m]) == 0", "(last_over_time(steady[4m]) unless steady)[10m:500ms]"] {
+            assert_eq!(self.query(query).await, Vec::<Value>::new(), "{query}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_costs_no_slot_and_a_pause_or_death_at_most_one_and_none_writes_a_false_failure() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.configure(&numbered(TARGETS), "");
+    cluster.until_spread().await;
+
+    let since_ms = cluster.until_scraped(TARGETS).await;
+    let stopped = cluster.up.node_pid(2);
+    kill_process(stopped, Signal::TERM).unwrap();
+    cluster.up.wait_back(2..=2);
+    cluster.until_spread().await;
+    cluster.until_scraped(TARGETS).await;
+    assert_eq!(cluster.most_missed(since_ms).await, 0);
+
+    // The timeouts of the running scrapes fire when the process continues.
+    let (since_ms, paused) = (cluster.until_scraped(TARGETS).await, cluster.up.node_pid(3));
+    kill_process(paused, Signal::STOP).unwrap();
+    sleep(Duration::from_secs(13)).await;
+    kill_process(paused, Signal::CONT).unwrap();
+    cluster.until_spread().await;
+    cluster.until_scraped(TARGETS).await;
+    assert!(cluster.most_missed(since_ms).await <= 1);
+
+    // One of them is the leader.
+    for node in 1..=3 {
+        let since_ms = cluster.until_scraped(TARGETS).await;
+        cluster.up.kill(node..=node);
+        cluster.until_spread().await;
+        cluster.until_scraped(TARGETS).await;
+        assert!(cluster.most_missed(since_ms).await <= 1, "node {node}");
+    }
+    cluster.assert_nothing_failed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_target_ends_and_one_with_a_new_url_or_a_broken_twin_goes_on() {
+    let cluster = Cluster::start(1).await;
+    cluster.configure(&numbered(3), "");
+    cluster.until("of_first", 3).await;
+    let since_ms = now_ms();
+    let targets = [("0", "second"), ("1", "broken"), ("1", "first"), ("1", "third")];
+    cluster.configure(&targets.map(|(instance, path)| (instance.to_owned(), path)), "");
+    cluster.until("of_second{instance='0'} or of_third{instance='1'}", 2).await;
+    cluster.until("{instance='2'}", 0).await;
+    cluster.until("of_first", 1).await;
+
+    cluster.configure(&[("0".to_owned(), "second"), ("1".to_owned(), "first")], "");
+    cluster.until("of_third", 0).await;
+    cluster.until_scraped(2).await;
+    assert_eq!(cluster.query("min_over_time(up[10m]) == 0").await, Vec::<Value>::new());
+    let stale = cluster.query("(last_over_time(steady[4m]) unless steady)[10m:500ms]").await;
+    assert!(matches!(&stale[..], [only] if only["metric"]["instance"] == "2"), "{stale:?}");
+    assert!(stale[0]["values"][0][0].as_f64().unwrap() * 1000.0 >= since_ms as f64);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_over_its_target_limit_is_down_and_a_warning_and_an_unsupported_mechanism_stops_no_other() {
+    let cluster = Cluster::start(1).await;
+    cluster.configure(&numbered(3), "  target_limit: 2\n");
+    cluster.until("up == 0", 3).await;
+    assert_eq!(cluster.query("steady").await, Vec::<Value>::new());
+    let (_, targets) = cluster.caller.get(0, "/api/v1/targets", &[]).await;
+    assert_eq!(targets["data"]["activeTargets"][0]["lastError"], "target_limit exceeded (number of targets: 3, limit: 2)");
+    eventually_async("the status has a warning", || async {
+        cluster.caller.get(0, "/cluster/status", &[]).await.1.to_string().contains("1 job(s) of --scrape.config-file").then_some(())
+    })
+    .await;
+
+    cluster.configure(&numbered(3), "  consul_sd_configs: [{server: '127.0.0.1:1'}]\n");
+    cluster.until("up == 1", 3).await;
+}
