@@ -3,6 +3,7 @@
 pub mod alerts;
 pub mod history;
 pub mod ledger;
+pub mod scrapes;
 pub mod workload;
 
 use crate::check::workload::{STALE_NAN, SeriesKey, Workload};
@@ -62,6 +63,8 @@ pub enum Breach {
     Disk,
     /// A rule evaluation, a silence or a notification was lost, doubled or wrong.
     Alerting,
+    /// A slot of a target was doubled or lost, or has a false `up` 0 or stale marker.
+    Scraping,
     /// A fault of a minority slowed the writes of the others more than it may.
     Slow,
     /// The usage of a workspace differs from its acknowledged samples.
@@ -84,7 +87,7 @@ pub enum Breach {
 
 impl Breach {
     /// All kinds.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::Missing,
         Self::Wrong,
         Self::Duplicated,
@@ -103,6 +106,7 @@ impl Breach {
         Self::Audit,
         Self::Disk,
         Self::Alerting,
+        Self::Scraping,
         Self::Slow,
         Self::Usage,
         Self::Import,

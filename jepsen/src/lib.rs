@@ -60,6 +60,7 @@
 //! | I28 forgetting | [`workloads::backups`] (`operator`): the remaining backups are verified and restored |
 //! | I29 drains and cancelled moves | [`nemesis`] (`cancel`) |
 //! | I30 all clocks jump | [`workloads::clocks`] with [`workloads::audit`] |
+//! | I31 scraping | [`workloads::scrapes`] with [`check::scrapes`] |
 
 #![allow(clippy::disallowed_methods, reason = "a client of real processes, outside of any simulation")]
 

@@ -59,6 +59,8 @@ pub struct Figures {
     pub limited: LimitedFigures,
     /// What the alerting workload found.
     pub alerts: crate::workloads::alerts::scenario::Outcome,
+    /// What the scraping workload found.
+    pub scrapes: crate::workloads::scrapes::scenario::Outcome,
     /// Changes that the audit log had to tell.
     pub recorded: u64,
     /// Digests of replicas that were compared.
@@ -169,6 +171,7 @@ fn workloads(shared: &Shared, figures: &Figures) -> String {
     line("limited workspace", *samples, format_args!("{samples} samples counted, at most {busiest} in 10 s, {refused} requests rejected"));
     let (slots, sent, repeats, silences) = (alerts.slots, alerts.notifications, alerts.repeats, alerts.silences);
     line("alerting", slots as u64, format_args!("{slots} slots, {sent} notifications, {repeats} repeated, {silences} silences honoured"));
+    line("scraping", figures.scrapes.scrapes, format_args!("{} scrapes", figures.scrapes.scrapes));
     let [with, without] = [availability.write_p99_us, availability.baseline_p99_us].map(|us| us.unwrap_or(0) / 1000);
     line("writes p99", availability.latency_checks(), format_args!("{with} ms beside faults of a minority, {without} ms without faults"));
     let MetaFigures { objects, known, unknown, stale } = meta;

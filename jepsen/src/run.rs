@@ -28,6 +28,7 @@ use crate::workloads::meta;
 use crate::workloads::metering;
 use crate::workloads::quotas;
 use crate::workloads::records;
+use crate::workloads::scrapes::{self, Scrapes};
 use crate::workloads::watch::check_violations;
 use model::clock::{Clock, SystemClock};
 use std::path::PathBuf;
@@ -93,6 +94,7 @@ impl Options {
         let deletes = (beside.deletes || beside.backups).then(|| "--web.enable-admin-api=true".to_string());
         let egress = beside.alerts.then(|| "--egress.allow=127.0.0.0/8".to_string());
         let store = beside.backups.then(|| format!("--backup.url=file://{}", self.store().display()));
+        let scraping = beside.scrapes.then(|| scrapes::flags(&self.out)).into_iter().flatten();
         let flags = [flag(disks, "--storage.min-free", MIN_FREE), flag(changes, "--cluster.replace-after", REPLACE_AFTER)];
         Setup {
             nodes: self.nodes,
@@ -104,13 +106,13 @@ impl Options {
             direct: false,
             disks,
             clocks: (has(Class::Clock) || beside.clocks || self.nemesis.kinds.contains(&Fault::DiskSlow)) && self.machine.clocks.is_ok(),
-            flags: flags.into_iter().chain(scale).flatten().flatten().chain(deletes).chain(egress).chain(store).collect(),
+            flags: flags.into_iter().chain(scale).flatten().flatten().chain(deletes).chain(egress).chain(store).chain(scraping).collect(),
         }
     }
 
     /// The workloads that run. With two binaries, those are left out that the earlier one may not support.
     fn workloads(&self) -> Beside {
-        let common = Beside { alerts: false, backups: false, cancels: false, clocks: false, ..self.beside };
+        let common = Beside { alerts: false, scrapes: false, backups: false, cancels: false, clocks: false, ..self.beside };
         if self.new_binary.is_some() { common } else { self.beside }
     }
 
@@ -166,6 +168,9 @@ pub enum RunError {
     /// The alerting workload did not start.
     #[error(transparent)]
     Alerts(#[from] alerts::StartError),
+    /// The scraping workload did not start.
+    #[error(transparent)]
+    Scrapes(#[from] scrapes::StartError),
     /// Somebody stopped the run.
     #[error("stopped by {0}")]
     Interrupted(&'static str),
@@ -184,6 +189,10 @@ pub enum RunError {
 pub async fn run(options: Options) -> Result<Report, RunError> {
     let cluster = Arc::new(Cluster::prepare(options.setup()).await?);
     std::fs::create_dir_all(options.store()).map_err(|source| RunError::File { path: options.store(), source })?;
+    if options.workloads().scrapes {
+        let path = scrapes::file(&options.out);
+        scrapes::scenario::prepare(&path).map_err(|source| RunError::File { path, source })?;
+    }
     let client = Client::new(&cluster.addresses())?;
     start_all(&cluster).await?;
     first_ready(&cluster, &client).await?;
@@ -228,6 +237,7 @@ pub async fn local(setup: Setup) -> Result<Cluster, RunError> {
 async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) -> Result<Figures, RunError> {
     let (stop, stopped) = watch::channel(false);
     let alerts = if shared.beside.alerts { Some(Alerts::start(cluster, shared, &stopped).await?) } else { None };
+    let scrapes = if shared.beside.scrapes { Some(Scrapes::start(cluster, shared).await?) } else { None };
     let mut operator = JoinSet::new();
     if shared.beside.backups {
         let id = shared.client.create_workspace(0, &format!("jepsen-backups-{}", shared.workload.run())).await?;
@@ -254,6 +264,10 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     if let Some(alerts) = alerts.filter(|_| ready) {
         figures.alerts = alerts.check(shared, figures.faults.total()).await;
     }
+    if let Some(scrapes) = scrapes.filter(|_| ready) {
+        let cuts = figures.faults.bands.iter().filter(|band| band.fault == Fault::Clients).map(|band| band.began_us..band.ended_us);
+        figures.scrapes = Box::pin(scrapes.check(shared, cuts, async || kill_one(options, cluster, shared).await)).await;
+    }
     if ready && examine(cluster, shared, &mut figures).await? {
         figures.limited = quotas::check(shared).await;
         figures.metered = metering::check(shared).await;
@@ -271,6 +285,18 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     figures.version_changes = cluster.version_changes();
     figures.excused_ends = (0..options.nodes).map(|node| cluster.excused_ends(node)).sum();
     Ok(figures)
+}
+
+/// Kills a node for a while, and waits until it is back. Returns false if the others would have no majority.
+async fn kill_one(options: &Options, cluster: &Cluster, shared: &Shared) -> bool {
+    let node = options.seed as usize % options.nodes;
+    if options.nodes < 3 || !cluster.kill(node).await {
+        return false;
+    }
+    tokio::time::sleep(scrapes::scenario::DEATH).await;
+    // A node that cannot be started shows as one that is never ready.
+    let _reported = cluster.start(node).await;
+    all_ready(cluster, shared, "after the death of a scraping node").await
 }
 
 /// Runs the checks that also show that backups, the audit log and the samples have survived a jump of all clocks.

@@ -13,4 +13,5 @@ pub mod metering;
 pub mod quotas;
 pub mod records;
 pub mod rivals;
+pub mod scrapes;
 pub mod watch;

@@ -44,8 +44,11 @@ struct Scene {
     /// With whole nodes: evaluate rules, add silences and send notifications too
     #[arg(long, requires = "nodes")]
     alerts: bool,
+    /// With whole nodes: scrape targets too, and kill one node after the faults
+    #[arg(long, requires = "nodes")]
+    scrapes: bool,
     /// With whole nodes: instead of random faults, fail one node at one step of a bootstrap or a move, which the seed selects
-    #[arg(long, requires = "nodes", conflicts_with_all = ["exits", "alerts"])]
+    #[arg(long, requires = "nodes", conflicts_with_all = ["exits", "alerts", "scrapes"])]
     steps: bool,
 }
 
@@ -119,7 +122,13 @@ pub(crate) fn main() -> ExitCode {
 
 /// What every process is told beside its seed.
 fn arguments(scene: &Scene) -> Vec<String> {
-    let flags = [(scene.nodes, "--nodes"), (scene.exits, "--exits"), (scene.alerts, "--alerts"), (scene.steps, "--steps")];
+    let flags = [
+        (scene.nodes, "--nodes"),
+        (scene.exits, "--exits"),
+        (scene.alerts, "--alerts"),
+        (scene.scrapes, "--scrapes"),
+        (scene.steps, "--steps"),
+    ];
     let flags = flags.into_iter().filter(|(is_on, _)| *is_on);
     ["--storm".to_owned(), scene.storm.to_string()].into_iter().chain(flags.map(|(_, name)| name.to_owned())).collect()
 }
@@ -184,6 +193,7 @@ fn run(options: &Run) -> ExitCode {
     };
     plan.has_exits = scene.exits;
     plan.has_alerts = scene.alerts;
+    plan.has_scrapes = scene.scrapes;
     let keep_trace = options.trace.is_some();
     let report = if scene.nodes { nodes::run(plan.clone(), keep_trace) } else { groups::run(plan.clone(), keep_trace) };
     let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);

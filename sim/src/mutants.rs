@@ -35,6 +35,7 @@ pub fn hunt(many: &Many, only: &[String], out: &mut dyn Write) -> io::Result<Vec
         let mut arguments = many.arguments.clone();
         arguments.extend((*level != Level::Groups).then(|| "--nodes".to_owned()));
         arguments.extend((*level == Level::Alerts).then(|| "--alerts".to_owned()));
+        arguments.extend((*level == Level::Scrapes).then(|| "--scrapes".to_owned()));
         arguments.extend(FOUND_BY_STEPS.contains(name).then(|| "--steps".to_owned()));
         let planted = Many { arguments, planted: Some(name), stop_at_first: true, ..many.clone() };
         let ended = planted.run(|_| ())?;

@@ -11,6 +11,7 @@ pub mod oracle;
 mod requests;
 mod rest;
 pub mod samples;
+mod scrapes;
 mod steps;
 mod store;
 mod wire;

@@ -94,6 +94,8 @@ pub struct Plan {
     pub has_exits: bool,
     /// Whether rules are evaluated and notifications are sent.
     pub has_alerts: bool,
+    /// Whether targets are scraped.
+    pub has_scrapes: bool,
     /// The one failure of a run without random faults.
     pub case: Option<Case>,
     /// How far ahead of the present another number of shards begins to hold.
@@ -132,6 +134,7 @@ impl Plan {
             has_scaling: false,
             has_exits: false,
             has_alerts: false,
+            has_scrapes: false,
             case: None,
             scale_lead: Duration::from_secs(900),
             hibernate_after: random.chance(50).then(|| random.millis(60, 400)),

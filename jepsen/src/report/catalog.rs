@@ -85,5 +85,7 @@ fn of_operations(shared: &Shared, figures: &Figures) -> Vec<Property> {
         row("I29", "a drain or a cancelled move leaves two copies", figures.faults.copy_checks, &[Breach::Copies]),
         row("I30", "all clocks a year ahead and back lose no sample, and writes resume", figures.points_after_jump, &[Breach::Clock])
             .required(beside.clocks),
+        row("I31", "each slot of a target has one sample, and no failure is false", figures.scrapes.scrapes, &[Breach::Scraping])
+            .required(beside.scrapes),
     ]
 }

@@ -71,6 +71,8 @@ pub struct Beside {
     pub quotas: bool,
     /// Rules are evaluated, and alerts are silenced and delivered.
     pub alerts: bool,
+    /// The nodes scrape an exporter.
+    pub scrapes: bool,
     /// A workspace receives imports, and is backed up and restored.
     pub backups: bool,
     /// Some of those backups and restores are cancelled.
@@ -81,7 +83,7 @@ pub struct Beside {
 
 impl Beside {
     /// Each workload with its name on the command line.
-    fn named(&mut self) -> [(&'static str, &mut bool); 10] {
+    fn named(&mut self) -> [(&'static str, &mut bool); 11] {
         [
             ("meta", &mut self.meta),
             ("sessions", &mut self.sessions),
@@ -90,6 +92,7 @@ impl Beside {
             ("rivals", &mut self.rivals),
             ("quotas", &mut self.quotas),
             ("alerts", &mut self.alerts),
+            ("scrapes", &mut self.scrapes),
             ("backups", &mut self.backups),
             ("cancels", &mut self.cancels),
             ("clocks", &mut self.clocks),

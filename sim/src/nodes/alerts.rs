@@ -35,14 +35,14 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) struct Alerts {
     scenario: Scenario,
-    stores: u64,
+    nodes: Nodes,
     pub(super) phase: Mutex<Phase>,
 }
 
 impl Alerts {
     pub(super) fn new(stores: u64) -> Arc<Self> {
         let scenario = Scenario::new("default", millis(EPOCH), INTERVAL_S);
-        Arc::new(Self { scenario, stores, phase: Mutex::new(Phase::SettingUp) })
+        Arc::new(Self { scenario, nodes: Nodes(stores), phase: Mutex::new(Phase::SettingUp) })
     }
 
     /// Makes the workload receive the notifications of `node`.
@@ -62,15 +62,15 @@ impl Alerts {
     }
 
     async fn first_violation(&self) -> Option<String> {
-        if let Err(error) = self.scenario.set_up(self, WEBHOOK_URL).await {
+        if let Err(error) = self.scenario.set_up(&self.nodes, WEBHOOK_URL).await {
             return Some(error);
         }
         *self.phase.lock() = Phase::Running;
         loop {
-            self.scenario.silence_next(self).await;
+            self.scenario.silence_next(&self.nodes).await;
             let phase = self.phase.lock().clone();
             if let Phase::Healed { at, faults } = phase {
-                let outcome = self.scenario.finish(self, millis(EPOCH + at), faults).await;
+                let outcome = self.scenario.finish(&self.nodes, millis(EPOCH + at), faults).await;
                 let is_covered = outcome.notifications > 0;
                 return outcome.violations.into_iter().next().or_else(|| (!is_covered).then(|| "no notification was sent".to_owned()));
             }
@@ -82,9 +82,13 @@ fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-impl Transport for Alerts {
+/// The HTTP ports of so many simulated nodes.
+#[derive(Debug)]
+pub(super) struct Nodes(pub(super) u64);
+
+impl Transport for Nodes {
     fn nodes(&self) -> usize {
-        self.stores as usize
+        self.0 as usize
     }
 
     async fn call(&self, node: usize, method: &'static str, path: &str, body: Option<&Value>) -> Result<(u16, Value), String> {

@@ -4,6 +4,7 @@ use super::agreement;
 use super::alerts::{Alerts, Phase};
 use super::requests::Requests;
 use super::rest;
+use super::scrapes::{self, Scrapes};
 use super::steps;
 use super::store::{Inside, Store};
 use super::work;
@@ -28,6 +29,8 @@ use std::time::Duration;
 const CLIENTS: &str = "clients";
 /// The name of the alerting workload's host.
 const ALERTS_CLIENT: &str = "alerts";
+/// The name of the scraping workload's host.
+const SCRAPES_CLIENT: &str = "scrapes";
 /// Bytes of a file system in memory that is large enough for the databases of all processes.
 const MEMORY_MIN: u64 = 1 << 30;
 /// How long founding and the first acknowledged write may take.
@@ -39,19 +42,21 @@ pub(super) struct Control {
     pub(super) stores: BTreeMap<StoreId, Arc<Store>>,
     pub(super) requests: Requests,
     alerts: Option<Arc<Alerts>>,
+    scrapes: Option<Arc<Scrapes>>,
 }
 
 impl Control {
     fn new(plan: Plan, directory: &Path, keep_trace: bool) -> Result<Self, String> {
         let requests = Requests::new(&plan);
         let alerts = plan.has_alerts.then(|| Alerts::new(plan.stores));
+        let scrapes = plan.has_scrapes.then(|| Scrapes::new(plan.stores, directory)).transpose()?;
         let stage = Stage::new(plan, Watch::new(keep_trace));
-        let mut control = Self { stage, stores: BTreeMap::new(), requests, alerts };
+        let mut control = Self { stage, stores: BTreeMap::new(), requests, alerts, scrapes };
         for id in (1..=control.stage.plan.stores).map(StoreId) {
             let store = Arc::new(Store::new(id, &control.stage.plan, control.stage.watch.clone(), directory)?);
             control.stores.insert(id, Arc::clone(&store));
-            let alerts = control.alerts.clone();
-            control.stage.sim.host(host_of(id), move || Arc::clone(&store).run(alerts.clone()));
+            let (alerts, scrapes) = (control.alerts.clone(), control.scrapes.clone());
+            control.stage.sim.host(host_of(id), move || Arc::clone(&store).run(alerts.clone(), scrapes.clone()));
         }
         let clients = control.requests.clients();
         control.stage.sim.client(CLIENTS, async move { clients.run().await });
@@ -143,6 +148,39 @@ impl Control {
         }
     }
 
+    /// Starts the scraping workload, if the plan has one, and steps until its targets are scraped.
+    fn start_scrapes(&mut self) {
+        let Some(scrapes) = self.scrapes.clone() else { return };
+        self.stage.sim.client(SCRAPES_CLIENT, Arc::clone(&scrapes).run());
+        self.step_scrapes(&scrapes, &scrapes::Phase::Running);
+    }
+
+    /// Kills a node when the scraping workload asks for it, and steps until the workload has checked its results.
+    fn finish_scrapes(&mut self) {
+        let Some(scrapes) = self.scrapes.clone() else { return };
+        *scrapes.phase.lock() = scrapes::Phase::Healed;
+        self.step_scrapes(&scrapes, &scrapes::Phase::Death);
+        // Even seeds kill the leader of the workspace.
+        let seed = self.stage.plan.seed;
+        let leads = |store: &Store| seed.is_multiple_of(2) && store.node().is_some_and(|node| node.rules().leader("default").is_some());
+        let leader = self.stores.iter().find(|(_, store)| leads(store)).map(|(id, _)| *id);
+        let victim = leader.unwrap_or(StoreId(seed % self.stage.plan.stores + 1));
+        self.crash(victim);
+        self.step_scrapes(&scrapes, &scrapes::Phase::Checking);
+        self.start(victim);
+        self.step_scrapes(&scrapes, &scrapes::Phase::Done(None));
+    }
+
+    /// The workload's own timeouts bound this loop.
+    fn step_scrapes(&mut self, scrapes: &Scrapes, until: &scrapes::Phase) {
+        while !self.stage.has_failed() && *scrapes.phase.lock() != *until {
+            self.step();
+            if let scrapes::Phase::Done(Some(violation)) = &*scrapes.phase.lock() {
+                self.stage.watch.fail(format!("scraping: {violation}"));
+            }
+        }
+    }
+
     /// What is still waited for until all replicas agree.
     pub(super) fn disagreement(&self) -> Option<String> {
         agreement::look(&self.stores).unwrap_or_else(|violation| {
@@ -208,6 +246,7 @@ impl Scenario for Control {
 
     fn converge(&mut self, faults: u64) {
         self.finish_alerts(faults);
+        self.finish_scrapes();
         rest::converge(self);
     }
 
@@ -234,6 +273,7 @@ pub fn run(plan: Plan, keep_trace: bool) -> Report {
         Ok(mut control) => {
             control.found();
             control.start_alerts();
+            control.start_scrapes();
             if let Some(case) = control.stage.plan.case {
                 steps::run(&mut control, case);
             }

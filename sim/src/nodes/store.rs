@@ -2,6 +2,7 @@
 
 use super::alerts::Alerts;
 use super::host::SimHost;
+use super::scrapes::{self, Scrapes};
 use crate::clock::SimClock;
 use crate::disk::LogDisk;
 use crate::network::{HTTP_PORT, RPC_PORT, host_of};
@@ -61,7 +62,7 @@ impl Store {
             fatal: Arc::default(),
             boots: Mutex::default(),
             known_as: Arc::default(),
-            config: config(&directory.join(host_of(id)), id, plan)?,
+            config: config(directory, id, plan)?,
         })
     }
 
@@ -69,7 +70,7 @@ impl Store {
     ///
     /// # Errors
     /// It cannot start, or ended by itself.
-    pub(super) async fn run(self: Arc<Self>, alerts: Option<Arc<Alerts>>) -> turmoil::Result {
+    pub(super) async fn run(self: Arc<Self>, alerts: Option<Arc<Alerts>>, scrapes: Option<Arc<Scrapes>>) -> turmoil::Result {
         let boot = {
             let mut boots = self.boots.lock();
             *boots += 1;
@@ -82,6 +83,9 @@ impl Store {
             log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta().clone()));
             if let Some(alerts) = alerts {
                 alerts.intercept(&node);
+            }
+            if let Some(scrapes) = scrapes {
+                scrapes.intercept(&node, log.store);
             }
             *known_as.lock() = Some(node.store_id());
             let (inside, mut queue) = mpsc::channel(INSIDE_WAITING_MAX);
@@ -176,7 +180,8 @@ async fn do_inside(node: &ApiHandle, work: Inside) {
     }
 }
 
-fn config(data: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> {
+fn config(directory: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> {
+    let data = directory.join(host_of(id));
     let founders: Vec<String> = (1..=plan.stores).map(|store| format!("{}:{RPC_PORT}", host_of(StoreId(store)))).collect();
     let arguments = [
         "sim".to_owned(),
@@ -197,6 +202,8 @@ fn config(data: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> {
         "--query.max-concurrency=20".to_owned(),
         "--web.enable-admin-api=true".to_owned(),
     ];
+    let scraping = plan.has_scrapes.then(|| format!("--scrape.config-file={}", scrapes::file(directory).display()));
+    let arguments = arguments.into_iter().chain(scraping);
     let matches = Flags::augment_args(clap::Command::new("sim")).try_get_matches_from(arguments).map_err(|error| error.to_string())?;
     let flags = Flags::from_arg_matches(&matches).map_err(|error| error.to_string())?;
     Config::load(&flags, &FileArgs { path: None, check: false }).map(|(config, _)| config).map_err(|error| error.to_string())

@@ -89,6 +89,11 @@ fn rules_and_notifications_survive_faults_in_every_seed() {
 }
 
 #[test]
+fn scrapes_survive_faults_in_every_seed() {
+    hold(1, 12, &["--storm", "20", "--nodes", "--scrapes"]);
+}
+
+#[test]
 fn groups_keep_their_promises_in_every_seed() {
     hold(1, 150, &["--storm", "20"]);
 }

@@ -229,7 +229,7 @@ impl Scenario {
     }
 }
 
-fn matrix(body: &Value) -> Vec<SeriesPoints> {
+pub(crate) fn matrix(body: &Value) -> Vec<SeriesPoints> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let series = |row: &Value| SeriesPoints {
         labels: row["metric"].as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value))).collect(),
