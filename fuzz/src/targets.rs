@@ -8,13 +8,15 @@ mod query;
 mod regex;
 mod remote_write;
 mod rules;
+mod scrape;
 mod sigv4;
 mod split;
 mod template;
 
-pub(crate) const TARGETS: [crate::Target; 10] = [
+pub(crate) const TARGETS: [crate::Target; 11] = [
     remote_write::TARGET,
     otlp::TARGET,
+    scrape::TARGET,
     query::TARGET,
     regex::TARGET,
     chunks::TARGET,

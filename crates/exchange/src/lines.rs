@@ -2,6 +2,16 @@
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// Splits a whole document into lines without their line feeds. The last line need not have one.
+pub fn lines_of(mut document: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let end = memchr::memchr(b'\n', document).or((!document.is_empty()).then_some(document.len()))?;
+        let line = &document[..end];
+        document = document.get(end + 1..).unwrap_or_default();
+        Some(line)
+    })
+}
+
 /// A line exceeds the limit of its [`LineSplitter`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is longer than {limit} bytes")]

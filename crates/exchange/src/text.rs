@@ -4,8 +4,8 @@ mod cursor;
 mod parse;
 mod write;
 
-pub use parse::{Entry, MetricType, Parser, TextError, TextSample};
-pub use write::{EOF_LINE, write_sample, write_series, write_type, write_value};
+pub use parse::{Entry, Exemplar, MetricType, Pairs, Parser, Reading, Start, TextError, TextSample};
+pub use write::{EOF_LINE, float_label, write_sample, write_series, write_type, write_value};
 
 /// One of the two text formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

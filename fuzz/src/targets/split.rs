@@ -14,7 +14,7 @@ use tsdb::rows::{Rows, labels_of};
 
 /// The option that turns on relabeling.
 pub(super) const RELABELS: u8 = 2;
-const HASH_KEY: u64 = 7;
+pub(super) const HASH_KEY: u64 = 7;
 
 static RELABEL: LazyLock<Relabel> = LazyLock::new(|| {
     let rules = r#"[{"source_labels": ["job"], "regex": "drop.*", "action": "drop"},
@@ -45,7 +45,7 @@ pub(super) fn check<E: Display>(
 }
 
 /// Returns the samples and exemplars of a request, each with the hash of its series.
-fn contents(request: &SplitRequest) -> Vec<(u128, Vec<u8>)> {
+pub(super) fn contents(request: &SplitRequest) -> Vec<(u128, Vec<u8>)> {
     let (mut contents, mut samples) = (Vec::new(), 0);
     for row in request.parts.iter().flat_map(|part| Rows::new(&part.rows)).map(Result::unwrap) {
         if !row.labels.is_empty() {

@@ -11,13 +11,20 @@ use super::TextError;
 pub(super) struct Cursor<'a> {
     line: &'a str,
     position: usize,
+    /// Bytes of the line that precede `line`.
+    skipped: usize,
     /// Whether any number of spaces and tabs may stand between tokens. OpenMetrics has single spaces in fixed places.
     pub(super) allows_blanks: bool,
 }
 
 impl<'a> Cursor<'a> {
     pub(super) fn new(line: &'a str, allows_blanks: bool) -> Self {
-        Self { line, position: 0, allows_blanks }
+        Self { line, position: 0, skipped: 0, allows_blanks }
+    }
+
+    /// Makes errors count `skipped` bytes before the start.
+    pub(super) fn after(self, skipped: usize) -> Self {
+        Self { skipped, ..self }
     }
 
     pub(super) fn position(&self) -> usize {
@@ -33,7 +40,7 @@ impl<'a> Cursor<'a> {
     }
 
     pub(super) fn error(&self, expected: &'static str) -> TextError {
-        TextError::Syntax { column: self.position + 1, expected, found: self.rest().chars().take(20).collect() }
+        TextError::Syntax { column: self.skipped + self.position + 1, expected, found: self.rest().chars().take(20).collect() }
     }
 
     /// Skips optional blanks.

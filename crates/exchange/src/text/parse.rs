@@ -1,13 +1,18 @@
 //! Parses both text formats, one line at a time.
 
+mod steps;
+
+pub use steps::{Exemplar, Pairs, Reading, Start};
+
 use std::borrow::Cow;
 
 use model::labels::METRIC_NAME;
-use model::number::{DisplayGeneral, parse_float};
+use model::number::parse_float;
 use model::{Labels, Timestamp};
 
 use super::Format;
 use super::cursor::{Cursor, float, unescape};
+use super::write::float_label;
 use crate::frame::LABELS_MAX;
 
 /// Where the format is not known, smaller timestamps are seconds. As milliseconds this is in 1973, as seconds in the year 5138.
@@ -93,7 +98,7 @@ pub struct TextSample {
     pub value: f64,
     /// The timestamp, if the line has one.
     pub timestamp_ms: Option<Timestamp>,
-    /// Whether an exemplar follows. It is checked and not returned.
+    /// Whether an exemplar follows. It is checked, and only [`Parser::parse_reading`] returns it.
     pub has_exemplar: bool,
 }
 
@@ -139,11 +144,7 @@ impl Parser {
     /// # Errors
     /// The first thing that is wrong with the line. The parser can continue with the next line.
     pub fn parse_line<'a>(&mut self, line: &'a [u8]) -> Result<Option<Entry<'a>>, TextError> {
-        if self.is_after_eof {
-            return Err(TextError::AfterEof);
-        }
-        let line = std::str::from_utf8(line).map_err(|error| TextError::NotUtf8 { column: error.valid_up_to() + 1 })?;
-        let mut cursor = Cursor::new(line, !self.is(Format::OpenMetrics));
+        let mut cursor = self.cursor(line, 0)?;
         if cursor.allows_blanks && cursor.is_at_end() {
             return Ok(None);
         }
@@ -162,6 +163,17 @@ impl Parser {
     #[must_use]
     pub fn has_seconds(&self) -> bool {
         self.has_seconds
+    }
+
+    /// Starts at byte `start` of `line`.
+    #[inline]
+    fn cursor<'a>(&self, line: &'a [u8], start: usize) -> Result<Cursor<'a>, TextError> {
+        if self.is_after_eof {
+            return Err(TextError::AfterEof);
+        }
+        let rest = std::str::from_utf8(line.get(start..).unwrap_or_default());
+        let rest = rest.map_err(|error| TextError::NotUtf8 { column: start + error.valid_up_to() + 1 })?;
+        Ok(Cursor::new(rest, !self.is(Format::OpenMetrics)).after(start))
     }
 
     fn is(&self, format: Format) -> bool {
@@ -225,35 +237,41 @@ impl Parser {
 
     fn sample(&mut self, cursor: &mut Cursor<'_>) -> Result<TextSample, TextError> {
         let labels = self.series(cursor)?;
-        let value = value(cursor)?;
-        let mut sample = TextSample { labels, value, timestamp_ms: None, has_exemplar: false };
-        if more(cursor)? && !cursor.rest().starts_with('#') {
-            sample.timestamp_ms = Some(cursor.word("a timestamp", |word| self.timestamp(word))?);
-        } else if cursor.rest().is_empty() {
-            return Ok(sample);
-        }
-        if sample.timestamp_ms.is_none() || more(cursor)? {
-            self.exemplar(cursor)?;
-            sample.has_exemplar = true;
-        }
-        Ok(sample)
+        let Reading { value, timestamp_ms, exemplar } = self.reading(cursor)?;
+        Ok(TextSample { labels, value, timestamp_ms, has_exemplar: exemplar.is_some() })
     }
 
-    fn exemplar(&self, cursor: &mut Cursor<'_>) -> Result<(), TextError> {
+    #[inline]
+    fn reading<'a>(&mut self, cursor: &mut Cursor<'a>) -> Result<Reading<'a>, TextError> {
+        let mut reading = Reading { value: value(cursor)?, timestamp_ms: None, exemplar: None };
+        if more(cursor)? && !cursor.rest().starts_with('#') {
+            reading.timestamp_ms = Some(cursor.word("a timestamp", |word| self.timestamp(word))?);
+        } else if cursor.rest().is_empty() {
+            return Ok(reading);
+        }
+        if reading.timestamp_ms.is_none() || more(cursor)? {
+            reading.exemplar = Some(self.exemplar(cursor)?);
+        }
+        Ok(reading)
+    }
+
+    fn exemplar<'a>(&self, cursor: &mut Cursor<'a>) -> Result<Exemplar<'a>, TextError> {
         if self.is(Format::Prometheus) || !cursor.accept(b'#') {
             return Err(cursor.error("the end of the line"));
         }
         if !cursor.separator() || !cursor.accept(b'{') {
             return Err(cursor.error("the labels of an exemplar"));
         }
-        if self.label_list(cursor)?.iter().any(|(name, _)| name == METRIC_NAME) {
+        let labels = self.label_list(cursor)?;
+        if labels.iter().any(|(name, _)| name == METRIC_NAME) {
             return Err(cursor.error("an exemplar without a metric name"));
         }
-        value(cursor)?;
+        let mut exemplar = Exemplar { labels, value: value(cursor)?, timestamp_ms: None };
         if more(cursor)? {
-            cursor.word("a timestamp", |word| float(word).filter(|seconds| seconds.is_finite()))?;
+            let seconds = cursor.word("a timestamp", |word| float(word).filter(|seconds| seconds.is_finite()))?;
+            exemplar.timestamp_ms = Some(milliseconds(seconds));
         }
-        if cursor.is_at_end() { Ok(()) } else { Err(cursor.error("the end of the line")) }
+        if cursor.is_at_end() { Ok(exemplar) } else { Err(cursor.error("the end of the line")) }
     }
 
     fn timestamp(&mut self, word: &str) -> Option<Timestamp> {
@@ -265,9 +283,7 @@ impl Parser {
         if !self.has_seconds {
             return Some(word.parse().unwrap_or(number as i64));
         }
-        // Digits beyond the millisecond are cut off, but a product that falls short only by rounding keeps its millisecond.
-        let nearest = (number * 1000.0).round();
-        Some(if nearest / 1000.0 == number { nearest as i64 } else { (number * 1000.0) as i64 })
+        Some(milliseconds(number))
     }
 
     fn series(&mut self, cursor: &mut Cursor<'_>) -> Result<Labels, TextError> {
@@ -280,6 +296,15 @@ impl Parser {
             cursor.advance(text.len());
             return Ok(labels.clone());
         }
+        let pairs = self.pairs(cursor)?;
+        let labels = Labels::from_sorted(pairs.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (&**name, &**value)));
+        self.last_series = Some((line[..cursor.position() - start].to_owned(), labels.clone()));
+        Ok(labels)
+    }
+
+    /// Reads the metric name and the labels, and sorts them.
+    fn pairs<'a>(&self, cursor: &mut Cursor<'a>) -> Result<Pairs<'a>, TextError> {
+        let line = cursor.rest();
         let name = if line.starts_with(['{', '"']) { None } else { Some(cursor.name(true)?) };
         let mut pairs = Vec::new();
         if name.is_none() || cursor.rest().trim_ascii_start().starts_with('{') {
@@ -293,12 +318,6 @@ impl Parser {
         if !pairs.iter().any(|(name, _)| name == METRIC_NAME) {
             return Err(Cursor::new(line, false).error("a metric name"));
         }
-        let labels = self.labels(pairs)?;
-        self.last_series = Some((line[..cursor.position() - start].to_owned(), labels.clone()));
-        Ok(labels)
-    }
-
-    fn labels(&self, mut pairs: Pairs<'_>) -> Result<Labels, TextError> {
         pairs.sort_unstable();
         if let Some(pair) = pairs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(TextError::DuplicateLabel { name: pair[0].0.chars().take(100).collect() });
@@ -307,12 +326,10 @@ impl Parser {
             if matches!((self.metric_type, &**name), (MetricType::Histogram, "le") | (MetricType::Summary, "quantile"))
                 && let Ok(number) = parse_float(value)
             {
-                // Adding zero removes the sign of a negative zero.
-                let text = DisplayGeneral(number + 0.0).to_string();
-                *value = Cow::Owned(if number.is_finite() && !text.contains(['.', 'e']) { text + ".0" } else { text });
+                *value = Cow::Owned(float_label(number));
             }
         }
-        Ok(Labels::from_sorted(pairs.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (&**name, &**value))))
+        Ok(pairs)
     }
 
     /// Reads what follows `{`. A quoted string without a value is the metric name.
@@ -345,8 +362,13 @@ impl Parser {
     }
 }
 
-type Pairs<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
+/// Digits beyond the millisecond are cut off, but a product that falls short only by rounding keeps its millisecond.
+fn milliseconds(seconds: f64) -> Timestamp {
+    let nearest = (seconds * 1000.0).round();
+    if nearest / 1000.0 == seconds { nearest as i64 } else { (seconds * 1000.0) as i64 }
+}
 
+#[inline]
 fn value(cursor: &mut Cursor<'_>) -> Result<f64, TextError> {
     if !cursor.separator() && !cursor.allows_blanks {
         return Err(cursor.error("a space"));

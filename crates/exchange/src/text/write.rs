@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use model::labels::{METRIC_NAME, is_plain_label_name, is_plain_metric_name};
-use model::number::write_float;
+use model::number::{DisplayGeneral, write_float};
 use model::{Labels, Sample};
 
 use super::Format;
@@ -57,6 +57,14 @@ pub fn write_value(out: &mut Vec<u8>, format: Format, sample: Sample) {
         (Format::OpenMetrics, 0) => writeln!(out, " {sign}{}", magnitude / 1000),
         (Format::OpenMetrics, milliseconds) => writeln!(out, " {sign}{}.{milliseconds:03}", magnitude / 1000),
     };
+}
+
+/// Formats the value of `le` or `quantile` as Prometheus 3 stores it: `1` becomes `1.0`.
+#[must_use]
+pub fn float_label(number: f64) -> String {
+    // Adding zero removes the sign of a negative zero.
+    let text = DisplayGeneral(number + 0.0).to_string();
+    if number.is_finite() && !text.contains(['.', 'e']) { text + ".0" } else { text }
 }
 
 fn write_name(out: &mut Vec<u8>, name: &str, is_plain: bool) {

@@ -5,7 +5,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
-mod histogram;
+pub(crate) mod histogram;
 mod lone;
 mod series;
 pub(crate) mod wire;

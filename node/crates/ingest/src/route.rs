@@ -17,7 +17,7 @@ use std::time::Duration;
 use storage::shard::runner::{Outcome, Part as ShardPart};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
-use tsdb::verdict::PartVerdict;
+use tsdb::verdict::{FirstError, PartVerdict, Refusal};
 
 /// How long a request may look for leaders before its sender is told to come back.
 pub const BUDGET: Duration = Duration::from_secs(10);
@@ -54,6 +54,16 @@ impl PartOutcome {
         if let Self::Final(PartVerdict { excess: Some(excess), .. }) = self {
             excess.growth.clear();
         }
+    }
+
+    /// Counts the samples that met another value at their timestamp as stored before, for a writer whose first sample of a slot stands.
+    pub(crate) fn accept_duplicates(&mut self) {
+        let Self::Final(verdict) = self else { return };
+        verdict.unchanged += std::mem::take(&mut verdict.rejected[Refusal::Duplicate as usize]);
+        let Some(duplicate) = verdict.first_error.take_if(|error| error.kind == Refusal::Duplicate) else { return };
+        // The shard has named only the first series that it refused.
+        let other = Refusal::ALL.into_iter().find(|kind| verdict.rejected[*kind as usize] > 0);
+        verdict.first_error = other.map(|kind| FirstError { kind, labels: "of this scrape".to_owned(), ..duplicate });
     }
 
     /// Samples passed over, because the shard follows another sender of the same series.

@@ -6,6 +6,7 @@ mod labels;
 mod parts;
 mod request;
 mod rules;
+mod scrape;
 mod scratch;
 mod shorten;
 pub(crate) mod sink;
@@ -17,6 +18,7 @@ use crate::decode::{
 };
 use crate::known::{Entry, Learned, Lookup, SymbolHashes};
 use crate::twins;
+pub(crate) use exemplars::encode_labels;
 pub(crate) use labels::bytes_of;
 use labels::{as_stored, family_of, may_write, metric_name, texts_of, unfit};
 use meta::relabel::Relabelled;

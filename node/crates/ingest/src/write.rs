@@ -20,6 +20,7 @@ use crate::known::KnownSeries;
 use crate::metrics;
 use crate::otlp::{OtlpError, StaleMarker, endings, translate};
 use crate::route::{self, PartOutcome};
+use crate::scrape::Batch;
 use crate::split::{Findings, Part, SplitRequest, SplitRules, Splitter};
 use base::scope::Scope;
 use bytes::Bytes;
@@ -76,6 +77,8 @@ pub enum Source {
     Internal(Vec<OwnSample>),
     /// Results of rules, a few thousand at most. They are validated and metered; the scope and relabel rules do not apply to them.
     Rules(Arc<[RuleSample]>),
+    /// One slot of a scraped target, from [`crate::scrape::write_batch`]. It is relabeled already, and the scope does not apply to it.
+    Scrape(Arc<Batch>),
 }
 
 impl Source {
@@ -135,6 +138,9 @@ async fn store(
     let (mut split, mut outcomes) = write_by_newest_map(node, workspace, (source, scope), admit, deadline).await?;
     if !scope.is_all() {
         outcomes.iter_mut().for_each(PartOutcome::hide_growth);
+    }
+    if matches!(source, Source::Scrape(_)) {
+        outcomes.iter_mut().for_each(PartOutcome::accept_duplicates);
     }
     split.unlearn(&not_begun(&outcomes));
     node.known().learn(&split.learned, &split.twins);
@@ -295,6 +301,12 @@ async fn split(
             let markers = Arc::clone(markers);
             let work = move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| Ok(endings::split(splitter, &markers, rules));
             split_with(node, (workspace, scope), admit, None, false, work).await
+        }
+        Source::Scrape(batch) => {
+            let (batch, has_all_labels) = (Arc::clone(batch), known.is_none());
+            let is_small = batch.split_bytes(has_all_labels) <= INLINE_BYTES;
+            let work = move |_: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| batch.split(rules, has_all_labels);
+            split_with(node, (workspace, scope), admit, None, is_small, work).await
         }
         Source::Internal(samples) => Ok(internal::split(workspace, samples)),
         Source::Rules(samples) => internal::split_rules(workspace, samples, &admit),

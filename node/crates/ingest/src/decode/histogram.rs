@@ -55,13 +55,13 @@ pub struct WireHistogram {
     /// When counting started, 0 if that is not known (version 2).
     pub start_ms: Timestamp,
     /// Observations, of a histogram with whole counts.
-    count_int: Option<u64>,
-    zero_count_int: u64,
-    zero_count_float: f64,
-    positive_deltas: Vec<i64>,
-    negative_deltas: Vec<i64>,
+    pub(crate) count_int: Option<u64>,
+    pub(crate) zero_count_int: u64,
+    pub(crate) zero_count_float: f64,
+    pub(crate) positive_deltas: Vec<i64>,
+    pub(crate) negative_deltas: Vec<i64>,
     /// All else.
-    histogram: FloatHistogram,
+    pub(crate) histogram: FloatHistogram,
 }
 
 impl WireHistogram {
@@ -154,7 +154,7 @@ fn check_count(histogram: &FloatHistogram, count: u64, zero_count: u64, deltas: 
 }
 
 /// One more than is allowed tells that there are too many, whatever a request holds.
-fn keep<T>(kept: &mut Vec<T>, one: T) {
+pub(crate) fn keep<T>(kept: &mut Vec<T>, one: T) {
     if kept.len() <= BUCKETS_MAX {
         kept.push(one);
     }
@@ -169,7 +169,7 @@ fn hint_of(number: u64) -> CounterResetHint {
     }
 }
 
-fn read_span(mut wire: Wire<'_>) -> Result<Span, DecodeError> {
+pub(crate) fn read_span(mut wire: Wire<'_>) -> Result<Span, DecodeError> {
     let mut span = Span { offset: 0, length: 0 };
     while let Some((field, found)) = wire.key()? {
         match field {

@@ -32,7 +32,7 @@ impl<'b> Splitting<'_, 'b> {
 }
 
 /// Writes the labels of an exemplar into `region`, sorted and without empty values. Returns false if no shard would accept them.
-fn encode_labels(labels: &mut Vec<LabelBytes<'_>>, region: &mut Vec<u8>) -> bool {
+pub(crate) fn encode_labels(labels: &mut Vec<LabelBytes<'_>>, region: &mut Vec<u8>) -> bool {
     labels.sort_unstable_by(|a, b| a.0.cmp(b.0));
     labels.retain(|(_, value)| !value.is_empty());
     // Checked first: version 2 can refer to one large symbol many times.

@@ -13,6 +13,8 @@ use tsdb::rows::RowsBuilder;
 
 /// Bytes of rows at which the next series begins another part, so that each fits an entry.
 const PART_BYTES_TARGET: usize = 2 << 20;
+/// Bytes of rows up to which a full part still takes the series of a classic histogram that it has begun.
+const PART_BYTES_MAX: usize = 5 << 19;
 
 /// The rows of one shard in one generation, of one sender.
 #[derive(Clone, Debug)]
@@ -39,6 +41,8 @@ struct OpenPart {
     rows: RowsBuilder,
     /// Ordinal of the series begun last.
     ordinal: u32,
+    /// Its placement hash, which the series of a classic histogram or summary share.
+    last_hash: u64,
 }
 
 /// A series whose labels were admitted.
@@ -73,6 +77,8 @@ pub(super) struct OpenParts<'a> {
     generations: &'a GenerationList,
     /// Bytes that a part of the first sender probably takes.
     part_bytes: usize,
+    /// Whether a full part ends only between series with different placement hashes.
+    pub(super) keeps_histograms_whole: bool,
 }
 
 impl<'a> OpenParts<'a> {
@@ -82,7 +88,7 @@ impl<'a> OpenParts<'a> {
         let shards = generations.as_slice().last().map_or(1, |newest| newest.shards.len().max(1));
         // A row without labels takes a third to a half of what its series takes in the body.
         let part_bytes = (body_bytes / 2 / shards).min(PART_BYTES_TARGET);
-        Self { open: Vec::new(), by_slot, first: None, others: HashMap::new(), generations, part_bytes }
+        Self { open: Vec::new(), by_slot, first: None, others: HashMap::new(), generations, part_bytes, keeps_histograms_whole: false }
     }
 
     /// The rows of a part begun before.
@@ -120,7 +126,9 @@ impl<'a> OpenParts<'a> {
     fn begin(&mut self, series: &Identified<'_>, placement: Placement) -> usize {
         let mut index = self.part(placement, series.twin);
         let is_begun = |part: &OpenPart| part.rows.rows() > 0 && part.ordinal == series.ordinal;
-        if self.open[index].rows.bytes() >= PART_BYTES_TARGET && !is_begun(&self.open[index]) {
+        let continues =
+            |part: &OpenPart| self.keeps_histograms_whole && part.last_hash == series.placement && part.rows.bytes() < PART_BYTES_MAX;
+        if self.open[index].rows.bytes() >= PART_BYTES_TARGET && !is_begun(&self.open[index]) && !continues(&self.open[index]) {
             if self.others.remove(&(series.twin, placement.index, placement.slot)).is_none() {
                 self.by_slot[placement.index][placement.slot as usize] = None;
             }
@@ -129,7 +137,7 @@ impl<'a> OpenParts<'a> {
         let part = &mut self.open[index];
         if !is_begun(part) {
             part.rows.series(series.ordinal, series.fp128, series.placement, series.region);
-            part.ordinal = series.ordinal;
+            (part.ordinal, part.last_hash) = (series.ordinal, series.placement);
         }
         index
     }
@@ -137,7 +145,7 @@ impl<'a> OpenParts<'a> {
     fn part(&mut self, placement: Placement, twin: u32) -> usize {
         let open = &mut self.open;
         let mut begin = |bytes: usize| {
-            open.push(OpenPart { placement, twin, rows: RowsBuilder::with_room(bytes), ordinal: 0 });
+            open.push(OpenPart { placement, twin, rows: RowsBuilder::with_room(bytes), ordinal: 0, last_hash: 0 });
             open.len() - 1
         };
         if *self.first.get_or_insert(twin) != twin {

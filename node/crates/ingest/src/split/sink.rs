@@ -21,7 +21,7 @@ use tsdb::record::{Exemplar, Record, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Bytes of metadata that are taken from one request, so that every part fits a log entry.
-const METADATA_BYTES_MAX: usize = 1 << 20;
+pub(super) const METADATA_BYTES_MAX: usize = 1 << 20;
 
 /// An exemplar whose labels are a range of [`Observation::exemplar_labels`].
 #[derive(Clone, Debug)]
@@ -278,7 +278,7 @@ impl Observation<'_> {
 impl Splitting<'_, '_> {
     /// Adds the observation of an admitted series to its part.
     #[inline]
-    fn observe(&mut self, series: &Identified<'_>, observation: &Observation<'_>) -> Option<Refusal> {
+    pub(super) fn observe(&mut self, series: &Identified<'_>, observation: &Observation<'_>) -> Option<Refusal> {
         let Observation { record, exemplars, exemplar_labels } = observation;
         self.request.series += 1;
         let mut adding = Adding { series, current: None, refused: None };

@@ -1,0 +1,88 @@
+//! The samples of one slot of one target.
+
+use super::catalog::{Fate, Series, Stored};
+use super::label_store::LabelStore;
+use super::metadata::Metadata;
+use crate::split::Contents;
+use crate::split::sink::PointExemplar;
+use model::Timestamp;
+use std::ops::Range;
+use tsdb::record::Value;
+
+/// Bytes of a row with one float and without labels, in a part.
+const ROW_BYTES: usize = 61;
+
+/// One sample.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) series: Stored,
+    /// [`Fate::Stored`] or [`Fate::Refused`].
+    pub(crate) fate: Fate,
+    /// Whether the shard probably does not know the series.
+    pub(crate) is_new: bool,
+    pub(crate) timestamp_ms: Timestamp,
+    pub(crate) value: Value,
+    /// A range of [`Batch::exemplars`].
+    pub(crate) exemplars: Range<u32>,
+}
+
+impl Row {
+    #[inline]
+    pub(super) fn new(series: &Series, is_new: bool, timestamp_ms: Timestamp, value: Value) -> Self {
+        Self { series: series.stored, fate: series.fate, is_new, timestamp_ms, value, exemplars: 0..0 }
+    }
+}
+
+/// All samples of one slot of one target. It can wait in a queue, and can be written again.
+#[derive(Debug, Default)]
+pub struct Batch {
+    /// The report series. They are written first, so that a series limit refuses other series before them.
+    pub(crate) reports: Vec<Row>,
+    /// The samples of the body, followed by the stale markers.
+    pub(crate) rows: Vec<Row>,
+    pub(crate) labels: LabelStore,
+    pub(crate) exemplars: Vec<PointExemplar>,
+    pub(crate) exemplar_labels: Vec<u8>,
+    /// Empty unless it is due.
+    pub(crate) metadata: Metadata,
+    /// What the workspace's rules dropped.
+    pub(crate) discarded: Contents,
+    /// Exemplars that cannot be stored.
+    pub(crate) exemplars_dropped: u32,
+    /// The workspace's key of the hashes in the rows.
+    pub(crate) hash_key: u64,
+    pub(crate) histogram_bytes: usize,
+    /// Bytes of the labels that are read for new and refused series.
+    pub(crate) needed_label_bytes: usize,
+    /// Bytes of the labels of all rows.
+    pub(crate) row_label_bytes: usize,
+}
+
+impl Batch {
+    /// The memory that it holds, including what it shares with other batches of the target.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let rows = (self.rows.capacity() + self.reports.capacity()) * size_of::<Row>();
+        size_of::<Self>() + rows + self.record_bytes() + self.labels.compressed_bytes() + self.metadata.compressed_bytes()
+    }
+
+    /// The number of its samples.
+    #[must_use]
+    pub fn samples(&self) -> u64 {
+        (self.reports.len() + self.rows.len()) as u64
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.samples() == 0 && self.discarded == Contents::default()
+    }
+
+    /// About the memory that [`Batch::split`] takes.
+    pub(crate) fn split_bytes(&self, has_all_labels: bool) -> usize {
+        let labels = if has_all_labels { self.labels.bytes() + self.row_label_bytes } else { 2 * self.needed_label_bytes };
+        self.samples() as usize * ROW_BYTES + self.record_bytes() + labels + self.metadata.bytes()
+    }
+
+    pub(super) fn record_bytes(&self) -> usize {
+        self.histogram_bytes + self.exemplars.len() * size_of::<PointExemplar>() + self.exemplar_labels.len()
+    }
+}

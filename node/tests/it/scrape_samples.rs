@@ -1,0 +1,38 @@
+//! Real exporters are scraped beside a real Prometheus, and the series are compared.
+
+use crate::amp::run;
+use crate::local::{Up, free_ports};
+
+/// Prometheus listens on `port`, and the exporters of `scrape_samples.py` on the three ports after it.
+fn config(port: u16) -> String {
+    let [node, blackbox, fixed] = [1, 2, 3].map(|offset| format!("static_configs: [{{targets: ['127.0.0.1:{}']}}]", port + offset));
+    let (text, native) = ("scrape_protocols: [PrometheusText0.0.4]", "scrape_native_histograms: true, scrape_protocols: [PrometheusProto]");
+    let relabel = "[{source_labels: [__name__], regex: '.*_created', action: drop}, {source_labels: [path], target_label: route}]";
+    format!(
+        "global: {{scrape_interval: 1s, scrape_protocols: [OpenMetricsText1.0.0, PrometheusText0.0.4]}}
+scrape_configs:
+- {{job_name: node, {node}}}
+- {{job_name: node_protobuf, {native}, {node}}}
+- {{job_name: blackbox, metrics_path: /probe, params: {{module: [http], target: ['127.0.0.1:{}/metrics']}}, {blackbox}}}
+- {{job_name: python, {fixed}}}
+- {{job_name: python_text, {text}, honor_labels: true, metric_relabel_configs: {relabel}, {fixed}}}
+- {{job_name: python_converted, convert_classic_histograms_to_nhcb: true, {fixed}}}
+- {{job_name: python_limited, sample_limit: 2, {fixed}}}
+- {{job_name: protobuf, metrics_path: /protobuf, {native}, {fixed}}}
+- {{job_name: protobuf_both, metrics_path: /protobuf, always_scrape_classic_histograms: true, {native}, {fixed}}}
+- {{job_name: protobuf_coarse, metrics_path: /protobuf, native_histogram_bucket_limit: 3, {native}, {fixed}}}
+",
+        port + 3
+    )
+}
+
+#[test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
+fn real_exporters_give_the_series_that_prometheus_stores() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(4));
+    let file = dir.path().join("prometheus.yml");
+    std::fs::write(&file, config(port)).unwrap();
+    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0", &format!("--scrape.config-file={}", file.display())]);
+    up.wait_ready();
+    run("scrape_samples.py", &up, &[("PORT", &port.to_string()), ("CONFIG", file.to_str().unwrap())]);
+}
