@@ -163,8 +163,8 @@ impl NodeRpc for NodeService {
             let outcome = match <[u8; 16]>::try_from(part.batch_id.as_ref()) {
                 Ok(id) => {
                     let twin = part.twin.map(|twin| Arc::new(Twin { cluster: twin.cluster.into(), replica: twin.replica.into() }));
-                    let (batch_id, is_restore) = (u128::from_le_bytes(id), part.is_restore);
-                    let part_of_shard = Part { batch_id, generation: part.generation, rows: part.rows, twin, is_restore };
+                    let (batch_id, is_restore, is_scrape) = (u128::from_le_bytes(id), part.is_restore, part.is_scrape);
+                    let part_of_shard = Part { batch_id, generation: part.generation, rows: part.rows, twin, is_restore, is_scrape };
                     write_local(self.node.ingest(), ShardId(part.shard), part_of_shard, part.is_import, left).await
                 }
                 Err(_) => Outcome::Unavailable("batch id is not 16 bytes".to_owned()),

@@ -22,6 +22,8 @@ pub enum Origin<'a> {
     SelfMetrics,
     /// A recording or alerting rule.
     Rule,
+    /// A scrape, whose slot another node may have written. Written from feature level 9 on.
+    Scrape,
     /// A remote-write request of a sender that is not the only one to send these series: the shard follows one of them at a time.
     Twin(Twin<'a>),
 }
@@ -53,6 +55,7 @@ impl<'a> Origin<'a> {
             Self::RemoteWrite => 0,
             Self::SelfMetrics => 1,
             Self::Rule => 2,
+            Self::Scrape => 3,
             Self::Twin(_) => TWIN,
         };
         out.push(who | if left_out.is_some() { LEFT_OUT } else { 0 });
@@ -73,6 +76,7 @@ impl<'a> Origin<'a> {
             0 => Self::RemoteWrite,
             1 => Self::SelfMetrics,
             2 => Self::Rule,
+            3 => Self::Scrape,
             TWIN => Self::Twin(Twin { cluster: r.text()?, replica: r.text()? }),
             _ => return Err(Corruption::new("origin")),
         };

@@ -27,6 +27,7 @@ pub enum RulesVersion {
     /// - A write or import first counts the active series again if the last count is old, so that old samples make no series active.
     /// - A series without a sample since the previous generation began is inactive.
     /// - A shard counts its series before its first generation has begun.
+    /// - A part can come from a scrape, whose duplicates do not count as refused in the usage.
     V3 = 3,
 }
 

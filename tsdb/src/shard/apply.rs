@@ -9,7 +9,7 @@ use crate::metrics;
 use crate::rows::RowError;
 use crate::state::{Heard, Replicated};
 use crate::store::StoreView;
-use crate::verdict::{ApplyResponse, PartVerdict};
+use crate::verdict::{ApplyResponse, PartVerdict, Refusal};
 use bytes::Bytes;
 use model::planted::{self, Bug};
 use model::{Labels, LogPoint, Timestamp};
@@ -272,7 +272,7 @@ impl Shard {
                 self.observe_standby(replicated, twin, &part).map_err(EntryError::from)?;
                 self.hear(replicated, twin)
             }
-            Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule => true,
+            Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule | Origin::Scrape => true,
         };
         let Part { key, origin, left_out, rejected, continuing, created, rows, metadata } = part;
         // The leader believed otherwise when it left the rows out: they have to come.
@@ -293,7 +293,12 @@ impl Shard {
             verdict.exemplars += left_out.exemplars;
         }
         if let Some(meter) = &mut replicated.meter {
-            meter.note_refused(&verdict);
+            let mut rejected = verdict.rejected;
+            if origin == Origin::Scrape {
+                // Two nodes may scrape one slot during a handover, and the first sample stands.
+                rejected[Refusal::Duplicate as usize] = 0;
+            }
+            meter.note_refused(&PartVerdict { rejected, ..verdict.clone() });
         }
         replicated.ring.put(replicated.time_ms, key, &verdict);
         Ok(verdict)

@@ -80,9 +80,16 @@ impl PartOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Write,
+    Scrape,
     Import,
     /// An import from a backup.
     Restore,
+}
+
+impl Kind {
+    fn is_import(self) -> bool {
+        matches!(self, Self::Import | Self::Restore)
+    }
 }
 
 struct Open {
@@ -104,6 +111,14 @@ struct Open {
 pub async fn write(node: &IngestHandle, workspace: &str, parts: &[Part], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
     send(node, workspace, (request_id, Kind::Write), parts, deadline).await
+}
+
+/// As [`write()`], for the parts of a scrape. A sample for a slot that another node has written counts as stored.
+pub(crate) async fn write_scrape(node: &IngestHandle, workspace: &str, parts: &[Part], deadline: Instant) -> Vec<PartOutcome> {
+    let request_id: u128 = rand::rng().random();
+    let mut outcomes = send(node, workspace, (request_id, Kind::Scrape), parts, deadline).await;
+    outcomes.iter_mut().for_each(PartOutcome::accept_duplicates);
+    outcomes
 }
 
 /// As [`write()`], for one part whose rows are a batch of imported samples. `batch_id` identifies it across calls.
@@ -210,8 +225,9 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     }
     let local = join_all(local.into_iter().map(|part| async move {
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
-        let of_shard = ShardPart { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore: part.kind == Kind::Restore };
-        let outcome = write_local(node, part.shard, of_shard, part.kind != Kind::Write, left).await;
+        let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
+        let of_shard = ShardPart { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape };
+        let outcome = write_local(node, part.shard, of_shard, part.kind.is_import(), left).await;
         (part, outcome)
     }));
     let remote = join_all(remote.into_iter().map(|(store, parts)| write_remote(node, &meta, workspace, store, parts, left)));
@@ -263,8 +279,9 @@ async fn write_remote(
                 generation: p.generation,
                 batch_id: Bytes::copy_from_slice(&p.batch_id.to_le_bytes()),
                 rows: p.rows.clone(),
-                is_import: p.kind != Kind::Write,
+                is_import: p.kind.is_import(),
                 is_restore: p.kind == Kind::Restore,
+                is_scrape: p.kind == Kind::Scrape,
                 twin: p.twin.as_ref().map(|twin| WireTwin { cluster: twin.cluster.to_string(), replica: twin.replica.to_string() }),
             })
             .collect(),

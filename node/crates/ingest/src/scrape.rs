@@ -45,7 +45,7 @@ use catalog::Catalog;
 use cluster::view::Workspace;
 use exchange::text::Format;
 use meta::relabel::Relabel;
-use metadata::Metadata;
+use metadata::{Metadata, SharedMetadata};
 use model::Labels;
 use model::histogram::{EXPONENTIAL_SCHEMA_MAX, EXPONENTIAL_SCHEMA_MIN};
 use resolve::Resolver;
@@ -79,6 +79,7 @@ pub struct JobRules {
     schema_max: i32,
     /// A hash of the settings that decide the labels of a series, and whether they are valid.
     fingerprint: u64,
+    metadata: SharedMetadata,
 }
 
 impl JobRules {
@@ -95,7 +96,8 @@ impl JobRules {
         let fingerprint = xxh3_64(format!("{deciding:?}").as_bytes());
         let factor = settings.bucket_factor_min;
         let schema = if factor > 1.0 { (-factor.log2().log2()).floor() as i32 } else { EXPONENTIAL_SCHEMA_MAX };
-        Ok(Self { settings, relabel, schema_max: schema.clamp(EXPONENTIAL_SCHEMA_MIN, EXPONENTIAL_SCHEMA_MAX), fingerprint })
+        let schema_max = schema.clamp(EXPONENTIAL_SCHEMA_MIN, EXPONENTIAL_SCHEMA_MAX);
+        Ok(Self { settings, relabel, schema_max, fingerprint, metadata: SharedMetadata::default() })
     }
 }
 
@@ -228,7 +230,7 @@ impl TargetSeries {
         self.catalog = catalog;
         if has_samples {
             let is_due = attempt.slot_ms.saturating_sub(self.metadata_sent_ms) >= METADATA_INTERVAL_MS;
-            if self.metadata.update(&described) || is_due {
+            if self.metadata.update(&described, &self.rules.metadata) || is_due {
                 (batch.metadata, self.metadata_sent_ms) = (self.metadata.clone(), attempt.slot_ms);
             }
         }
@@ -243,12 +245,10 @@ impl TargetSeries {
         Arc::new(Batch { rows, labels: labels.clone(), hash_key: *hash_key, ..Batch::default() })
     }
 
-    /// The metadata of the latest successful scrape, sorted by name. Each call decodes it.
+    /// The metadata of the latest successful scrape, sorted by name.
     #[must_use]
     pub fn metadata(&self) -> Arc<[FamilyMetadata]> {
-        let mut families = Vec::new();
-        self.metadata.each(|family| families.push(FamilyMetadata::from(family)));
-        families.into()
+        Arc::clone(&self.metadata.families)
     }
 }
 

@@ -139,9 +139,6 @@ async fn store(
     if !scope.is_all() {
         outcomes.iter_mut().for_each(PartOutcome::hide_growth);
     }
-    if matches!(source, Source::Scrape(_)) {
-        outcomes.iter_mut().for_each(PartOutcome::accept_duplicates);
-    }
     split.unlearn(&not_begun(&outcomes));
     node.known().learn(&split.learned, &split.twins);
     let (mut written, told) = conclude(id, split.rejected, &outcomes);
@@ -230,15 +227,22 @@ async fn write_parts(
     deadline: Instant,
 ) -> Result<Vec<PartOutcome>, WriteError> {
     let id = &workspace.record.id;
-    let outcomes = route::write(node, id, &split.parts, deadline).await;
+    let outcomes = send(node, id, source, &split.parts, deadline).await;
     if !outcomes.contains(&PartOutcome::NeedsLabels) {
         return Ok(outcomes);
     }
     let whole = self::split(node, workspace, (source, scope), admit, None).await?;
     let Again { parts, mut outcomes, accepted } = Again::of(&split.parts, whole.parts, outcomes);
     metrics::count_ingested(id, accepted);
-    outcomes.extend(route::write(node, id, &parts, deadline).await);
+    outcomes.extend(send(node, id, source, &parts, deadline).await);
     Ok(outcomes)
+}
+
+async fn send(node: &IngestHandle, workspace: &str, source: &Source, parts: &[Part], deadline: Instant) -> Vec<PartOutcome> {
+    match source {
+        Source::Scrape(_) => route::write_scrape(node, workspace, parts, deadline).await,
+        _ => route::write(node, workspace, parts, deadline).await,
+    }
 }
 
 /// All parts of the shards that did not know a series go once more, with labels; what was stored already is met again unchanged.

@@ -15,6 +15,18 @@ fn rows(of: std::ops::Range<u32>, t: i64) -> Vec<(Labels, i64, f64)> {
 }
 
 #[test]
+fn c6_the_duplicates_of_a_scrape_do_not_count_as_refused() {
+    let mut replica = Replica::new();
+    replica.apply(entry::set_budgets(&budgets(1, 5)));
+    replica.write(T0, 1, &rows(0..1, T0));
+    for (batch_id, origin, refused) in [(2, Origin::Scrape, 0), (3, Origin::RemoteWrite, 1)] {
+        let entry = replica.entry_by(origin, T0, batch_id, &encode_rows(&[(series(0), T0, 2.0)]));
+        assert_eq!(ApplyResponse::decode(&replica.apply(entry)).unwrap().parts[0].rejected, [0, 0, 0, 1]);
+        assert_eq!(replica.shard.usage().refused, [0, 0, 0, refused, 0, 0, 0]);
+    }
+}
+
+#[test]
 fn c9_new_series_end_at_the_share_and_those_that_exist_are_never_refused() {
     let mut replica = Replica::new();
     assert_eq!(replica.write(T0, 1, &rows(0..3, T0 - 1000)).accepted, 3);

@@ -63,7 +63,7 @@ impl Batch {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let rows = (self.rows.capacity() + self.reports.capacity()) * size_of::<Row>();
-        size_of::<Self>() + rows + self.record_bytes() + self.labels.compressed_bytes() + self.metadata.compressed_bytes()
+        size_of::<Self>() + rows + self.record_bytes() + self.labels.compressed_bytes() + self.metadata.bytes
     }
 
     /// The number of its samples.
@@ -79,7 +79,7 @@ impl Batch {
     /// About the memory that [`Batch::split`] takes.
     pub(crate) fn split_bytes(&self, has_all_labels: bool) -> usize {
         let labels = if has_all_labels { self.labels.bytes() + self.row_label_bytes } else { 2 * self.needed_label_bytes };
-        self.samples() as usize * ROW_BYTES + self.record_bytes() + labels + self.metadata.bytes()
+        self.samples() as usize * ROW_BYTES + self.record_bytes() + labels + self.metadata.bytes
     }
 
     pub(super) fn record_bytes(&self) -> usize {

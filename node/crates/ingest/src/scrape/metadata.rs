@@ -1,14 +1,17 @@
 //! The metadata of a target's metric families. Usually it is only compared with that of the previous scrape.
 
 use super::sink::Description;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
 use tsdb::metadata::{FamilyMetadata as Family, HELP_BYTES_MAX, MetricKind, NAME_BYTES_MAX};
 use tsdb::wire::{Reader, put_bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Bytes of descriptions after which those of a body are ignored.
 const BYTES_MAX: usize = 1 << 20;
+/// Families after which the others of a body are ignored.
+const FAMILIES_MAX: usize = 10_000;
 /// The tags of descriptions. A lower one is the number of a [`MetricKind`].
 const HELP: u8 = 0xfe;
 const UNIT: u8 = 0xff;
@@ -51,42 +54,11 @@ impl Described {
             put_bytes(&mut self.0, &text.as_bytes()[..text.floor_char_boundary(HELP_BYTES_MAX)]);
         }
     }
-}
 
-/// Compressed descriptions. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Metadata {
-    compressed: Option<Arc<[u8]>>,
-    bytes: usize,
-    hash: u64,
-}
-
-impl Metadata {
-    /// Takes over `described`, and returns whether that changed anything.
-    pub(super) fn update(&mut self, Described(described): &Described) -> bool {
-        let hash = xxh3_64(described);
-        let is_changed = hash != self.hash;
-        if is_changed {
-            *self = Self { compressed: Some(lz4_flex::compress(described).into()), bytes: described.len(), hash };
-        }
-        is_changed
-    }
-
-    /// The size before compression.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(super) fn compressed_bytes(&self) -> usize {
-        self.compressed.as_deref().map_or(0, <[u8]>::len)
-    }
-
-    /// Visits the families in the order of their names.
-    pub(crate) fn each(&self, visit: impl FnMut(&Family<'_>)) {
-        let Some(compressed) = &self.compressed else { return };
-        let described = lz4_flex::decompress(compressed, self.bytes).expect("this process compressed the metadata");
-        let (mut reader, mut families) = (Reader::new(&described), BTreeMap::new());
-        while let (Ok(tag), Ok(family), Ok(text)) = (reader.u8(), reader.text(), reader.text()) {
+    /// The families in the order of their names.
+    fn families(&self) -> Arc<[FamilyMetadata]> {
+        let (mut reader, mut families) = (Reader::new(&self.0), BTreeMap::new());
+        while let (Ok(tag), Ok(family), Ok(text), true) = (reader.u8(), reader.text(), reader.text(), families.len() <= FAMILIES_MAX) {
             let known = families.entry(family).or_insert(Family { family, kind: MetricKind::Unknown, help: "", unit: "" });
             match tag {
                 HELP => known.help = text,
@@ -94,6 +66,55 @@ impl Metadata {
                 kind => known.kind = MetricKind::from_number(kind.into()),
             }
         }
-        families.values().for_each(visit);
+        families.values().take(FAMILIES_MAX).map(FamilyMetadata::from).collect()
+    }
+}
+
+/// The metadata of a job's targets by the hash of its descriptions. Targets that run the same program share one copy.
+#[derive(Debug, Default)]
+pub(super) struct SharedMetadata(Mutex<HashMap<u64, Weak<[FamilyMetadata]>>>);
+
+impl SharedMetadata {
+    fn get_or_add(&self, hash: u64, described: &Described) -> Arc<[FamilyMetadata]> {
+        if let Some(families) = self.0.lock().get(&hash).and_then(Weak::upgrade) {
+            return families;
+        }
+        let families = described.families();
+        let mut shared = self.0.lock();
+        // The map grows only for metadata that is in use.
+        if shared.len() == shared.capacity() {
+            shared.retain(|_, families| families.strong_count() > 0);
+        }
+        shared.insert(hash, Arc::downgrade(&families));
+        families
+    }
+}
+
+/// The metadata of one body. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Metadata {
+    pub(super) families: Arc<[FamilyMetadata]>,
+    /// The size of its descriptions.
+    pub(super) bytes: usize,
+    hash: u64,
+}
+
+impl Metadata {
+    /// Takes over `described`, and returns whether that changed anything.
+    pub(super) fn update(&mut self, described: &Described, shared: &SharedMetadata) -> bool {
+        let hash = xxh3_64(&described.0);
+        let is_changed = hash != self.hash;
+        if is_changed {
+            *self = Self { families: shared.get_or_add(hash, described), bytes: described.0.len(), hash };
+        }
+        is_changed
+    }
+
+    /// The families in the form that shards store.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = Family<'_>> {
+        self.families.iter().filter_map(|FamilyMetadata { metric, metric_type, help, unit }| {
+            let kind = MetricKind::ALL.into_iter().find(|kind| kind.name() == metric_type)?;
+            Family { family: metric, kind, help, unit }.bounded()
+        })
     }
 }

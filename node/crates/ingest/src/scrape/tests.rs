@@ -246,6 +246,10 @@ fn metadata_is_sent_when_it_changes_and_after_an_interval() {
     target.record(None, Place::Worker);
     let [metric, metric_type, help, unit] = ["a_bytes", "counter", "y", "bytes"].map(str::to_owned);
     assert_eq!(*target.series.metadata(), [FamilyMetadata { metric, metric_type, help, unit }]);
+    let mut sibling =
+        Target { series: TargetSeries::new(Arc::clone(&target.series.rules), &LabelSet::new()), ..Target::new(SampleRules::default()) };
+    sibling.text("# TYPE a_bytes counter\n# UNIT a_bytes bytes\n# HELP a_bytes y\na_bytes_total 2\n# EOF\n");
+    assert!(Arc::ptr_eq(&sibling.series.metadata(), &target.series.metadata()));
 }
 
 #[test]

@@ -27,14 +27,13 @@ impl Batch {
         let mut splitting = Splitting::new(rules, bytes, None, Version::V2, Arc::default());
         splitting.parts.keeps_histograms_whole = true;
         let mut metadata_bytes = 0;
-        self.metadata.each(|family| {
-            let Some(family) = family.bounded() else { return };
+        for family in self.metadata.stored() {
             metadata_bytes += family.family.len() + family.help.len() + family.unit.len() + 8;
             if metadata_bytes <= METADATA_BYTES_MAX {
                 splitting.parts.metadata(&family, xxh3_64_with_seed(family.family.as_bytes(), rules.hash_key));
                 splitting.request.metadata += 1;
             }
-        });
+        }
         let mut labels = LabelReader::new(&self.labels);
         for (row, ordinal) in self.reports.iter().chain(&self.rows).zip(0..) {
             self.add(&mut splitting, &mut labels, (ordinal, row), has_all_labels);

@@ -64,6 +64,8 @@ pub struct Part {
     pub twin: Option<Arc<Twin>>,
     /// Whether an imported batch comes from a backup, and so is exempt from the import quota.
     pub is_restore: bool,
+    /// Whether the rows come from a scrape.
+    pub is_scrape: bool,
 }
 
 /// Which series of a part are active in the workspace, but not in the shard.
@@ -281,7 +283,8 @@ impl Runner {
                 continue;
             }
             let continuing = Continuing { ordinals: lookup.map(|lookup| lookup.continuing).unwrap_or_default(), moving_series };
-            let origin = part.twin.as_deref().map_or(Origin::RemoteWrite, Twin::origin);
+            let is_scrape = part.is_scrape && self.local.shard.rules_version() >= RulesVersion::V3;
+            let origin = part.twin.as_deref().map_or(if is_scrape { Origin::Scrape } else { Origin::RemoteWrite }, Twin::origin);
             let input = PartInput { batch_id: part.batch_id, generation: part.generation, origin, rows: &part.rows };
             match builder.add_part_with(&self.local.shard, input, &continuing, |new| self.admit(new, now_ms, &mut new_series)) {
                 Ok(()) => replies.push(reply),

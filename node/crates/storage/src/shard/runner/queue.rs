@@ -132,7 +132,7 @@ mod tests {
     use std::task::{Context, Poll, Wake, Waker};
 
     fn part(bytes: usize) -> Part {
-        Part { batch_id: 1, generation: 1, rows: Bytes::from(vec![0; bytes]), twin: None, is_restore: false }
+        Part { batch_id: 1, generation: 1, rows: Bytes::from(vec![0; bytes]), twin: None, is_restore: false, is_scrape: false }
     }
 
     #[tokio::test]

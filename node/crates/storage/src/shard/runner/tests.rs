@@ -62,7 +62,7 @@ fn confirm(meta: &MetaView, clock: &dyn Clock) {
 }
 
 fn part(batch_id: u128) -> Part {
-    Part { batch_id, generation: 1, rows: Bytes::new(), twin: None, is_restore: false }
+    Part { batch_id, generation: 1, rows: Bytes::new(), twin: None, is_restore: false, is_scrape: false }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
