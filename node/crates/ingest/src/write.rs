@@ -20,6 +20,7 @@ use crate::known::KnownSeries;
 use crate::metrics;
 use crate::otlp::{OtlpError, StaleMarker, endings, translate};
 use crate::route::{self, PartOutcome};
+use crate::scrape::Batch;
 use crate::split::{Findings, Part, SplitRequest, SplitRules, Splitter};
 use base::scope::Scope;
 use bytes::Bytes;
@@ -76,6 +77,8 @@ pub enum Source {
     Internal(Vec<OwnSample>),
     /// Results of rules, a few thousand at most. They are validated and metered; the scope and relabel rules do not apply to them.
     Rules(Arc<[RuleSample]>),
+    /// One slot of a scraped target, from [`crate::scrape::write_batch`]. It is relabeled already, and the scope does not apply to it.
+    Scrape(Arc<Batch>),
 }
 
 impl Source {
@@ -224,15 +227,22 @@ async fn write_parts(
     deadline: Instant,
 ) -> Result<Vec<PartOutcome>, WriteError> {
     let id = &workspace.record.id;
-    let outcomes = route::write(node, id, &split.parts, deadline).await;
+    let outcomes = send(node, id, source, &split.parts, deadline).await;
     if !outcomes.contains(&PartOutcome::NeedsLabels) {
         return Ok(outcomes);
     }
     let whole = self::split(node, workspace, (source, scope), admit, None).await?;
     let Again { parts, mut outcomes, accepted } = Again::of(&split.parts, whole.parts, outcomes);
     metrics::count_ingested(id, accepted);
-    outcomes.extend(route::write(node, id, &parts, deadline).await);
+    outcomes.extend(send(node, id, source, &parts, deadline).await);
     Ok(outcomes)
+}
+
+async fn send(node: &IngestHandle, workspace: &str, source: &Source, parts: &[Part], deadline: Instant) -> Vec<PartOutcome> {
+    match source {
+        Source::Scrape(_) => route::write_scrape(node, workspace, parts, deadline).await,
+        _ => route::write(node, workspace, parts, deadline).await,
+    }
 }
 
 /// All parts of the shards that did not know a series go once more, with labels; what was stored already is met again unchanged.
@@ -295,6 +305,12 @@ async fn split(
             let markers = Arc::clone(markers);
             let work = move |splitter: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| Ok(endings::split(splitter, &markers, rules));
             split_with(node, (workspace, scope), admit, None, false, work).await
+        }
+        Source::Scrape(batch) => {
+            let (batch, has_all_labels) = (Arc::clone(batch), known.is_none());
+            let is_small = batch.split_bytes(has_all_labels) <= INLINE_BYTES;
+            let work = move |_: &mut Splitter, _: &Workspace, rules: &SplitRules<'_>| batch.split(rules, has_all_labels);
+            split_with(node, (workspace, scope), admit, None, is_small, work).await
         }
         Source::Internal(samples) => Ok(internal::split(workspace, samples)),
         Source::Rules(samples) => internal::split_rules(workspace, samples, &admit),
