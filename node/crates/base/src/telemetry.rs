@@ -18,6 +18,8 @@ use crate::config::{LogConfig, LogFormat, LogLevel};
 
 /// Warns of every vote and append that a peer did not answer, also while groups open one after another; the node tells of what lasts.
 const CHATTY_TARGET: &str = "openraft";
+/// The Kubernetes client logs every failed attempt, and whole responses that it cannot parse, which may be Secrets.
+const SILENCED_TARGET: &str = "kube_";
 /// Our crates; what libraries say is logged from one level above.
 pub const OWN_TARGETS: &[&str] = &[
     "flotilla",
@@ -61,7 +63,11 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Error => (LevelFilter::ERROR, LevelFilter::ERROR),
     };
     let chatty = if level == LogLevel::Debug { libraries } else { LevelFilter::ERROR };
-    Targets::new().with_default(libraries).with_target(CHATTY_TARGET, chatty).with_targets(OWN_TARGETS.iter().map(|target| (*target, own)))
+    Targets::new()
+        .with_default(libraries)
+        .with_target(CHATTY_TARGET, chatty)
+        .with_target(SILENCED_TARGET, LevelFilter::OFF)
+        .with_targets(OWN_TARGETS.iter().map(|target| (*target, own)))
 }
 
 /// Renders an event with the fields of the spans around it; an inner field wins over an outer one of the same name.
