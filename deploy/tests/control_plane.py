@@ -60,12 +60,19 @@ class ControlPlane(contextlib.ExitStack):
         self.kubeconfig.chmod(0o600)
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "KUBECONFIG": str(self.kubeconfig)}
 
-    def _start(self):
-        def start(*command):
-            self.enter_context(Process(command, self.folder / f"{command[0]}.log", cwd=self.folder, env=self.environment))
+    def _spawn(self, *command):
+        return self.enter_context(Process(command, self.folder / f"{command[0]}.log", cwd=self.folder, env=self.environment))
 
-        start("etcd", "--unsafe-no-fsync")
-        start(
+    def _start(self):
+        self._spawn("etcd", "--unsafe-no-fsync")
+        self.start_api_server()
+        common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
+        self._spawn("kube-controller-manager", *common, "--root-ca-file=ca.crt", f"--controllers={','.join(CONTROLLERS)}")
+        self._spawn("kube-scheduler", *common)
+
+    def start_api_server(self):
+        """Starts the API server, also after `api_server.stop()`, and waits until it is ready."""
+        self.api_server = self._spawn(
             *["kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--bind-address={ADDRESS}", f"--advertise-address={ADDRESS}"],
             *["--secure-port=443", "--tls-cert-file=server.crt", "--tls-private-key-file=server.key", "--token-auth-file=tokens.csv"],
             *["--authorization-mode=RBAC", "--service-cluster-ip-range=10.98.0.0/24", f"--service-account-issuer=https://{API_NAME}"],
@@ -73,9 +80,6 @@ class ControlPlane(contextlib.ExitStack):
             "--disable-admission-plugins=TaintNodesByCondition",
         )
         wait_for("the API server", lambda: self.send("GET", "/readyz")[0] == 200, timeout=300)
-        common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-        start("kube-controller-manager", *common, "--root-ca-file=ca.crt", f"--controllers={','.join(CONTROLLERS)}")
-        start("kube-scheduler", *common)
 
     def _add_nodes(self):
         capacity = {"cpu": "16", "memory": "64Gi", "pods": "100"}
