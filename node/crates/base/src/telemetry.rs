@@ -40,6 +40,8 @@ pub const OWN_TARGETS: &[&str] = &[
     "tsdb",
     "promql",
     "backup",
+    "scrape",
+    "collector",
     "egress",
     "objects",
     "control_groups",
