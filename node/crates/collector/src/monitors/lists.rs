@@ -1,0 +1,236 @@
+//! The objects that the sources select for a workspace.
+
+use super::problem;
+use crate::definitions::Problem;
+use crate::discovery::kubernetes::{KubernetesError, Selection};
+use futures::FutureExt;
+use futures::stream::{BoxStream, SelectAll, StreamExt};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use scrape::discovery::KubernetesApi;
+use scrape::monitor::Kind;
+use scrape::source::{MonitorSelection, Sources};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The most monitors of a workspace, and the most PrometheusRule objects.
+pub(super) const OBJECTS_MAX: usize = 5000;
+/// The time for which changes are collected, so that a burst of them is handled once.
+const BATCH: Duration = Duration::from_millis(200);
+
+pub(super) type Listed = Result<Vec<Arc<DynamicObject>>, KubernetesError>;
+/// Starts a watch, as `kubernetes::watch_objects` does.
+pub(super) type Watch = Box<dyn Fn(&KubernetesApi, &ApiResource, &Selection) -> BoxStream<'static, Listed> + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Resource {
+    Namespace,
+    Monitor(Kind),
+    Rule,
+}
+
+impl Resource {
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Namespace => ("Namespace", "namespaces"),
+            Self::Monitor(Kind::ServiceMonitor) => ("ServiceMonitor", "servicemonitors"),
+            Self::Monitor(Kind::PodMonitor) => ("PodMonitor", "podmonitors"),
+            Self::Monitor(Kind::Probe) => ("Probe", "probes"),
+            Self::Rule => ("PrometheusRule", "prometheusrules"),
+        }
+    }
+
+    fn api(self) -> ApiResource {
+        let (kind, plural) = self.names();
+        let group = if self == Self::Namespace { "" } else { "monitoring.coreos.com" };
+        ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, "v1", kind), plural)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ObjectId {
+    pub(super) source: String,
+    pub(super) resource: Resource,
+    pub(super) namespace: String,
+    pub(super) name: String,
+    /// Whether an earlier source also has monitors for the workspace. The names of pools then include the source.
+    pub(super) is_qualified: bool,
+}
+
+impl ObjectId {
+    pub(super) fn qualify(&self, name: &str) -> String {
+        if self.is_qualified { format!("{name}@{}", self.source) } else { name.to_owned() }
+    }
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}/{}", self.resource.names().0, self.namespace, self.qualify(&self.name))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Object {
+    pub(super) id: ObjectId,
+    pub(super) content: Arc<DynamicObject>,
+}
+
+/// The complete list of the selected objects.
+#[derive(Debug)]
+pub(super) struct Listing {
+    /// At most [`OBJECTS_MAX`] objects, oldest first, so that a new object never displaces one that works.
+    pub(super) objects: Vec<Object>,
+    pub(super) problems: Vec<Problem>,
+}
+
+#[derive(Debug, PartialEq)]
+struct Scope {
+    source: String,
+    api: KubernetesApi,
+    selection: MonitorSelection,
+}
+
+#[derive(Debug, Default)]
+struct List {
+    /// `None` until the first complete list.
+    objects: Option<Vec<Arc<DynamicObject>>>,
+    error: Option<KubernetesError>,
+}
+
+/// Identifies a list by the index of its scope and its resource.
+type ListId = (usize, Resource);
+
+pub(super) struct Lists {
+    sources: watch::Receiver<Arc<Sources>>,
+    workspace: String,
+    resources: &'static [Resource],
+    watch: Watch,
+    scopes: Vec<Scope>,
+    has_selected: bool,
+    lists: BTreeMap<ListId, List>,
+    events: SelectAll<BoxStream<'static, (ListId, Listed)>>,
+}
+
+impl Lists {
+    pub(super) fn new(sources: watch::Receiver<Arc<Sources>>, workspace: &str, resources: &'static [Resource], watch: Watch) -> Self {
+        let (workspace, lists, events) = (workspace.to_owned(), BTreeMap::new(), SelectAll::new());
+        let mut lists = Self { sources, workspace, resources, watch, scopes: Vec::new(), has_selected: false, lists, events };
+        lists.read_sources();
+        lists
+    }
+
+    /// Starts all watches again if the selections have changed.
+    fn read_sources(&mut self) {
+        let sources = Arc::clone(&self.sources.borrow_and_update());
+        let mut scopes = Vec::new();
+        for source in &sources.sources {
+            let Some(cluster) = &source.kubernetes else { continue };
+            for selection in cluster.monitors.iter().filter(|selection| selection.workspace == self.workspace) {
+                scopes.push(Scope { source: source.name.clone(), api: cluster.api.clone(), selection: selection.clone() });
+            }
+        }
+        if scopes == self.scopes {
+            return;
+        }
+        (self.lists, self.events) = (BTreeMap::new(), SelectAll::new());
+        for (index, Scope { api, selection, .. }) in scopes.iter().enumerate() {
+            let objects = Selection { namespaces: selection.namespaces.clone(), label: selection.selector.clone(), field: String::new() };
+            let namespaces = Selection { namespaces: Vec::new(), label: selection.namespace_selector.clone(), field: String::new() };
+            let of_namespaces = (!namespaces.label.is_empty()).then_some((Resource::Namespace, &namespaces));
+            for (resource, selection) in self.resources.iter().map(|resource| (*resource, &objects)).chain(of_namespaces) {
+                self.lists.insert((index, resource), List::default());
+                self.events.push((self.watch)(api, &resource.api(), selection).map(move |listed| ((index, resource), listed)).boxed());
+            }
+        }
+        self.has_selected |= !scopes.is_empty();
+        self.scopes = scopes;
+    }
+
+    /// Waits until the sources or a list have changed, or until `timeout` has passed.
+    pub(super) async fn changed_within(&mut self, timeout: Option<Duration>) {
+        tokio::select! {
+            biased;
+            Ok(()) = self.sources.changed() => self.read_sources(),
+            Some(event) = self.events.next() => self.record(event),
+            () = sleep(timeout) => return,
+        }
+        tokio::time::sleep(BATCH).await;
+        for _ in 0..self.lists.len() {
+            let Some(Some(event)) = self.events.next().now_or_never() else { break };
+            self.record(event);
+        }
+    }
+
+    fn record(&mut self, (id, listed): (ListId, Listed)) {
+        let list = self.lists.entry(id).or_default();
+        match listed {
+            Ok(objects) => *list = List { objects: Some(objects), error: None },
+            // The watch continues, and lists the objects once their CRD is installed.
+            Err(KubernetesError::NotServed { .. }) if id.1 != Resource::Namespace => {
+                *list = List { objects: Some(Vec::new()), error: None };
+            }
+            Err(error) => list.error = Some(error),
+        }
+    }
+
+    /// Returns whether the sources now select nothing for the workspace.
+    pub(super) fn is_empty(&self) -> bool {
+        self.scopes.is_empty()
+    }
+
+    /// Returns whether the sources have had a selection for the workspace at any time.
+    pub(super) fn has_selected(&self) -> bool {
+        self.has_selected
+    }
+
+    /// Returns the API of each source that has a selection.
+    pub(super) fn apis(&self) -> BTreeMap<String, KubernetesApi> {
+        self.scopes.iter().map(|scope| (scope.source.clone(), scope.api.clone())).collect()
+    }
+
+    /// Returns why lists are missing or out of date.
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let failed = self.lists.iter().filter_map(|((index, resource), list)| {
+            Some(problem(format!("{} of the source {}", resource.names().1, self.scopes[*index].source), list.error.as_ref()?))
+        });
+        failed.collect()
+    }
+
+    /// Returns the selected objects, or `None` until every list has been complete once.
+    pub(super) fn objects(&self) -> Option<Listing> {
+        let mut selected = BTreeMap::new();
+        for (index, Scope { source, .. }) in self.scopes.iter().enumerate() {
+            let namespaces: Option<BTreeSet<&str>> = match self.lists.get(&(index, Resource::Namespace)) {
+                Some(list) => Some(list.objects.as_ref()?.iter().filter_map(|namespace| namespace.metadata.name.as_deref()).collect()),
+                None => None,
+            };
+            let is_qualified = *source != self.scopes[0].source;
+            for &resource in self.resources {
+                for content in self.lists.get(&(index, resource))?.objects.as_ref()? {
+                    let (Some(namespace), Some(name)) = (&content.metadata.namespace, &content.metadata.name) else { continue };
+                    if namespaces.as_ref().is_none_or(|namespaces| namespaces.contains(namespace.as_str())) {
+                        let id =
+                            ObjectId { source: source.clone(), resource, namespace: namespace.clone(), name: name.clone(), is_qualified };
+                        selected.entry(id).or_insert_with(|| Arc::clone(content));
+                    }
+                }
+            }
+        }
+        let mut objects: Vec<Object> = selected.into_iter().map(|(id, content)| Object { id, content }).collect();
+        objects.sort_by_key(|object| object.content.metadata.creation_timestamp.as_ref().map(|time| time.0));
+        let excess = objects.split_off(objects.len().min(OBJECTS_MAX));
+        let problems = excess.first().map(|first| {
+            problem(&first.id, format!("the limit is {OBJECTS_MAX} objects, so this one and {} newer ones are left out", excess.len() - 1))
+        });
+        Some(Listing { objects, problems: problems.into_iter().collect() })
+    }
+}
+
+async fn sleep(timeout: Option<Duration>) {
+    match timeout {
+        Some(timeout) => tokio::time::sleep(timeout).await,
+        None => std::future::pending().await,
+    }
+}
