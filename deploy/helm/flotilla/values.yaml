@@ -168,7 +168,7 @@ issuer:
   # The issuer of service account tokens: kubectl get --raw /.well-known/openid-configuration
   url: https://kubernetes.default.svc.cluster.local
 
-# What the agent and the collector scrape: Flotilla, the kubelets, and pods with the annotation prometheus.io/scrape: "true".
+# What the nodes, the agent and the collector scrape: Flotilla, the kubelets, and pods with the annotation prometheus.io/scrape: "true".
 collection:
   # The value of the label "cluster". Required with the agent or the collector, and different for each Kubernetes cluster.
   cluster: ""
@@ -178,6 +178,33 @@ collection:
     # Needed if the kubelets have self-signed certificates, as with kubeadm and kind.
     insecureSkipVerify: false
   extraScrapeConfigs: []
+
+# The nodes scrape this Kubernetes cluster themselves. See docs/guides/scrape-kubernetes.md.
+scrape:
+  enabled: false
+  # default, a workspace that has an id under workspaces, or the generated ID of an existing one.
+  workspace: default
+  # Your own prometheus.yml, as text or as a mapping. With `scrape_config_files: [kubernetes.yml]`, it keeps the chart's jobs.
+  config: null
+  # Rule files by name, as text or as mappings. They are stored beside prometheus.yml as NAME.rules.yml.
+  ruleFiles: {}
+  # Other files that prometheus.yml refers to, by file name.
+  files: {}
+  # ServiceMonitor, PodMonitor, Probe and PrometheusRule objects. They need the CRDs, but not the Prometheus Operator.
+  monitors:
+    enabled: false
+    # Which objects go to which workspace. The default is all objects, to scrape.workspace.
+    selections: [{}]
+    #   - {workspace: team-a, namespaces: [shop], namespaceSelector: team=a, selector: "tier in (web)"}
+    # Let the nodes read the Secrets and ConfigMaps that monitors refer to: in all namespaces, unless every selection lists namespaces.
+    readSecrets: true
+    # The addresses that monitors may scrape. The default for ports is all.
+    networks: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10, "fc00::/7"]
+    ports: []
+    # Where monitors may send the scrape token, besides the API server: [{networks: [10.0.0.0/20], ports: [10250]}]
+    tokenRecipients: []
+  # More entries of the sources file, for the scrapers of the AMP API.
+  extraSources: []
 
 # Prometheus in agent mode.
 agent:

@@ -1,4 +1,4 @@
-{{/* The scrape configurations of the agent and the collector. */}}
+{{/* The scrape configurations of the agent, the collector and the nodes. */}}
 {{- define "flotilla.scrapeConfigs" -}}
 - job_name: flotilla
   {{- if .Values.tls.https }}

@@ -213,6 +213,9 @@ subjects:
 {{- $url := printf "%s://%s" (ternary "http" "https" (empty .Values.ingress.tlsSecret)) .Values.ingress.host -}}
 {{- $_ := set $settings "web" (dict "external_url" $url) -}}
 {{- end -}}
+{{- if (.Values.scrape).enabled -}}
+{{- $_ := set $settings "scrape" (include "flotilla.scrapeSettings" . | fromYaml) -}}
+{{- end -}}
 {{- mergeOverwrite $settings (deepCopy .Values.settings) | toJson -}}
 {{- end -}}
 

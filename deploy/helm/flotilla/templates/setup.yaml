@@ -3,7 +3,7 @@ This Job applies the workspaces and roles. It is not a hook, because Helm runs h
 its role first. The spec of a Job cannot change, so its name does: with the revision, and for tools without revisions with the values.
 */ -}}
 {{- $name := include "flotilla.fullname" . -}}
-{{- $hash := list .Values .Chart.Version .Chart.AppVersion | toJson | sha256sum | trunc 6 -}}
+{{- $hash := list (omit .Values "scrape") .Chart.Version .Chart.AppVersion | toJson | sha256sum | trunc 6 -}}
 {{- $rule := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-workspaces" $name)) "verbs" (list "patch") -}}
 {{- $claims := dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "verbs" (list "list" "patch") -}}
 {{ include "flotilla.jobAccount" (dict "top" . "component" "setup" "rules" (list $rule $claims)) }}

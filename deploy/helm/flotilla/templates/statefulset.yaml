@@ -161,6 +161,10 @@ spec:
             {{- if .Values.encryption.enabled }}
             - {name: encryption, mountPath: /etc/flotilla/encryption, readOnly: true}
             {{- end }}
+            {{- if (.Values.scrape).enabled }}
+            - {name: scrape, mountPath: /etc/flotilla/scrape, readOnly: true}
+            - {name: scrape-token, mountPath: /etc/flotilla/scrape-token, readOnly: true}
+            {{- end }}
             {{- if .Values.backup.existingClaim }}
             - {name: backup, mountPath: /backups}
             {{- end }}
@@ -179,6 +183,13 @@ spec:
         {{- if .Values.encryption.enabled }}
         - name: encryption
           secret: {secretName: {{ include "flotilla.encryptionSecret" . | quote }}}
+        {{- end }}
+        {{- if (.Values.scrape).enabled }}
+        - name: scrape
+          secret: {secretName: {{ $name }}-scrape}
+        # Optional, so that storage never waits for the token.
+        - name: scrape-token
+          secret: {secretName: {{ $name }}-scrape-token, optional: true}
         {{- end }}
         {{- if .Values.backup.existingClaim }}
         - name: backup

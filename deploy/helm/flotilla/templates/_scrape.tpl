@@ -1,0 +1,88 @@
+{{/* The ID of a workspace, which must be known before the workspace exists. Generated IDs begin with ws-. Takes (list $ NAME). */}}
+{{- define "flotilla.workspaceId" -}}
+{{- $workspaces := (first .).Values.workspaces -}}
+{{- $name := last . -}}
+{{- if or (eq $name "default") (and (hasPrefix "ws-" $name) (not (hasKey $workspaces $name))) -}}
+{{ $name }}
+{{- else if hasKey $workspaces $name -}}
+{{ required (printf "scraping into the workspace %s needs workspaces.%s.id; if it already exists with a generated ID, name it by that ID" $name $name) (get $workspaces $name | default dict).id }}
+{{- else -}}
+{{ fail (printf "scrape uses the workspace %s, which is not listed under workspaces" $name) }}
+{{- end -}}
+{{- end -}}
+
+{{/* The settings of the nodes. They name the same files whatever those contain, so that a change of the files restarts no pod. */}}
+{{- define "flotilla.scrapeSettings" -}}
+config_file: /etc/flotilla/scrape/prometheus.yml
+sources_file: /etc/flotilla/scrape/sources.yml
+workspace: {{ include "flotilla.workspaceId" (list . .Values.scrape.workspace) | quote }}
+add_external_labels: {{ not (empty .Values.collection.cluster) }}
+{{- end -}}
+
+{{- define "flotilla.defaultScrapeFile" -}}
+global:
+  scrape_interval: {{ .Values.collection.interval }}
+  {{- with .Values.collection.cluster }}
+  external_labels: {cluster: {{ quote . }}}
+  {{- end }}
+scrape_config_files: [kubernetes.yml]
+rule_files: ["*.rules.yml"]
+{{- end -}}
+
+{{/* The jobs of the agent, the API server and annotated services. */}}
+{{- define "flotilla.kubernetesJobs" -}}
+scrape_configs:
+  - job_name: apiserver
+    scheme: https
+    authorization: {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
+    tls_config: {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt, server_name: kubernetes.default.svc}
+    kubernetes_sd_configs: [{role: endpointslice, namespaces: {names: [default]}}]
+    relabel_configs:
+      - {source_labels: [__meta_kubernetes_service_name, __meta_kubernetes_endpointslice_port_name], regex: kubernetes;https, action: keep}
+  - job_name: services
+    kubernetes_sd_configs: [{role: endpointslice}]
+    relabel_configs:
+      - {source_labels: [__meta_kubernetes_service_annotation_prometheus_io_scrape], regex: "true", action: keep}
+      - {source_labels: [__meta_kubernetes_pod_phase], regex: Pending|Succeeded|Failed, action: drop}
+      # Discovery also lists the ports of the pods that the service does not publish.
+      - {source_labels: [__meta_kubernetes_endpointslice_port], regex: .+, action: keep}
+      - {source_labels: [__meta_kubernetes_service_annotation_prometheus_io_scheme], regex: "(https?)", target_label: __scheme__}
+      - {source_labels: [__meta_kubernetes_service_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__}
+      - source_labels: [__address__, __meta_kubernetes_service_annotation_prometheus_io_port]
+        regex: '(\[.+\]|[^:]+)(?::\d+)?;(\d+)'
+        replacement: $1:$2
+        target_label: __address__
+      - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
+      - {source_labels: [__meta_kubernetes_service_name], target_label: service}
+      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+      - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
+  {{- include "flotilla.scrapeConfigs" . | nindent 2 }}
+{{- end -}}
+
+{{- define "flotilla.sourcesFile" -}}
+{{- $sources := list -}}
+{{- with .Values.scrape.monitors -}}
+{{- if .enabled -}}
+{{- $selections := list -}}
+{{- range .selections -}}
+{{- $selection := dict "workspace" (include "flotilla.workspaceId" (list $ (.workspace | default $.Values.scrape.workspace))) -}}
+{{- range $key, $value := dict "namespaces" .namespaces "namespace_selector" .namespaceSelector "selector" .selector -}}
+{{- if $value }}{{ $_ := set $selection $key $value }}{{ end -}}
+{{- end -}}
+{{- $selections = append $selections $selection -}}
+{{- end -}}
+{{- $cluster := dict "monitors" $selections "token_recipients" .tokenRecipients -}}
+{{- $_ := set $cluster "scrape_token_file" "/etc/flotilla/scrape-token/token" -}}
+{{- $_ := set $cluster "ca_file" "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt" -}}
+{{- $source := dict "name" "kubernetes" "networks" .networks "kubernetes" $cluster -}}
+{{- with .ports }}{{ $_ := set $source "ports" . }}{{ end -}}
+{{- $sources = list $source -}}
+{{- end -}}
+{{- end -}}
+{{- dict "sources" (concat $sources .Values.scrape.extraSources) | toYaml -}}
+{{- end -}}
+
+{{/* A file that the values give as text or as a mapping. */}}
+{{- define "flotilla.fileText" -}}
+{{ if kindIs "string" . }}{{ . }}{{ else }}{{ toYaml . }}{{ end }}
+{{- end -}}

@@ -1,0 +1,95 @@
+{{- if (.Values.scrape).enabled }}
+{{- $name := include "flotilla.fullname" . }}
+{{- $scrape := .Values.scrape }}
+{{- range $component := list "agent" "collector" }}
+{{- $sender := get $.Values $component }}
+{{- if and $sender.enabled (eq $sender.workspace $scrape.workspace) }}
+{{- fail (printf "scrape and %s would both scrape into the workspace %s: enable only one, or give them different workspaces" $component $scrape.workspace) }}
+{{- end }}
+{{- end }}
+
+{{- $config := include "flotilla.fileText" ($scrape.config | default (include "flotilla.defaultScrapeFile" .)) }}
+{{- if and $scrape.ruleFiles (not (contains "rule_files" $config)) }}
+{{- fail "scrape.ruleFiles has no effect unless scrape.config has rule_files: [\"*.rules.yml\"]" }}
+{{- end }}
+{{- $files := dict "sources.yml" (include "flotilla.sourcesFile" .) }}
+{{- /* The pod's own token may be able to read Secrets, so targets get the scrape token in its place. */}}
+{{- range $file, $text := dict "prometheus.yml" $config "kubernetes.yml" (include "flotilla.kubernetesJobs" .) }}
+{{- $_ := set $files $file (regexReplaceAll "(/var)?/run/secrets/kubernetes\\.io/serviceaccount/token" $text "/etc/flotilla/scrape-token/token") }}
+{{- end }}
+{{- range $file, $content := $scrape.ruleFiles }}
+{{- $_ := set $files (printf "%s.rules.yml" $file) (include "flotilla.fileText" $content) }}
+{{- end }}
+{{- range $file, $content := $scrape.files }}
+{{- if hasKey $files $file }}{{ fail (printf "scrape.files cannot replace %s, which the chart writes" $file) }}{{ end }}
+{{- $_ := set $files $file (include "flotilla.fileText" $content) }}
+{{- end }}
+# Scrape configurations contain passwords.
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "flotilla.metadata" (list . "scrape" "-scrape") | nindent 2 }}
+data:
+  {{- range $file, $text := $files }}
+  {{ quote $file }}: {{ b64enc $text | quote }}
+  {{- end }}
+---
+# The account whose token is sent to targets.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "flotilla.metadata" (list . "scrape" "-scrape") | nindent 2 }}
+automountServiceAccountToken: false
+---
+# A pod can project only the token of its own account, so Kubernetes writes this one into a Secret.
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/service-account-token
+metadata:
+  {{- include "flotilla.metadata" (list . "scrape" "-scrape-token") | nindent 2 }}
+  annotations: {kubernetes.io/service-account.name: {{ $name }}-scrape}
+---
+{{- $metrics := list (dict "nonResourceURLs" (list "/metrics" "/metrics/slis") "verbs" (list "get")) }}
+{{- $metrics = append $metrics (dict "apiGroups" (list "") "resources" (list "nodes/metrics") "verbs" (list "get")) }}
+{{ include "flotilla.clusterRole" (dict "top" . "component" "scrape" "account" (printf "%s-scrape" $name) "rules" $metrics) }}
+---
+{{- $watched := dict "" (list "nodes" "pods" "services" "endpoints" "namespaces") }}
+{{- $_ := set $watched "discovery.k8s.io" (list "endpointslices") }}
+{{- $_ := set $watched "networking.k8s.io" (list "ingresses") }}
+{{- if $scrape.monitors.enabled }}
+{{- $_ := set $watched "monitoring.coreos.com" (list "servicemonitors" "podmonitors" "probes" "prometheusrules") }}
+{{- end }}
+{{- $rules := list }}
+{{- range $group, $resources := $watched }}
+{{- $rules = append $rules (dict "apiGroups" (list $group) "resources" $resources "verbs" (list "get" "list" "watch")) }}
+{{- end }}
+{{- /* Secrets can be read only by name, and only in the listed namespaces if every selection lists some. */}}
+{{- $credentials := dict "apiGroups" (list "") "resources" (list "secrets" "configmaps") "verbs" (list "get") }}
+{{- $namespaces := list }}
+{{- if and $scrape.monitors.enabled $scrape.monitors.readSecrets }}
+{{- range $scrape.monitors.selections }}
+{{- $namespaces = concat $namespaces (.namespaces | default (list "*")) }}
+{{- end }}
+{{- end }}
+{{- if has "*" $namespaces }}
+{{- $rules = append $rules $credentials }}
+{{- $namespaces = list }}
+{{- end }}
+{{ include "flotilla.clusterRole" (dict "top" . "component" "discovery" "account" $name "rules" $rules) }}
+{{- range uniq $namespaces }}
+{{- $metadata := dict "name" (include "flotilla.globalName" (list $ "monitors")) "namespace" . }}
+{{- $_ := set $metadata "labels" (include "flotilla.labels" (list $ "discovery") | fromYaml) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ toJson $metadata }}
+rules: [{{ toJson $credentials }}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ toJson $metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ quote $metadata.name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote $.Release.Namespace }}}
+{{- end }}
+{{- end }}
