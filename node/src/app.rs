@@ -94,6 +94,9 @@ pub enum AppError {
     /// The meta group's first membership.
     #[error(transparent)]
     Membership(#[from] raft::MembershipError),
+    /// The operator's `prometheus.yml`, a file that it names, or the sources file.
+    #[error(transparent)]
+    ScrapeFiles(#[from] collector::file::FileError),
     /// A setting that only its use can judge.
     #[error("{0}")]
     Setting(String),
@@ -106,6 +109,7 @@ pub enum AppError {
 pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
     let io_error = |what| move |source| AppError::Io { what, source };
     let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
+    let hangups = config.scrape.has_files().then(|| signals.reload_on_hangup()).transpose().map_err(io_error("signal handlers"))?;
     let exposition = metrics::install();
     connections::raise_descriptor_limit();
     conditions::log_at_start(&config);
@@ -122,6 +126,9 @@ pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
             return Ok(());
         }
     };
+    if let Some(hangups) = hangups {
+        started.node.tasks().spawn("reloads on SIGHUP", collector::file::reload_on(Arc::clone(started.node.collector()), hangups));
+    }
     let signal = signals.next().await;
     tracing::info!(signal, "stopping");
     tokio::select! {
@@ -209,6 +216,7 @@ async fn start<H: Host>(
         None => bind_rpc(&config, host, &tls).await?,
     };
     let (node, raft_service) = open(config, host, identity, (peers, dialer, heard), exposition)?;
+    collector::file::load(node.collector())?;
     rpc.serve(NodeService::new(Arc::clone(&node)), raft_service);
     operator::refresh_peers(node.control());
     open_meta(&node, heard.is_some()).await?;
@@ -386,6 +394,9 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("control group checkpoints", rules::group::run_checkpoints(Arc::clone(node.rules())));
     tasks.spawn("emergency notifications", rules::emergency::run(Arc::clone(node.rules())));
     tasks.spawn("built-in alert rules", rules::builtin::run(Arc::clone(node.rules())));
+    if node.config().scrape.has_files() {
+        tasks.spawn("scrape files", collector::file::run(Arc::clone(node.collector()), operator::default_limits(node.config())));
+    }
     if let Some(period) = node.config().storage.scrub_period {
         tasks.spawn("scrubber", scrubber::run(Arc::clone(node.storage()), period));
     }

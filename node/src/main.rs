@@ -36,10 +36,17 @@ fn main() -> ExitCode {
 
 fn serve(args: &ServeArgs) -> ExitCode {
     let unchanged = (!is_allocator_told()).then(memory::restart_with_allocator_options);
-    match Config::load(&args.flags, &args.file) {
+    let (config, effective) = match Config::load(&args.flags, &args.file) {
+        Ok(loaded) => loaded,
+        Err(error) => return fail(EXIT_USAGE, &error),
+    };
+    match collector::file::check(&config) {
         Err(error) => fail(EXIT_USAGE, &error),
-        Ok((_, effective)) if args.file.check => say(format_args!("{effective}")),
-        Ok((config, effective)) => run(args, config, &effective.warnings, unchanged),
+        Ok(warnings) if args.file.check => {
+            up::print_warnings(&warnings);
+            say(format_args!("{effective}"))
+        }
+        Ok(_) => run(args, config, &effective.warnings, unchanged),
     }
 }
 

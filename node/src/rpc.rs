@@ -19,6 +19,7 @@ use proto::node::{
     RulesRequest, ScanReply, ScanRequest, UsageReply, UsageRequest, WriteReply, WriteRequest,
 };
 use proto::node::{FetchContentReply, FetchContentRequest, MetaPiece};
+use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
 use query::CancelOnDrop;
 use query::ask::{spec_of, to_wire};
 use raft::ProposeError;
@@ -232,6 +233,11 @@ impl NodeRpc for NodeService {
         Ok(Response::new(RecoveryReply { survey: control::recovery::serve(self.node.control(), request.get_ref()).await? }))
     }
 
+    async fn scrape_files(&self, request: Request<ScrapeFilesRequest>) -> Result<Response<ScrapeFilesReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(collector::file::answer(self.node.collector(), request.get_ref().is_reload).await))
+    }
+
     async fn loads(&self, request: Request<LoadsRequest>) -> Result<Response<LoadsReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         Ok(Response::new(loads::own(self.node.control())))
@@ -344,6 +350,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn recovery(&self, _: Request<RecoveryRequest>) -> Result<Response<RecoveryReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn scrape_files(&self, _: Request<ScrapeFilesRequest>) -> Result<Response<ScrapeFilesReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

@@ -8,6 +8,7 @@ mod child;
 mod load;
 mod node;
 mod plan;
+mod sources;
 mod tls;
 
 use std::fmt;
@@ -28,6 +29,7 @@ use crate::cli::args::UpArgs;
 use crate::cli::ctl::{CertsError, CtlError};
 use crate::cli::probe::Target;
 use base::client::ClientError;
+use base::config::ScrapeConfig;
 use base::signals::{StopOn, StopSignals};
 use load::Uploads;
 use node::{Stopped, supervise};
@@ -54,6 +56,9 @@ pub enum UpError {
     /// A file that is to be loaded cannot be used.
     #[error(transparent)]
     Load(#[from] CtlError),
+    /// The `prometheus.yml`, a file that it names, or the sources file is invalid.
+    #[error(transparent)]
+    ScrapeFiles(#[from] collector::file::FileError),
     /// The system refuses what the supervisor needs.
     #[error("cannot supervise: {0}")]
     System(#[from] std::io::Error),
@@ -68,28 +73,40 @@ pub enum UpError {
 /// The arguments or the configuration cannot be used, or the system refuses.
 pub fn run(args: &UpArgs) -> Result<ExitCode, UpError> {
     let mut nodes = plan(args)?;
-    let uploads = Uploads::read(args, &plan::first_config(args)?)?;
+    let config = plan::first_config(args)?;
+    let uploads = Uploads::read(args, &config)?;
+    let warnings = collector::file::check(&config)?;
     if args.file.check {
+        print_warnings(&warnings);
         say(format_args!("configuration is valid for {} nodes", nodes.len()));
         return Ok(ExitCode::SUCCESS);
     }
     if args.tls {
         tls::make(args, &mut nodes)?;
     }
+    sources::define_local(&plan::data_of(args), &config, &mut nodes)?;
     let program = std::env::current_exe()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    Ok(runtime.block_on(supervise_all(nodes, program, uploads))?)
+    Ok(runtime.block_on(supervise_all(nodes, program, uploads, &config.scrape))?)
 }
 
-async fn supervise_all(nodes: Vec<Node>, program: PathBuf, uploads: Uploads) -> std::io::Result<ExitCode> {
+/// Writes the warnings of `--config.check` to standard error.
+pub fn print_warnings(warnings: &[collector::definitions::Problem]) {
+    for warning in warnings {
+        let _ = writeln!(std::io::stderr().lock(), "warning: {}: {}", warning.subject, warning.message);
+    }
+}
+
+async fn supervise_all(nodes: Vec<Node>, program: PathBuf, uploads: Uploads, scrape: &ScrapeConfig) -> std::io::Result<ExitCode> {
     let mut signals = StopSignals::listen(StopOn::InterruptOrTerminate)?;
+    let hangups = if scrape.has_files() { signals.reload_on_hangup()? } else { watch::channel(()).1 };
     let (stop, told) = watch::channel(false);
     let (ready_nodes, mut all_ready) = watch::channel(0);
     let program = Arc::new(program);
     let mut running = JoinSet::new();
     for node in nodes.clone() {
-        let (program, told, ready_nodes) = (Arc::clone(&program), told.clone(), ready_nodes.clone());
-        running.spawn(async move { supervise(node, &program, told, ready_nodes).await });
+        let (program, told, hangups, ready_nodes) = (Arc::clone(&program), told.clone(), hangups.clone(), ready_nodes.clone());
+        running.spawn(async move { supervise(node, &program, told, hangups, ready_nodes).await });
     }
     let mut ready = Box::pin(async {
         drop(all_ready.wait_for(|count| *count == nodes.len()).await);

@@ -11,5 +11,6 @@ pub mod health;
 pub mod ingest_api;
 pub mod limits_api;
 pub mod recovery_api;
+pub(crate) mod reload_api;
 mod restore_api;
 pub mod retention_api;

@@ -182,6 +182,9 @@ static QUOTAS: [Route; 4] = [
 pub(crate) static CREATE_WORKSPACE: Route =
     row(MethodFilter::PUT, "/cluster/workspaces/{id}", Action::ChangeCluster, WorkspaceSource::None, Endpoint::CreateChosenWorkspace);
 
+/// Reloads the operator's files on all nodes.
+static RELOAD: Route = row(POST_OR_PUT, "/-/reload", Action::ChangeCluster, WorkspaceSource::None, Endpoint::ReloadConfiguration);
+
 /// The base address of a workspace, with which clients check their connection.
 static WORKSPACE_BASE: Route = early(MethodFilter::GET, "/workspaces/{id}/", Endpoint::Ready);
 
@@ -260,7 +263,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
     let of_workspaces = of_workspaces.chain(IMPORT.iter().copied().flatten()).chain(&RETENTION_RULES);
     of_workspaces
         .chain(&OTHERS)
-        .chain([&CREATE_WORKSPACE, &WORKSPACE_BASE])
+        .chain([&CREATE_WORKSPACE, &RELOAD, &WORKSPACE_BASE])
         .chain(&recovery::ROUTES)
         .chain(&ceilings::ROUTES)
         .chain(&backup::ROUTES)

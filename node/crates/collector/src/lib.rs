@@ -17,6 +17,7 @@ pub mod discovery;
 pub mod fetch;
 pub mod file;
 mod handle;
+pub mod metrics;
 pub mod monitors;
 pub mod owned_rules;
 pub mod queue;

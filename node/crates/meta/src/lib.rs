@@ -103,6 +103,9 @@ pub const LEVEL_QUERY_RATE: u32 = 5;
 /// The level from which the alerts of rules get the external labels in the workspace's Alertmanager, and follow a rule that moves.
 pub const LEVEL_RULE_ALERTS: u32 = 9;
 
+/// The level from which rule settings can have an evaluation interval and a query offset, and can follow the operator's `prometheus.yml`.
+pub const LEVEL_RULE_DEFAULTS: u32 = 9;
+
 /// The level from which a workspace can have blocked queries.
 pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
 

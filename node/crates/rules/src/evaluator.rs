@@ -6,6 +6,7 @@
 //! | Module | Runs on | Responsibility |
 //! |---|---|---|
 //! | [`definition`], [`settings`] | any node | Parsed namespaces and rule settings, and their cache |
+//! | [`upload`] | any node | The checks of a rule file before it is stored |
 //! | `state` | all replicas | Cursors, alerts, and the commands that change them |
 //! | `scheduler`, `driver`, `slots`, `commit` | the leader | Which groups exist, when and where they run, and committing their results |
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
@@ -29,6 +30,7 @@ mod sources;
 mod stale;
 mod state;
 pub mod status;
+pub mod upload;
 mod writer;
 
 pub(crate) use cache::Cache;

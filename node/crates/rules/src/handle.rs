@@ -10,6 +10,7 @@ use cluster::ClusterHandle;
 use ingest::IngestHandle;
 use limits::LimitsHandle;
 use notify::Notifier;
+use parking_lot::Mutex;
 use query::QueryHandle;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub struct RulesHandle {
     leaders: Leaders,
     rule_cache: Cache,
     notifier: Notifier,
+    /// The URLs of the external Alertmanagers in the operator's file on this node.
+    operator_alertmanagers: Mutex<Vec<String>>,
     rule_templates: FairShare,
     notification_templates: FairShare,
     test_notifications: test_notification::Limiter,
@@ -41,6 +44,7 @@ impl RulesHandle {
             leaders: Leaders::default(),
             rule_cache: Cache::default(),
             notifier,
+            operator_alertmanagers: Mutex::default(),
             rule_templates: FairShare::for_cores(),
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),
@@ -52,6 +56,15 @@ impl RulesHandle {
     #[must_use]
     pub fn notifier(&self) -> &Notifier {
         &self.notifier
+    }
+
+    /// Exempts the external Alertmanagers with these URLs from the egress policy, for the workspace of `--scrape.config-file`.
+    pub fn set_operator_alertmanagers(&self, urls: Vec<String>) {
+        *self.operator_alertmanagers.lock() = urls;
+    }
+
+    pub(crate) fn is_operator_alertmanager(&self, workspace: &str, url: &str) -> bool {
+        workspace == self.config().scrape.workspace && self.operator_alertmanagers.lock().iter().any(|known| known == url)
     }
 
     /// The ingest layer.

@@ -16,6 +16,7 @@ use axum::http::{Method, StatusCode};
 use base::client::escape;
 use bytes::Bytes;
 use clap::Args;
+use collector::owned_rules::OWNER_TAG;
 use model::WorkspaceId;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -24,8 +25,6 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Marks a rule namespace or a role, with the owner as its value.
-const OWNER_TAG: &str = "flotilla:applied-by";
 /// Marks a workspace whose Alertmanager definition was applied, with the owner as its value.
 const ALERTMANAGER_TAG: &str = "flotilla:alertmanager-applied-by";
 const FILE_BYTES_MAX: u64 = 64 << 20;

@@ -29,14 +29,20 @@ pub(super) enum Stopped {
 }
 
 /// Starts a node again one second after each death, until `stop` turns true; then stops it. Counts it in `ready_nodes` from when it
-/// says that it is ready until it dies.
+/// says that it is ready until it dies. Sends it SIGHUP when `hangups` changes.
 ///
 /// Must run on a thread that lives as long as this process: a child asks to die with the *thread* that started it.
-pub(super) async fn supervise(node: Node, program: &Path, mut stop: watch::Receiver<bool>, ready_nodes: watch::Sender<usize>) -> Stopped {
+pub(super) async fn supervise(
+    node: Node,
+    program: &Path,
+    mut stop: watch::Receiver<bool>,
+    mut hangups: watch::Receiver<()>,
+    ready_nodes: watch::Sender<usize>,
+) -> Stopped {
     loop {
         match start(&node, program) {
             Ok(child) => {
-                if let Some(stopped) = attend(&node, child, &mut stop, &ready_nodes).await {
+                if let Some(stopped) = attend(&node, child, &mut stop, &mut hangups, &ready_nodes).await {
                     return stopped;
                 }
             }
@@ -59,7 +65,13 @@ fn start(node: &Node, program: &Path) -> std::io::Result<Child> {
 }
 
 /// Waits for the death of a node (`None`), or stops it when told to.
-async fn attend(node: &Node, mut child: Child, stop: &mut watch::Receiver<bool>, ready_nodes: &watch::Sender<usize>) -> Option<Stopped> {
+async fn attend(
+    node: &Node,
+    mut child: Child,
+    stop: &mut watch::Receiver<bool>,
+    hangups: &mut watch::Receiver<()>,
+    ready_nodes: &watch::Sender<usize>,
+) -> Option<Stopped> {
     let target = ready_target(node);
     let mut ready = pin!(target.until_ok(PROBE_INTERVAL));
     let mut is_ready = false;
@@ -72,6 +84,8 @@ async fn attend(node: &Node, mut child: Child, stop: &mut watch::Receiver<bool>,
                 ready_nodes.send_modify(|count| *count -= usize::from(is_ready));
                 return None;
             }
+            // The signal would end a node that has not installed its handler yet.
+            Ok(()) = hangups.changed(), if is_ready => send_signal(node, &child, Signal::HUP, "SIGHUP"),
             () = &mut ready, if !is_ready => {
                 is_ready = true;
                 say(format_args!("{}: ready", node.name));
@@ -81,14 +95,18 @@ async fn attend(node: &Node, mut child: Child, stop: &mut watch::Receiver<bool>,
     }
 }
 
-async fn terminate(node: &Node, mut child: Child) -> Stopped {
+fn send_signal(node: &Node, child: &Child, signal: Signal, name: &str) {
     // `id` is None once the child was waited for, so the signal cannot hit a process that took over its number.
     let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
     if let Some(pid) = pid
-        && let Err(error) = kill_process(pid, Signal::TERM)
+        && let Err(error) = kill_process(pid, signal)
     {
-        say(format_args!("{}: cannot be sent SIGTERM: {error}", node.name));
+        say(format_args!("{}: cannot be sent {name}: {error}", node.name));
     }
+}
+
+async fn terminate(node: &Node, mut child: Child) -> Stopped {
+    send_signal(node, &child, Signal::TERM, "SIGTERM");
     match tokio::time::timeout(STOP_PATIENCE, child.wait()).await {
         Ok(Ok(status)) if is_graceful(status) => {
             say(format_args!("{}: stopped", node.name));

@@ -131,7 +131,7 @@ fn allow_loopback_egress(flags: &mut Flags, file: &FileArgs) {
 }
 
 /// The directory above the nodes' own.
-fn data_of(args: &UpArgs) -> PathBuf {
+pub(super) fn data_of(args: &UpArgs) -> PathBuf {
     PathBuf::from(args.flags.get(&settings::NODE_DATA).unwrap_or(settings::NODE_DATA.default))
 }
 

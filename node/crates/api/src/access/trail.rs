@@ -207,6 +207,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Retention(_)
             | E::IngestRules(_)
             | E::CreateChosenWorkspace
+            | E::ReloadConfiguration
             | E::PutBlockedQueries
             | E::Recovery(_)
             | E::Cluster(C::ScaleWorkspace | C::CancelScale | C::RotateKey | C::RewrapKey)

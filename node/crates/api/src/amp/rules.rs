@@ -1,50 +1,17 @@
-//! Validates rule groups namespaces, and enforces the limits of a workspace on the groups and rules of all its namespaces together.
+//! Validates rule groups namespaces, with the errors of AMP.
 
 use super::ControlError;
 use super::shapes::{ResourceType, active};
 use crate::ApiHandle;
 use alerting::rules::RuleFile;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use cluster::contents;
-use meta::LEVEL_MIMIR_RULES;
-use meta::quotas::Quotas;
 use meta::service::Definition;
 use rules::evaluator::definition;
+use rules::evaluator::upload::{self, UploadError};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
-const DATA_BYTES_MAX: usize = 1 << 20;
-/// Alloy joins a prefix and the namespace, name and UID of a Kubernetes resource.
-const NAME_BYTES_MAX: usize = 512;
-/// The limit before [`LEVEL_MIMIR_RULES`].
-const OLD_NAME_CHARS_MAX: usize = 128;
-
-/// Rule groups and rules.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Count {
-    groups: u64,
-    rules: u64,
-}
-
-/// Refuses names that ARNs cannot hold. Below feature level 9, `level`, some nodes take ARNs apart at every slash.
+/// Refuses names that ARNs cannot hold in a cluster of the feature level `level`.
 pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ControlError> {
-    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
-        return Err(ControlError::field("name", &format!("1 to {NAME_BYTES_MAX} bytes, without control characters")));
-    }
-    if level < LEVEL_MIMIR_RULES && (name.contains('/') || name.chars().count() > OLD_NAME_CHARS_MAX) {
-        return Err(unavailable("names with slashes or more than 128 characters are available once every node is upgraded"));
-    }
-    Ok(())
-}
-
-/// Refuses a file, given in base64, that is empty or too large.
-fn check_size(data: &str) -> Result<(), ControlError> {
-    let bytes = data.trim_end_matches('=').len() * 3 / 4;
-    if (1..=DATA_BYTES_MAX).contains(&bytes) {
-        return Ok(());
-    }
-    Err(ControlError::field("data", &format!("a rule file has 1 to {DATA_BYTES_MAX} bytes, but this one has {bytes}")))
+    upload::check_name(name, level).map_err(|error| refusal(name, &error))
 }
 
 /// Validates a rule file, given in base64, and returns it.
@@ -52,12 +19,17 @@ fn check_size(data: &str) -> Result<(), ControlError> {
 /// # Errors
 /// 400 for a file that promtool rejects; 402 beyond a limit.
 pub(crate) async fn check(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, ControlError> {
-    check_size(data)?;
-    let (file, options) = (data.to_owned(), node.config().query.parser_options());
-    let compiled = node.compute(move || definition::parse(&file, options)).await;
-    let file = compiled.map_err(unavailable)?.map_err(|error| ControlError::field("data", &error.to_string()))?;
-    check_quotas(node, id, name, data).await?;
-    Ok(file)
+    upload::check(node.rules(), id, name, data).await.map_err(|error| refusal(name, &error))
+}
+
+fn refusal(name: &str, error: &UploadError) -> ControlError {
+    let message = error.to_string();
+    match error {
+        UploadError::Name => ControlError::field("name", &message),
+        UploadError::Size { .. } | UploadError::Invalid(_) => ControlError::field("data", &message),
+        UploadError::Quota { .. } => ControlError::Quota { id: name.to_owned(), kind: ResourceType::RuleGroupsNamespace, message },
+        UploadError::NameNeedsUpgrade | UploadError::Unavailable(_) => ControlError::Unavailable(message),
+    }
 }
 
 /// Returns the status of a stored namespace. One that was stored without validation, or with other PromQL features, may be invalid.
@@ -69,82 +41,4 @@ pub(super) async fn status(node: &ApiHandle, id: &str, name: &str, stored: &Defi
 
 pub(super) fn unavailable(error: impl ToString) -> ControlError {
     ControlError::Unavailable(error.to_string())
-}
-
-/// Refuses a definition that would bring the workspace beyond its limits; one that brings it nearer to them again passes.
-///
-/// # Errors
-/// 402 beyond a limit.
-async fn check_quotas(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<(), ControlError> {
-    let Some(workspace) = node.meta().workspace(id) else { return Ok(()) };
-    let quotas = workspace.record.quotas.clone();
-    if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() {
-        return Ok(());
-    }
-    let (of_request, mut known) = ((name.to_owned(), data.to_owned()), BTreeMap::new());
-    for (other, definition) in &workspace.record.service.rules {
-        known.insert(other.clone(), contents::fetch(node, definition).await.map_err(unavailable)?.data);
-    }
-    let counted = node.compute(move || before_and_after(&known, (&of_request.0, &of_request.1)));
-    let (before, after) = counted.await.map_err(unavailable)?;
-    match exceeded(&quotas, before, after) {
-        Some(message) => Err(ControlError::Quota { id: name.to_owned(), kind: ResourceType::RuleGroupsNamespace, message }),
-        None => Ok(()),
-    }
-}
-
-/// What all definitions hold without and with a new one of this name.
-fn before_and_after(known: &BTreeMap<String, String>, (name, data): (&str, &str)) -> (Count, Count) {
-    let (mut before, mut after) = (Count::default(), count(data));
-    for (other, definition) in known {
-        let of = count(definition);
-        for sum in [Some(&mut before), (other != name).then_some(&mut after)].into_iter().flatten() {
-            sum.groups += of.groups;
-            sum.rules += of.rules;
-        }
-    }
-    (before, after)
-}
-
-/// What a definition holds, in base64: it was YAML when it was taken.
-fn count(data: &str) -> Count {
-    let bytes = STANDARD.decode(data).unwrap_or_default();
-    let Ok(document) = yaml::parse(&bytes, yaml::Dialect::Standard) else { return Count::default() };
-    let groups = document.root.get("groups").and_then(yaml::Node::as_list).unwrap_or_default();
-    let rules = groups.iter().filter_map(|group| group.get("rules")?.as_list()).map(<[_]>::len).sum::<usize>();
-    Count { groups: groups.len() as u64, rules: rules as u64 }
-}
-
-/// The limit that is exceeded, in the words of Cortex.
-fn exceeded(quotas: &Quotas, before: Count, after: Count) -> Option<String> {
-    let limits =
-        [("rule groups", quotas.max_rule_groups, before.groups, after.groups), ("rules", quotas.max_rules, before.rules, after.rules)];
-    limits.into_iter().find_map(|(what, limit, before, after)| {
-        let limit = limit.filter(|limit| after > *limit && after > before)?;
-        Some(format!("per-user {what} limit (limit: {limit} actual: {after}) exceeded"))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn definition(groups: &[usize]) -> String {
-        let group = |rules: &usize| format!("- name: g\n  rules: [{}]\n", vec!["{record: a, expr: b}"; *rules].join(", "));
-        STANDARD.encode(format!("groups:\n{}", groups.iter().map(group).collect::<String>()))
-    }
-
-    #[test]
-    fn rules_of_all_definitions_count_together_and_one_that_shrinks_them_passes() {
-        let known = BTreeMap::from([("a".to_owned(), definition(&[3, 2])), ("b".to_owned(), definition(&[1]))]);
-        let (before, after) = before_and_after(&known, ("b", &definition(&[1, 1])));
-        assert_eq!((before, after), (Count { groups: 3, rules: 6 }, Count { groups: 4, rules: 7 }));
-        let limits = |max_rule_groups, max_rules| Quotas { max_rule_groups, max_rules, ..Quotas::default() };
-        assert_eq!(exceeded(&limits(Some(4), Some(7)), before, after), None);
-        let text = exceeded(&limits(Some(4), Some(6)), before, after);
-        assert_eq!(text.as_deref(), Some("per-user rules limit (limit: 6 actual: 7) exceeded"));
-        assert!(exceeded(&limits(Some(3), None), before, after).unwrap().contains("rule groups limit (limit: 3 actual: 4)"));
-        assert_eq!(exceeded(&limits(Some(1), Some(1)), after, before), None, "fewer than before");
-        assert_eq!(count(&STANDARD.encode("a: 1")), Count::default());
-    }
 }

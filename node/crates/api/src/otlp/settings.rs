@@ -11,6 +11,7 @@ use axum::http::{Method, Request};
 use axum::response::Response;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
+use collector::file::{Section, override_warning};
 use meta::otlp::OtlpSettings;
 use meta::service::ServiceCommand;
 use meta::{LEVEL_OTLP, MetaCommand, MetaResponse};
@@ -43,7 +44,7 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
     match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
         MetaResponse::Workspace { workspace } => {
             propagation::wait(node).await;
-            Ok(success(&workspace.service.otlp, warning))
+            Ok(success(&workspace.service.otlp, override_warning(&workspace, &[Section::Otlp]).or(warning)))
         }
         MetaResponse::NotFound { .. } => Err(missing()),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),

@@ -13,7 +13,7 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: ReadEndpoint, workspaces:
     match endpoint {
         ReadEndpoint::RemoteRead => remote_read::answer(node, workspaces, request).await,
         ReadEndpoint::Federate => federate::answer(node, workspaces, request.into_parts().0).await,
-        ReadEndpoint::Config => status::config(workspaces).into_response(),
+        ReadEndpoint::Config => status::config(node, workspaces).into_response(),
         ReadEndpoint::Flags => status::flags(node, workspaces).into_response(),
         ReadEndpoint::RuntimeInfo => status::runtime_info(node, workspaces).into_response(),
         ReadEndpoint::WalReplay => status::wal_replay(),

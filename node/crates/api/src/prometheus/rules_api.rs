@@ -97,6 +97,7 @@ pub(super) async fn rules(node: &ApiHandle, workspaces: &Federation, granted: &G
     let mut all = Vec::new();
     for member in workspaces.members() {
         let (rules, workspace) = (&member.workspace.record.service.rules, workspaces.only().is_none().then(|| Arc::from(member.id())));
+        let settings = rules::evaluator::settings::of(node.rules(), &member.workspace).await.map_err(unavailable)?;
         let hidden = granted.for_workspace(node, member.id()).hidden_namespaces(node, rules.keys());
         for (namespace, stored) in rules.iter().filter(|(namespace, _)| filter.admits_file(namespace) && !hidden.contains(*namespace)) {
             let Ok(loaded) = definition::load(node.rules(), member.id(), namespace, stored).await.map_err(unavailable)? else { continue };
@@ -104,7 +105,7 @@ pub(super) async fn rules(node: &ApiHandle, workspaces: &Federation, granted: &G
                 workspace: workspace.clone(),
                 id: GroupId { namespace: namespace.clone(), name: name.clone() },
                 group: Arc::clone(group),
-                interval_ms: group.interval_ms(node.config()),
+                interval_ms: group.interval_ms(&settings, node.config()),
             }));
         }
     }

@@ -1,7 +1,7 @@
 //! `status/config`, `status/flags`, `status/runtimeinfo` and `status/walreplay`.
 //!
 //! Users of any workspace read these, so each value is listed here by name: settings of the caller's own workspace, and those of the node
-//! that affect queries. Addresses, paths and credentials never appear.
+//! that affect queries. The addresses and paths of nodes never appear, nor do credentials.
 
 use crate::ApiHandle;
 use crate::http::error::ApiError;
@@ -35,9 +35,15 @@ fn only(workspaces: &Federation) -> Result<&WorkspaceRecord, ApiError> {
     workspaces.only().map(|member| &member.workspace.record).ok_or_else(several)
 }
 
-/// The settings of the workspace as a Prometheus configuration file.
-pub(super) fn config(workspaces: &Federation) -> Result<Response, ApiError> {
-    let limits = &only(workspaces)?.limits;
+/// The operator's `prometheus.yml` without its secrets, or else the settings of the workspace in that format.
+pub(super) fn config(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
+    let workspace = only(workspaces)?;
+    // The file has the labels of all targets.
+    let reads_all = workspaces.members().iter().all(|member| member.reads().is_all());
+    if let Some(text) = collector::file::status(node.collector(), &workspace.id).and_then(|file| file.redacted).filter(|_| reads_all) {
+        return Ok(success(&json!({"yaml": &*text})));
+    }
+    let limits = &workspace.limits;
     let (window, exemplars) = (format_duration(limits.out_of_order_window_ms), limits.exemplars_max);
     let yaml = format!(
         "global:\n  external_labels: {{}}\nstorage:\n  tsdb:\n    out_of_order_time_window: {window}\n  exemplars:\n    max_exemplars: {exemplars}\n"
@@ -60,7 +66,7 @@ pub(super) fn flags(node: &ApiHandle, workspaces: &Federation) -> Result<Respons
         "storage.remote.read-sample-limit": samples_max,
         "storage.tsdb.retention.time": format_duration(workspace.limits.retention_ms),
         "web.enable-admin-api": config.web.enable_admin_api.to_string(),
-        "web.enable-lifecycle": "false",
+        "web.enable-lifecycle": config.scrape.has_files().to_string(),
         "web.enable-remote-write-receiver": "true",
     })))
 }
@@ -80,14 +86,14 @@ fn feature_names(features: &QueryFeatures) -> String {
 
 /// The fields of Prometheus, without those about the Go runtime, the host and the write-ahead log.
 pub(super) fn runtime_info(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
-    let start_time = format_time(node.start_time_ms());
+    let workspace = only(workspaces)?;
+    let file = collector::file::status(node.collector(), &workspace.id);
     Ok(success(&json!({
-        "startTime": start_time,
+        "startTime": format_time(node.start_time_ms()),
         "serverTime": format_time(node.clock().now_ms()),
-        // The configuration is read once, at the start.
-        "reloadConfigSuccess": true,
-        "lastConfigTime": start_time,
-        "storageRetention": format_duration(only(workspaces)?.limits.retention_ms),
+        "reloadConfigSuccess": file.as_ref().is_none_or(|file| file.is_current),
+        "lastConfigTime": format_time(file.map_or(node.start_time_ms(), |file| file.loaded_ms)),
+        "storageRetention": format_duration(workspace.limits.retention_ms),
     })))
 }
 

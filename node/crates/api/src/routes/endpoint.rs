@@ -31,6 +31,7 @@ pub enum Endpoint {
     Backup(BackupEndpoint),
     Cluster(ClusterEndpoint),
     ShardDigest,
+    ReloadConfiguration,
     CreateChosenWorkspace,
     ShowBlockedQueries,
     PutBlockedQueries,

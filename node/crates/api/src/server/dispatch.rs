@@ -61,6 +61,7 @@ pub(super) async fn dispatch(
             Box::pin(ceilings_api::answer(node, path.get("id").map(String::as_str), request)).await.into_response()
         }
         E::ShardDigest => digest_api::answer(node, part("shard")).await.into_response(),
+        E::ReloadConfiguration => Box::pin(admin::reload_api::reload(node)).await,
         E::AllQueries => active_api::list(node, None),
         E::CancelAnyQuery => active_api::cancel(node, None, part("id")).into_response(),
         E::Sts => access::sts::answer(node, request, trail).await,

@@ -17,6 +17,14 @@ pub struct ScrapeConfig {
     pub sources_file: Option<PathBuf>,
 }
 
+impl ScrapeConfig {
+    /// Whether there is a file to reload.
+    #[must_use]
+    pub fn has_files(&self) -> bool {
+        self.config_file.is_some() || self.sources_file.is_some()
+    }
+}
+
 pub(super) fn read(reader: &mut Reader<'_>) -> ScrapeConfig {
     ScrapeConfig {
         config_file: reader.read(&settings::SCRAPE_CONFIG_FILE, value::optional_path),

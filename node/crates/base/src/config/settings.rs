@@ -249,6 +249,7 @@ fn argument(setting: &'static Setting) -> Arg {
     let help =
         if setting.default.is_empty() { setting.help.to_owned() } else { format!("{} [default: {}]", setting.help, setting.default) };
     let arg = Arg::new(setting.key).long(setting.flag).value_name(setting.value_name).help(help);
+    let arg = arg.visible_aliases((*setting == SCRAPE_CONFIG_FILE).then_some("prometheus-config"));
     if setting.is_switch() {
         arg.num_args(0..=1).require_equals(true).default_missing_value("true")
     } else if setting.is_list() {

@@ -8,6 +8,7 @@ use crate::RulesHandle;
 use crate::alertmanager::client::post_alerts;
 use crate::emergency::{self, Outages};
 use crate::evaluator::definition::{self, Group};
+use crate::evaluator::settings::Settings;
 use crate::evaluator::{GroupId, Request, samples_of};
 use crate::group::call_evaluator;
 use alerting::alertmanager::alert::PostedAlert;
@@ -49,7 +50,7 @@ pub async fn run(node: Arc<RulesHandle>) {
     loop {
         tokio::time::sleep(POLL).await;
         let Ok(group) = health_group(&node).await else { continue };
-        let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(node.config()));
+        let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(&Settings::default(), node.config()));
         let interval = Duration::from_millis(interval_ms.unsigned_abs()).max(POLL);
         if evaluated.elapsed() >= interval {
             evaluated = Instant::now();

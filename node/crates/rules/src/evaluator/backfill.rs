@@ -2,6 +2,7 @@
 
 use super::definition::{CompiledRule, Group};
 use super::queries::{Failure, Querier};
+use super::settings;
 use super::slots::Schedule;
 use crate::RulesHandle;
 use alerting::rules::{Rule, RuleKind, Sample, SampleValue};
@@ -87,7 +88,8 @@ pub async fn backfill(
     (namespace, group): (&str, &Arc<Group>),
     batch: Batch,
 ) -> Result<Backfilled, BackfillError> {
-    let schedule = Schedule::new(&workspace.record, namespace, &group.definition, node.config());
+    let settings = settings::of(node, workspace).await.map_err(|error| BackfillError::Unavailable { reason: error.to_string() })?;
+    let schedule = Schedule::new(&workspace.record, namespace, &group.definition, &settings, node.config());
     let interval_ms = schedule.interval_ms;
     let (start_ms, end_ms) = (schedule.sample_at(batch.start_ms - 1).saturating_add(interval_ms), schedule.sample_at(batch.end_ms));
     if start_ms > end_ms {

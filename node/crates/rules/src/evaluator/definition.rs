@@ -1,5 +1,6 @@
 //! Namespaces, parsed once per version.
 
+use super::settings::Settings;
 use super::slots;
 use super::state::Output;
 use crate::RulesHandle;
@@ -151,8 +152,8 @@ impl Group {
 
     /// Returns the time between two evaluations.
     #[must_use]
-    pub fn interval_ms(&self, config: &Config) -> i64 {
-        slots::interval_ms(&self.definition, config)
+    pub fn interval_ms(&self, settings: &Settings, config: &Config) -> i64 {
+        slots::interval_ms(&self.definition, settings, config)
     }
 }
 

@@ -7,6 +7,7 @@ use crate::group::Leader;
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Alert;
+use futures::FutureExt;
 use meta::relabel::{Relabel, Relabelled};
 use model::time::format_time;
 use model::{Labels, Timestamp};
@@ -177,8 +178,13 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, url: String) {
             metrics::count_notifications(id, 0, 0, alerts);
             continue;
         };
-        let post = node.notifier().post_json(id, &target.url_with_credentials, format!("[{}]", batch.join(",")).into_bytes());
-        let error = match tokio::time::timeout(target.timeout, Box::pin(post)).await {
+        let body = format!("[{}]", batch.join(","));
+        let post = if node.is_operator_alertmanager(id, &url) {
+            node.notifier().post_json_unchecked(id, &target.url_with_credentials, body).boxed()
+        } else {
+            node.notifier().post_json(id, &target.url_with_credentials, body.into_bytes()).boxed()
+        };
+        let error = match tokio::time::timeout(target.timeout, post).await {
             Ok(Ok(())) => {
                 metrics::count_notifications(id, alerts, 0, 0);
                 leader.evaluator().external.failed_at.lock().remove(&url);

@@ -108,7 +108,8 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
             }
             let versions: Vec<_> =
                 workspace.service.rules.iter().map(|(name, stored)| (name.clone(), DefinitionVersion::from(stored))).collect();
-            let current = Some((versions, workspace.service.rule_query_offset_s, workspace.service.are_rules_paused));
+            let service = &workspace.service;
+            let current = Some((versions, service.rule_query_offset_s, service.rule_settings.clone(), service.are_rules_paused));
             if current != followed {
                 let Ok(assignments) = assignments(&node, workspace).await else {
                     tokio::time::sleep(PAUSE).await;
@@ -154,6 +155,7 @@ async fn follow_external_labels(
 
 async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<BTreeMap<GroupId, Assignment>, LoadError> {
     let mut assignments = BTreeMap::new();
+    let settings = settings::of_record(node, workspace).await?;
     let is_paused = |namespace: &str| workspace.service.are_rules_paused && crate::builtin::is_pausable(&workspace.id, namespace);
     for (namespace, stored) in workspace.service.rules.iter().filter(|(namespace, _)| !is_paused(namespace)) {
         let groups = match definition::load(node, &workspace.id, namespace, stored).await? {
@@ -167,7 +169,7 @@ async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<
             }
         };
         for (name, group) in groups {
-            let schedule = Schedule::new(workspace, namespace, &group.definition, node.config());
+            let schedule = Schedule::new(workspace, namespace, &group.definition, &settings, node.config());
             assignments.insert(GroupId { namespace: namespace.clone(), name }, Assignment { group, version: stored.into(), schedule });
         }
     }

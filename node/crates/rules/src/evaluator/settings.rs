@@ -1,4 +1,4 @@
-//! The rule settings of a workspace: the parts of `prometheus.yml` that concern alerts.
+//! The rule settings of a workspace: the parts of `prometheus.yml` that concern rules and alerts.
 
 use crate::RulesHandle;
 use base::client::escape;
@@ -37,6 +37,14 @@ pub enum SettingsError {
     /// A timeout is not a duration.
     #[error("timeout: {0}")]
     Timeout(#[from] TimeError),
+    /// An interval or an offset is not a duration.
+    #[error("{field}: {source}")]
+    Duration {
+        /// The field.
+        field: &'static str,
+        /// Why.
+        source: TimeError,
+    },
     /// A field has a value that it cannot have.
     #[error("{field}: expected {expected}, got {value:?}")]
     Value {
@@ -59,6 +67,10 @@ pub struct Settings {
     pub alertmanagers: Vec<Arc<Alertmanager>>,
     pub(super) external_labels: Labels,
     pub(super) relabel: Relabel,
+    /// The interval of the groups that set none, in place of the node's setting.
+    pub(super) evaluation_interval_ms: Option<i64>,
+    /// The query offset of the groups that set none, in place of the workspace's configuration.
+    pub(super) query_offset_ms: Option<i64>,
     redacted: File,
 }
 
@@ -88,6 +100,10 @@ struct File {
 #[serde(default, deny_unknown_fields)]
 struct Global {
     external_labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    evaluation_interval: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_query_offset: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -100,9 +116,12 @@ struct Alerting {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct AlertmanagerConfig {
+    #[serde(skip_serializing_if = "Option::is_none")]
     scheme: Option<String>,
     path_prefix: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
     timeout: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     api_version: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     basic_auth: Option<BasicAuth>,
@@ -132,6 +151,26 @@ fn read(text: &str) -> Result<File, yaml::Error> {
     File::deserialize(&root)
 }
 
+/// Returns settings as a JSON tree with their passwords. Its text is valid as settings, and does not depend on the layout of `root`.
+///
+/// # Errors
+/// A field is unknown or has the wrong type.
+pub fn to_json(root: &yaml::Node) -> Result<serde_json::Value, yaml::Error> {
+    Ok(serde_json::json!(File::deserialize(root)?))
+}
+
+/// As [`to_json`], for a text that [`Settings::parse`] reads.
+///
+/// # Errors
+/// See [`to_json`].
+pub fn text_to_json(text: &str) -> Result<serde_json::Value, yaml::Error> {
+    Ok(serde_json::json!(read(text)?))
+}
+
+fn duration_ms(field: &'static str, text: Option<&str>) -> Result<Option<i64>, SettingsError> {
+    text.filter(|text| !text.is_empty()).map(parse_duration).transpose().map_err(|source| SettingsError::Duration { field, source })
+}
+
 fn require(is_valid: bool, field: &'static str, expected: &'static str, value: &str) -> Result<(), SettingsError> {
     if is_valid { Ok(()) } else { Err(SettingsError::Value { field, expected, value: value.to_owned() }) }
 }
@@ -158,7 +197,20 @@ impl Settings {
             config.basic_auth.iter_mut().for_each(|auth| SECRET.clone_into(&mut auth.password));
         }
         let external_labels = Labels::from_pairs(file.global.external_labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        Ok(Self { alertmanagers, external_labels, relabel: Relabel::new(&file.alerting.alert_relabel_configs)?, redacted: file })
+        Ok(Self {
+            alertmanagers,
+            external_labels,
+            relabel: Relabel::new(&file.alerting.alert_relabel_configs)?,
+            evaluation_interval_ms: duration_ms("evaluation_interval", file.global.evaluation_interval.as_deref())?.filter(|ms| *ms > 0),
+            query_offset_ms: duration_ms("rule_query_offset", file.global.rule_query_offset.as_deref())?,
+            redacted: file,
+        })
+    }
+
+    /// Whether the settings have a field that needs [`meta::LEVEL_RULE_DEFAULTS`].
+    #[must_use]
+    pub fn has_rule_defaults(&self) -> bool {
+        self.redacted.global.evaluation_interval.is_some() || self.redacted.global.rule_query_offset.is_some()
     }
 
     /// Returns the settings in the form that [`Settings::parse`] reads, with `<secret>` for each password.
@@ -248,6 +300,15 @@ mod tests {
         for text in ["", "# nothing\n", "global:\nalerting:\n", "alerting: {alertmanagers: }"] {
             assert!(Settings::parse(text).unwrap().alertmanagers.is_empty(), "{text}");
         }
+    }
+
+    #[test]
+    fn the_defaults_of_rule_groups_are_durations() {
+        let settings = Settings::parse("global: {evaluation_interval: 15s, rule_query_offset: 1500ms}").unwrap();
+        assert_eq!((settings.evaluation_interval_ms, settings.query_offset_ms), (Some(15_000), Some(1500)));
+        assert!(settings.has_rule_defaults() && !Settings::default().has_rule_defaults());
+        assert_eq!(Settings::parse("global: {evaluation_interval: 0s}").unwrap().evaluation_interval_ms, None);
+        assert!(Settings::parse("global: {rule_query_offset: soon}").unwrap_err().to_string().starts_with("rule_query_offset: "));
     }
 
     #[test]

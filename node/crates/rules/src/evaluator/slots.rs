@@ -1,5 +1,6 @@
 //! Decides which slot of a group is evaluated next.
 
+use super::settings::Settings;
 use super::state::Cursor;
 use alerting::rules::{RuleGroup, slot_at, slot_offset_ms};
 use base::config::Config;
@@ -25,8 +26,8 @@ pub(super) struct Schedule {
 }
 
 /// Returns the interval at which a group is evaluated.
-pub(super) fn interval_ms(group: &RuleGroup, config: &Config) -> i64 {
-    group.interval_ms.unwrap_or(millis(config.rules.evaluation_interval)).max(INTERVAL_MS_MIN)
+pub(super) fn interval_ms(group: &RuleGroup, settings: &Settings, config: &Config) -> i64 {
+    group.interval_ms.or(settings.evaluation_interval_ms).unwrap_or(millis(config.rules.evaluation_interval)).max(INTERVAL_MS_MIN)
 }
 
 pub(super) fn millis(duration: Duration) -> i64 {
@@ -38,14 +39,15 @@ pub(super) fn duration(ms: i64) -> Duration {
 }
 
 impl Schedule {
-    pub(super) fn new(workspace: &WorkspaceRecord, namespace: &str, group: &RuleGroup, config: &Config) -> Self {
-        let interval_ms = interval_ms(group, config);
+    pub(super) fn new(workspace: &WorkspaceRecord, namespace: &str, group: &RuleGroup, settings: &Settings, config: &Config) -> Self {
+        let interval_ms = interval_ms(group, settings, config);
+        let configured_offset_ms = i64::from(workspace.service.rule_query_offset_s.unwrap_or(0)) * 1000;
         // Workspaces that have the same files are spread over the interval too.
         let spread_ms = || slot_offset_ms(&format!("{}/{namespace}", workspace.id), &group.name, interval_ms);
         Self {
             interval_ms,
             phase_ms: if group.mimir.is_aligned { 0 } else { spread_ms() },
-            query_offset_ms: group.query_offset_ms.unwrap_or(i64::from(workspace.service.rule_query_offset_s.unwrap_or(0)) * 1000),
+            query_offset_ms: group.query_offset_ms.or(settings.query_offset_ms).unwrap_or(configured_offset_ms),
         }
     }
 

@@ -120,6 +120,7 @@ async fn edit(
     loop {
         let stored = newest_workspace(node, id).await?.record.service.rules.get(name).cloned();
         let (expected, apply) = (stored.as_ref().map(DefinitionVersion::from), Arc::clone(&apply));
+        let warning = stored.as_ref().and_then(collector::file::namespace_override_warning);
         let stored = contents::fetch_optional(node, stored.as_ref()).await;
         let data = node.compute(move || apply(stored)).await.map_err(unavailable)??;
         let file = match &data {
@@ -133,7 +134,7 @@ async fn edit(
         }
         if change(node, id, ServiceCommand::SwapNamespace { name: name.to_owned(), expected, data }).await? {
             propagation::wait(node).await;
-            return Ok(accepted(&file.warnings));
+            return Ok(accepted(&[file.warnings, warning.into_iter().collect()].concat()));
         }
         if Instant::now() >= deadline {
             return Err(unavailable(format_args!("the namespace {name:?} is being changed by too many other requests")));

@@ -2,11 +2,14 @@
 
 use super::{accepted, change, newest_workspace, success, unavailable};
 use crate::ApiHandle;
+use crate::admin::limits_api::ensure_level;
 use crate::http::error::ApiError;
 use crate::http::respond;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster::propagation;
+use collector::file::{Section, override_warning};
+use meta::LEVEL_RULE_DEFAULTS;
 use meta::service::ServiceCommand;
 use query::federation::Federation;
 use rules::evaluator::settings::{self, Settings};
@@ -35,11 +38,15 @@ pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError
 pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes) -> Result<Response, ApiError> {
     let validate = move || {
         let text = yaml::decode(&body).map_err(ApiError::bad_data)?.to_string();
-        Settings::parse(&text).map_err(ApiError::bad_data)?;
-        Ok::<_, ApiError>((!text.trim().is_empty()).then_some(text))
+        let settings = Settings::parse(&text).map_err(ApiError::bad_data)?;
+        Ok::<_, ApiError>(((!text.trim().is_empty()).then_some(text), settings.has_rule_defaults()))
     };
-    let text = node.compute(validate).await.map_err(unavailable)??;
+    let (text, has_rule_defaults) = node.compute(validate).await.map_err(unavailable)??;
+    if has_rule_defaults {
+        ensure_level(node, LEVEL_RULE_DEFAULTS)?;
+    }
     change(node, id, ServiceCommand::PutRuleSettings { text }).await?;
     propagation::wait(node).await;
-    Ok(accepted(&[]))
+    let warning = node.meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
+    Ok(accepted(warning.as_slice()))
 }

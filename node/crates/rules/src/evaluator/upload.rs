@@ -1,0 +1,164 @@
+//! Validates a rule file before it is stored, and enforces the limits of a workspace on the groups and rules of all its namespaces together.
+
+use super::definition::{self, DefinitionError, LoadError};
+use crate::RulesHandle;
+use alerting::rules::RuleFile;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::contents;
+use meta::LEVEL_MIMIR_RULES;
+use meta::quotas::Quotas;
+use std::collections::BTreeMap;
+
+const DATA_BYTES_MAX: usize = 1 << 20;
+/// Alloy joins a prefix and the namespace, name and UID of a Kubernetes resource.
+const NAME_BYTES_MAX: usize = 512;
+/// The limit before [`LEVEL_MIMIR_RULES`].
+const OLD_NAME_CHARS_MAX: usize = 128;
+
+/// Rule groups and rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Count {
+    groups: u64,
+    rules: u64,
+}
+
+/// Why a rule file cannot be stored.
+#[derive(Debug, thiserror::Error)]
+pub enum UploadError {
+    /// An ARN cannot hold the name.
+    #[error("1 to {NAME_BYTES_MAX} bytes, without control characters")]
+    Name,
+    /// Some nodes take ARNs apart at every slash.
+    #[error("names with slashes or more than {OLD_NAME_CHARS_MAX} characters are available once every node is upgraded")]
+    NameNeedsUpgrade,
+    /// The file is empty or too large.
+    #[error("a rule file has 1 to {DATA_BYTES_MAX} bytes, but this one has {bytes}")]
+    Size {
+        /// Its size.
+        bytes: usize,
+    },
+    /// promtool rejects the file.
+    #[error(transparent)]
+    Invalid(#[from] DefinitionError),
+    /// The workspace would exceed a limit. The text is that of Cortex.
+    #[error("per-user {what} limit (limit: {limit} actual: {actual}) exceeded")]
+    Quota {
+        /// What is counted.
+        what: &'static str,
+        /// The limit.
+        limit: u64,
+        /// The count with this file.
+        actual: u64,
+    },
+    /// The file cannot be checked now.
+    #[error(transparent)]
+    Unavailable(#[from] LoadError),
+}
+
+/// Checks the name of a namespace in a cluster of the feature level `level`.
+///
+/// # Errors
+/// An ARN cannot hold the name.
+pub fn check_name(name: &str, level: u32) -> Result<(), UploadError> {
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
+        return Err(UploadError::Name);
+    }
+    if level < LEVEL_MIMIR_RULES && (name.contains('/') || name.chars().count() > OLD_NAME_CHARS_MAX) {
+        return Err(UploadError::NameNeedsUpgrade);
+    }
+    Ok(())
+}
+
+/// Checks the size of a rule file.
+///
+/// # Errors
+/// The file is empty or too large.
+pub fn check_size(bytes: usize) -> Result<(), UploadError> {
+    if (1..=DATA_BYTES_MAX).contains(&bytes) { Ok(()) } else { Err(UploadError::Size { bytes }) }
+}
+
+/// Validates a rule file, given in base64, for the namespace `name` of the workspace `id`, and returns it.
+///
+/// # Errors
+/// See [`UploadError`].
+pub async fn check(node: &RulesHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, UploadError> {
+    check_size(data.trim_end_matches('=').len() * 3 / 4)?;
+    let (file, options) = (data.to_owned(), node.config().query.parser_options());
+    let file = node.compute(move || definition::parse(&file, options)).await.map_err(LoadError::from)??;
+    check_quotas(node, id, name, data).await?;
+    Ok(file)
+}
+
+/// Refuses a definition that would bring the workspace beyond its limits; one that brings it nearer to them again passes.
+async fn check_quotas(node: &RulesHandle, id: &str, name: &str, data: &str) -> Result<(), UploadError> {
+    let Some(workspace) = node.meta().workspace(id) else { return Ok(()) };
+    let quotas = workspace.record.quotas.clone();
+    if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() {
+        return Ok(());
+    }
+    let (of_request, mut known) = ((name.to_owned(), data.to_owned()), BTreeMap::new());
+    for (other, definition) in &workspace.record.service.rules {
+        known.insert(other.clone(), contents::fetch(node, definition).await.map_err(LoadError::from)?.data);
+    }
+    let counted = node.compute(move || before_and_after(&known, (&of_request.0, &of_request.1)));
+    let (before, after) = counted.await.map_err(LoadError::from)?;
+    exceeded(&quotas, before, after).map_or(Ok(()), Err)
+}
+
+/// What all definitions hold without and with a new one of this name.
+fn before_and_after(known: &BTreeMap<String, String>, (name, data): (&str, &str)) -> (Count, Count) {
+    let (mut before, mut after) = (Count::default(), count(data));
+    for (other, definition) in known {
+        let of = count(definition);
+        for sum in [Some(&mut before), (other != name).then_some(&mut after)].into_iter().flatten() {
+            sum.groups += of.groups;
+            sum.rules += of.rules;
+        }
+    }
+    (before, after)
+}
+
+/// What a definition holds, in base64: it was YAML when it was taken.
+fn count(data: &str) -> Count {
+    let bytes = STANDARD.decode(data).unwrap_or_default();
+    let Ok(document) = yaml::parse(&bytes, yaml::Dialect::Standard) else { return Count::default() };
+    let groups = document.root.get("groups").and_then(yaml::Node::as_list).unwrap_or_default();
+    let rules = groups.iter().filter_map(|group| group.get("rules")?.as_list()).map(<[_]>::len).sum::<usize>();
+    Count { groups: groups.len() as u64, rules: rules as u64 }
+}
+
+/// Returns the limit that is exceeded.
+fn exceeded(quotas: &Quotas, before: Count, after: Count) -> Option<UploadError> {
+    let limits =
+        [("rule groups", quotas.max_rule_groups, before.groups, after.groups), ("rules", quotas.max_rules, before.rules, after.rules)];
+    limits.into_iter().find_map(|(what, limit, before, after)| {
+        let limit = limit.filter(|limit| after > *limit && after > before)?;
+        Some(UploadError::Quota { what, limit, actual: after })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn definition(groups: &[usize]) -> String {
+        let group = |rules: &usize| format!("- name: g\n  rules: [{}]\n", vec!["{record: a, expr: b}"; *rules].join(", "));
+        STANDARD.encode(format!("groups:\n{}", groups.iter().map(group).collect::<String>()))
+    }
+
+    #[test]
+    fn rules_of_all_definitions_count_together_and_one_that_shrinks_them_passes() {
+        let known = BTreeMap::from([("a".to_owned(), definition(&[3, 2])), ("b".to_owned(), definition(&[1]))]);
+        let (before, after) = before_and_after(&known, ("b", &definition(&[1, 1])));
+        assert_eq!((before, after), (Count { groups: 3, rules: 6 }, Count { groups: 4, rules: 7 }));
+        let exceeded = |quotas: &Quotas, before, after| exceeded(quotas, before, after).map(|error| error.to_string());
+        let limits = |max_rule_groups, max_rules| Quotas { max_rule_groups, max_rules, ..Quotas::default() };
+        assert_eq!(exceeded(&limits(Some(4), Some(7)), before, after), None);
+        let text = exceeded(&limits(Some(4), Some(6)), before, after);
+        assert_eq!(text.as_deref(), Some("per-user rules limit (limit: 6 actual: 7) exceeded"));
+        assert!(exceeded(&limits(Some(3), None), before, after).unwrap().contains("rule groups limit (limit: 3 actual: 4)"));
+        assert_eq!(exceeded(&limits(Some(1), Some(1)), after, before), None, "fewer than before");
+        assert_eq!(count(&STANDARD.encode("a: 1")), Count::default());
+    }
+}
