@@ -23,6 +23,7 @@ RELEASE := $(abspath $(CARGO_TARGET_DIR))/release
 NODES ?= 3
 HTTP_PORT ?= 9480
 DATA ?= data
+PROMETHEUS_CONFIG ?= $(DATA)/prometheus.yml
 UP_FLAGS ?= --log.level=warn
 IMAGE ?= flotilla:0.2.0
 PEERS := $(abspath $(CARGO_TARGET_DIR))/peers
@@ -30,14 +31,20 @@ BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 FUZZ_SECONDS ?= 120
 
-.PHONY: help run test test-conformance check build tools install lint fmt dist image tsload bench compare live fuzz test-deploy
+.PHONY: help run demo test test-conformance check build tools install lint fmt dist image tsload bench compare live bench-scrape fuzz test-deploy
 
 help: ## Show what can be made
 	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
 
-run: install ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA= and UP_FLAGS= change it
+run: install ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA=, PROMETHEUS_CONFIG= and UP_FLAGS= change it
 	$(BUILD_ENV) cargo build --release --locked $(TEST_FEATURES) --bin flotilla
-	@exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
+	@[[ -e "$(DATA)/prometheus.yml" ]] || install -D --mode=644 deploy/demo/prometheus.yml "$(DATA)/prometheus.yml"
+	@FLOTILLA_SCRAPE__CONFIG_FILE="$(PROMETHEUS_CONFIG)" exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" \
+	  --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
+
+demo: ## Monitor this machine in the cluster of `make run`, with node_exporter, an alert and a webhook; takes its HTTP_PORT= and DATA=
+	@exec scripts/demo.py --flotilla "$(RELEASE)/flotilla" --url http://127.0.0.1:$(HTTP_PORT) --data "$(DATA)" \
+	  --downloads "$(PEERS)/exporter" $(DEMO_FLAGS)
 
 test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
 	@$(BUILD_ENV) scripts/run_tests.py $(TEST_FLAGS)
@@ -96,6 +103,10 @@ bench: build tsload ## Measure writes and queries of a local three-node cluster;
 compare: build tsload ## Compare with Prometheus and VictoriaMetrics; COMPARE_FLAGS= changes the workload
 	scripts/unpack-debian "$(PEERS)" prometheus:prometheus victoria-metrics:victoria-metrics
 	PATH="$(RELEASE):$(PEERS):$$PATH" bench/sidebyside.py $(COMPARE_FLAGS)
+
+bench-scrape: build ## Compare the cost of scraping with Prometheus and VictoriaMetrics; SCRAPE_FLAGS= changes the workload
+	scripts/unpack-debian "$(PEERS)" prometheus:prometheus victoria-metrics:victoria-metrics
+	PATH="$(RELEASE):$(PEERS):$$PATH" bench/scrape.py $(SCRAPE_FLAGS)
 
 live: build ## Compare the cost in steady state, with a real Prometheus as the sender; LIVE_FLAGS= changes the workload
 	scripts/unpack-debian "$(PEERS)" prometheus:prometheus victoria-metrics:victoria-metrics
