@@ -1,10 +1,12 @@
 //! The metrics of this crate.
 
+pub(crate) mod file;
 pub(crate) mod kubernetes;
 pub(crate) mod scrapes;
 
 /// Describes the metrics of this crate.
 pub fn describe() {
+    file::describe();
     kubernetes::describe();
     scrapes::describe();
 }
