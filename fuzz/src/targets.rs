@@ -8,11 +8,12 @@ mod query;
 mod regex;
 mod remote_write;
 mod rules;
+mod scrape_config;
 mod sigv4;
 mod split;
 mod template;
 
-pub(crate) const TARGETS: [crate::Target; 10] = [
+pub(crate) const TARGETS: [crate::Target; 11] = [
     remote_write::TARGET,
     otlp::TARGET,
     query::TARGET,
@@ -20,6 +21,7 @@ pub(crate) const TARGETS: [crate::Target; 10] = [
     chunks::TARGET,
     block::TARGET,
     rules::TARGET,
+    scrape_config::TARGET,
     template::TARGET,
     sigv4::TARGET,
     policy::TARGET,

@@ -24,7 +24,7 @@ pub mod limits;
 pub mod log;
 pub mod matchers;
 pub mod mute;
-mod print;
+pub mod print;
 pub mod route;
 mod shared;
 pub mod silence;

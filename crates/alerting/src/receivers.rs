@@ -11,7 +11,7 @@ mod email;
 mod error;
 mod explain;
 mod global;
-mod http_config;
+pub mod http_config;
 mod limit;
 mod message;
 mod opsgenie;
@@ -19,7 +19,7 @@ mod pagerduty;
 mod render;
 mod response;
 mod secret;
-mod section;
+pub mod section;
 mod slack;
 mod sns;
 mod structured;
@@ -38,7 +38,7 @@ pub use http_config::{Authentication, HttpConfig, OAuth2, TlsConfig, TlsVersion}
 pub use message::{Content, HttpMessage, Message, Request};
 pub use render::{Notification, render};
 pub use response::{Protocol, Rejection, xml_element};
-pub use secret::{Secret, redact};
+pub use secret::{Secret, hide, redact, without_credentials};
 pub use sns::{AwsCredentials, AwsRole, AwsSigning};
 pub use webhook::webhook_body;
 

@@ -107,7 +107,11 @@ const TABLE: &[Row] = &[
         may_import: &["model", "raft", "base", "meta", "cluster", "storage", "alerting", "exchange", "rules", "api", "node", "jepsen"],
         never: &[],
     },
-    Row { name: "fuzz", may_import: &["model", "proto", "tsdb", "promql", "auth", "alerting", "exchange", "meta", "ingest"], never: &[] },
+    Row {
+        name: "fuzz",
+        may_import: &["model", "proto", "tsdb", "promql", "auth", "alerting", "exchange", "meta", "scrape", "ingest"],
+        never: &[],
+    },
     Row { name: "jepsen", may_import: &["model", "proto"], never: &["rocksdb", "openraft", "axum"] },
     Row { name: "tsload", may_import: &["proto"], never: &["rocksdb", "openraft", "axum"] },
 ];

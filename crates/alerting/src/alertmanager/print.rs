@@ -4,7 +4,8 @@ use std::fmt::Write;
 use yaml::{Kind, Node};
 
 /// Prints a mapping in block style. Aliases are expanded. Stops after about `bytes_max` bytes and returns `None`.
-pub(super) fn document(root: &Node, bytes_max: usize) -> Option<String> {
+#[must_use]
+pub fn document(root: &Node, bytes_max: usize) -> Option<String> {
     let mut out = String::new();
     block(&mut out, root, 0, bytes_max)?;
     Some(out)

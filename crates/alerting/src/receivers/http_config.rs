@@ -1,4 +1,4 @@
-//! The sections `http_config` and `tls_config`.
+//! The sections `http_config` and `tls_config`. Scrape jobs have the same settings, and share the keys and checks.
 
 use super::error::{Cause, ConfigError, Findings, Refused};
 use super::secret::Secret;
@@ -7,13 +7,21 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use std::sync::Arc;
 
-const KEYS: &str = "basic_auth authorization oauth2 bearer_token bearer_token_file tls_config follow_redirects enable_http2 http_headers";
-const PROXY_KEYS: &str = "proxy_url no_proxy proxy_from_environment proxy_connect_header";
-const BASIC_AUTH_KEYS: &str = "username username_file username_ref password password_file password_ref";
-const OAUTH2_KEYS: &str = "client_id client_secret client_secret_file client_secret_ref scopes token_url endpoint_params tls_config \
+/// The keys of a client, without those of its proxy.
+pub const KEYS: &str =
+    "basic_auth authorization oauth2 bearer_token bearer_token_file tls_config follow_redirects enable_http2 http_headers";
+/// The keys of a proxy.
+pub const PROXY_KEYS: &str = "proxy_url no_proxy proxy_from_environment proxy_connect_header";
+/// The keys of `authorization`.
+pub const AUTHORIZATION_KEYS: &str = "type credentials credentials_file credentials_ref";
+/// The keys of `basic_auth`.
+pub const BASIC_AUTH_KEYS: &str = "username username_file username_ref password password_file password_ref";
+/// The keys of `oauth2`, without those of its proxy.
+pub const OAUTH2_KEYS: &str = "client_id client_secret client_secret_file client_secret_ref scopes token_url endpoint_params tls_config \
     grant_type client_certificate_key_id client_certificate_key client_certificate_key_file client_certificate_key_ref \
     signature_algorithm iss audience claims";
-const TLS_KEYS: &str =
+/// The keys of `tls_config`.
+pub const TLS_KEYS: &str =
     "ca cert key ca_file cert_file key_file ca_ref cert_ref key_ref server_name insecure_skip_verify min_version max_version";
 /// Headers that `http_headers` cannot set.
 const RESERVED_HEADERS: &str = "Authorization Host Content-Encoding Content-Length Content-Type User-Agent Connection Keep-Alive \
@@ -124,7 +132,11 @@ impl HttpConfig {
     }
 }
 
-fn refuse_proxy(section: &Section<'_>, findings: &mut Findings) -> Result<(), ConfigError> {
+/// Checks the settings of a proxy.
+///
+/// # Errors
+/// They contradict each other.
+pub fn check_proxy(section: &Section<'_>) -> Result<(), ConfigError> {
     let (has_url, uses_environment) = (section.is_set("proxy_url"), section.bool_or("proxy_from_environment", false)?);
     section.ensure(
         !section.is_set("proxy_connect_header") || has_url || uses_environment,
@@ -133,11 +145,15 @@ fn refuse_proxy(section: &Section<'_>, findings: &mut Findings) -> Result<(), Co
     )?;
     let rule = "if proxy_from_environment is configured, proxy_url must not be configured";
     section.ensure(!(has_url && uses_environment), "proxy_url", rule)?;
-    section.ensure(!section.is_set("no_proxy") || has_url, "no_proxy", "if no_proxy is configured, proxy_url must also be configured")?;
-    if uses_environment {
+    section.ensure(!section.is_set("no_proxy") || has_url, "no_proxy", "if no_proxy is configured, proxy_url must also be configured")
+}
+
+fn refuse_proxy(section: &Section<'_>, findings: &mut Findings) -> Result<(), ConfigError> {
+    check_proxy(section)?;
+    if section.bool_or("proxy_from_environment", false)? {
         section.refuse("proxy_from_environment", "the egress policy cannot check the addresses that a proxy connects to", findings);
     }
-    if has_url {
+    if section.is_set("proxy_url") {
         findings.refuse(section.line_of("proxy_url"), Refused::Proxy { url: section.secret("proxy_url")? });
     }
     for key in ["no_proxy", "proxy_connect_header"].into_iter().filter(|key| section.is_set(key)) {
@@ -148,46 +164,73 @@ fn refuse_proxy(section: &Section<'_>, findings: &mut Findings) -> Result<(), Co
 
 fn authentication(section: &Section<'_>, findings: &mut Findings) -> Result<Authentication, ConfigError> {
     let basic = section.child("basic_auth", &[BASIC_AUTH_KEYS], findings)?;
-    let authorization = section.child("authorization", &["type credentials credentials_file credentials_ref"], findings)?;
+    let authorization = section.child("authorization", &[AUTHORIZATION_KEYS], findings)?;
     let oauth2 = section.child("oauth2", &[OAUTH2_KEYS, PROXY_KEYS], findings)?;
-    section.inline_or_file(&["bearer_token"])?;
-    let bearer = section.given_secret("bearer_token")?;
+    check_authentication(section)?;
     let header = |kind: &str, credentials: &str| Authentication::Header(format!("{kind} {}", credentials.trim()).into());
-    let violation = |key, rule| Err(Cause::Violation { rule }.at(section.line_of(key)));
-    match (basic, authorization, oauth2, bearer) {
-        (None, None, None, None) => Ok(Authentication::None),
-        (None, None, None, Some(token)) => Ok(header("Bearer", token.expose())),
-        (None, None, Some(oauth2), None) => Ok(Authentication::OAuth2(Arc::new(OAuth2::parse(&oauth2, findings)?))),
-        (Some(basic), None, None, None) => {
+    Ok(match (basic, authorization, oauth2, section.given_secret("bearer_token")?) {
+        (Some(basic), ..) => {
             basic.inline_or_file(&["username", "password"])?;
-            Ok(header("Basic", &BASE64_STANDARD.encode(format!("{}:{}", basic.text("username")?, basic.text("password")?))))
+            header("Basic", &BASE64_STANDARD.encode(format!("{}:{}", basic.text("username")?, basic.text("password")?)))
         }
-        (None, Some(authorization), None, None) => {
-            authorization.inline_or_file(&["credentials"])?;
-            let kind = authorization.text("type")?;
-            let kind = Some(kind.trim()).filter(|kind| !kind.is_empty()).unwrap_or("Bearer");
-            let rule = "authorization type cannot be set to \"basic\", use \"basic_auth\" instead";
-            authorization.ensure(!kind.eq_ignore_ascii_case("basic"), "type", rule)?;
-            Ok(header(kind, &authorization.text("credentials")?))
-        }
-        (None, Some(_), None, Some(_)) => {
-            violation("authorization", "authorization is not compatible with bearer_token & bearer_token_file")
-        }
-        (.., Some(_)) => {
-            violation("bearer_token", "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must be configured")
-        }
-        _ => violation("authorization", "at most one of basic_auth, oauth2 & authorization must be configured"),
+        (_, Some(authorization), ..) => header(&authorization_type(&authorization)?, &authorization.text("credentials")?),
+        (_, _, Some(oauth2), _) => Authentication::OAuth2(Arc::new(OAuth2::parse(&oauth2, findings)?)),
+        (.., Some(token)) => header("Bearer", token.expose()),
+        _ => Authentication::None,
+    })
+}
+
+/// Checks that a client has at most one kind of credentials.
+///
+/// # Errors
+/// It has several.
+pub fn check_authentication(section: &Section<'_>) -> Result<(), ConfigError> {
+    section.inline_or_file(&["bearer_token"])?;
+    let [basic, authorization, oauth2] = ["basic_auth", "authorization", "oauth2"].map(|key| section.node(key).is_some());
+    let bearer = section.is_given("bearer_token");
+    let rule = "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must be configured";
+    section.ensure(!(bearer && (basic || oauth2)), "bearer_token", rule)?;
+    let rule = "authorization is not compatible with bearer_token & bearer_token_file";
+    section.ensure(!(bearer && authorization), "authorization", rule)?;
+    let rule = "at most one of basic_auth, oauth2 & authorization must be configured";
+    section.ensure(u8::from(basic) + u8::from(authorization) + u8::from(oauth2) <= 1, "authorization", rule)
+}
+
+/// Checks the section `authorization` and returns its scheme.
+///
+/// # Errors
+/// The scheme is `Basic`, or the credentials are given twice.
+pub fn authorization_type(authorization: &Section<'_>) -> Result<String, ConfigError> {
+    authorization.inline_or_file(&["credentials"])?;
+    let kind = authorization.text("type")?;
+    let kind = Some(kind.trim()).filter(|kind| !kind.is_empty()).unwrap_or("Bearer");
+    let rule = "authorization type cannot be set to \"basic\", use \"basic_auth\" instead";
+    authorization.ensure(!kind.eq_ignore_ascii_case("basic"), "type", rule).map(|()| kind.to_owned())
+}
+
+/// Returns the canonical name of an entry of `http_headers`.
+///
+/// # Errors
+/// The header is reserved.
+pub fn header_name(entry: &yaml::Entry) -> Result<String, ConfigError> {
+    let name = canonical_header(&entry.key);
+    if RESERVED_HEADERS.split_whitespace().any(|reserved| reserved == name) {
+        return Err(Cause::ReservedHeader { name }.at(entry.line));
     }
+    Ok(name)
+}
+
+/// Returns whether a canonical header name is well-formed and does not control the connection.
+#[must_use]
+pub fn is_safe_header(name: &str) -> bool {
+    is_header_name(name) && !FRAMING_HEADERS.contains(&name)
 }
 
 fn headers(section: &Section<'_>, findings: &mut Findings) -> Result<Vec<(String, Secret)>, ConfigError> {
     let mut headers = Vec::new();
     for entry in section.mapping("http_headers")? {
-        let name = canonical_header(&entry.key);
-        if RESERVED_HEADERS.split_whitespace().any(|reserved| reserved == name) {
-            return Err(Cause::ReservedHeader { name }.at(entry.line));
-        }
-        if !is_header_name(&name) || FRAMING_HEADERS.contains(&name.as_str()) {
+        let name = header_name(entry)?;
+        if !is_safe_header(&name) {
             section.refuse("http_headers", "a header name is malformed or controls the connection", findings);
         }
         let header = Section::new(&entry.value, "http_headers", &["values secrets files"], findings)?;
@@ -223,12 +266,7 @@ impl OAuth2 {
 impl TlsConfig {
     pub(super) fn parse(parent: &Section<'_>, key: &'static str, findings: &mut Findings) -> Result<Option<Self>, ConfigError> {
         let Some(section) = parent.child(key, &[TLS_KEYS], findings)? else { return Ok(None) };
-        section.inline_or_file(&["ca", "cert", "key"])?;
-        let has = |key: &str| section.is_given(key) || section.is_set(&format!("{key}_ref"));
-        let rule = "exactly one of key or key_file must be configured when a client certificate is configured";
-        section.ensure(has("key") || !has("cert"), "cert", rule)?;
-        let rule = "exactly one of cert or cert_file must be configured when a client key is configured";
-        section.ensure(has("cert") || !has("key"), "key", rule)?;
+        check_tls(&section)?;
         let config = Self {
             ca: section.text("ca")?.into(),
             cert: section.text("cert")?.into(),
@@ -253,7 +291,24 @@ impl TlsConfig {
     }
 }
 
-fn version(section: &Section<'_>, key: &str) -> Result<Option<TlsVersion>, ConfigError> {
+/// Checks the certificates and keys of `tls_config`.
+///
+/// # Errors
+/// One is given twice, or a client certificate and its key are not given together.
+pub fn check_tls(section: &Section<'_>) -> Result<(), ConfigError> {
+    section.inline_or_file(&["ca", "cert", "key"])?;
+    let has = |key: &str| section.is_given(key) || section.is_set(&format!("{key}_ref"));
+    let rule = "exactly one of key or key_file must be configured when a client certificate is configured";
+    section.ensure(has("key") || !has("cert"), "cert", rule)?;
+    let rule = "exactly one of cert or cert_file must be configured when a client key is configured";
+    section.ensure(has("cert") || !has("key"), "key", rule)
+}
+
+/// Reads `min_version` or `max_version`.
+///
+/// # Errors
+/// The value is not a version of TLS.
+pub fn version(section: &Section<'_>, key: &str) -> Result<Option<TlsVersion>, ConfigError> {
     match section.text(key)?.as_str() {
         "" => Ok(None),
         "TLS10" => Ok(Some(TlsVersion::V1_0)),

@@ -96,7 +96,9 @@ fn redact_entry(section: &str, Entry { key, value, .. }: &Entry) -> Node {
     }
 }
 
-fn hide(node: &Node) -> Node {
+/// Replaces every scalar that is not empty with `<secret>`.
+#[must_use]
+pub fn hide(node: &Node) -> Node {
     let kind = match &node.kind {
         Kind::Scalar { text, .. } if !text.is_empty() => Kind::Scalar { text: PLACEHOLDER.into(), is_string: true },
         Kind::List(items) => Kind::List(items.iter().map(hide).collect()),
@@ -106,8 +108,9 @@ fn hide(node: &Node) -> Node {
     Node { line: node.line, kind }
 }
 
-/// Returns `None` if the text is not a URL with credentials or a query.
-fn without_credentials(text: &str) -> Option<String> {
+/// Removes the user name, password and query of a URL. Returns `None` if the text is not a URL that has one of them.
+#[must_use]
+pub fn without_credentials(text: &str) -> Option<String> {
     let mut url = Url::parse(text).ok().filter(|url| !url.username().is_empty() || url.password().is_some() || url.query().is_some())?;
     url.set_username("").and_then(|()| url.set_password(None)).ok()?;
     url.set_query(None);

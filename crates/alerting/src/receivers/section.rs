@@ -1,4 +1,4 @@
-//! Typed access to one mapping of the configuration.
+//! Typed access to one mapping of `alertmanager.yml` or `prometheus.yml`.
 
 use super::error::{Cause, ConfigError, Findings, Refused};
 use super::render::choice;
@@ -15,21 +15,45 @@ pub(super) type Members = Vec<(&'static str, String)>;
 
 /// A mapping whose keys are known. An absent key has its default; a key without a value has the zero value of its type.
 #[derive(Clone, Copy)]
-pub(super) struct Section<'a> {
+pub struct Section<'a> {
     entries: &'a [Entry],
     line: u64,
 }
 
+/// Omits the values, which may be secrets.
+impl std::fmt::Debug for Section<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Section").field("line", &self.line).finish_non_exhaustive()
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "each method fails if the value is not what its summary describes")]
 impl<'a> Section<'a> {
+    /// Rejects keys that are not among the space-separated `keys`.
+    pub fn with_keys(node: &'a Node, name: &'static str, keys: &[&str]) -> Result<Self, ConfigError> {
+        let entries = node.as_mapping().ok_or_else(|| Cause::Type { key: name.to_owned(), expected: "a mapping" }.at(node.line))?;
+        let is_known = |key: &str| keys.iter().flat_map(|keys| keys.split_whitespace()).any(|known| known == key);
+        match entries.iter().find(|entry| !is_known(&entry.key)) {
+            Some(entry) => Err(Cause::UnknownField { key: entry.key.to_string(), section: name }.at(entry.line)),
+            None => Ok(Self { entries, line: node.line }),
+        }
+    }
+
+    /// Reads the section below `key`, if there is one, like [`Self::with_keys`].
+    pub fn nested(&self, key: &'static str, keys: &[&str]) -> Result<Option<Self>, ConfigError> {
+        self.node(key).map(|node| Self::with_keys(node, key, keys)).transpose()
+    }
+
+    /// Returns the keys, in the order of the file.
+    pub fn keys(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.entries.iter().map(|entry| &*entry.key)
+    }
+
     /// Rejects keys that are not among the space-separated `keys`, and refuses those that name files.
     pub(super) fn new(node: &'a Node, name: &'static str, keys: &[&str], findings: &mut Findings) -> Result<Self, ConfigError> {
-        let entries = node.as_mapping().ok_or_else(|| Cause::Type { key: name.to_owned(), expected: "a mapping" }.at(node.line))?;
-        let section = Self { entries, line: node.line };
-        for entry in entries {
+        let section = Self::with_keys(node, name, keys)?;
+        for entry in section.entries {
             let key = &*entry.key;
-            if !keys.iter().flat_map(|keys| keys.split_whitespace()).any(|known| known == key) {
-                return Err(Cause::UnknownField { key: key.to_owned(), section: name }.at(entry.line));
-            }
             if (key.ends_with("_file") || key.ends_with("_ref") || key == "files") && section.is_set(key) {
                 findings.refuse(entry.line, Refused::File { key: key.to_owned() });
             }
@@ -51,17 +75,17 @@ impl<'a> Section<'a> {
     }
 
     /// Returns the value of a key unless it is null.
-    pub(super) fn node(&self, key: &str) -> Option<&'a Node> {
+    pub fn node(&self, key: &str) -> Option<&'a Node> {
         self.entry(key).map(|entry| &entry.value).filter(|value| !value.is_null())
     }
 
     /// Returns the line of a key, or that of the section if the key is absent.
-    pub(super) fn line_of(&self, key: &str) -> u64 {
+    pub fn line_of(&self, key: &str) -> u64 {
         self.entry(key).map_or(self.line, |entry| entry.line)
     }
 
     /// Returns whether a key has a value that is not empty.
-    pub(super) fn is_set(&self, key: &str) -> bool {
+    pub fn is_set(&self, key: &str) -> bool {
         self.node(key).is_some_and(|value| match &value.kind {
             Kind::Null => false,
             Kind::Scalar { text, .. } => !text.is_empty(),
@@ -71,12 +95,12 @@ impl<'a> Section<'a> {
     }
 
     /// Returns whether a setting is given, inline or as a file.
-    pub(super) fn is_given(&self, key: &str) -> bool {
+    pub fn is_given(&self, key: &str) -> bool {
         self.is_set(key) || self.is_set(&format!("{key}_file"))
     }
 
     /// Rejects each of `keys` that is given both inline and as a file.
-    pub(super) fn inline_or_file(&self, keys: &[&str]) -> Result<(), ConfigError> {
+    pub fn inline_or_file(&self, keys: &[&str]) -> Result<(), ConfigError> {
         for key in keys {
             let file = format!("{key}_file");
             if self.is_set(key) && self.is_set(&file) {
@@ -88,7 +112,7 @@ impl<'a> Section<'a> {
     }
 
     /// Fails with `rule`, at the line of `key`, unless the condition holds.
-    pub(super) fn ensure(&self, holds: bool, key: &str, rule: &'static str) -> Result<(), ConfigError> {
+    pub fn ensure(&self, holds: bool, key: &str, rule: &'static str) -> Result<(), ConfigError> {
         if holds { Ok(()) } else { Err(Cause::Violation { rule }.at(self.line_of(key))) }
     }
 
@@ -96,20 +120,24 @@ impl<'a> Section<'a> {
         findings.refuse(self.line_of(key), Refused::Setting { key: key.to_owned(), reason });
     }
 
-    pub(super) fn mismatch(&self, key: &str, expected: &'static str) -> ConfigError {
+    /// Returns the error for a value that is not what is `expected`.
+    pub fn mismatch(&self, key: &str, expected: &'static str) -> ConfigError {
         Cause::Type { key: key.to_owned(), expected }.at(self.line_of(key))
     }
 
-    pub(super) fn text_or(&self, key: &str, default: &str) -> Result<String, ConfigError> {
+    /// Reads text that has a default.
+    pub fn text_or(&self, key: &str, default: &str) -> Result<String, ConfigError> {
         let text = self.entry(key).map_or(Some(default), |entry| entry.value.as_text());
         text.map(str::to_owned).ok_or_else(|| self.mismatch(key, "text"))
     }
 
-    pub(super) fn text(&self, key: &str) -> Result<String, ConfigError> {
+    /// Reads text, which is empty by default.
+    pub fn text(&self, key: &str) -> Result<String, ConfigError> {
         self.text_or(key, "")
     }
 
-    pub(super) fn short_text(&self, key: &str) -> Result<String, ConfigError> {
+    /// Reads text of at most 1024 bytes.
+    pub fn short_text(&self, key: &str) -> Result<String, ConfigError> {
         Some(self.text(key)?).filter(|text| text.len() <= 1024).ok_or_else(|| self.mismatch(key, "at most 1024 bytes long"))
     }
 
@@ -140,12 +168,14 @@ impl<'a> Section<'a> {
         Ok(text)
     }
 
-    pub(super) fn required(&self, key: &str, rule: &'static str) -> Result<String, ConfigError> {
+    /// Reads text, and fails with `rule` if it is empty.
+    pub fn required(&self, key: &str, rule: &'static str) -> Result<String, ConfigError> {
         let text = self.text(key)?;
         self.ensure(!text.is_empty(), key, rule).map(|()| text)
     }
 
-    pub(super) fn secret(&self, key: &str) -> Result<Secret, ConfigError> {
+    /// Reads text that must not be shown.
+    pub fn secret(&self, key: &str) -> Result<Secret, ConfigError> {
         self.text(key).map(Secret::from)
     }
 
@@ -164,16 +194,18 @@ impl<'a> Section<'a> {
         self.given_secret(key)
     }
 
-    pub(super) fn optional_bool(&self, key: &str) -> Result<Option<bool>, ConfigError> {
+    /// Reads a boolean unless it is absent or null.
+    pub fn optional_bool(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         self.node(key).map(|value| value.as_text().and_then(yaml::boolean).ok_or_else(|| self.mismatch(key, "true or false"))).transpose()
     }
 
-    pub(super) fn bool_or(&self, key: &str, default: bool) -> Result<bool, ConfigError> {
+    /// Reads a boolean that has a default.
+    pub fn bool_or(&self, key: &str, default: bool) -> Result<bool, ConfigError> {
         Ok(self.optional_bool(key)?.unwrap_or(default && self.entry(key).is_none()))
     }
 
-    /// Reads a whole number, which is 0 by default.
-    pub(super) fn integer<T: serde::de::DeserializeOwned + Default>(&self, key: &str, expected: &'static str) -> Result<T, ConfigError> {
+    /// Reads a number, which is 0 by default.
+    pub fn integer<T: serde::de::DeserializeOwned + Default>(&self, key: &str, expected: &'static str) -> Result<T, ConfigError> {
         self.node(key).map_or_else(|| Ok(T::default()), |value| T::deserialize(value).map_err(|_| self.mismatch(key, expected)))
     }
 
@@ -183,20 +215,24 @@ impl<'a> Section<'a> {
         Ok(Some(duration).filter(|duration| !duration.is_zero()))
     }
 
-    pub(super) fn list(&self, key: &str) -> Result<&'a [Node], ConfigError> {
+    /// Reads a list, which is empty by default.
+    pub fn list(&self, key: &str) -> Result<&'a [Node], ConfigError> {
         self.node(key).map_or(Some(&[][..]), Node::as_list).ok_or_else(|| self.mismatch(key, "a list"))
     }
 
-    pub(super) fn text_list(&self, key: &str) -> Result<Vec<String>, ConfigError> {
+    /// Reads a list of texts.
+    pub fn text_list(&self, key: &str) -> Result<Vec<String>, ConfigError> {
         let texts: Option<Vec<String>> = self.list(key)?.iter().map(|item| item.as_text().map(str::to_owned)).collect();
         texts.ok_or_else(|| self.mismatch(key, "a list of texts"))
     }
 
-    pub(super) fn mapping(&self, key: &str) -> Result<&'a [Entry], ConfigError> {
+    /// Reads a mapping with any keys.
+    pub fn mapping(&self, key: &str) -> Result<&'a [Entry], ConfigError> {
         self.node(key).map_or(Some(&[][..]), Node::as_mapping).ok_or_else(|| self.mismatch(key, "a mapping"))
     }
 
-    pub(super) fn text_map(&self, key: &str) -> Result<BTreeMap<String, String>, ConfigError> {
+    /// Reads a mapping of names to texts.
+    pub fn text_map(&self, key: &str) -> Result<BTreeMap<String, String>, ConfigError> {
         let pair = |entry: &Entry| Some((entry.key.to_string(), entry.value.as_text()?.to_owned()));
         self.mapping(key)?.iter().map(pair).collect::<Option<_>>().ok_or_else(|| self.mismatch(key, "a mapping of names to texts"))
     }
@@ -216,7 +252,9 @@ pub(super) fn template_call(name: &str) -> String {
     format!("{{{{ template \"{name}\" . }}}}")
 }
 
-pub(super) fn is_http_url(text: &str) -> bool {
+/// Returns whether the text is an `http` or `https` URL with a host.
+#[must_use]
+pub fn is_http_url(text: &str) -> bool {
     // The parser repairs `http:host` and `http:///host`, which Alertmanager rejects.
     let has_authority = text.split_once("://").is_some_and(|(_, rest)| !rest.starts_with('/'));
     has_authority && Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host())

@@ -69,9 +69,47 @@ impl Relabel {
         }
         if edited.is_edited() { Relabelled::Changed(edited) } else { Relabelled::Unchanged }
     }
+
+    /// Does the same in bounded memory: each rule can multiply the size or the number of the labels.
+    ///
+    /// Returns `None` if the rules set more than `count_max` labels or `bytes_max` bytes, or if one rule could build that many bytes.
+    #[must_use]
+    pub fn apply_within<'a>(&self, labels: &'a [(&'a str, &'a str)], count_max: usize, bytes_max: usize) -> Option<Relabelled<'a>> {
+        let mut edited = Edited::new(labels);
+        for step in &self.steps {
+            if step.built_bytes_max(&edited) > bytes_max {
+                return None;
+            }
+            if !step.apply(&mut edited) {
+                return Some(Relabelled::Dropped);
+            }
+            if edited.has_set_more_than(count_max, bytes_max) {
+                return None;
+            }
+        }
+        Some(if edited.is_edited() { Relabelled::Changed(edited) } else { Relabelled::Unchanged })
+    }
 }
 
 impl Step {
+    /// An upper bound of the text that the rule builds, apart from copies of values.
+    fn built_bytes_max(&self, labels: &Edited<'_>) -> usize {
+        let references = |template: &str| template.matches('$').count();
+        match self {
+            Self::Match { source, .. } | Self::Equal { source, .. } | Self::HashMod { source, .. } | Self::Case { source, .. } => {
+                source.bytes(labels)
+            }
+            Self::Replace { source, target, replacement, .. } => {
+                source.bytes(labels).saturating_mul((references(target) + references(replacement)).max(1))
+            }
+            Self::LabelMap { replacement, .. } => {
+                let references = references(replacement);
+                labels.iter().map(|(name, _)| name.len().saturating_mul(references) + replacement.len()).fold(0, usize::saturating_add)
+            }
+            Self::LabelNames { .. } => 0,
+        }
+    }
+
     /// Applies one rule; false if the series is to be dropped.
     fn apply(&self, labels: &mut Edited<'_>) -> bool {
         match self {

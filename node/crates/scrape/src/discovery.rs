@@ -1,5 +1,9 @@
 //! The settings of service discovery, and the groups of targets that it finds.
 
+pub(crate) mod groups;
+
+pub use groups::{GroupsError, parse_groups};
+
 use crate::LabelSet;
 use crate::http::HttpClient;
 use alerting::receivers::Secret;
@@ -40,7 +44,7 @@ pub enum Discovery {
     Dns(Dns),
     /// An entry of `kubernetes_sd_configs`.
     Kubernetes(Box<Kubernetes>),
-    /// A mechanism of Prometheus that Flotilla lacks. The job reports it as an error.
+    /// A mechanism of Prometheus that Flotilla lacks, or a setting without which the job cannot run. The job reports it as an error.
     Unsupported {
         /// Its key, such as `consul_sd_configs`.
         key: String,

@@ -1,9 +1,16 @@
 //! A validated scrape job, with the global settings filled in.
 
+pub(crate) mod tenant;
+
+pub use tenant::{TENANT_BODY_BYTES_DEFAULT, TENANT_INTERVAL_MS_MIN, TENANT_TARGETS_DEFAULT};
+
+use crate::config::ConfigError;
 use crate::discovery::Discovery;
 use crate::http::HttpClient;
+use crate::target::Target;
 use meta::ingest::RelabelRule;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// One entry of `scrape_configs`. Nodes send it to each other as JSON.
@@ -14,6 +21,8 @@ pub struct Job {
     pub name: String,
     /// `scrape_interval`, more than 0.
     pub interval_ms: i64,
+    /// The shortest interval that a target's labels may set, unless `interval_ms` is shorter. The operator's jobs have 0.
+    pub interval_ms_min: i64,
     /// `scrape_timeout`, at most the interval.
     pub timeout_ms: i64,
     /// `scheme`.
@@ -51,6 +60,7 @@ impl Default for Job {
         Self {
             name: String::new(),
             interval_ms: 60_000,
+            interval_ms_min: TENANT_INTERVAL_MS_MIN,
             timeout_ms: 10_000,
             scheme: "http".to_owned(),
             metrics_path: "/metrics".to_owned(),
@@ -67,6 +77,38 @@ impl Default for Job {
             relabel: Vec::new(),
             samples: SampleRules::default(),
         }
+    }
+}
+
+impl Job {
+    /// Checks a job that was built from a tenant's settings by other means than [`crate::config::Config::parse`].
+    ///
+    /// # Errors
+    /// The job has a setting that tenants may not use, or an invalid interval, timeout or relabel rule. The error has no line.
+    pub fn check_for_tenant(&self) -> Result<(), ConfigError> {
+        tenant::check_settings(self).and_then(|()| tenant::check_rules(self)).map_err(|cause| cause.at(0))
+    }
+
+    /// Gives the limits that are not set their defaults for tenants.
+    pub fn set_tenant_defaults(&mut self) {
+        self.interval_ms_min = TENANT_INTERVAL_MS_MIN;
+        if self.body_bytes_max == 0 {
+            self.body_bytes_max = TENANT_BODY_BYTES_DEFAULT;
+        }
+        if self.targets_max == 0 {
+            self.targets_max = TENANT_TARGETS_DEFAULT;
+        }
+    }
+
+    /// Returns the job with the histogram settings of one of its targets.
+    #[must_use]
+    pub fn for_target(&self, target: &Target) -> Cow<'_, Self> {
+        let Some(histograms) = target.histograms else { return Cow::Borrowed(self) };
+        let mut job = self.clone();
+        job.samples.native_histograms = histograms.native;
+        job.samples.always_classic_histograms = histograms.always_classic;
+        job.samples.convert_classic_histograms = histograms.convert_classic;
+        Cow::Owned(job)
     }
 }
 

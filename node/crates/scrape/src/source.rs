@@ -75,8 +75,8 @@ impl Sources {
     ///
     /// # Errors
     /// The file is invalid.
-    pub fn parse(_bytes: &[u8], _directory: &Path) -> Result<Self, crate::config::ConfigError> {
-        unimplemented!("SKELETON config")
+    pub fn parse(bytes: &[u8], directory: &Path) -> Result<Self, crate::config::ConfigError> {
+        crate::config::sources::parse(bytes, directory)
     }
 
     /// Returns the source of this name.

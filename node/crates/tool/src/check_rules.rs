@@ -69,6 +69,14 @@ pub(crate) fn read(path: Option<&Path>) -> Result<Vec<u8>, LoadError> {
     read().map_err(|error| LoadError::Read { file: name(path), error })
 }
 
+/// Returns the files that match a pattern in Go's syntax, which is relative to `directory`.
+pub(crate) fn matching_files(directory: &Path, pattern: &str) -> Result<Vec<PathBuf>, glob::PatternError> {
+    let base = PathBuf::from(glob::Pattern::escape(&directory.to_string_lossy()));
+    // In Go's patterns `**` means the same as `*`, and `[^` negates a class.
+    let full = base.join(pattern.replace("**", "*").replace("[^", "[!"));
+    Ok(glob::glob(&full.to_string_lossy())?.flatten().collect())
+}
+
 /// Reads and validates a rule file, or standard input.
 pub(crate) fn load(path: Option<&Path>, features: QueryFeatures) -> Result<RuleFile, LoadError> {
     let check = |expr: &str| promql::parse_with(expr, features.parser_options()).map(drop).map_err(|errors| errors.to_string());
@@ -106,7 +114,7 @@ pub(crate) fn run(args: &CheckRulesArgs, out: &mut dyn Write, errors: &mut dyn W
 }
 
 /// Describes the rules that have the same name and labels, and so may write the same series.
-fn duplicates(file: &RuleFile) -> Vec<String> {
+pub(crate) fn duplicates(file: &RuleFile) -> Vec<String> {
     let mut counts = BTreeMap::<_, usize>::new();
     for rule in file.groups.iter().flat_map(|group| &group.rules) {
         *counts.entry((&rule.name, rule.labels())).or_default() += 1;

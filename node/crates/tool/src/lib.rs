@@ -1,5 +1,6 @@
 //! The commands of `flotilla tool`, which run outside a cluster.
 
+mod check_config;
 mod check_rules;
 mod export;
 mod import;
@@ -21,6 +22,8 @@ pub struct ToolArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Check a prometheus.yml and the files that it names, as `promtool check config` does.
+    CheckConfig(check_config::CheckConfigArgs),
     /// Check rule files, as `promtool check rules` does.
     CheckRules(check_rules::CheckRulesArgs),
     /// Run unit tests of rules, as `promtool test rules` does.
@@ -35,6 +38,7 @@ enum Command {
 #[must_use]
 pub fn run(args: &ToolArgs) -> ExitCode {
     match &args.command {
+        Command::CheckConfig(args) => check_config::run(args, &mut stdout(), &mut stderr()).map_or(ExitCode::FAILURE, ExitCode::from),
         Command::CheckRules(args) => check_rules::run(args, &mut stdout(), &mut stderr()).map_or(ExitCode::FAILURE, ExitCode::from),
         Command::TestRules(args) => test_rules::run(args, &mut stdout(), &mut stderr()).map_or(ExitCode::FAILURE, ExitCode::from),
         Command::Import(args) => import::run(args),

@@ -18,7 +18,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-use crate::check_rules::{EXIT_FAILURE, Features, load, read};
+use crate::check_rules::{EXIT_FAILURE, Features, load, matching_files, read};
 use alerting::rules::RuleGroup;
 use base::config::QueryFeatures;
 use clap::Args;
@@ -97,13 +97,9 @@ fn load_groups(
     features: QueryFeatures,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<RuleGroup>, Failure> {
-    let base = PathBuf::from(glob::Pattern::escape(&directory.to_string_lossy()));
     let (mut groups, mut loaded) = (Vec::new(), BTreeSet::new());
     for pattern in patterns {
-        // In Go's patterns `**` means the same as `*`, and `[^` negates a class.
-        let full = base.join(pattern.replace("**", "*").replace("[^", "[!"));
-        let matches = glob::glob(&full.to_string_lossy()).map_err(|error| Failure::Pattern { pattern: pattern.clone(), error })?;
-        let paths: Vec<_> = matches.flatten().collect();
+        let paths = matching_files(directory, pattern).map_err(|error| Failure::Pattern { pattern: pattern.clone(), error })?;
         if paths.is_empty() {
             warnings.push(format!("no file match pattern {}", directory.join(pattern).display()));
         }

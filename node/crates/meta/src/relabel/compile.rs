@@ -71,6 +71,11 @@ pub(super) struct Source {
 }
 
 impl Source {
+    /// An upper bound of the length of [`Self::value`].
+    pub(super) fn bytes(&self, labels: &Edited<'_>) -> usize {
+        self.labels.iter().map(|name| labels.get(name).len() + self.separator.len()).sum()
+    }
+
     /// The values of the labels, joined.
     pub(super) fn value<'l>(&self, labels: &'l Edited<'_>) -> Cow<'l, str> {
         match self.labels.as_slice() {

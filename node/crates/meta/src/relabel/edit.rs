@@ -20,9 +20,16 @@ impl<'a> Edited<'a> {
         !self.gone.is_empty() || !self.set.is_empty()
     }
 
+    pub(super) fn has_set_more_than(&self, count: usize, bytes: usize) -> bool {
+        self.set.len() > count || self.set.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > bytes
+    }
+
     /// The value of a label, or the empty text.
     pub(super) fn get(&self, name: &str) -> &str {
-        self.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value)
+        match self.before.iter().position(|(known, _)| *known == name) {
+            Some(at) if !self.gone.contains(&at) => self.before[at].1,
+            _ => self.set.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value),
+        }
     }
 
     /// All labels, in the order of the builder.

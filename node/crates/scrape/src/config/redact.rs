@@ -1,0 +1,54 @@
+//! Removes the secrets from a configuration.
+
+use super::{Author, Config};
+use alerting::alertmanager::print;
+use alerting::receivers::{hide, without_credentials};
+use std::path::Path;
+use yaml::{Entry, Kind, Node};
+
+/// A key that ends in one of these is secret. That includes the keys of the sections that Flotilla does not read.
+const SECRET_SUFFIXES: &str = "password passphrase secret secrets token key credentials headers header endpoint_params claims";
+/// The mappings whose keys are label or parameter names. The targets API shows their values too.
+const PUBLIC_MAPPINGS: [&str; 3] = ["labels", "external_labels", "params"];
+const PRINTED_BYTES_MAX: usize = 16 << 20;
+
+/// Returns a configuration or a scrape config file with `<secret>` in place of every secret, aliases expanded, and no comments.
+///
+/// URLs lose their user name, password and query. For an invalid file it returns only a comment, because its secrets cannot be found.
+#[must_use]
+pub fn redact(bytes: &[u8]) -> String {
+    let is_valid = Config::parse(bytes, Author::Operator { directory: Path::new("/") }).is_ok();
+    let Some(document) = yaml::parse(bytes, yaml::Dialect::Configuration).ok().filter(|_| is_valid) else {
+        return "# The configuration is invalid, so its secrets cannot be hidden.\n".to_owned();
+    };
+    print::document(&redacted("", &document.root), PRINTED_BYTES_MAX)
+        .unwrap_or_else(|| "# The configuration is too large to show.\n".to_owned())
+}
+
+/// Redacts the value of `key`, or an item of it.
+fn redacted(key: &str, node: &Node) -> Node {
+    if PUBLIC_MAPPINGS.contains(&key) {
+        return node.clone();
+    }
+    if key != "http_headers" && SECRET_SUFFIXES.split_whitespace().any(|suffix| key.ends_with(suffix)) {
+        return hide(node);
+    }
+    let kind = match &node.kind {
+        Kind::List(items) => Kind::List(items.iter().map(|item| redacted(key, item)).collect()),
+        Kind::Mapping(entries) => {
+            // The keys of `http_headers` are header names, which say nothing about the value.
+            let value = |entry: &Entry| redacted(if key == "http_headers" { "" } else { &entry.key }, &entry.value);
+            Kind::Mapping(entries.iter().map(|entry| Entry { value: value(entry), ..entry.clone() }).collect())
+        }
+        Kind::Scalar { text, .. } if ["url", "server", "servers", "endpoint", "host"].iter().any(|suffix| key.ends_with(suffix)) => {
+            match without_credentials(text) {
+                Some(url) => Kind::Scalar { text: url.into(), is_string: true },
+                // Credentials in a text that is not a valid URL.
+                None if text.contains('@') => return hide(node),
+                None => node.kind.clone(),
+            }
+        }
+        Kind::Null | Kind::Scalar { .. } => node.kind.clone(),
+    };
+    Node { line: node.line, kind }
+}
