@@ -46,7 +46,6 @@ impl Global {
 
 pub(super) fn parse(section: &Section<'_>, global: &Global, reader: &mut Reader<'_>) -> Result<Job, ConfigError> {
     let mut job = Job::clone(&global.job);
-    job.name = section.required("job_name", "job_name is empty")?;
     let has_protocols = read_shared(section, &mut job, reader)? || global.has_protocols;
     if !has_protocols && job.samples.native_histograms {
         job.protocols.insert(0, Protocol::Protobuf);
@@ -57,6 +56,7 @@ pub(super) fn parse(section: &Section<'_>, global: &Global, reader: &mut Reader<
     read_samples(section, &mut job, reader)?;
     job.relabel = relabel::rules(section, "relabel_configs", job.samples.legacy_names, reader)?;
     job.discovery = discovery::parse(section, !job.relabel.is_empty(), reader)?;
+    job.name = section.required("job_name", "job_name is empty")?;
     if let Some(key) = reader.missing_feature.take() {
         job.discovery = vec![Discovery::Unsupported { key }];
     }

@@ -5,7 +5,9 @@ use super::{Cause, ConfigError};
 use crate::job::tenant;
 use alerting::receivers::section::Section;
 use meta::ingest::{Action, RelabelRule};
+use meta::relabel::compile::Fault;
 use meta::relabel::{Relabel, RulesError};
+use model::regex::Regex;
 use serde::Deserialize;
 
 const KEYS: &str = "source_labels separator regex modulus target_label replacement action";
@@ -36,7 +38,11 @@ pub(super) fn rules(
     }
     match Relabel::new(&rules) {
         Ok(_) => Ok(rules),
-        Err(error @ RulesError::Rule { number, .. }) => Err(Cause::Relabel { key, error }.at(nodes[number - 1].line)),
+        Err(RulesError::Rule { number, fault }) => {
+            // Prometheus reports an invalid pattern before the other faults of its rule.
+            let fault = Regex::anchored(&rules[number - 1].regex).map_or_else(Fault::Regex, |_| fault);
+            Err(Cause::Relabel { key, error: RulesError::Rule { number, fault } }.at(nodes[number - 1].line))
+        }
         Err(error) => Err(Cause::Relabel { key, error }.at(parent.line_of(key))),
     }
 }

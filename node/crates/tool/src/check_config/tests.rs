@@ -94,19 +94,21 @@ fn a_copy_of_the_discovery_token_is_no_scrape_token() {
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn verdicts_are_those_of_promtool() {
     let promtool = Path::new(&std::env::var_os("FLOTILLA_CLIENTS").expect("FLOTILLA_CLIENTS is not set")).with_file_name("promtool");
+    // The escaping scheme is explicit beside `legacy`, because Prometheus 3.5 does not derive it from the job's validation scheme.
     let settings = r#"
         scrape_interval: 15 | scrape_interval: 0 | scrape_interval: '' | scrape_interval:  | scrape_interval: 1.5s | scrape_timeout: 2m
         sample_limit: 1e3 | sample_limit: '5' | sample_limit: -1 | sample_limit: 1_000 | sample_limit: 1.5 | honor_labels: yes
         honor_labels: 1 | body_size_limit: 1.5MiB | body_size_limit: 1mb | body_size_limit: 1kB | body_size_limit: 1MB1KB
         body_size_limit: 0 | body_size_limit: 10 MB | body_size_limit: -1KB | params: {a: b} | params: {a: [1, no]} | params: {a: }
         scrape_protocols: [] | scrape_protocols:  | fallback_scrape_protocol: '' | scheme: ftp | metrics_path:  | basic_auth: {}
-        metric_name_validation_scheme: legacy | metric_name_validation_scheme: UTF8 | metric_name_escaping_scheme: none
+        metric_name_validation_scheme: legacy, metric_name_escaping_scheme: allow-utf-8
+        metric_name_validation_scheme: UTF8 | metric_name_escaping_scheme: none | no_proxy: a | proxy_url: 'socks5://a:1'
         static_configs: [{targets: a}] | static_configs: [{targets: ['']}] | static_configs: [{labels: {'': a}}] | static_configs: [{}]
         static_configs: [{targets: [a], labels: {a.b: 1}}] | static_configs: [{targets: [a], labels: {__scrape_interval__: 1s}}]
         static_configs: [{targets: [a/b]}], relabel_configs: [{action: drop}] | static_configs: {targets: [a]} | unknown_sd_configs: []
         relabel_configs: [{}] | relabel_configs: [{action: KEEP}] | relabel_configs: [{action: keep, source_labels: ['']}]
         relabel_configs: [{action: keep, source_labels: a}] | relabel_configs: [{target_label: a.b, regex: }]
-        metric_name_validation_scheme: legacy, relabel_configs: [{target_label: 'a_${1}'}] | no_proxy: a | proxy_url: 'socks5://a:1'
+        metric_name_validation_scheme: legacy, metric_name_escaping_scheme: dots, relabel_configs: [{target_label: 'a_${1}'}]
         dns_sd_configs: [{names: [a], type: a, port: 1}] | dns_sd_configs: [{names: [a], type: A}] | dns_sd_configs: [{names: [a], type: TXT}]
         file_sd_configs: [{files: [a.txt]}] | file_sd_configs: [{files: ['*/a.yml']}] | file_sd_configs: [{files: [a.YML]}] | file_sd_configs: [{}]
         tls_config: {cert: a} | tls_config: {min_version: TLS14} | http_headers: {host: {values: [a]}} | http_headers: {a: b}
