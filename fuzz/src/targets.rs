@@ -9,11 +9,12 @@ mod regex;
 mod remote_write;
 mod rules;
 mod scrape;
+mod scrape_config;
 mod sigv4;
 mod split;
 mod template;
 
-pub(crate) const TARGETS: [crate::Target; 11] = [
+pub(crate) const TARGETS: [crate::Target; 12] = [
     remote_write::TARGET,
     otlp::TARGET,
     scrape::TARGET,
@@ -22,6 +23,7 @@ pub(crate) const TARGETS: [crate::Target; 11] = [
     chunks::TARGET,
     block::TARGET,
     rules::TARGET,
+    scrape_config::TARGET,
     template::TARGET,
     sigv4::TARGET,
     policy::TARGET,
