@@ -19,6 +19,8 @@ pub enum ResourceType {
     RuleGroupsNamespace,
     /// A scraper.
     Scraper,
+    /// A source that the operator has defined for scrapers.
+    ScrapeSource,
     /// An anomaly detector.
     AnomalyDetector,
     /// Whatever can have tags: the request names it by its ARN.
@@ -213,6 +215,8 @@ actions! {
     ChangeIdentities = "flotilla:ChangeIdentities", Any, Identity, None;
     /// Reads the audit log.
     ListAuditRecords = "flotilla:ListAuditRecords", Any, Identity, None;
+    /// Lets scrapers reach the networks of a source. It has no route: creating or updating a scraper needs it too.
+    UseScrapeSource = "flotilla:UseScrapeSource", ScrapeSource, Identity, None;
 
     // Of STS.
     AssumeRole = "sts:AssumeRole", Role, Identity, None;

@@ -65,6 +65,12 @@ impl Home {
         self.aps(format!("scraper/{}", shown(id)))
     }
 
+    /// The name of a source that the operator has defined for scrapers.
+    #[must_use]
+    pub fn scrape_source(&self, name: &str) -> Arn {
+        self.aps(format!("scrapesource/{}", shown(name)))
+    }
+
     /// The account's root.
     #[must_use]
     pub fn root(&self) -> Arn {
@@ -203,6 +209,7 @@ mod tests {
             (home.workspace("ws-1"), "arn:aws:aps:eu-west-1:000000000000:workspace/ws-1"),
             (home.rule_groups_namespace("ws-1", "a b"), "arn:aws:aps:eu-west-1:000000000000:rulegroupsnamespace/ws-1/a b"),
             (home.scraper("s-1"), "arn:aws:aps:eu-west-1:000000000000:scraper/s-1"),
+            (home.scrape_source("prod"), "arn:aws:aps:eu-west-1:000000000000:scrapesource/prod"),
             (home.anomaly_detector("ws-1", "ad"), "arn:aws:aps:eu-west-1:000000000000:anomalydetector/ws-1/ad"),
             (home.user("u"), "arn:aws:iam::000000000000:user/u"),
             (home.role("r"), "arn:aws:iam::000000000000:role/r"),

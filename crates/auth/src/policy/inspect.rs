@@ -7,7 +7,7 @@ use super::context::Context;
 use super::evaluate::{Decision, Denial, NamedPolicy, PolicySet};
 use super::labels::LabelScope;
 use super::principal::Match;
-use super::{Effect, Key, Policy, Statement};
+use super::{Effect, Key, Policy, PolicyKind, Statement};
 use crate::action::Action;
 
 /// Which policies allow an action by its full name, as opposed to a pattern.
@@ -20,6 +20,13 @@ pub struct Naming {
 }
 
 impl Policy {
+    /// Whether one of its names or patterns matches only `action`. A binary that lacks the action rejects such a policy.
+    #[must_use]
+    pub fn depends_on(&self, action: Action) -> bool {
+        let mut texts = self.statements.iter().flat_map(|statement| &statement.actions.texts);
+        texts.any(|text| super::parse::matching(PolicyKind::Identity, text).is_some_and(|set| set.iter().eq([action])))
+    }
+
     /// Returns a resource of a `Deny` that is almost that of a workspace or a namespace, and so denies nothing.
     #[must_use]
     pub fn misspelt_denial(&self) -> Option<&str> {

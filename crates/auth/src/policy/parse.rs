@@ -144,7 +144,7 @@ impl Actions {
 
 /// The actions that a pattern means: none is an error for services of ours, and may be for another service's, which policies written
 /// for AWS bring along.
-fn matching(kind: PolicyKind, text: &str) -> Option<ActionSet> {
+pub(super) fn matching(kind: PolicyKind, text: &str) -> Option<ActionSet> {
     let (service, name) = if text == "*" { ("*", "*") } else { text.split_once(':')? };
     let service = service.to_ascii_lowercase();
     let is_service =

@@ -5,6 +5,7 @@ mod omissions;
 mod plan;
 mod request;
 mod retention;
+mod scrapers;
 mod settings;
 
 pub use request::{Request, resolve};

@@ -9,6 +9,7 @@ mod keys;
 mod loss;
 mod restore;
 mod scale;
+mod scrapers;
 mod service;
 mod stores;
 mod tokens;
@@ -79,6 +80,9 @@ impl MetaState {
             MetaCommand::Audit { .. } | MetaCommand::Usage { .. } => MetaResponse::None,
             MetaCommand::Serve { id, command, token, now_ms } => {
                 self.assigning_control_groups(|state| state.serve(id, command, token, now_ms))
+            }
+            MetaCommand::Scraper { id, command, token, now_ms } => {
+                self.assigning_control_groups(|state| state.change_scraper(id, command, token, now_ms))
             }
             MetaCommand::AssignControlGroup { id } => self.assign_control_group(id),
             MetaCommand::AllowRuleSources { id, sources } => self.allow_rule_sources(id, sources),

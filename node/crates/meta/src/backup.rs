@@ -292,6 +292,15 @@ pub enum BackupCommand {
         /// The definition.
         definition: Definition,
     },
+    /// Adds a paused scraper to a restored workspace, unless its ID exists. Needs [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS).
+    PutScraper {
+        /// The workspace.
+        workspace: String,
+        /// The ID of the scraper.
+        id: String,
+        /// The scraper, sealed for that workspace.
+        scraper: Box<crate::scraper::Scraper>,
+    },
     /// Records samples that a restore cannot bring back; from the level [`LEVEL_GAPS`](super::LEVEL_GAPS) on.
     AddGap {
         /// The workspace.

@@ -10,6 +10,7 @@ use super::disk::DiskReport;
 use super::keys::KeyCommand;
 use super::quotas::Quotas;
 use super::recovery::Decision;
+use super::scraper::ScraperCommand;
 use super::service::ServiceCommand;
 use super::state::{ChangeReason, Limits, ScaleReason, StoreReport};
 use super::usage::{Taken, UsageCommand};
@@ -210,6 +211,17 @@ pub enum MetaCommand {
         command: ServiceCommand,
         /// A repeated token changes nothing more.
         token: Option<String>,
+        /// Cluster time of the proposer.
+        now_ms: i64,
+    },
+    /// Changes a scraper. Requires [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS).
+    Scraper {
+        /// Its ID, which the proposer generates for a new one.
+        id: String,
+        /// The change.
+        command: ScraperCommand,
+        /// The client token and a hash of the request. A repeated pair changes nothing more.
+        token: (String, u64),
         /// Cluster time of the proposer.
         now_ms: i64,
     },

@@ -1,4 +1,4 @@
-//! The contents of rule files and Alertmanager definitions.
+//! The contents of rule files, Alertmanager definitions and the configurations of scrapers.
 //!
 //! Commands and backups carry a content inline. From [`LEVEL_SMALL_STATE`] on, the state holds only its ID, and the replicas of the meta
 //! group store the content beside the state.
@@ -106,6 +106,8 @@ impl MetaState {
     /// Gives each definition whose content is `lost` the version that it has in `older`, or removes it if it has none there.
     pub(crate) fn revert_definitions(&mut self, lost: &BTreeSet<ContentId>, older: &Self) {
         let is_lost = |definition: &Definition| definition.data.id().is_some_and(|id| lost.contains(id));
+        let scrapers = self.workspaces.values().flat_map(|record| &record.service.scrapers);
+        let lost_scrapers: BTreeSet<String> = scrapers.filter(|(_, one)| is_lost(&one.definition)).map(|(id, _)| id.clone()).collect();
         self.workspaces.update_all(|record| {
             let before = older.workspaces.get(&record.id).map(|record| &record.service);
             let service = &mut record.service;
@@ -114,6 +116,9 @@ impl MetaState {
             }
             let names: Vec<String> = service.rules.extract_if(.., |_, definition| is_lost(definition)).map(|(name, _)| name).collect();
             service.rules.extend(names.into_iter().filter_map(|name| Some((name.clone(), before?.rules.get(&name)?.clone()))));
+            // The older version of a scraper may belong to another workspace.
+            service.scrapers.retain(|id, _| !lost_scrapers.contains(id));
+            service.scrapers.extend(lost_scrapers.iter().filter_map(|id| Some((id.clone(), before?.scrapers.get(id)?.clone()))));
         });
     }
 }

@@ -7,6 +7,7 @@
 //! | [`command`], [`state`], [`apply`] | the commands, the state, and the pure function from one state to the next |
 //! | [`placement`], [`disk`] | where replicas are, and the free space of stores |
 //! | [`service`], [`quotas`], [`keys`] | the settings, limits and data keys of workspaces |
+//! | [`scraper`] | the scrapers of the AMP API |
 //! | [`ceilings`] | the operator's upper bounds for those limits |
 //! | [`chosen`] | workspace IDs that an operator chooses, and their reuse |
 //! | [`content`] | the contents of definitions, which are stored beside the state |
@@ -38,6 +39,7 @@ pub mod quotas;
 pub mod recovery;
 pub mod relabel;
 pub mod retention;
+pub mod scraper;
 pub mod service;
 pub mod state;
 #[cfg(any(test, feature = "test-util"))]
@@ -114,6 +116,9 @@ pub const LEVEL_CHOSEN_IDS: u32 = 9;
 
 /// The level from which rule groups can have the fields of Mimir, and the names of namespaces can have slashes and up to 512 bytes.
 pub const LEVEL_MIMIR_RULES: u32 = 9;
+
+/// The level from which workspaces can have [scrapers](scraper), and policies can name the action for their sources.
+pub const LEVEL_SCRAPERS: u32 = 9;
 
 /// The level from which the operator can set [ceilings].
 pub const LEVEL_CEILINGS: u32 = 9;

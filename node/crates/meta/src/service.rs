@@ -5,6 +5,7 @@ use super::gap::Gap;
 use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
 use super::retention::{RetentionRecord, RetentionRule};
+use super::scraper::Scraper;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,6 +51,9 @@ pub struct ServiceRecord {
     pub rule_sources: BTreeSet<String>,
     /// The alert manager's definition.
     pub alert_manager: Option<Definition>,
+    /// The scrapers that write to it, by ID. From the level [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS) on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub scrapers: BTreeMap<String, Scraper>,
     /// Where what rules and alert manager do is logged.
     pub logging: Option<LoggingRecord>,
     /// Where expensive queries are logged.
@@ -106,7 +110,7 @@ pub struct Definition {
     pub created_ms: i64,
     /// Cluster time of its last change.
     pub modified_ms: i64,
-    /// Names and values given by the user; of namespaces only.
+    /// Names and values given by the user; of namespaces and scrapers only.
     pub tags: BTreeMap<String, String>,
 }
 
@@ -147,16 +151,18 @@ impl ServiceRecord {
         *self == Self::default()
     }
 
-    /// Returns the namespaces with their names, and then the Alertmanager definition.
+    /// Returns the namespaces with their names, and then the Alertmanager definition and the configurations of scrapers.
     pub fn definitions(&self) -> impl Iterator<Item = (Option<&str>, &Definition)> {
         let namespaces = self.rules.iter().map(|(name, definition)| (Some(name.as_str()), definition));
-        namespaces.chain(self.alert_manager.iter().map(|definition| (None, definition)))
+        let others = self.alert_manager.iter().chain(self.scrapers.values().map(|scraper| &scraper.definition));
+        namespaces.chain(others.map(|definition| (None, definition)))
     }
 
     /// As [`Self::definitions`], for changing them.
     pub fn definitions_mut(&mut self) -> impl Iterator<Item = (Option<&str>, &mut Definition)> {
         let namespaces = self.rules.iter_mut().map(|(name, definition)| (Some(name.as_str()), definition));
-        namespaces.chain(self.alert_manager.iter_mut().map(|definition| (None, definition)))
+        let others = self.alert_manager.iter_mut().chain(self.scrapers.values_mut().map(|scraper| &mut scraper.definition));
+        namespaces.chain(others.map(|definition| (None, definition)))
     }
 
     /// Bytes of its definitions, policy and rules.

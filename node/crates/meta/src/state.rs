@@ -250,7 +250,7 @@ pub struct Recovery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRecord {
-    /// The workspace that it made or changed.
+    /// The ID of the workspace or the scraper that it made or changed.
     pub workspace: String,
     /// Hash of what it asked for.
     pub digest: u64,

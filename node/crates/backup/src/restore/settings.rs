@@ -16,7 +16,7 @@ use meta::ceilings::CLUSTER;
 use meta::command::{AuditCommand, encode};
 use meta::keys::KeyHistory;
 use meta::state::{ScaleReason, WorkspaceRecord};
-use meta::{LEVEL_AUDIT, LEVEL_CEILINGS, MetaCommand, MetaResponse};
+use meta::{LEVEL_AUDIT, LEVEL_CEILINGS, LEVEL_SCRAPERS, MetaCommand, MetaResponse};
 use rand::RngExt;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -58,6 +58,9 @@ impl Restoration<'_> {
 
     async fn workspace(&self, target: &Target) -> Result<()> {
         let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), ..target.settings.record.clone() });
+        if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.meta().get().level < LEVEL_SCRAPERS {
+            return Err(BackupError::unavailable(format!("the scrapers in the backup need feature level {LEVEL_SCRAPERS}")));
+        }
         // With the old key, each object would go to a single shard, and the others would be idle meanwhile.
         record.placement_key = rand::rng().random();
         if let Some((_, alias)) = &self.parameters.rename {
@@ -85,6 +88,7 @@ impl Restoration<'_> {
         for (namespace, definition) in definitions {
             self.attempt.change(BackupCommand::PutDefinition { workspace: target.id.clone(), namespace, definition }).await?;
         }
+        self.scrapers(target).await?;
         match target.damage {
             Some(gap) => self.add_gap(&target.id, gap).await,
             None => Ok(()),

@@ -15,6 +15,8 @@ pub struct ScrapeConfig {
     pub add_external_labels: bool,
     /// The file that defines what tenants may scrape.
     pub sources_file: Option<PathBuf>,
+    /// The limit of scrapers in one workspace.
+    pub scrapers_max: usize,
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> ScrapeConfig {
@@ -23,5 +25,6 @@ pub(super) fn read(reader: &mut Reader<'_>) -> ScrapeConfig {
         workspace: reader.read(&settings::SCRAPE_WORKSPACE, value::name),
         add_external_labels: reader.read(&settings::SCRAPE_ADD_EXTERNAL_LABELS, value::boolean),
         sources_file: reader.read(&settings::SCRAPE_SOURCES_FILE, value::optional_path),
+        scrapers_max: reader.read(&settings::SCRAPE_SCRAPERS_MAX, value::count),
     }
 }

@@ -131,6 +131,7 @@ impl MetaState {
             BackupCommand::PutDefinition { workspace, namespace, definition } => {
                 self.restore_definition(&workspace, namespace, definition)?
             }
+            BackupCommand::PutScraper { workspace, id, scraper } => self.restore_scraper(&workspace, &id, *scraper)?,
             BackupCommand::AddGap { workspace, gap } => self.restore_gap(&workspace, gap),
             BackupCommand::PutIdentities { directory } => self.restore_identities(*directory, now_ms),
             BackupCommand::Finish { error } => self.finish_job(job, error),

@@ -28,8 +28,7 @@ impl MetaState {
     pub(super) fn assigning_control_groups(&mut self, change: impl FnOnce(&mut Self) -> MetaResponse) -> MetaResponse {
         let response = change(self);
         if self.level >= LEVEL_CONTROL_GROUPS {
-            let needs_one =
-                |w: &&WorkspaceRecord| w.control_group.is_none() && (!w.service.rules.is_empty() || w.service.alert_manager.is_some());
+            let needs_one = |w: &&WorkspaceRecord| w.control_group.is_none() && w.service.definitions().next().is_some();
             let ids: Vec<String> = self.workspaces.values().filter(needs_one).map(|workspace| workspace.id.clone()).collect();
             ids.iter().for_each(|id| self.assign(id));
         }

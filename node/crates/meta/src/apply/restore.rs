@@ -46,6 +46,7 @@ impl MetaState {
                 (service.rules, service.alert_manager) =
                     (std::mem::take(&mut existing.service.rules), existing.service.alert_manager.take());
             }
+            service.scrapers = std::mem::take(&mut existing.service.scrapers);
             limits.version = existing.limits.version + 1;
             // The ARN belongs to the wrapped key, which the restore replaces with a command of its own.
             existing.service = ServiceRecord { kms_key_arn: existing.service.kms_key_arn.take(), ..service };

@@ -33,7 +33,7 @@ impl MetaState {
         Some(if known.digest == digest { MetaResponse::Done } else { reused(known) })
     }
 
-    fn forget_old_tokens(&mut self, now_ms: i64) {
+    pub(super) fn forget_old_tokens(&mut self, now_ms: i64) {
         let now_ms = self.clock.map_or(now_ms, |clock| clock.safe_at(now_ms));
         let before = self.tokens.len();
         self.tokens.retain(|_, known| known.created_ms > now_ms.saturating_sub(TOKEN_MS));
@@ -52,6 +52,6 @@ impl MetaState {
     }
 }
 
-fn reused(known: &TokenRecord) -> MetaResponse {
+pub(super) fn reused(known: &TokenRecord) -> MetaResponse {
     MetaResponse::Conflict { id: known.workspace.clone(), reason: "the client token was used for another request".to_owned() }
 }

@@ -34,6 +34,13 @@ pub enum MetaResponse {
         /// The record.
         workspace: Box<WorkspaceRecord>,
     },
+    /// A scraper is as the command asked.
+    Scraper {
+        /// Its ID. For a repeated client token, that of the first command.
+        id: String,
+        /// Its tags.
+        tags: BTreeMap<String, String>,
+    },
     /// Nothing changed: the named thing does not exist.
     NotFound {
         /// What was named.
