@@ -4,13 +4,38 @@ import base64
 import json
 import os
 import shutil
+import tempfile
 import unittest
+from pathlib import Path
 
 from harness import ROOT, TOOLS, Cluster, request, run, wait_for
 from namespaces import loopback_only
 
 ROOT_KEY, ROOT_SECRET = "ROOT", "a-secret-for-this-test-only"
 AS_ROOT = {"Authorization": "Basic " + base64.b64encode(f"{ROOT_KEY}:{ROOT_SECRET}".encode()).decode()}
+SCRAPER = """
+resource "aws_prometheus_scraper" "this" {
+  alias                = var.alias
+  scrape_configuration = "# ${var.alias}\\nscrape_configs: [{job_name: app}]\\n"
+
+  source {
+    eks {
+      cluster_arn = "arn:aws:eks:us-east-1:000000000000:cluster/lab"
+      subnet_ids  = ["subnet-1", "subnet-2"]
+    }
+  }
+
+  destination {
+    amp {
+      workspace_arn = aws_prometheus_workspace.this.arn
+    }
+  }
+
+  tags = {
+    team = var.alias
+  }
+}
+"""
 
 
 class Example(unittest.TestCase):
@@ -84,6 +109,24 @@ class Example(unittest.TestCase):
         self.assertEqual((workspace["alias"], workspace["tags"]), ("team-b", {"team": "team-b"}))
         self.assertEqual(self.call(f"{path}/configuration")["workspaceConfiguration"]["retentionPeriodInDays"], 7)
         self.wait_for_definitions(path, ["job:up:avg", "TargetLost"], ["on-call"])
+        self.destroy(path)
+
+    def test_create_and_change_a_scraper(self) -> None:
+        sources = Path(self.enterContext(tempfile.TemporaryDirectory())) / "sources.yml"
+        sources.write_text("sources:\n  - name: lab\n    networks: [127.0.0.1/32]\n")
+        self.start(["--scrape.sources-file", str(sources)])
+        (self.folder / "scraper.tf").write_text(SCRAPER)
+        path = self.apply("5 added, 0 changed, 0 destroyed")
+        [created] = self.call("/scrapers")["scrapers"]
+        scraper = f"/scrapers/{created['scraperId']}"
+
+        self.apply("0 added, 2 changed, 0 destroyed", "-var=alias=team-b")
+        changed = self.call(scraper)["scraper"]
+        self.assertEqual((changed["alias"], changed["tags"], changed["status"]), ("team-b", {"team": "team-b"}, {"statusCode": "ACTIVE"}))
+        self.assertTrue(base64.b64decode(changed["scrapeConfiguration"]["configurationBlob"]).startswith(b"# team-b\n"))
+
+        # The provider sleeps for eight minutes after it deletes a scraper, but notices at once that one is gone.
+        self.assertEqual(request(self.url + scraper, method="DELETE")[0], 202)
         self.destroy(path)
 
     def test_create_and_destroy_without_access_control(self):

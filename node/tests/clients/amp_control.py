@@ -220,8 +220,10 @@ def logging(nodes, ws):
 def scrapers(nodes):
     assert nodes[0].list_scrapers(filters={"status": ["ACTIVE"], "alias": ["a", "b"]})["scrapers"] == []
     assert b"scrape_configs" in nodes[1].get_default_scraper_configuration()["configuration"]
-    with Refused("ValidationException", 400, reason="UNKNOWN_OPERATION"):
+    with Refused("ResourceNotFoundException", 404, resourceType="scraper", resourceId="s-1"):
         nodes[2].describe_scraper(scraperId="s-1")
+    with Refused("ValidationException", 400, reason="UNKNOWN_OPERATION"):
+        nodes[2].describe_scraper_logging_configuration(scraperId="s-1")
 
 
 def main():

@@ -20,7 +20,7 @@ mod page;
 mod policy;
 mod proxy_url;
 pub(crate) mod rules;
-mod scrapers;
+pub(crate) mod scrapers;
 mod shapes;
 pub(crate) mod sources;
 mod tags;
@@ -35,6 +35,7 @@ use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
 use input::Input;
+use sources::Rejection;
 use std::collections::HashMap;
 
 /// Answers an operation; `path` holds the parts of the path that vary. Whoever calls gives the answer its request's number.
@@ -91,13 +92,13 @@ async fn serve(node: &ApiHandle, operation: Operation, input: &Input, granted: &
         O::UpdateQueryLoggingConfiguration => logging::set_query(node, input, false).await,
         O::DescribeQueryLoggingConfiguration => logging::describe_query(node, input).await,
         O::DeleteQueryLoggingConfiguration => logging::delete(node, input, true).await,
-        O::ListScrapers => scrapers::list(input),
+        O::CreateScraper => Box::pin(scrapers::create(node, input, granted)).await.or_else(Rejection::into_result),
+        O::UpdateScraper => Box::pin(scrapers::update(node, input, granted)).await.or_else(Rejection::into_result),
+        O::DeleteScraper => scrapers::delete(node, input).await,
+        O::DescribeScraper => scrapers::read::describe(node, input, granted).await,
+        O::ListScrapers => scrapers::read::list(node, input).await,
         O::GetDefaultScraperConfiguration => Ok(scrapers::default_configuration()),
-        O::CreateScraper
-        | O::DescribeScraper
-        | O::UpdateScraper
-        | O::DeleteScraper
-        | O::DescribeScraperLoggingConfiguration
+        O::DescribeScraperLoggingConfiguration
         | O::UpdateScraperLoggingConfiguration
         | O::DeleteScraperLoggingConfiguration
         | O::CreateAnomalyDetector

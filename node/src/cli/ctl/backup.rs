@@ -305,6 +305,8 @@ fn describe(job: &Value) -> String {
     }
     items(&job["pausedRules"])
         .for_each(|id| line(format!("rules are paused; start them with: flotilla ctl backup resume-rules {}", text(id))));
+    items(&job["pausedScrapers"])
+        .for_each(|id| line(format!("a scraper is paused; start it with: aws amp update-scraper --scraper-id {}", text(id))));
     let has_only_final_gaps =
         gaps(job).next().is_some() && job["leftOut"][0].is_null() && items(&job["gaps"]).all(|gap| gap["cause"] != "restoring");
     if (kind, state) == ("restore", "failed") && !has_only_final_gaps {

@@ -89,6 +89,9 @@ pub async fn change(node: &ApiHandle, kind: &str, request: Request<Body>) -> Res
     let now_ms = node.time().now().map_err(|e| unavailable(e.to_string()))?;
     let Made { command, shown } = made(node, kind, fields, now_ms)?;
     check_effect(&command)?;
+    if let Some(document) = policy_of(&command) {
+        check_level(node.meta().get().level, &document).map_err(unavailable)?;
+    }
     let answer = propose(node, MetaCommand::Access { command }).await.map_err(|e: MetaError| unavailable(e.to_string()))?;
     match answer {
         MetaResponse::Access { outcome } => {
@@ -123,18 +126,30 @@ fn check_effect(command: &Command) -> Result<(), ApiError> {
         Command::RevokeSessions { not_before_ms, .. } if (1..SECONDS_MAX).contains(not_before_ms) => {
             Err(ApiError::bad_data("not_before_ms is before 1974 and would end no session; give the time in milliseconds"))
         }
+        _ => policy_of(command).as_ref().and_then(|parsed| parsed.policy().misspelt_denial()).map_or(Ok(()), |arn| {
+            let kinds = "workspace/ID and rulegroupsnamespace/ID/NAME";
+            Err(ApiError::bad_data(format_args!("policy: the Deny on {arn} matches nothing; the resources are {kinds}")))
+        }),
+    }
+}
+
+/// Returns the identity policy in a command. The directory reports one that does not parse.
+fn policy_of(command: &Command) -> Option<PolicyDocument> {
+    match command {
         Command::PutPolicy { document, .. }
         | Command::PutInlinePolicy { document, .. }
-        | Command::CreateToken { policy: Some(document), .. } => {
-            // The directory reports a document that does not parse.
-            let parsed = PolicyDocument::parse(PolicyKind::Identity, document).ok();
-            parsed.as_ref().and_then(|parsed| parsed.policy().misspelt_denial()).map_or(Ok(()), |arn| {
-                let kinds = "workspace/ID and rulegroupsnamespace/ID/NAME";
-                Err(ApiError::bad_data(format_args!("policy: the Deny on {arn} matches nothing; the resources are {kinds}")))
-            })
-        }
-        _ => Ok(()),
+        | Command::CreateToken { policy: Some(document), .. } => PolicyDocument::parse(PolicyKind::Identity, document).ok(),
+        _ => None,
     }
+}
+
+/// Refuses a policy that an older node would reject, which would make the replicas of the meta group differ.
+pub(crate) fn check_level(level: u32, document: &PolicyDocument) -> Result<(), String> {
+    let action = auth::Action::UseScrapeSource;
+    if level < meta::LEVEL_SCRAPERS && document.policy().depends_on(action) {
+        return Err(format!("the action {action} is available once every node is upgraded"));
+    }
+    Ok(())
 }
 
 fn refused(fact: &Fact) -> ApiError {

@@ -87,7 +87,8 @@ fn of_control(operation: Operation) -> Effect {
         O::DeleteWorkspace | O::UpdateWorkspaceConfiguration | O::PutResourcePolicy | O::DeleteResourcePolicy => Effect::ChangesAll,
         O::CreateRuleGroupsNamespace | O::PutRuleGroupsNamespace | O::DeleteRuleGroupsNamespace => Effect::ChangesAll,
         O::CreateAlertManagerDefinition | O::PutAlertManagerDefinition | O::DeleteAlertManagerDefinition => Effect::ChangesAll,
-        O::CreateAnomalyDetector | O::PutAnomalyDetector | O::DeleteAnomalyDetector | O::CreateScraper => Effect::ChangesAll,
+        O::CreateAnomalyDetector | O::PutAnomalyDetector | O::DeleteAnomalyDetector => Effect::ChangesAll,
+        O::CreateScraper | O::UpdateScraper | O::DeleteScraper => Effect::ChangesAll,
         O::CreateWorkspace | O::ListWorkspaces | O::DescribeWorkspace | O::UpdateWorkspaceAlias => Effect::None,
         O::DescribeWorkspaceConfiguration | O::DescribeResourcePolicy | O::DescribeAlertManagerDefinition => Effect::None,
         O::ListRuleGroupsNamespaces | O::DescribeRuleGroupsNamespace | O::ListAnomalyDetectors | O::DescribeAnomalyDetector => Effect::None,
@@ -95,7 +96,7 @@ fn of_control(operation: Operation) -> Effect {
         O::CreateLoggingConfiguration | O::UpdateLoggingConfiguration | O::DescribeLoggingConfiguration => Effect::None,
         O::CreateQueryLoggingConfiguration | O::UpdateQueryLoggingConfiguration | O::DescribeQueryLoggingConfiguration => Effect::None,
         O::DeleteLoggingConfiguration | O::DeleteQueryLoggingConfiguration => Effect::None,
-        O::ListScrapers | O::GetDefaultScraperConfiguration | O::DescribeScraper | O::UpdateScraper | O::DeleteScraper => Effect::None,
+        O::ListScrapers | O::GetDefaultScraperConfiguration | O::DescribeScraper => Effect::None,
         O::DescribeScraperLoggingConfiguration | O::UpdateScraperLoggingConfiguration | O::DeleteScraperLoggingConfiguration => {
             Effect::None
         }

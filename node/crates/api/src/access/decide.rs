@@ -16,6 +16,7 @@ use meta::MetaState;
 use model::WorkspaceId;
 use std::sync::Arc;
 
+mod scrapers;
 #[cfg(test)]
 mod tests;
 
@@ -75,7 +76,9 @@ impl Decider<'_> {
         } else if let Some(endpoint) = endpoint {
             match self.alias_denial(endpoint, subject) {
                 Some((decision, message)) => (verdict.decision, verdict.denial) = (decision, Some(message)),
-                None => verdict.denial = self.restrict(effect(endpoint, subject.action), subject, &mut verdict).err(),
+                None => {
+                    verdict.denial = self.restrict(effect(endpoint, subject.action), &self.with_destination(subject), &mut verdict).err()
+                }
             }
         }
         verdict
@@ -88,13 +91,18 @@ impl Decider<'_> {
 
     /// Whether a principal that may describe the Alertmanager definition may see its secrets.
     pub(crate) fn shows_secrets(&self, subject: &Subject) -> bool {
+        let replace = Subject { action: Action::PutAlertManagerDefinition, ..subject.clone() };
+        let endpoint = Endpoint::Control(Operation::PutAlertManagerDefinition);
+        self.is_named_or(subject, |replacer| replacer.decide(Some(endpoint), &replace).is_allowed())
+    }
+
+    /// Whether a policy allows the subject's action by its name, or the principal may replace the document that the action shows.
+    fn is_named_or(&self, subject: &Subject, may_replace: impl FnOnce(&Decider<'_>) -> bool) -> bool {
         let naming = self.ask(subject, subject.action, &subject.resource, |question| self.view.naming(self.principal, question));
         // A session policy can only narrow, so naming the action there helps only if the identity may see the secrets.
         let identity = Principal { session_policy: None, ..self.principal.clone() };
         let replacer = if naming.is_by_session { Decider { principal: &identity, ..*self } } else { *self };
-        let replace = Subject { action: Action::PutAlertManagerDefinition, ..subject.clone() };
-        let endpoint = Endpoint::Control(Operation::PutAlertManagerDefinition);
-        naming.is_by_identity || replacer.decide(Some(endpoint), &replace).is_allowed()
+        naming.is_by_identity || may_replace(&replacer)
     }
 
     fn ask<T>(&self, subject: &Subject, action: Action, resource: &Resource, ask: impl FnOnce(&Question<'_>) -> T) -> T {

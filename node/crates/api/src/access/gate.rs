@@ -73,9 +73,13 @@ impl Granted {
 
     /// Decides on something else that the request needs, in its circumstances. Returns none if access is not controlled.
     pub(crate) fn decide(&self, node: &ApiHandle, endpoint: Endpoint, action: Action, workspace: Option<&str>) -> Option<Verdict> {
-        let (principal, (.., environment)) = (self.principal.as_ref()?, self.request.as_ref()?);
-        let subject = Subject::plain(action, workspace, node.gate().home());
-        Some(node.gate().with_decider(node, principal, *environment, |decider| decider.decide(Some(endpoint), &subject)))
+        self.ask(node, |decider, _| decider.decide(Some(endpoint), &Subject::plain(action, workspace, node.gate().home())))
+    }
+
+    /// Calls `ask` with the decider and the subject of the request. Returns none if access is not controlled.
+    pub(crate) fn ask<T>(&self, node: &ApiHandle, ask: impl FnOnce(&Decider<'_>, &Subject) -> T) -> Option<T> {
+        let (principal, (_, subject, environment)) = (self.principal.as_ref()?, self.request.as_ref()?);
+        Some(node.gate().with_decider(node, principal, *environment, |decider| ask(decider, subject)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! What a request does to what, as policies see it.
 
 use super::Refusal;
+use crate::amp::scrapers;
 use crate::http::params::Params;
 use crate::http::user_json;
 use crate::routes::{Endpoint, Operation, Route, WorkspaceSource};
@@ -113,6 +114,8 @@ impl Subject {
         // What does not parse is refused later, by whoever serves it.
         let Tagged { tags: request_tags } = user_json::parse(body).unwrap_or_default();
         let part = |name: &str| path.get(name).cloned().unwrap_or_default();
+        let destination = (action == Action::CreateScraper).then(|| scrapers::request::named(body).0).flatten();
+        let workspace = destination.as_ref().or(workspace);
         let id = workspace.cloned().unwrap_or_default();
         let namespace = match route.endpoint {
             Endpoint::Control(Operation::CreateRuleGroupsNamespace) => user_json::parse::<Named>(body).ok().and_then(|named| named.name),
@@ -125,7 +128,7 @@ impl Subject {
             ResourceType::AnomalyDetector => home.anomaly_detector(&id, &part("detector")).into(),
             ResourceType::Scraper => home.scraper(&part("scraper")).into(),
             ResourceType::Tagged => part("resource").parse().map_or(Resource::Any, Resource::Named),
-            ResourceType::Any | ResourceType::Role => Resource::Any,
+            ResourceType::Any | ResourceType::Role | ResourceType::ScrapeSource => Resource::Any,
         };
         let removed_tags = match route.endpoint {
             Endpoint::Control(Operation::UntagResource) => removed(head),
@@ -149,6 +152,7 @@ pub(super) fn resource_tags(resource: &Resource, meta: &MetaState) -> BTreeMap<S
     let parts: Vec<&str> = arn.resource.splitn(3, '/').collect();
     match parts.as_slice() {
         ["workspace", id] => meta.workspaces.get(*id).map(|workspace| workspace.tags.clone()),
+        ["scraper", id] => meta.scraper(id).map(|(_, scraper)| scraper.definition.tags.clone()),
         ["rulegroupsnamespace", id, name] => {
             meta.workspaces.get(*id).and_then(|workspace| workspace.service.rules.get(*name)).map(|rules| rules.tags.clone())
         }

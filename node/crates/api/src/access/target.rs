@@ -1,6 +1,7 @@
 //! The command and the target of an audit record. This module lists every part of a request or a response that a record may contain, so
 //! nothing else can get into the log.
 
+use crate::amp::{ControlError, scrapers};
 use crate::http::error::ApiError;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::{Params, has_form};
@@ -40,6 +41,7 @@ pub(super) fn add_path(details: &mut Details, route: &Route, path: &HashMap<Stri
         ("/silence/{id}", "id", "silence"),
         ("/{name}", "name", "namespace"),
         ("/{group}", "group", "group"),
+        ("/{scraper}", "scraper", "scraper"),
         ("/{node}", "node", "node"),
         ("/{shard}", "shard", "shard"),
     ];
@@ -66,6 +68,13 @@ pub(super) async fn add_request(
         let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, ..ReadLimits::FORM };
         let bytes = read_body(&head.headers, body, limits).await.map_err(IntoResponse::into_response)?;
         details.add_target("values", &user_json::parse::<Value>(&bytes).map(|values| values.to_string()).unwrap_or_default());
+        body = Body::from(bytes);
+    } else if matches!(endpoint, Endpoint::Control(Operation::CreateScraper | Operation::UpdateScraper)) {
+        let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, ..ReadLimits::FORM };
+        let bytes = read_body(&head.headers, body, limits).await.map_err(|error| ControlError::cannot_parse(error).into_response())?;
+        let (workspace, source) = scrapers::request::named(&bytes);
+        details.add_target("workspace", &workspace.unwrap_or_default());
+        details.add_target("source", &source.unwrap_or_default());
         body = Body::from(bytes);
     } else if endpoint == Endpoint::Prometheus(PrometheusEndpoint::DeleteSeries) && has_form(&head) {
         let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(IntoResponse::into_response)?;
@@ -140,6 +149,7 @@ pub(super) async fn add_response(details: &mut Details, endpoint: Endpoint, resp
         _ if !response.status().is_success() => return response,
         Endpoint::Control(Operation::CreateWorkspace) => ("workspace", "/workspaceId"),
         Endpoint::Control(Operation::CreateRuleGroupsNamespace) => ("namespace", "/name"),
+        Endpoint::Control(Operation::CreateScraper) => ("scraper", "/scraperId"),
         Endpoint::Alertmanager(AlertmanagerEndpoint::PostSilence) => ("silence", "/silenceID"),
         Endpoint::Backup(BackupEndpoint::ResumeRules | BackupEndpoint::AcceptGaps) => return response,
         Endpoint::Backup(_) => ("job", "/data/id"),
@@ -187,7 +197,7 @@ mod tests {
     #[test]
     fn every_parameter_in_the_path_of_a_change_is_in_its_record() {
         // The command and the resource have these.
-        let elsewhere = ["command", "*resource", "scraper", "detector"];
+        let elsewhere = ["command", "*resource", "detector"];
         for route in routes::all().filter(|route| route.action.is_some_and(|action| !action.is_read())) {
             let names = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
             let path: HashMap<String, String> =

@@ -171,6 +171,8 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
         Task::Restore(restore) => ("restore", Some(&restore.backup)),
     };
     let paused = job.workspaces.iter().filter(|id| meta.workspaces.get(*id).is_some_and(|one| one.service.are_rules_paused));
+    let scrapers = job.workspaces.iter().filter_map(|id| meta.workspaces.get(id)).flat_map(|one| &one.service.scrapers);
+    let paused_scrapers = scrapers.filter(|(_, scraper)| scraper.is_paused).map(|(id, _)| id);
     let is_uploading = kind == "create" && job.state == JobState::Running;
     let shards =
         is_uploading.then(|| json!({"done": job.shards.len(), "total": job.shards.len() + backup::pending_shards(meta, job).len()}));
@@ -193,6 +195,7 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
         "workspaces": job.workspaces,
         "gaps": restore_api::of_job(meta, job),
         "pausedRules": paused.collect::<Vec<_>>(),
+        "pausedScrapers": paused_scrapers.collect::<Vec<_>>(),
     })
 }
 

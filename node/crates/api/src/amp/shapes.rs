@@ -20,6 +20,8 @@ pub enum ResourceType {
     QueryLoggingConfiguration,
     /// A workspace's resource policy.
     ResourcePolicy,
+    /// A scraper.
+    Scraper,
 }
 
 impl ResourceType {
@@ -33,6 +35,7 @@ impl ResourceType {
             Self::LoggingConfiguration => "loggingconfiguration",
             Self::QueryLoggingConfiguration => "queryloggingconfiguration",
             Self::ResourcePolicy => "policy",
+            Self::Scraper => "scraper",
         }
     }
 
@@ -46,6 +49,7 @@ impl ResourceType {
             Self::LoggingConfiguration => "Logging configuration",
             Self::QueryLoggingConfiguration => "Query logging configuration",
             Self::ResourcePolicy => "Resource policy",
+            Self::Scraper => "Scraper",
         }
     }
 

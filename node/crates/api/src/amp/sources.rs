@@ -13,13 +13,19 @@ use meta::{LEVEL_MIMIR_RULES, MetaCommand, MetaResponse};
 use model::limits::WORKSPACES_PER_QUERY_MAX;
 use std::collections::BTreeSet;
 
-/// Why groups may not be stored.
+/// Why rule groups or a scraper may not be stored.
 #[derive(Debug)]
 pub(crate) enum Rejection {
-    /// The caller may not read all series of a source.
+    /// The caller lacks a permission that the body needs.
     Denied(Refusal),
-    /// The groups cannot be stored by anyone now.
+    /// Nobody can store this now.
     Failed(ControlError),
+}
+
+impl From<ControlError> for Rejection {
+    fn from(error: ControlError) -> Self {
+        Self::Failed(error)
+    }
 }
 
 impl Rejection {

@@ -1,8 +1,8 @@
-//! Tags of workspaces and of rule groups namespaces.
+//! Tags of workspaces, rule groups namespaces and scrapers.
 
-use super::ControlError;
 use super::input::{Input, change, check_tags, described};
 use super::shapes::ResourceType;
+use super::{ControlError, scrapers};
 use crate::ApiHandle;
 use crate::http::respond;
 use axum::response::Response;
@@ -40,6 +40,12 @@ impl<'a> Tagged<'a> {
     }
 }
 
+/// Returns the ID in the ARN of the path, if it is that of a scraper.
+fn scraper<'a>(node: &ApiHandle, input: &'a Input) -> Option<&'a str> {
+    let arn = input.part("resource");
+    arn.split_once(":scraper/").map(|(_, id)| id).filter(|id| node.gate().home().scraper(id).to_string() == arn)
+}
+
 #[derive(Debug, Deserialize)]
 struct TagBody {
     tags: BTreeMap<String, String>,
@@ -47,6 +53,9 @@ struct TagBody {
 
 /// `GET /tags/{arn}`.
 pub(super) async fn list(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
+    if let Some(id) = scraper(node, input) {
+        return Ok(respond::json(json!({"tags": scrapers::read::tags(node, id).await?}).to_string().into_bytes()));
+    }
     let tagged = Tagged::parse(node, input.part("resource"))?;
     let (_, workspace) = described(node, tagged.workspace).await?;
     let tags = match tagged.namespace {
@@ -61,22 +70,27 @@ pub(super) async fn list(node: &ApiHandle, input: &Input) -> Result<Response, Co
 
 /// `POST /tags/{arn}`.
 pub(super) async fn add(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
-    let tagged = Tagged::parse(node, input.part("resource"))?;
-    let TagBody { tags } = input.body()?;
-    check_tags(&tags)?;
-    let command = ServiceCommand::Tag { namespace: tagged.namespace.map(str::to_owned), tags };
-    change(node, tagged.workspace, command, None, tagged.named()).await?;
+    let tags = || input.body().and_then(|TagBody { tags }| check_tags(&tags).map(|()| tags));
+    if let Some(id) = scraper(node, input) {
+        scrapers::tag(node, id, tags()?, Vec::new()).await?;
+    } else {
+        let tagged = Tagged::parse(node, input.part("resource"))?;
+        let command = ServiceCommand::Tag { namespace: tagged.namespace.map(str::to_owned), tags: tags()? };
+        change(node, tagged.workspace, command, None, tagged.named()).await?;
+    }
     Ok(respond::json(b"{}".to_vec()))
 }
 
 /// `DELETE /tags/{arn}?tagKeys=a&tagKeys=b`.
 pub(super) async fn remove(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
-    let tagged = Tagged::parse(node, input.part("resource"))?;
     let keys: Vec<String> = input.params("tagKeys").map(str::to_owned).collect();
-    if keys.is_empty() {
-        return Err(ControlError::field("tagKeys", "at least one"));
+    let keys = if keys.is_empty() { Err(ControlError::field("tagKeys", "at least one")) } else { Ok(keys) };
+    if let Some(id) = scraper(node, input) {
+        scrapers::tag(node, id, BTreeMap::new(), keys?).await?;
+    } else {
+        let tagged = Tagged::parse(node, input.part("resource"))?;
+        let command = ServiceCommand::Untag { namespace: tagged.namespace.map(str::to_owned), keys: keys? };
+        change(node, tagged.workspace, command, None, tagged.named()).await?;
     }
-    let command = ServiceCommand::Untag { namespace: tagged.namespace.map(str::to_owned), keys };
-    change(node, tagged.workspace, command, None, tagged.named()).await?;
     Ok(respond::json(b"{}".to_vec()))
 }

@@ -297,3 +297,35 @@ fn secrets_are_shown_to_whoever_may_replace_the_definition_or_is_given_the_actio
         assert_eq!(World::new(&statements, session.as_deref()).shows_secrets(), expected, "{statements:?} {session:?}");
     }
 }
+
+#[test]
+fn a_scraper_needs_its_source_and_unrestricted_writes_and_shows_its_configuration_only_to_some() {
+    let control = |operation| guarded().find(|route| route.endpoint == Endpoint::Control(operation)).unwrap();
+    let source = statement("Allow", &["flotilla:UseScrapeSource"], "arn:aws:aps:*:*:scrapesource/lab");
+    let (all, update) = (allow(&["aps:*"]), allow(&["aps:Describe*", "aps:UpdateScraper"]));
+    for (statements, names, may_scrape, shows) in [
+        (vec![all.clone()], ("lab", "w"), false, false),
+        (vec![all.clone(), source.clone()], ("lab", "w"), true, true),
+        (vec![all.clone(), source.clone()], ("other", "w"), false, false),
+        (vec![all, source.clone()], ("lab", "system"), false, false),
+        (vec![update.clone(), source.clone()], ("lab", "w"), false, false),
+        (vec![update, source.clone(), scoped("aps:RemoteWrite", "aps:RequiredLabels")], ("lab", "w"), false, false),
+        (vec![allow(&["aps:Describe*", "aps:RemoteWrite"]), source], ("lab", "w"), true, false),
+        (vec![allow(&["aps:DescribeScraper"])], ("lab", "w"), false, true),
+    ] {
+        let decided = World::new(&statements, None).with(control(Operation::DescribeScraper), ("w", "n"), |decider, subject| {
+            (decider.scraper_denial(names.0, names.1).is_none(), decider.shows_scraper(subject, names.0, names.1))
+        });
+        assert_eq!(decided, (may_scrape, shows), "{statements:?} {names:?}");
+    }
+}
+
+#[test]
+fn a_policy_can_name_the_action_for_sources_once_every_node_knows_it() {
+    for (action, is_new) in [("flotilla:UseScrapeSource", true), ("flotilla:use*", true), ("flotilla:*", false), ("eks:List*", false)] {
+        let policy = PolicyDocument::parse(PolicyKind::Identity, &document(&[allow(&[action])])).unwrap();
+        let accepted =
+            [meta::LEVEL_SCRAPERS - 1, meta::LEVEL_SCRAPERS].map(|level| crate::access::admin::check_level(level, &policy).is_ok());
+        assert_eq!(accepted, [!is_new, true], "{action}");
+    }
+}

@@ -207,6 +207,7 @@ fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<It
         (Kind::SamplesLost, Query, workspaces_where(meta, |workspace| !workspace.service.all_gaps().all(is_from_restore))),
         (Kind::RestoreIncomplete, Query, workspaces_where(meta, |workspace| workspace.service.all_gaps().any(is_from_restore))),
         (Kind::RulesPaused, EvaluateRules, workspaces_where(meta, |workspace| workspace.service.are_rules_paused)),
+        (Kind::ScrapersPaused, Activity::Scrape, workspaces_where(meta, |one| one.service.scrapers.values().any(|one| one.is_paused))),
         (Kind::RulesFailing, EvaluateRules, reported(|health| &health.failing_rules)),
         (Kind::NotificationsFailing, Notify, reported(|health| &health.failing_notifications)),
     ];

@@ -41,6 +41,7 @@ pub(super) enum Activity {
     ChangeSettings,
     EvaluateRules,
     Notify,
+    Scrape,
 }
 
 impl Activity {
@@ -51,6 +52,7 @@ impl Activity {
             Self::ChangeSettings => "change_settings",
             Self::EvaluateRules => "evaluate_rules",
             Self::Notify => "notify",
+            Self::Scrape => "scrape",
         }
     }
 }
@@ -99,6 +101,7 @@ kinds! {
     SamplesLost = "samples_lost", "samples-are-lost", "A recovery has left a shard without its samples.";
     RestoreIncomplete = "restore_incomplete", "a-restore-is-incomplete", "A restore has not brought back all samples.";
     RulesPaused = "rules_paused", "rules-are-paused", "Rules are paused after a restore.";
+    ScrapersPaused = "scrapers_paused", "scrapers-are-paused", "Scrapers are paused after a restore.";
     RulesFailing = "rules_failing", "flotillarulefailures", "Rule evaluations are failing.";
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
     NodeUnreachable = "node_unreachable", "flotillanodedown", "A node is unreachable.";
