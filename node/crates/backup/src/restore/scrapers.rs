@@ -3,6 +3,8 @@
 use super::Restoration;
 use super::plan::Target;
 use crate::error::{BackupError, Result};
+use auth::{Action, Directory};
+use meta::LEVEL_SCRAPERS;
 use meta::backup::BackupCommand;
 use meta::content::{Content, ContentId};
 use meta::state::WorkspaceRecord;
@@ -24,6 +26,18 @@ impl Restoration<'_> {
                 scraper.definition.data = Content::Inline(new_keys.seal_scraper(&id, &bytes));
             }
             self.attempt.change(BackupCommand::PutScraper { workspace: target.id.clone(), id, scraper }).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses identities that an older node cannot decode, because a policy names the action for sources.
+    pub(super) fn check_actions(&self, directory: &Directory) -> Result<()> {
+        let attached = directory.users.values().map(|user| &user.attached).chain(directory.groups.values().map(|group| &group.attached));
+        let inline = attached.chain(directory.roles.values().map(|role| &role.attached)).flat_map(|attached| attached.inline.values());
+        let of_tokens = directory.tokens.values().filter_map(|token| token.policy.as_ref());
+        let mut documents = directory.policies.values().chain(inline).chain(of_tokens);
+        if self.attempt.node.meta().get().level < LEVEL_SCRAPERS && documents.any(|one| one.policy().depends_on(Action::UseScrapeSource)) {
+            return Err(BackupError::unavailable(format!("the policies in the backup need feature level {LEVEL_SCRAPERS}")));
         }
         Ok(())
     }

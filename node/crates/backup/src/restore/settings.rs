@@ -40,6 +40,7 @@ impl Restoration<'_> {
         {
             self.ceilings(&identities).await?;
             let (directory, audit) = identities.into_parts();
+            self.check_actions(&directory)?;
             // An older node cannot decode a command with session keys.
             let has_level = self.attempt.node.meta().get().level >= meta::LEVEL_RESTORED_SESSIONS;
             for piece in pieces(directory).into_iter().filter(|piece| has_level || piece.session_keys.is_empty()) {

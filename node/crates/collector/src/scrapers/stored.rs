@@ -32,9 +32,9 @@ pub enum ScraperError {
     #[error("the configuration cannot be opened with the keys of the workspace")]
     Damaged,
     /// This version refuses a configuration that was stored earlier.
-    #[error("the stored configuration is invalid at line {line}")]
+    #[error("the stored configuration is invalid{}", if *line == 0 { String::new() } else { format!(" at line {line}") })]
     Invalid {
-        /// The line, from 1.
+        /// The line, from 1, or 0 if the fault has none.
         line: u64,
     },
     /// A job has a discovery mechanism that Flotilla lacks.
