@@ -60,6 +60,7 @@ mod remote_read;
 mod renewals;
 mod ruler;
 mod scale;
+mod scrape_amp;
 mod scrape_file;
 mod scrape_samples;
 mod scrape_spread;
