@@ -157,7 +157,8 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     let http = host.bind(&config.web.listen_address).await.map_err(|source| AppError::Io { what: "HTTP listener", source })?;
     let shared = Shared::new(config.web.cors_origin.clone());
     let http_stop = CancellationToken::new();
-    let limits = ServeLimits { drain: HTTP_DRAIN, ..ServeLimits::default() };
+    let limits =
+        ServeLimits { connections: connections::HttpBudget::current(config).incoming, drain: HTTP_DRAIN, ..ServeLimits::default() };
     let http = (http, tls.web.clone());
     let routes = router::build(shared.clone()).merge(api::ui::files::router(crate::UI_ASSETS, config.auth.is_on));
     let http = tokio::spawn(essential("HTTP server", serve(http, routes, limits, http_stop.clone().cancelled_owned())));
@@ -287,7 +288,7 @@ fn open<H: Host>(
     (peers, dialer, heard): (Peers, Dialer, Option<u64>),
     exposition: Option<Exposition>,
 ) -> Result<(Arc<ApiHandle>, RaftServer), AppError> {
-    let shares = Shares::of(config.storage.memory_bytes, config.query.cache_bytes);
+    let shares = Shares::of(config.storage.memory_bytes - base::memory::scrape_body_bytes(&config), config.query.cache_bytes);
     shares.publish();
     let membership = identity.membership.clone().ok_or_else(|| AppError::Setting("the node is not a member of a cluster".to_owned()))?;
     let raft_identity = raft_identity(&membership)?;

@@ -42,7 +42,7 @@ pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use machine::Machine;
 pub use resolve::Effective;
 pub use rules::RulesConfig;
-pub use scrape::ScrapeConfig;
+pub use scrape::{ScrapeConfig, ScrapeEnvironment};
 pub use settings::{Flags, Setting};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};

@@ -49,6 +49,32 @@ pub fn budget() -> DescriptorBudget {
     DescriptorBudget::of(getrlimit(Resource::Nofile).current)
 }
 
+/// The connections for HTTP clients and for scrapes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HttpBudget {
+    /// Accepted connections on the HTTP port.
+    pub incoming: usize,
+    /// Connections to scrape targets and discovery servers.
+    pub scrapes: usize,
+}
+
+impl HttpBudget {
+    /// Divides this process's current limit of open files.
+    #[must_use]
+    pub fn current(config: &crate::config::Config) -> Self {
+        let limit = getrlimit(Resource::Nofile).current;
+        if config.may_scrape() { Self::shared(limit) } else { Self { incoming: budget().http_connections.into(), scrapes: 0 } }
+    }
+
+    /// Gives each use half of what storage and RPC leave, up to the maximum of the HTTP port.
+    fn shared(limit: Option<u64>) -> Self {
+        let unused = limit.unwrap_or(u64::MAX).saturating_sub(DescriptorBudget::FULL_LIMIT);
+        let http = usize::from(DescriptorBudget::of(limit).http_connections);
+        let half = http.midpoint(usize::try_from(unused).unwrap_or(usize::MAX)).clamp(1, http);
+        Self { incoming: half, scrapes: half }
+    }
+}
+
 /// A listener with a bound on its open connections.
 #[derive(Debug)]
 pub struct Bounded<L: Listen> {

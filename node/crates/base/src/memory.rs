@@ -95,6 +95,12 @@ impl Shares {
     }
 }
 
+/// Returns the size of the pool for the responses of scrape targets. [`Shares`] divides the rest of the budget.
+#[must_use]
+pub fn scrape_body_bytes(config: &crate::config::Config) -> u64 {
+    if config.may_scrape() { config.storage.memory_bytes / 16 } else { 0 }
+}
+
 /// Returns the default of `query.memory`.
 ///
 /// One query may then hold twice the storage budget. Both budgets together leave 3/16 of the machine to the rest of the process. If
@@ -150,7 +156,7 @@ mod tests {
 
     #[test]
     fn c16_all_shares_together_stay_within_the_budget_and_an_entry_fits_each_that_it_passes() {
-        for budget in [64 << 20, 256 << 20, 1 << 30, 4 << 30, 1 << 40] {
+        for budget in [60 << 20, 64 << 20, 256 << 20, 1 << 30, 4 << 30, 1 << 40] {
             for results in [0, 128 << 20, u64::MAX] {
                 let shares = Shares::of(budget, results);
                 let all = shares.named();

@@ -76,3 +76,9 @@ async fn a_cancelled_accept_keeps_the_waiting_connection() {
     drop(first);
     assert_eq!(listener.accept().await.unwrap().1, client.local_addr().unwrap());
 }
+
+#[test]
+fn scrapes_take_descriptors_only_from_the_http_port_and_from_what_is_unused() {
+    let half = |limit| HttpBudget::shared(limit).scrapes;
+    assert_eq!([Some(1024), Some(4096), Some(19_456), Some(35_840), None].map(half), [192, 768, 8192, 16_384, 16_384]);
+}

@@ -57,6 +57,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("rules.resend_delay", "30s"),
     ("scrape.config_file", "/etc/prometheus/prometheus.yml"),
     ("scrape.workspace", "platform"),
+    ("scrape.body_size_limit", "7MiB"),
     ("scrape.add_external_labels", "true"),
     ("scrape.sources_file", "/etc/flotilla/sources.yml"),
     ("egress.allow", "127.0.0.1"),
