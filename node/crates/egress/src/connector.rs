@@ -1,11 +1,14 @@
 //! Opens TCP connections to addresses that the policy allows.
 
-use crate::{ConnectError, Policy};
+use crate::policy::may_reach;
+use crate::{ConnectError, Denial, Policy, SourceRule};
 use base::config::Address;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 
 /// Addresses of one host that are tried.
 const ADDRESSES_MAX: usize = 8;
@@ -14,6 +17,31 @@ const FALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the current addresses of the RPC listeners of all nodes.
 pub type RpcAddresses = Box<dyn Fn() -> Vec<Address> + Send + Sync>;
+
+/// Returns the current listeners that the scrapes of tenants must not reach.
+pub type ProtectedListeners = Arc<dyn Fn() -> Vec<Protected> + Send + Sync>;
+
+/// A listener of the cluster, or of a service that it depends on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Protected {
+    /// Where it listens.
+    pub address: Address,
+    /// Which addresses are denied with its port.
+    pub extent: Extent,
+    /// The error for them.
+    pub denial: Denial,
+}
+
+/// Which addresses stand for a protected listener, in addition to those of its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// All that are not public, because the listener may have addresses that no node knows.
+    Port,
+    /// All that are not public while the host does not resolve.
+    PortIfUnresolved,
+    /// No others.
+    Host,
+}
 
 /// Opens connections, with or without the policy.
 pub enum Connector {
@@ -24,6 +52,15 @@ pub enum Connector {
         /// The listeners that are always denied.
         rpc_addresses: RpcAddresses,
     },
+    /// For the scrapes of tenants.
+    Source {
+        /// The egress policy.
+        policy: Policy,
+        /// What the source allows.
+        rule: SourceRule,
+        /// The listeners that are always denied.
+        protected: ProtectedListeners,
+    },
     /// For addresses in the node's own configuration.
     Unchecked,
 }
@@ -33,9 +70,14 @@ impl Connector {
     ///
     /// # Errors
     /// The host has no address, the policy allows none, or none accepts a connection.
-    #[expect(clippy::disallowed_methods, reason = "receivers are not nodes; a simulation intercepts messages before they get here")]
     pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
-        let addresses = self.addresses(host, port).await?;
+        self.connect_within(None, host, port).await
+    }
+
+    /// Like [`Self::connect`]. Each lookup of a name holds a permit of `lookups` for as long as it occupies a thread.
+    #[expect(clippy::disallowed_methods, reason = "receivers and targets are not nodes; a simulation intercepts requests before this")]
+    pub(crate) async fn connect_within(&self, lookups: Option<&Arc<Semaphore>>, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
+        let addresses = self.addresses_within(lookups, host, port).await?;
         let mut failure = io::ErrorKind::TimedOut;
         for (index, address) in addresses.iter().enumerate() {
             let attempt = TcpStream::connect(address);
@@ -52,15 +94,33 @@ impl Connector {
 
     /// Returns the allowed addresses of `host`. Fails if there is none.
     pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
-        let mut addresses = resolve(host, port).await.ok_or(ConnectError::Resolve)?;
-        let Self::Checked { policy, rpc_addresses } = self else { return Ok(addresses) };
-        let mut rpc = Vec::new();
-        for listener in rpc_addresses().into_iter().filter(|listener| listener.port() == port) {
-            // The port stays denied on private addresses even if the name of the node does not resolve.
-            rpc.extend(resolve(listener.host(), port).await.unwrap_or_else(|| vec![(Ipv4Addr::UNSPECIFIED, port).into()]));
-        }
+        self.addresses_within(None, host, port).await
+    }
+
+    async fn addresses_within(&self, lookups: Option<&Arc<Semaphore>>, host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
+        let mut addresses = resolve(lookups, host, port).await.ok_or(ConnectError::Resolve)?;
         let mut denial = None;
-        addresses.retain(|address| policy.check(*address, &rpc).map_err(|reason| denial = denial.or(Some(reason))).is_ok());
+        let mut keep = |result: Result<(), Denial>| result.map_err(|reason| denial = denial.or(Some(reason))).is_ok();
+        match self {
+            Self::Unchecked => {}
+            Self::Checked { policy, rpc_addresses } => {
+                let mut rpc = Vec::new();
+                for listener in rpc_addresses().into_iter().filter(|listener| listener.port() == port) {
+                    // The port stays denied on private addresses even if the name of the node does not resolve.
+                    rpc.extend(resolve(lookups, listener.host(), port).await.unwrap_or_else(|| vec![(Ipv4Addr::UNSPECIFIED, port).into()]));
+                }
+                addresses.retain(|address| keep(policy.check(*address, &rpc)));
+            }
+            Self::Source { policy, rule, protected } => {
+                addresses.retain(|address| keep(policy.check_source(rule, *address)));
+                for listener in protected().into_iter().filter(|listener| listener.address.port() == port) {
+                    let known = resolve(lookups, listener.address.host(), port).await.unwrap_or_default();
+                    let covers_port = listener.extent == Extent::Port || listener.extent == Extent::PortIfUnresolved && known.is_empty();
+                    addresses
+                        .retain(|address| keep(if may_reach(address.ip(), &known, covers_port) { Err(listener.denial) } else { Ok(()) }));
+                }
+            }
+        }
         match denial {
             Some(denial) if addresses.is_empty() => Err(denial.into()),
             _ => Ok(addresses),
@@ -72,14 +132,28 @@ impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Checked { policy, .. } => f.debug_struct("Checked").field("policy", policy).finish_non_exhaustive(),
+            Self::Source { rule, .. } => f.debug_struct("Source").field("rule", rule).finish_non_exhaustive(),
             Self::Unchecked => f.write_str("Unchecked"),
         }
     }
 }
 
 /// Returns at least one address. An IP address is not looked up.
-async fn resolve(host: &str, port: u16) -> Option<Vec<SocketAddr>> {
-    let found = tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await.ok()?;
+async fn resolve(lookups: Option<&Arc<Semaphore>>, host: &str, port: u16) -> Option<Vec<SocketAddr>> {
+    let host = host.trim_matches(['[', ']']);
+    if let Ok(ip) = host.parse::<IpAddr>() {
+        return Some(vec![(ip.to_canonical(), port).into()]);
+    }
+    let permit = match lookups {
+        Some(lookups) => Some(Arc::clone(lookups).acquire_owned().await.ok()?),
+        None => None,
+    };
+    let name = (host.to_owned(), port);
+    let lookup = move || {
+        let _permit = permit;
+        name.to_socket_addrs()
+    };
+    let found = base::task::blocking(lookup).await.ok()?.ok()?;
     let canonical = |mut address: SocketAddr| {
         address.set_ip(address.ip().to_canonical());
         address

@@ -44,6 +44,18 @@ pub enum ConnectError {
     /// The host has no address that the policy could check, and the proxy may not resolve it.
     #[error("cannot resolve the host name, and --egress.proxy-hosts does not allow the proxy to resolve it")]
     ProxyResolve,
+    /// The proxy of a scrape job cannot be reached, or speaks another protocol.
+    #[error("cannot use the proxy: {cause}")]
+    JobProxy {
+        /// The failure of the connection to the proxy.
+        cause: Box<ConnectError>,
+    },
+    /// The proxy of a scrape job did not open the tunnel.
+    #[error("the proxy answered CONNECT with status code {status}")]
+    JobProxyRefused {
+        /// The HTTP status.
+        status: u16,
+    },
     /// The TLS handshake failed.
     #[error("TLS handshake failed: {reason}")]
     Tls {

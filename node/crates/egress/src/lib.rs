@@ -1,4 +1,4 @@
-//! Outbound connections to addresses that tenants choose. This crate opens them, and knows nothing about what is sent.
+//! Outbound connections to addresses that tenants choose. This crate opens them, and knows nothing about the content of requests.
 //!
 //! | Module | Responsibility |
 //! |---|---|
@@ -7,16 +7,28 @@
 //! | `proxy` | Tunnels through the operator's proxy |
 //! | `tls` | TLS clients from a `tls_config` |
 //! | `pools` | HTTP connections, by workspace and TLS settings |
+//! | `client` | HTTP connections that stay open between scrapes, within a budget |
+//! | `job_proxy` | The proxies that the operator's scrape jobs name |
+//! | `redirect` | Following redirects |
+//! | `oauth2` | Access tokens |
 
+mod client;
 mod connector;
 mod error;
+mod job_proxy;
+mod oauth2;
 mod policy;
 mod pools;
 mod proxy;
+mod redirect;
 mod tls;
 
-pub use connector::{Connector, RpcAddresses};
+pub use client::{Client, ClientSettings};
+pub use connector::{Connector, Extent, Protected, ProtectedListeners, RpcAddresses};
 pub use error::ConnectError;
-pub use policy::{Denial, Policy};
+pub use job_proxy::{JobProxy, is_exempt};
+pub use oauth2::{NoToken, TokenReply, Tokens};
+pub use policy::{Denial, Policy, SourceRule};
 pub use pools::{PoolKey, Pools};
+pub use redirect::{RedirectError, Redirects, basic_from_url, parse_url};
 pub use tls::Handshake;

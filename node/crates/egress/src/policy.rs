@@ -3,6 +3,7 @@
 use base::config::EgressConfig;
 use ipnet::{IpNet, Ipv4Net};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 
 /// Why an address is not allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +17,35 @@ pub enum Denial {
     /// The address may be the RPC listener of a node.
     #[error("the RPC ports of the nodes are always denied")]
     RpcPort,
+    /// The address may be the HTTP listener of a node.
+    #[error("the HTTP ports of the nodes are denied to the scrapes of tenants")]
+    HttpPort,
+    /// The address is that of KMS or Vault.
+    #[error("the key services of the cluster are denied to the scrapes of tenants")]
+    KeyService,
+    /// The address is in no network of the source.
+    #[error("the address is outside the networks of the source")]
+    SourceNetwork,
+    /// The port is not one of the source.
+    #[error("the port is not among the ports of the source")]
+    SourcePort,
+    /// The address is in a range that is denied by default, and the source has only a wider network.
+    #[error("{0} addresses are denied unless the source lists them explicitly")]
+    Unlisted(&'static str),
+    /// The request carries the token of the source, and the address may not receive it.
+    #[error("the token of the source is sent only to its API server and its token_recipients")]
+    TokenRecipient,
+}
+
+/// What one source lets the scrapes of tenants reach.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceRule {
+    /// The networks.
+    pub networks: Vec<IpNet>,
+    /// The ports. Empty means all.
+    pub ports: Vec<RangeInclusive<u16>>,
+    /// If set, an address must also be one of these recipients of the source's token.
+    pub token_recipients: Option<Vec<(IpNet, RangeInclusive<u16>)>>,
 }
 
 const DENIED_BY_DEFAULT: [(&str, &[&str]); 5] = [
@@ -80,6 +110,52 @@ impl Policy {
         }
         Ok(())
     }
+
+    /// Checks a resolved address against both the policy and a source.
+    ///
+    /// A network of the source opens a range that is denied by default only if it lies inside that range, and never overrides
+    /// `--egress.deny`.
+    ///
+    /// # Errors
+    /// The address is not allowed.
+    pub fn check_source(&self, source: &SourceRule, target: SocketAddr) -> Result<(), Denial> {
+        let ip = target.ip().to_canonical();
+        let networks = || source.networks.iter().map(|network| unmapped(*network));
+        if !networks().any(|network| network.contains(&ip)) {
+            return Err(Denial::SourceNetwork);
+        }
+        if !source.ports.is_empty() && !source.ports.iter().any(|ports| ports.contains(&target.port())) {
+            return Err(Denial::SourcePort);
+        }
+        for ip in std::iter::once(ip).chain(translated(ip)) {
+            let matching = || self.rules.iter().filter(|(network, _)| network.contains(&ip));
+            let configured = matching().filter(|(_, denial)| !matches!(denial, Some(Denial::Default(_))));
+            if let Some((_, Some(denial))) = configured.max_by_key(|(network, _)| network.prefix_len()) {
+                return Err(*denial);
+            }
+            if let Some((range, Some(Denial::Default(name)))) = matching().max_by_key(|(network, _)| network.prefix_len())
+                && !networks().any(|network| network.contains(&ip) && range.contains(&network))
+            {
+                return Err(Denial::Unlisted(name));
+            }
+        }
+        let is_recipient =
+            |(network, ports): &(IpNet, RangeInclusive<u16>)| unmapped(*network).contains(&ip) && ports.contains(&target.port());
+        match &source.token_recipients {
+            Some(recipients) if !recipients.iter().any(is_recipient) => Err(Denial::TokenRecipient),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns whether a connection to `ip` may arrive at a listener on the same port, which is at `known`.
+///
+/// With `covers_port`, every address that is not public counts too.
+pub(crate) fn may_reach(ip: IpAddr, known: &[SocketAddr], covers_port: bool) -> bool {
+    let ip = ip.to_canonical();
+    // A connection to the unspecified address goes to loopback.
+    let is_known = |ip: IpAddr| known.iter().any(|listener| listener.ip() == ip || ip.is_unspecified() && listener.ip().is_loopback());
+    std::iter::once(ip).chain(translated(ip)).any(|ip| is_known(ip) || covers_port && !is_public(ip))
 }
 
 /// Converts a network of IPv4-mapped addresses to IPv4, the form in which addresses are compared.
@@ -111,72 +187,4 @@ fn is_public(ip: IpAddr) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Nothing here opens a socket.
-    fn check(allow: &str, deny: &str, ip: &str, port: u16) -> Result<(), Denial> {
-        let networks = |text: &str| text.split_whitespace().map(|network| network.parse().unwrap()).collect();
-        let rpc = ["10.0.0.1:9481".parse().unwrap(), "203.0.113.1:9481".parse().unwrap()];
-        Policy::new(&EgressConfig { allow: networks(allow), deny: networks(deny), proxy: None })
-            .check(SocketAddr::new(ip.parse().unwrap(), port), &rpc)
-    }
-
-    #[test]
-    fn every_default_network_parses() {
-        let listed: usize = DENIED_BY_DEFAULT.iter().map(|(_, networks)| networks.len()).sum();
-        assert_eq!(Policy::new(&EgressConfig::default()).rules.len(), listed);
-    }
-
-    #[test]
-    fn special_addresses_are_denied_by_default_in_every_spelling() {
-        let denied = [
-            ("loopback", "127.0.0.1 127.255.255.254 ::1 ::ffff:127.0.0.1 ::127.0.0.1 64:ff9b::7f00:1 2002:7f00:1::"),
-            ("link-local", "169.254.0.1 fe80::1 ::ffff:169.254.0.1"),
-            ("unspecified", "0.0.0.0 0.1.2.3 :: ::ffff:0.0.0.0"),
-            ("multicast and broadcast", "224.0.0.1 239.255.255.255 255.255.255.255 ff02::1"),
-            ("cloud metadata", "169.254.169.254 ::ffff:169.254.169.254 64:ff9b::a9fe:a9fe fd00:ec2::254 100.100.100.200 168.63.129.16"),
-        ];
-        for (name, addresses) in denied {
-            for ip in addresses.split(' ') {
-                assert_eq!(check("", "", ip, 80), Err(Denial::Default(name)), "{ip}");
-            }
-        }
-        for ip in ["10.0.0.1", "192.168.1.1", "128.0.0.1", "203.0.113.9", "2001:db8::1", "fd00::1", "64:ff9b::cb00:7109"] {
-            assert_eq!(check("", "", ip, 80), Ok(()), "{ip}");
-        }
-    }
-
-    #[test]
-    fn the_longest_prefix_decides_and_deny_wins_a_tie() {
-        let table = [
-            ("127.0.0.0/8", "", "127.0.0.1", Ok(())),
-            ("127.0.0.0/8", "", "::ffff:127.0.0.1", Ok(())),
-            ("127.0.0.0/8", "", "::1", Err(Denial::Default("loopback"))),
-            ("::1/128", "", "::1", Ok(())),
-            ("127.0.0.2/32", "", "127.0.0.1", Err(Denial::Default("loopback"))),
-            ("0.0.0.0/0", "", "127.0.0.1", Err(Denial::Default("loopback"))),
-            ("169.254.0.0/16", "", "169.254.0.1", Ok(())),
-            ("169.254.0.0/16", "", "169.254.169.254", Err(Denial::Default("cloud metadata"))),
-            ("169.254.169.254/32", "", "169.254.169.254", Ok(())),
-            ("", "10.0.0.0/8", "::ffff:10.1.2.3", Err(Denial::Configured)),
-            ("", "::ffff:10.0.0.0/104", "10.1.2.3", Err(Denial::Configured)),
-            ("10.1.0.0/16", "0.0.0.0/0", "10.1.2.3", Ok(())),
-            ("10.1.0.0/16", "0.0.0.0/0", "10.2.2.3", Err(Denial::Configured)),
-            ("10.0.0.0/8", "10.1.0.0/16", "10.1.2.3", Err(Denial::Configured)),
-            ("127.0.0.0/8", "127.0.0.0/8", "127.0.0.1", Err(Denial::Configured)),
-        ];
-        for (allow, deny, ip, want) in table {
-            assert_eq!(check(allow, deny, ip, 443), want, "allow {allow}, deny {deny}: {ip}");
-        }
-    }
-
-    #[test]
-    fn no_setting_allows_an_rpc_port() {
-        let allow = "127.0.0.0/8 ::1/128 0.0.0.0/32 10.0.0.1/32 203.0.113.1/32";
-        for ip in ["10.0.0.1", "10.96.0.7", "127.0.0.2", "::1", "0.0.0.0", "203.0.113.1", "::ffff:203.0.113.1"] {
-            assert_eq!((check(allow, "", ip, 9481), check(allow, "", ip, 9482)), (Err(Denial::RpcPort), Ok(())), "{ip}");
-        }
-        assert_eq!(check("", "", "203.0.113.2", 9481), Ok(()), "another public host may use the same port");
-    }
-}
+mod tests;

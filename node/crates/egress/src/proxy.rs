@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -30,7 +30,7 @@ pub(crate) async fn connect(connector: &Connector, proxy: Option<&ProxyConfig>, 
             let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, connector.addresses(host, port)).await;
             targets(Some(name), lookup.unwrap_or(Err(ConnectError::Resolve)))?
         }
-        Connector::Checked { .. } => targets(None, connector.addresses(host, port).await)?,
+        Connector::Checked { .. } | Connector::Source { .. } => targets(None, connector.addresses(host, port).await)?,
     };
     let mut failure = ConnectError::Resolve;
     for target in targets {
@@ -67,8 +67,9 @@ async fn tunnel(proxy: &ProxyConfig, target: &str) -> Result<TcpStream, ConnectE
 }
 
 /// Returns the status of the response. Nothing follows the head of a success, because HTTP and TLS servers wait for their client.
-async fn exchange(stream: &mut TcpStream, request: &str) -> Option<u16> {
+pub(crate) async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &str) -> Option<u16> {
     stream.write_all(request.as_bytes()).await.ok()?;
+    stream.flush().await.ok()?;
     let mut head = Vec::with_capacity(1024);
     while head.len() < HEAD_BYTES_MAX && stream.read_buf(&mut head).await.ok()? > 0 {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];

@@ -1,7 +1,7 @@
 //! Why a delivery failed.
 
 use alerting::receivers::Rejection;
-use egress::ConnectError;
+use egress::{ConnectError, NoToken, RedirectError};
 use std::time::Duration;
 
 const REFUSALS_SHOWN_MAX: usize = 10;
@@ -109,6 +109,21 @@ fn describe_refusals(refused: &[RefusedRecipient], accepted: &[String]) -> Strin
         parts.push("the other recipients got the mail".to_owned());
     }
     parts.join("; ")
+}
+
+impl From<NoToken> for SendError {
+    fn from(_: NoToken) -> Self {
+        ConnectError::Interrupted.into()
+    }
+}
+
+impl From<RedirectError> for SendError {
+    fn from(error: RedirectError) -> Self {
+        match error {
+            RedirectError::Invalid => Self::Invalid { setting: "the target of a redirect" },
+            RedirectError::TooMany(count) => Self::Redirects(count),
+        }
+    }
 }
 
 impl SendError {

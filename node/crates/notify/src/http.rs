@@ -1,21 +1,19 @@
 //! Sends HTTP requests through the connector, and follows redirects.
 
 use crate::{SendError, retry_after};
-use alerting::receivers::{HttpConfig, Protocol, Rejection, Request, Secret};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
+use alerting::receivers::{HttpConfig, OAuth2, Protocol, Rejection, Request, Secret};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use axum::http::{self, HeaderMap, HeaderName, HeaderValue};
-use base::client::Credentials;
 use bytes::Bytes;
-use egress::{PoolKey, Pools};
+use egress::{PoolKey, Pools, Redirects, TokenReply, Tokens};
 use http_body_util::{BodyExt, Full};
 use model::Clock;
-use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
-use url::{Position, Url};
+use std::sync::Arc;
+use url::Url;
 
 /// Some services recognize Alertmanager's payloads by the first product.
 const AGENT: &str = concat!("Alertmanager/0.33 Flotilla/", env!("CARGO_PKG_VERSION"));
-const REDIRECTS_MAX: usize = 10;
 /// The rest of a longer response is not read. Responses are not decompressed.
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
 const BAD_URL: SendError = SendError::Invalid { setting: "the URL" };
@@ -61,28 +59,36 @@ impl Session<'_> {
     /// Only redirects that keep the method and the body are followed. Credentials and configured headers go only to the origin of the
     /// request's URL.
     pub(crate) async fn send(&self, request: &Request, headers: &[(&str, Secret)]) -> Result<Response, SendError> {
-        let mut url = parse_url(request.url.expose())?;
-        let (origin, private) = (url.origin(), self.private_headers(request, &url, headers)?);
+        let mut redirects = Redirects::new(parse_url(request.url.expose())?);
+        let private = self.private_headers(request, redirects.url(), headers)?;
         let body = Bytes::copy_from_slice(request.body.expose().as_bytes());
-        for _ in 0..=REDIRECTS_MAX {
-            let target = format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterQuery]);
-            let builder = http::Request::builder().method(request.method).uri(target).header(USER_AGENT, AGENT);
+        loop {
+            let builder = http::Request::builder().method(request.method).uri(redirects.uri()).header(USER_AGENT, AGENT);
             let mut hop = builder.header(CONTENT_TYPE, request.content_type).body(Full::new(body.clone())).map_err(|_| BAD_URL)?;
-            if url.origin() == origin {
+            if redirects.is_at_origin() {
                 hop.headers_mut().extend(private.clone());
             }
-            let response = self.exchange(&url, hop).await?;
-            let is_redirect = self.config.follow_redirects && matches!(response.status, 301..=303 | 307 | 308);
-            let Some(next) = response.header(&LOCATION).filter(|_| is_redirect).and_then(|location| url.join(location).ok()) else {
-                return Ok(response);
-            };
-            let next = parse_url(next.as_str()).map_err(|_| SendError::Invalid { setting: "the target of a redirect" })?;
+            let response = self.exchange(redirects.url(), hop).await?;
+            let next = if self.config.follow_redirects { redirects.location(response.status, &response.headers)? } else { None };
+            let Some(next) = next else { return Ok(response) };
             if response.status <= 303 {
-                return Err(SendError::Moved { status: response.status, target: describe_target(&url, &next) });
+                return Err(SendError::Moved { status: response.status, target: describe_target(redirects.url(), &next) });
             }
-            url = next;
+            redirects.follow(next)?;
         }
-        Err(SendError::Redirects(REDIRECTS_MAX))
+    }
+
+    /// Returns the `Authorization` header for an OAuth 2.0 client.
+    pub(crate) async fn authorization(&self, tokens: &Tokens, client: &Arc<OAuth2>) -> Result<Secret, SendError> {
+        let config = HttpConfig { tls: client.tls.clone(), ..HttpConfig::default() };
+        let session = Session { config: &config, ..*self };
+        let send = |request: Request| async move {
+            let response = session.send(&request, &[]).await?;
+            let checked = response.check(Protocol::Plain).map_err(|rejection| response.error(rejection));
+            Ok(TokenReply { status: response.status, body: checked.map(|_| response.body) })
+        };
+        let failed = |cause: SendError| SendError::Credentials { service: "the OAuth 2.0 server", cause: Box::new(cause) };
+        tokens.authorization(self.workspace, client, send).await.map_err(failed)
     }
 
     fn private_headers(&self, request: &Request, url: &Url, additional: &[(&str, Secret)]) -> Result<HeaderMap, SendError> {
@@ -95,10 +101,10 @@ impl Session<'_> {
             value.set_sensitive(true);
             headers.try_append(HeaderName::try_from(name).map_err(|_| invalid())?, value).map_err(|_| invalid())?;
         }
-        if !headers.contains_key(AUTHORIZATION) && (!url.username().is_empty() || url.password().is_some()) {
-            let user = format!("{}:{}", url.username(), url.password().unwrap_or_default());
-            let basic = Credentials::Basic(percent_decode_str(&user).decode_utf8_lossy().into_owned());
-            headers.try_insert(AUTHORIZATION, basic.header().ok_or_else(invalid)?).map_err(|_| invalid())?;
+        if !headers.contains_key(AUTHORIZATION)
+            && let Some(basic) = egress::basic_from_url(url)
+        {
+            headers.try_insert(AUTHORIZATION, basic).map_err(|_| invalid())?;
         }
         Ok(headers)
     }
@@ -128,5 +134,5 @@ fn describe_target(from: &Url, to: &Url) -> &'static str {
 }
 
 pub(crate) fn parse_url(text: &str) -> Result<Url, SendError> {
-    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host()).ok_or(BAD_URL)
+    egress::parse_url(text).ok_or(BAD_URL)
 }

@@ -3,9 +3,9 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `slots` | Limits the concurrent deliveries of a workspace |
-//! | `http` | HTTP requests and redirects |
+//! | `http` | HTTP requests |
 //! | `retry_after` | How long a server asks its client to wait |
-//! | `oauth2`, `aws` | Tokens and signatures |
+//! | `aws` | Signatures |
 //! | `topics` | The SNS topics to which workspaces may publish with the node's credentials |
 //! | `smtp`, `smtp_tls`, `mime` | Mail |
 
@@ -14,7 +14,6 @@ mod error;
 mod http;
 mod mime;
 mod notifier;
-mod oauth2;
 mod retry_after;
 mod slots;
 mod smtp;

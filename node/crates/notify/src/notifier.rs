@@ -1,13 +1,12 @@
 //! Delivers messages, one attempt at a time.
 
 use crate::http::{Response, Session, parse_url};
-use crate::oauth2::Tokens;
 use crate::slots::Slots;
 use crate::topics::Topics;
 use crate::{SendError, aws, smtp};
 use alerting::receivers::{Authentication, AwsSigning, Content, HttpMessage, Message, Protocol, Receiver, Request};
 use base::config::{ProxyConfig, SnsConfig};
-use egress::{Connector, Policy, Pools, RpcAddresses};
+use egress::{Connector, Policy, Pools, RpcAddresses, Tokens};
 use model::Clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -68,7 +67,7 @@ impl Notifier {
             operator_pause: Mutex::default(),
             connector,
             slots: Slots::default(),
-            tokens: Tokens::new(),
+            tokens: Tokens::default(),
             topics: Topics(sns),
             clock,
             interceptor: OnceLock::new(),
@@ -172,7 +171,7 @@ impl Notifier {
         let mut request = request.clone();
         request.authorization = match (request.authorization.take(), &session.config.authentication) {
             (None, Authentication::Header(header)) => Some(header.clone()),
-            (None, Authentication::OAuth2(client)) => Some(self.tokens.authorization(session, client).await?),
+            (None, Authentication::OAuth2(client)) => Some(session.authorization(&self.tokens, client).await?),
             (own, _) => own,
         };
         let headers = (!id.is_empty()).then(|| ("x-notification-id", id.into()));

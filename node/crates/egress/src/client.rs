@@ -1,0 +1,239 @@
+//! An HTTP client whose connections stay open between scrapes, within a budget.
+//!
+//! A connection that gets a permit of the budget is kept. Any other is closed after one response. Targets are scraped in a cycle, so
+//! closing the least recently used connection instead would always close the one that is needed next.
+
+use crate::{ConnectError, Connector, JobProxy, tls};
+use alerting::receivers::TlsConfig;
+use axum::body::Body;
+use axum::http::header::PROXY_AUTHORIZATION;
+use axum::http::{Extensions, Request, Response, Uri};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::Full;
+use hyper_util::client::legacy;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::pki_types::ServerName;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use std::{fmt, io};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_rustls::TlsConnector;
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Ends a connection attempt that continues in the background because its request has got another connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The read buffer, which an idle connection keeps. It also limits the head of a response.
+const BUFFER_BYTES_MAX: usize = 32 << 10;
+const HTTP2_STREAM_WINDOW_BYTES: u32 = 256 << 10;
+const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// A timeout does not close an HTTP/2 connection, so only a ping finds a dead one.
+const HTTP2_PING_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+pub(crate) type Stream = Box<dyn Io>;
+
+/// What a [`Client`] is built from.
+#[derive(Debug)]
+pub struct ClientSettings {
+    /// Decides which addresses are allowed.
+    pub connector: Connector,
+    /// The settings for `https` URLs and proxies. Without them, no server is trusted.
+    pub tls: Option<TlsConfig>,
+    /// Whether HTTP/2 is offered in the TLS handshake.
+    pub offers_http2: bool,
+    /// The proxy of all requests.
+    pub proxy: Option<JobProxy>,
+    /// One permit for each connection that may stay open after its response.
+    pub kept_connections: Arc<Semaphore>,
+    /// One permit for each name that may be looked up at a time.
+    pub lookups: Arc<Semaphore>,
+}
+
+/// A pool of connections. Clones share it, and dropping the last one closes its idle connections.
+#[derive(Clone)]
+pub struct Client {
+    pool: legacy::Client<Dial, Full<Bytes>>,
+    dialer: Arc<Dialer>,
+}
+
+impl Client {
+    /// Creates a client. Blocks, because it may read the system's CA certificates.
+    ///
+    /// # Errors
+    /// A TLS setting cannot be used.
+    pub fn new(settings: ClientSettings) -> Result<Self, ConnectError> {
+        let http1 = tls::client(settings.tls.as_ref())?;
+        let mut http2 = http1.clone();
+        http2.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let name = settings.tls.as_ref().map(|tls| tls.server_name.clone()).filter(|name| !name.is_empty());
+        let name = name.map(ServerName::try_from).transpose().map_err(|_| ConnectError::Invalid { setting: "tls_config.server_name" })?;
+        let dialer = Arc::new(Dialer { settings, http1: Arc::new(http1).into(), http2: Arc::new(http2).into(), name });
+        let pool = legacy::Client::builder(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .http1_max_buf_size(BUFFER_BYTES_MAX)
+            .http2_initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
+            .http2_initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
+            .http2_keep_alive_interval(HTTP2_PING_INTERVAL)
+            .build(Dial(Arc::clone(&dialer)));
+        Ok(Self { pool, dialer })
+    }
+
+    /// Sends a request that is safe to repeat. It follows no redirect, and the caller limits the time and the size of the response.
+    ///
+    /// A server may close an idle connection just as a request is sent. So a request that fails on a used connection is sent again.
+    ///
+    /// # Errors
+    /// No connection could be opened, or it ended before the head of the response.
+    pub async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Body>, ConnectError> {
+        let proxy = self.dialer.settings.proxy.as_ref().filter(|proxy| proxy.forwards(request.uri()));
+        if let Some(basic) = proxy.and_then(JobProxy::authorization) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, basic);
+        }
+        let result = match self.pool.request(request.clone()).await {
+            Err(error) if error.connect_info().is_some_and(was_used) => self.pool.request(request).await,
+            result => result,
+        };
+        let response = result.map_err(|error| ConnectError::from_chain(&error))?;
+        if let Some(Used(used)) = response.extensions().get::<Used>() {
+            used.store(true, Ordering::Relaxed);
+        }
+        Ok(response.map(Body::new))
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("connector", &self.dialer.settings.connector).finish_non_exhaustive()
+    }
+}
+
+/// Whether a connection has carried a response.
+#[derive(Clone, Default)]
+struct Used(Arc<AtomicBool>);
+
+fn was_used(connection: &Connected) -> bool {
+    let mut extras = Extensions::new();
+    connection.get_extras(&mut extras);
+    extras.get::<Used>().is_some_and(|used| used.0.load(Ordering::Relaxed))
+}
+
+struct Dialer {
+    settings: ClientSettings,
+    http1: TlsConnector,
+    http2: TlsConnector,
+    name: Option<ServerName<'static>>,
+}
+
+impl Dialer {
+    async fn connect(&self, uri: &Uri) -> Result<Link, ConnectError> {
+        let is_tls = uri.scheme_str() == Some("https");
+        let host = uri.host().ok_or(ConnectError::Invalid { setting: "the URL" })?;
+        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let is_forwarded = self.settings.proxy.as_ref().is_some_and(|proxy| proxy.forwards(uri));
+        let mut stream = match &self.settings.proxy {
+            None => self.open(host, port).await?,
+            Some(proxy) => {
+                let stream = self.open_proxy(proxy).await.map_err(|cause| ConnectError::JobProxy { cause: Box::new(cause) })?;
+                if is_forwarded { stream } else { proxy.tunnel(stream, host, port).await? }
+            }
+        };
+        let permit = Arc::clone(&self.settings.kept_connections).try_acquire_owned().ok();
+        let mut is_http2 = false;
+        if is_tls {
+            // The pool would hold on to an HTTP/2 connection even if it is poisoned.
+            let connector = if self.settings.offers_http2 && permit.is_some() { &self.http2 } else { &self.http1 };
+            let name = self.name.clone().map_or_else(|| server_name(host), Ok)?;
+            let secured = connector.connect(name, stream).await.map_err(|error| ConnectError::from_handshake(&error))?;
+            is_http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2".as_slice());
+            stream = Box::new(secured);
+        }
+        Ok(Link { stream, is_forwarded, is_http2, permit })
+    }
+
+    async fn open(&self, host: &str, port: u16) -> Result<Stream, ConnectError> {
+        Ok(Box::new(self.settings.connector.connect_within(Some(&self.settings.lookups), host, port).await?))
+    }
+
+    async fn open_proxy(&self, proxy: &JobProxy) -> Result<Stream, ConnectError> {
+        let stream = self.open(proxy.host(), proxy.port()).await?;
+        if !proxy.is_tls() {
+            return Ok(stream);
+        }
+        Ok(Box::new(self.http1.connect(server_name(proxy.host())?, stream).await.map_err(|error| ConnectError::from_handshake(&error))?))
+    }
+}
+
+fn server_name(host: &str) -> Result<ServerName<'static>, ConnectError> {
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|_| ConnectError::Invalid { setting: "the host name" })
+}
+
+/// Adapts the dialer to hyper.
+#[derive(Clone)]
+struct Dial(Arc<Dialer>);
+
+impl tower::Service<Uri> for Dial {
+    type Response = TokioIo<Link>;
+    type Error = ConnectError;
+    type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let dialer = Arc::clone(&self.0);
+        Box::pin(async move {
+            let link = tokio::time::timeout(CONNECT_TIMEOUT, dialer.connect(&uri)).await;
+            link.unwrap_or(Err(ConnectError::Connect(io::ErrorKind::TimedOut))).map(TokioIo::new)
+        })
+    }
+}
+
+/// An open connection.
+struct Link {
+    // Declared first, so that the descriptor is closed before the permit is free.
+    stream: Stream,
+    is_forwarded: bool,
+    is_http2: bool,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Connection for Link {
+    fn connected(&self) -> Connected {
+        let connected = Connected::new().proxy(self.is_forwarded).extra(Used::default());
+        if self.permit.is_none() {
+            // The pool does not take back a poisoned connection.
+            connected.poison();
+        }
+        if self.is_http2 { connected.negotiated_h2() } else { connected }
+    }
+}
+
+impl AsyncRead for Link {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Link {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
