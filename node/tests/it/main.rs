@@ -61,6 +61,7 @@ mod renewals;
 mod ruler;
 mod scale;
 mod scrape_amp;
+mod scrape_bad_targets;
 mod scrape_file;
 mod scrape_samples;
 mod scrape_spread;
