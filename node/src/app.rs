@@ -296,7 +296,7 @@ fn open<H: Host>(
     (peers, dialer, heard): (Peers, Dialer, Option<u64>),
     exposition: Option<Exposition>,
 ) -> Result<(Arc<ApiHandle>, RaftServer), AppError> {
-    let shares = Shares::of(config.storage.memory_bytes - base::memory::scrape_body_bytes(&config), config.query.cache_bytes);
+    let shares = Shares::of_node(&config);
     shares.publish();
     let membership = identity.membership.clone().ok_or_else(|| AppError::Setting("the node is not a member of a cluster".to_owned()))?;
     let raft_identity = raft_identity(&membership)?;

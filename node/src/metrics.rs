@@ -44,6 +44,8 @@ mod tests {
             include_str!("../crates/rules/src/metrics.rs"),
             include_str!("../crates/rules/src/alertmanager/metrics.rs"),
             include_str!("../crates/backup/src/metrics.rs"),
+            include_str!("../crates/collector/src/metrics/file.rs"),
+            include_str!("../crates/collector/src/metrics/kubernetes.rs"),
             include_str!("../crates/collector/src/metrics/scrapes.rs"),
             include_str!("../crates/api/src/metrics.rs"),
             include_str!("../crates/ingest/src/usage_report.rs"),

@@ -63,12 +63,10 @@ impl Shares {
         let part = (budget - results) / 32;
         let (log_memtables, log_queue) = (part.min(LOG_MEMTABLES_MAX), part.min(LOG_QUEUE_MAX));
         let (log_tail, log_cache) = ((part / 2).min(LOG_TAIL_MAX), (part / 2).min(LOG_CACHE_MAX));
-        // Scrapes get what the log leaves of its three parts. On a small node that is too little, and the block cache gives up the rest.
-        let spare = 3 * part - (log_memtables + log_queue + log_tail + log_cache);
         Self {
             heads: 16 * part,
-            chunk_db: 5 * part - part.saturating_sub(spare),
-            scrape_queue: spare.clamp(part, 2 * part),
+            chunk_db: 5 * part,
+            scrape_queue: 0,
             log_memtables,
             log_tail,
             log_cache,
@@ -78,6 +76,14 @@ impl Shares {
             write_room: 3 * part,
             results,
         }
+    }
+
+    /// Divides the budget of a node. One that may scrape first sets aside the pools for responses and for the write queue.
+    #[must_use]
+    pub fn of_node(config: &crate::config::Config) -> Self {
+        let scrape_bodies = scrape_body_bytes(config);
+        let scrape_queue = scrape_bodies / 2;
+        Self { scrape_queue, ..Self::of(config.storage.memory_bytes - scrape_bodies - scrape_queue, config.query.cache_bytes) }
     }
 
     fn named(&self) -> [(&'static str, u64); 11] {
@@ -181,7 +187,7 @@ mod tests {
                 let shares = Shares::of(budget, results);
                 let all = shares.named();
                 assert!(all.iter().map(|(_, bytes)| bytes).sum::<u64>() <= budget, "{budget}: {all:?}");
-                assert!(all.iter().all(|(name, bytes)| *bytes > 0 || *name == "results"), "{budget}: {all:?}");
+                assert!(all.iter().all(|(name, bytes)| *bytes > 0 || ["results", "scrape_queue"].contains(name)), "{budget}: {all:?}");
                 assert!(shares.log_memtables <= 8 << 20, "two memtables of 4 MiB");
                 assert!(shares.proposals >= limits::ENTRY_BYTES_MAX as u64, "{budget}: {all:?}");
             }

@@ -10,7 +10,7 @@ use crate::definitions::Pool;
 use ingest::scrape::JobRules;
 use scrape::job::Job;
 use scrape::source::Access;
-use scrape::target::Target;
+use scrape::target::{Histograms, Target};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -111,10 +111,12 @@ pub(crate) struct Spec {
     /// The job without its discovery settings, which only the leader needs.
     job: Shared<Job>,
     pub(crate) access: Access,
-    /// Compiled by the first scrape on each node.
+    /// Compiled by the first scrape on each node: the rules of the job, and those for each combination of a target's histogram settings.
     #[serde(skip)]
-    pub(crate) rules: OnceCell<Result<Arc<JobRules>, String>>,
+    rules: [CompiledRules; 9],
 }
+
+type CompiledRules = OnceCell<Result<Arc<JobRules>, String>>;
 
 /// Some targets of a pool.
 #[derive(Debug, Serialize, Deserialize)]
@@ -151,7 +153,12 @@ impl Spec {
     pub(crate) fn new(pool: &Pool) -> Self {
         let job = Job { discovery: Vec::new(), ..Job::clone(&pool.job) };
         let (digest, bytes) = digest(&(&job, &pool.access));
-        Self { digest, bytes, job: Shared::new(job), access: pool.access.clone(), rules: OnceCell::new() }
+        Self { digest, bytes, job: Shared::new(job), access: pool.access.clone(), rules: Default::default() }
+    }
+
+    pub(crate) fn rules_of(&self, target: &Target) -> &CompiledRules {
+        let combination = |h: Histograms| usize::from(h.native) + 2 * usize::from(h.always_classic) + 4 * usize::from(h.convert_classic);
+        &self.rules[target.histograms.map_or(8, combination)]
     }
 
     pub(crate) fn job(&self) -> &Arc<Job> {
@@ -215,6 +222,7 @@ pub(crate) mod testing {
             discovered: labels("__address__"),
             labels: labels("instance"),
             url: url.to_owned(),
+            histograms: None,
             interval_ms: 15_000,
             timeout_ms: 10_000,
         }

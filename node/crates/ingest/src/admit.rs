@@ -109,6 +109,8 @@ pub enum Refusal {
         /// Bytes allowed.
         limit: usize,
     },
+    /// Relabel rules make the labels grow far beyond the limits.
+    RelabelGrowth,
     /// A sample older than the workspace keeps.
     TooOld {
         /// Its timestamp in milliseconds.
@@ -127,7 +129,7 @@ impl Refusal {
             Self::Duplicate { .. } => "duplicate_label_names",
             Self::NameTooLong { .. } => "label_name_too_long",
             Self::ValueTooLong { .. } => "label_value_too_long",
-            Self::LabelsTooLong { .. } => "labels_size_bytes_exceeded",
+            Self::LabelsTooLong { .. } | Self::RelabelGrowth => "labels_size_bytes_exceeded",
             Self::TooOld { .. } => "greater_than_max_sample_age",
         }
     }
@@ -168,6 +170,9 @@ impl Refusal {
             }
             Self::LabelsTooLong { actual, limit } => {
                 format!("labels size bytes exceeded for metric (actual: {actual}, limit: {limit}) metric: {}", quote(&metric_text(labels)))
+            }
+            Self::RelabelGrowth => {
+                format!("the relabel rules of the workspace make the labels too large for series {}", series_text(labels))
             }
             Self::TooOld { timestamp_ms } => {
                 format!("out of bounds: timestamp {timestamp_ms} is older than the retention for series {}", series_text(labels))

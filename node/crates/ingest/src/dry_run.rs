@@ -1,6 +1,6 @@
 //! What rules would do to series that are there.
 
-use crate::admit::{AdmitLimits, admit_labels};
+use crate::admit::{AdmitLimits, Refusal, admit_labels};
 use crate::decode::LabelBytes;
 use crate::split::bytes_of;
 use crate::twins;
@@ -130,7 +130,7 @@ fn example<T>(examples: &mut Vec<T>, one: impl FnOnce() -> T) {
 
 fn fate(labels: &Labels, relabel: &Relabel, follows_twins: bool, admit: &AdmitLimits) -> Fate {
     let before: Vec<(&str, &str)> = labels.iter().collect();
-    let relabelled = relabel.apply(&before);
+    let Some(relabelled) = relabel.apply(&before) else { return Fate::Refused(Refusal::RelabelGrowth.text(&bytes_of(&before))) };
     let mut after: Vec<LabelBytes<'_>> = match &relabelled {
         Relabelled::Dropped => return Fate::Dropped,
         Relabelled::Unchanged => bytes_of(&before),

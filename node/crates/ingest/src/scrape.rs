@@ -89,7 +89,7 @@ impl JobRules {
     /// A relabel rule is invalid.
     pub fn new(job: &Job) -> Result<Self, meta::relabel::RulesError> {
         let settings = job.samples.clone();
-        let relabel = Relabel::new(&settings.relabel)?;
+        let relabel = Relabel::of_job(&settings.relabel)?;
         let SampleRules { honor_labels, legacy_names, labels_max, label_name_bytes_max, label_value_bytes_max, .. } = settings;
         let limits = (labels_max, label_name_bytes_max, label_value_bytes_max);
         let deciding = (relabel.fingerprint(), honor_labels, legacy_names, limits, &settings.external_labels);

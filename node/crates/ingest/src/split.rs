@@ -217,7 +217,10 @@ impl<'g, 'b> Splitting<'g, 'b> {
             return Ok(());
         }
         let texts = if self.rules.relabel.is_empty() { None } else { texts_of(labels, label_count) };
-        let relabelled = texts.as_deref().map_or(Relabelled::Unchanged, |texts| self.rules.relabel.apply(texts));
+        let Some(relabelled) = texts.as_deref().map_or(Some(Relabelled::Unchanged), |texts| self.rules.relabel.apply(texts)) else {
+            self.request.refuse(ordinal, Refusal::RelabelGrowth, body.sample_count(), labels);
+            return Ok(());
+        };
         match relabelled {
             Relabelled::Dropped => {
                 self.learn(ordinal, self.lookup.as_ref().and_then(Lookup::entry_of_dropped));

@@ -18,6 +18,12 @@ use model::regex::Regex;
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
+/// The labels that rules may set in one series, including those that a later rule removes.
+const SET_LABELS_MAX: usize = 2048;
+const SET_BYTES_MAX: usize = 4 << 20;
+/// The rules in one list of a scrape job.
+const JOB_RULES_MAX: usize = 1000;
+
 /// Rules, ready to be applied.
 #[derive(Debug, Default)]
 pub struct Relabel {
@@ -45,7 +51,15 @@ impl Relabel {
     /// # Errors
     /// One of them is none, or they are too many.
     pub fn new(rules: &[RelabelRule]) -> Result<Self, RulesError> {
-        Ok(Self { steps: compile::steps(rules)?, fingerprint: compile::fingerprint(rules) })
+        Ok(Self { steps: compile::steps(rules, compile::RULES_MAX)?, fingerprint: compile::fingerprint(rules) })
+    }
+
+    /// Compiles the rules of a scrape job, which may have more than a workspace.
+    ///
+    /// # Errors
+    /// A rule is invalid, or there are too many.
+    pub fn of_job(rules: &[RelabelRule]) -> Result<Self, RulesError> {
+        Ok(Self { steps: compile::steps(rules, JOB_RULES_MAX)?, fingerprint: compile::fingerprint(rules) })
     }
 
     /// Whether there is none.
@@ -61,16 +75,14 @@ impl Relabel {
     }
 
     /// Applies the rules to labels that are sorted, each name once and no value empty.
+    ///
+    /// Returns `None` if the labels grow far beyond what can be stored: each rule can multiply their size or their number.
     #[must_use]
-    pub fn apply<'a>(&self, labels: &'a [(&'a str, &'a str)]) -> Relabelled<'a> {
-        let mut edited = Edited::new(labels);
-        if !self.steps.iter().all(|step| step.apply(&mut edited)) {
-            return Relabelled::Dropped;
-        }
-        if edited.is_edited() { Relabelled::Changed(edited) } else { Relabelled::Unchanged }
+    pub fn apply<'a>(&self, labels: &'a [(&'a str, &'a str)]) -> Option<Relabelled<'a>> {
+        self.apply_within(labels, SET_LABELS_MAX, SET_BYTES_MAX)
     }
 
-    /// Does the same in bounded memory: each rule can multiply the size or the number of the labels.
+    /// Does the same with other limits.
     ///
     /// Returns `None` if the rules set more than `count_max` labels or `bytes_max` bytes, or if one rule could build that many bytes.
     #[must_use]

@@ -93,10 +93,23 @@ pub struct Kubernetes {
     pub own_namespace: bool,
     /// `selectors`, at most one for each role.
     pub selectors: Vec<Selector>,
-    /// `attach_metadata.node`.
-    pub attach_node: bool,
-    /// `attach_metadata.namespace`.
-    pub attach_namespace: bool,
+    /// `attach_metadata`.
+    pub attach: Attach,
+}
+
+/// The objects whose metadata is added to targets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Attach {
+    /// The node of a pod.
+    pub node: bool,
+    /// The namespace.
+    pub namespace: bool,
+    /// The deployment of a pod.
+    pub deployment: bool,
+    /// The job of a pod.
+    pub job: bool,
+    /// The cron job of a pod.
+    pub cronjob: bool,
 }
 
 /// How a Kubernetes API server is reached.

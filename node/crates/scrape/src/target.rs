@@ -122,7 +122,7 @@ enum Invalid {
 
 /// Relabels the targets that were discovered for `job`. It can take seconds, so it belongs on a worker thread.
 pub fn targets<'a>(job: &Job, groups: impl IntoIterator<Item = &'a TargetGroup>) -> Targets {
-    let relabel = match Relabel::new(&job.relabel) {
+    let relabel = match Relabel::of_job(&job.relabel) {
         Ok(relabel) => relabel,
         Err(error) => return Targets { errors: vec![format!("relabel_configs: {error}")], ..Targets::default() },
     };
@@ -150,7 +150,7 @@ pub fn relabel_steps(job: &Job, discovered: &LabelSet) -> Vec<RelabelStep> {
     let mut steps: Vec<RelabelStep> = Vec::new();
     let mut shown_bytes = 0;
     for (at, rule) in job.relabel.iter().enumerate() {
-        let Ok(relabel) = Relabel::new(&job.relabel[at..=at]) else { break };
+        let Ok(relabel) = Relabel::of_job(&job.relabel[at..=at]) else { break };
         let input = steps.last().map_or(discovered, |step| &step.output);
         let input: Vec<_> = input.iter().map(|(name, value)| (name.as_str(), value.as_str())).filter(|pair| !pair.1.is_empty()).collect();
         shown_bytes += bytes(input.iter().copied());

@@ -37,6 +37,8 @@ pub(super) struct Route {
 
 /// The CA, certificate and key that a client was built from.
 type Pem = [Secret; 3];
+/// Concurrent requests wait for one client to be built.
+type ClientCell = Arc<OnceCell<Client>>;
 
 pub(super) struct Scope {
     /// `None` for the operator.
@@ -44,7 +46,7 @@ pub(super) struct Scope {
     /// Fires when the source has changed or was removed.
     pub(super) closed: CancellationToken,
     pub(super) tokens: Tokens,
-    clients: Mutex<ByteLru<Route, (Pem, Arc<OnceCell<Client>>)>>,
+    clients: Mutex<ByteLru<Route, (Pem, ClientCell)>>,
     /// The size of the latest body by the hash of the URL, for targets whose latest request succeeded.
     sizes: Mutex<ByteLru<u64, usize>>,
     lookups: Arc<Semaphore>,
@@ -145,7 +147,7 @@ impl Scope {
         cell.get_or_try_init(build).await.cloned()
     }
 
-    fn cell(&self, route: &Route, pem: &Pem) -> Arc<OnceCell<Client>> {
+    fn cell(&self, route: &Route, pem: &Pem) -> ClientCell {
         let mut clients = self.clients.lock();
         if let Some((_, cell)) = clients.get(route).filter(|(built_from, _)| built_from == pem) {
             return Arc::clone(cell);

@@ -5,7 +5,7 @@
 use super::problem;
 use crate::CollectorHandle;
 use crate::definitions::Problem;
-use crate::discovery::kubernetes;
+use crate::discovery::kubernetes::{self, KubernetesError};
 use alerting::receivers::Secret;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -165,6 +165,7 @@ pub(super) async fn read(node: Arc<CollectorHandle>, api: Option<KubernetesApi>,
     data.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 404 => ReadError::NoObject,
         kube::Error::Api(status) if status.code == 403 => ReadError::Forbidden,
-        error => ReadError::Unreachable { cause: error.to_string() },
+        // The error itself can quote the output of a credential plugin.
+        error => ReadError::Unreachable { cause: KubernetesError::from_request("secrets and configmaps", &error).to_string() },
     })
 }

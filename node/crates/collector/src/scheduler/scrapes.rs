@@ -13,6 +13,7 @@ use ingest::scrape::{Attempt, Batch, Body, FamilyMetadata, JobRules, TargetSerie
 use model::planted::{self, Bug};
 use parking_lot::Mutex;
 use scrape::source::Access;
+use scrape::target::Histograms;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,13 @@ pub(super) struct Member {
     pub(super) entry: Shared<Entry>,
     /// Set while the pool exceeds its `target_limit`.
     pub(super) limit_error: Option<Arc<str>>,
+}
+
+impl Member {
+    /// Changes whenever the rules for its samples do.
+    fn rules_key(&self) -> (u64, Option<Histograms>) {
+        (self.spec.digest, self.entry.target.histograms)
+    }
 }
 
 /// The targets that have one set of final labels. Nearly always that is one target.
@@ -60,7 +68,7 @@ type Last = (LastScrape, Arc<[FamilyMetadata]>);
 #[derive(Debug)]
 struct Tracked {
     member: u64,
-    spec: u64,
+    spec: (u64, Option<Histograms>),
     series: TargetSeries,
 }
 
@@ -152,7 +160,7 @@ impl Scraped {
             let known = tracked.iter().position(|tracked| tracked.member == member.id).or_else(|| tracked.iter().position(is_gone));
             let position = known.unwrap_or_else(|| {
                 let series = TargetSeries::new(Arc::clone(rules), &member.entry.target.labels);
-                tracked.push(Tracked { member: member.id, spec: member.spec.digest, series });
+                tracked.push(Tracked { member: member.id, spec: member.rules_key(), series });
                 tracked.len() - 1
             });
             match self.record(node, &workspace, &mut tracked[position], fetched, slot_ms).await {
@@ -167,7 +175,7 @@ impl Scraped {
 
     /// Returns `None` if the slot is missed for a reason that says nothing about the target.
     async fn request<'a>(&self, node: &CollectorHandle, member: &'a Member, slots: Slots, slot_ms: i64) -> Option<Fetched<'a>> {
-        let rules = match rules(&member.spec).await {
+        let rules = match rules(member).await {
             Ok(rules) => rules,
             Err(error) => {
                 let last = LastScrape { time_ms: slot_ms, duration_seconds: 0.0, error: Some(error), write_error: None };
@@ -182,8 +190,10 @@ impl Scraped {
         let start = node.clock().monotonic();
         let result = Box::pin(fetch::scrape(node, &member.spec.access, member.spec.job(), &member.entry.target)).await;
         let end = node.clock().monotonic();
-        let (duration, is_too_large) = (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. })));
-        if duration > timeout(member) + OVERRUN_MAX || result.is_err() && !is_too_large && !was_in_contact(node, start, end).await {
+        let (duration, is_too_large) =
+            (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanPool { .. })));
+        let is_interrupted = duration > timeout(member) + OVERRUN_MAX || matches!(result, Err(FetchError::Busy));
+        if is_interrupted || result.is_err() && !is_too_large && !was_in_contact(node, start, end).await {
             return None;
         }
         Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), is_too_large })
@@ -200,7 +210,7 @@ impl Scraped {
     ) -> (Arc<Batch>, bool) {
         let Fetched { member, rules, time_ms, duration, result, is_too_large } = fetched;
         tracked.member = member.id;
-        if std::mem::replace(&mut tracked.spec, member.spec.digest) != member.spec.digest {
+        if std::mem::replace(&mut tracked.spec, member.rules_key()) != member.rules_key() {
             tracked.series.set_rules(rules);
         }
         let fetch_error = result.as_ref().err().cloned();
@@ -226,13 +236,14 @@ fn timeout(member: &Member) -> Duration {
     Duration::from_millis(member.entry.target.timeout_ms.unsigned_abs())
 }
 
-async fn rules(spec: &Spec) -> Result<Arc<JobRules>, String> {
+async fn rules(member: &Member) -> Result<Arc<JobRules>, String> {
+    let (spec, target) = (&member.spec, &member.entry.target);
     let compile = || async {
-        let job = Arc::clone(spec.job());
+        let job = spec.job().for_target(target).into_owned();
         let compiled = blocking(move || JobRules::new(&job)).await.map_err(|error| error.to_string())?;
         compiled.map(Arc::new).map_err(|error| format!("metric_relabel_configs: {error}"))
     };
-    spec.rules.get_or_init(compile).await.clone()
+    spec.rules_of(target).get_or_init(compile).await.clone()
 }
 
 /// Waits until it is known whether this node was running and connected from `start` to `end`.

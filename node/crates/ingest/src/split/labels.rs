@@ -23,7 +23,7 @@ pub(super) fn as_stored<T>(labels: &mut Vec<LabelBytes<'_>>, rules: &SplitRules<
     let count = labels.len();
     let texts = texts_of(labels, count).unwrap_or_default();
     let relabelled = rules.relabel.apply(&texts);
-    let mut stored = if let Relabelled::Changed(edited) = &relabelled { bytes_of(&edited.labels()) } else { bytes_of(&texts) };
+    let mut stored = if let Some(Relabelled::Changed(edited)) = &relabelled { bytes_of(&edited.labels()) } else { bytes_of(&texts) };
     if rules.follows_twins {
         twins::take_from(&mut stored);
     }

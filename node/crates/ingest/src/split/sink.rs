@@ -156,7 +156,12 @@ impl Sink<'_> {
     fn relabel_and_add(&mut self, sent: &mut Vec<LabelBytes<'_>>, observation: &Observation<'_>, origin: Origin<'_>) -> Added {
         let (relabel, count) = (self.splitting.rules.relabel, sent.len());
         let texts = if relabel.is_empty() { None } else { texts_of(sent, count) };
-        match texts.as_deref().map_or(Relabelled::Unchanged, |texts| relabel.apply(texts)) {
+        let Some(relabelled) = texts.as_deref().map_or(Some(Relabelled::Unchanged), |texts| relabel.apply(texts)) else {
+            self.splitting.request.refuse(self.ordinal, Refusal::RelabelGrowth, 1, sent);
+            self.splitting.request.exemplars_dropped += observation.exemplars.len() as u32;
+            return Added::No;
+        };
+        match relabelled {
             Relabelled::Dropped => {
                 self.splitting.learn(self.ordinal, self.splitting.lookup.as_ref().and_then(Lookup::entry_of_dropped));
                 self.splitting.request.drop_series(observation.contents());
@@ -207,7 +212,7 @@ impl Sink<'_> {
     /// series is dropped or rejected.
     pub(crate) fn selector(&self, sent: &[(&str, &str)], varying: Option<&'static str>, origin: Origin<'_>) -> Option<Selector> {
         let rules = self.splitting.rules;
-        let relabelled = rules.relabel.apply(sent);
+        let relabelled = rules.relabel.apply(sent)?;
         let whole = match &relabelled {
             Relabelled::Dropped => return None,
             Relabelled::Unchanged => bytes_of(sent),

@@ -18,7 +18,7 @@ fn applied(yaml: &str, labels: &str) -> Option<String> {
     let labels = Labels::from_pairs(labels.split(',').filter_map(|label| label.split_once('=')));
     let before: Vec<_> = labels.iter().collect();
     let show = |labels: &[(&str, &str)]| labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(",");
-    match rules(yaml).apply(&before) {
+    match rules(yaml).apply(&before).unwrap() {
         Relabelled::Dropped => None,
         Relabelled::Unchanged => Some(show(&before)),
         Relabelled::Changed(edited) => Some(show(&edited.labels())),
@@ -180,12 +180,20 @@ pub(crate) fn any_rules() -> impl Strategy<Value = Vec<RelabelRule>> {
     vec(rule, 0..4)
 }
 
+#[test]
+fn rules_that_multiply_the_labels_stop_at_a_bound() {
+    for rule in ["- {source_labels: [a], target_label: a, replacement: $1$1}\n", "- {action: labelmap, replacement: '${1}N'}\n"] {
+        let numbered: String = (0..100).map(|number| rule.replace('N', &format!("_{number}"))).collect();
+        assert!(rules(&numbered).apply(&[("__name__", "m"), ("a", "x")]).is_none(), "{rule}");
+    }
+}
+
 proptest! {
     #[test]
     fn any_rules_leave_sorted_labels_each_once_and_none_empty(written in any_rules(), values in vec("[a-c0-9m]{1,2}", 4)) {
         let relabel = Relabel::new(&written).unwrap();
         let before: Vec<(&str, &str)> = ["__name__", "cluster", "instance", "job"].into_iter().zip(values.iter().map(String::as_str)).collect();
-        if let Relabelled::Changed(edited) = relabel.apply(&before) {
+        if let Some(Relabelled::Changed(edited)) = relabel.apply(&before) {
             let labels = edited.labels();
             prop_assert!(labels.is_sorted_by(|a, b| a.0 < b.0) && labels.iter().all(|(name, value)| !name.is_empty() && !value.is_empty()));
         }

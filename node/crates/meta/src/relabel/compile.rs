@@ -19,11 +19,13 @@ const PROGRAM_BYTES_MAX: usize = 512 << 10;
 /// Why rules cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RulesError {
-    /// Over [`RULES_MAX`] or [`RULES_BYTES_MAX`].
-    #[error("{count} rules of {bytes} bytes exceed the limit of {RULES_MAX} rules or {RULES_BYTES_MAX} bytes")]
+    /// Too many rules, or over [`RULES_BYTES_MAX`].
+    #[error("{count} rules of {bytes} bytes exceed the limit of {count_max} rules or {RULES_BYTES_MAX} bytes")]
     TooMany {
         /// Rules.
         count: usize,
+        /// The limit of rules.
+        count_max: usize,
         /// Bytes of all that is written in them.
         bytes: usize,
     },
@@ -98,10 +100,10 @@ pub(super) enum Step {
     LabelNames { regex: Regex, keeps: bool },
 }
 
-pub(super) fn steps(rules: &[RelabelRule]) -> Result<Vec<Step>, RulesError> {
+pub(super) fn steps(rules: &[RelabelRule], count_max: usize) -> Result<Vec<Step>, RulesError> {
     let (count, bytes) = (rules.len(), rules.iter().map(RelabelRule::text_bytes).sum());
-    if count > RULES_MAX || bytes > RULES_BYTES_MAX {
-        return Err(RulesError::TooMany { count, bytes });
+    if count > count_max || bytes > RULES_BYTES_MAX {
+        return Err(RulesError::TooMany { count, count_max, bytes });
     }
     let of = |(at, rule): (usize, &RelabelRule)| step(rule).map_err(|fault| RulesError::Rule { number: at + 1, fault });
     rules.iter().enumerate().map(of).collect()

@@ -134,7 +134,8 @@ fn encode(alert: &Alert, generator_url: &str, valid_until_ms: Timestamp, setting
 
 fn relabelled(labels: Labels, relabel: &Relabel) -> Option<Labels> {
     let pairs: Vec<(&str, &str)> = labels.iter().collect();
-    match relabel.apply(&pairs) {
+    // An alert whose labels the rules make too large is still sent.
+    match relabel.apply(&pairs).unwrap_or(Relabelled::Unchanged) {
         Relabelled::Dropped => None,
         Relabelled::Unchanged => Some(labels.clone()),
         Relabelled::Changed(edited) => Some(Labels::from_pairs(edited.labels())),

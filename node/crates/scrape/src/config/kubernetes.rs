@@ -2,7 +2,7 @@
 
 use super::reader::{Reader, parsed, sections, variant};
 use super::{Cause, ConfigError, client};
-use crate::discovery::{Discovery, Kubernetes, KubernetesApi, Role, Selector};
+use crate::discovery::{Attach, Discovery, Kubernetes, KubernetesApi, Role, Selector};
 use crate::http::HttpClient;
 use crate::job::tenant;
 use alerting::receivers::section::Section;
@@ -27,17 +27,14 @@ pub(super) fn parse(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<Di
         };
         section.ensure(!own_namespace || api == KubernetesApi::InCluster, "own_namespace", rule)?;
     }
-    let (mut attach_node, mut attach_namespace) = (false, false);
+    let mut attach = Attach::default();
     if let Some(section) = section.nested("attach_metadata", &["node namespace deployment job cronjob"])? {
-        (attach_node, attach_namespace) = (section.bool_or("node", false)?, section.bool_or("namespace", false)?);
-        for key in ["deployment", "job", "cronjob"] {
-            if section.bool_or(key, false)? {
-                reader.ignore(&section, key, "only the metadata of nodes and namespaces can be attached");
-            }
-        }
+        let [node, namespace, deployment, job, cronjob] =
+            ["node", "namespace", "deployment", "job", "cronjob"].map(|key| section.bool_or(key, false));
+        attach = Attach { node: node?, namespace: namespace?, deployment: deployment?, job: job?, cronjob: cronjob? };
     }
     let selectors = selectors(section, role)?;
-    Ok(Discovery::Kubernetes(Box::new(Kubernetes { api, role, namespaces, own_namespace, selectors, attach_node, attach_namespace })))
+    Ok(Discovery::Kubernetes(Box::new(Kubernetes { api, role, namespaces, own_namespace, selectors, attach })))
 }
 
 pub(super) fn api(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<KubernetesApi, ConfigError> {

@@ -36,7 +36,7 @@ pub(super) fn rules(
         }
         rules.push(rule);
     }
-    match Relabel::new(&rules) {
+    match Relabel::of_job(&rules) {
         Ok(_) => Ok(rules),
         Err(RulesError::Rule { number, fault }) => {
             // Prometheus reports an invalid pattern before the other faults of its rule.

@@ -72,7 +72,7 @@ pub(crate) fn check_settings(job: &Job) -> Result<(), Cause> {
 pub(super) fn check_rules(job: &Job) -> Result<(), Cause> {
     [("relabel_configs", &job.relabel), ("metric_relabel_configs", &job.samples.relabel)]
         .into_iter()
-        .try_for_each(|(key, rules)| Relabel::new(rules).map(drop).map_err(|error| Cause::Relabel { key, error }))
+        .try_for_each(|(key, rules)| Relabel::of_job(rules).map(drop).map_err(|error| Cause::Relabel { key, error }))
 }
 
 pub(crate) fn check_discovery(discovery: &Discovery) -> Result<(), Cause> {

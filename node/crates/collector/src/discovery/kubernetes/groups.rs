@@ -5,25 +5,9 @@ use super::watch::{Query, Snapshot, scopes};
 use super::{KubernetesError, Lists, Watches, retry, roles};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use scrape::discovery::{Kubernetes, Role, TargetGroup};
+use scrape::discovery::{Attach, Kubernetes, Role, TargetGroup};
 use std::collections::HashMap;
 use std::sync::Arc;
-
-/// The objects whose metadata is added to targets.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Attach {
-    pub(super) node: bool,
-    pub(super) namespace: bool,
-    pub(super) deployment: bool,
-    pub(super) job: bool,
-    pub(super) cronjob: bool,
-}
-
-impl Attach {
-    fn of(config: &Kubernetes) -> Self {
-        Self { node: config.attach_node, namespace: config.attach_namespace, ..Self::default() }
-    }
-}
 
 /// Follows the groups of one entry, whose API is that of the operator or of a source.
 pub(super) fn follow(watches: &Watches, config: Kubernetes, is_tenant: bool) -> Lists<TargetGroup> {
@@ -37,7 +21,7 @@ async fn open(watches: Watches, mut config: Kubernetes, is_tenant: bool) -> Resu
     } else if config.own_namespace {
         config.namespaces.push(watches.connection(&config.api).client().await?.default_namespace().trim().to_owned());
     }
-    let builder = Builder::new(config.role, Attach::of(&config));
+    let builder = Builder::new(config.role, config.attach);
     let mut queries = Vec::new();
     for scope in scopes(&config.namespaces)? {
         queries.extend(builder.kinds.iter().map(|kind| {

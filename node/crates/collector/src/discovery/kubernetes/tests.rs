@@ -13,15 +13,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn config(api: KubernetesApi, role: Role) -> Kubernetes {
-    Kubernetes {
-        api,
-        role,
-        namespaces: Vec::new(),
-        own_namespace: false,
-        selectors: Vec::new(),
-        attach_node: false,
-        attach_namespace: false,
-    }
+    Kubernetes { api, role, namespaces: Vec::new(), own_namespace: false, selectors: Vec::new(), attach: Default::default() }
 }
 
 fn pod(namespace: &str, name: &str, ip: &str) -> Value {

@@ -1,10 +1,11 @@
 //! The targets of each role, for the objects in `cluster.json`.
 
 use super::{addresses, pod};
-use crate::discovery::kubernetes::groups::{Attach, Builder};
+use crate::discovery::kubernetes::groups::Builder;
 use crate::discovery::kubernetes::objects::{Kind, Object, Raw, Resource};
 use crate::discovery::kubernetes::watch::Snapshot;
 use scrape::LabelSet;
+use scrape::discovery::Attach;
 use scrape::discovery::{Role, TargetGroup};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

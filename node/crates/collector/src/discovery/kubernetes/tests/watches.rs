@@ -162,8 +162,7 @@ async fn namespaces_and_selectors_are_sent_to_the_api_server() {
     let config = Kubernetes {
         namespaces: ["c", "a", "c"].map(str::to_owned).into(),
         selectors: vec![selector(Role::Pod, "app=x", "status.phase=Running"), selector(Role::Node, "pool", "")],
-        attach_node: true,
-        attach_namespace: true,
+        attach: scrape::discovery::Attach { node: true, namespace: true, ..Default::default() },
         ..config(server.api(), Role::Pod)
     };
     assert_eq!(addresses(&next(&mut groups::follow(&Watches::default(), config, false)).await.unwrap()), ["10.0.0.1", "10.0.2.1"]);
