@@ -63,7 +63,7 @@ impl HttpBudget {
     #[must_use]
     pub fn current(config: &crate::config::Config) -> Self {
         let limit = getrlimit(Resource::Nofile).current;
-        if config.may_scrape() { Self::shared(limit) } else { Self { incoming: budget().http_connections.into(), scrapes: 0 } }
+        if config.scrape.has_files() { Self::shared(limit) } else { Self { incoming: budget().http_connections.into(), scrapes: 0 } }
     }
 
     /// Gives each use half of what storage and RPC leave, up to the maximum of the HTTP port.

@@ -124,7 +124,7 @@ impl Shares {
 /// Returns the size of the pool for the responses of scrape targets. [`Shares`] divides the rest of the budget.
 #[must_use]
 pub fn scrape_body_bytes(config: &crate::config::Config) -> u64 {
-    if config.may_scrape() { config.storage.memory_bytes / 16 } else { 0 }
+    if config.scrape.has_files() { config.storage.memory_bytes / 16 } else { 0 }
 }
 
 /// Returns the default of `query.memory`.

@@ -98,7 +98,7 @@ struct Running {
 async fn run(node: Arc<CollectorHandle>) {
     let (mut meta, mut lists) = (node.meta().watch(), node.lists().watch());
     let config = &node.config().scrape;
-    let has_files = config.config_file.is_some() || config.sources_file.is_some();
+    let has_files = config.has_files();
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
     let mut assigning = None::<CancellationToken>;
     loop {

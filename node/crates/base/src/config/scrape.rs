@@ -22,7 +22,7 @@ pub struct ScrapeConfig {
 }
 
 impl ScrapeConfig {
-    /// Whether there is a file to reload.
+    /// Whether the node can have anything to scrape. Only then does scraping take memory and file descriptors from other uses.
     #[must_use]
     pub fn has_files(&self) -> bool {
         self.config_file.is_some() || self.sources_file.is_some()
@@ -37,14 +37,6 @@ pub(super) fn read(reader: &mut Reader<'_>) -> ScrapeConfig {
         add_external_labels: reader.read(&settings::SCRAPE_ADD_EXTERNAL_LABELS, value::boolean),
         sources_file: reader.read(&settings::SCRAPE_SOURCES_FILE, value::optional_path),
         scrapers_max: reader.read(&settings::SCRAPE_SCRAPERS_MAX, value::count),
-    }
-}
-
-impl super::Config {
-    /// Whether the node can have anything to scrape. Only then does scraping take memory and file descriptors from other uses.
-    #[must_use]
-    pub fn may_scrape(&self) -> bool {
-        self.scrape.config_file.is_some() || self.scrape.sources_file.is_some()
     }
 }
 
