@@ -3,7 +3,7 @@
 use super::ImportError;
 use super::replicas::Replicas;
 use super::summary::{RETENTION_RULE, Summary, TOO_OLD, message};
-use crate::admit::{AdmitLimits, Refusal, admit_labels};
+use crate::admit::{AdmitLimits, admit_labels};
 use crate::decode::{BUCKETS_MAX, BadHistogram};
 use crate::split::bytes_of;
 use crate::twins;
@@ -138,7 +138,8 @@ impl<'a> Encoder<'a> {
         }
         let relabelled = if is_sound && !is_internal { self.relabel.apply(labels) } else { Some(Relabelled::Unchanged) };
         let Some(relabelled) = relabelled else {
-            return Ok(Fate::Refused { reason: Refusal::RelabelGrowth.reason(), text: Refusal::RelabelGrowth.text(&bytes_of(labels)) });
+            let refusal = crate::admit::Refusal::RelabelGrowth;
+            return Ok(Fate::Refused { reason: refusal.reason(), text: refusal.text(&bytes_of(labels)) });
         };
         let mut stored = match &relabelled {
             Relabelled::Dropped => return Ok(Fate::Dropped),
