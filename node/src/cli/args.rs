@@ -197,6 +197,8 @@ pub enum CtlCommand {
         #[arg(long, value_name = "ARN")]
         kms_key_arn: Option<String>,
     },
+    /// List scrape targets with their health, or explain how they were relabeled.
+    Targets(crate::cli::ctl::targets::TargetsArgs),
     /// List alerts, search their history, or explain why an alert was or was not notified.
     Alerts(crate::cli::ctl::alerts::AlertsArgs),
     /// Load, show or delete the Alertmanager configuration of a workspace.

@@ -17,6 +17,7 @@ mod retention;
 pub mod rules;
 mod session;
 mod show;
+pub mod targets;
 mod wait;
 mod windows;
 mod workspace;
@@ -100,6 +101,7 @@ pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match &args.command {
         CtlCommand::Backup(command) => return runtime.block_on(backup::run(args, command)),
+        CtlCommand::Targets(command) => return runtime.block_on(targets::run(args, command)),
         CtlCommand::Alerts(command) => return runtime.block_on(alerts::run(args, command)),
         CtlCommand::Alertmanager(command) => return runtime.block_on(alertmanager::run(args, command)),
         _ => {}
@@ -193,7 +195,7 @@ pub(crate) fn read(answer: &Response<Bytes>) -> Result<Value, CtlError> {
     let mut body: Value = serde_json::from_str(&text).unwrap_or(Value::Null);
     if status.is_success() {
         for warning in body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            writeln!(std::io::stderr().lock(), "warning: {warning}")?;
+            writeln!(std::io::stderr().lock(), "warning: {}", alerts::show::escaped(warning))?;
         }
         return Ok(body["data"].take());
     }
@@ -207,6 +209,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
     match command {
         CtlCommand::Status
         | CtlCommand::Alerts(_)
+        | CtlCommand::Targets(_)
         | CtlCommand::Apply(_)
         | CtlCommand::Kubernetes(_)
         | CtlCommand::Wait(_)

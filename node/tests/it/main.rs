@@ -60,6 +60,7 @@ mod remote_read;
 mod renewals;
 mod ruler;
 mod scale;
+mod scrape_targets;
 mod sealed;
 mod senders;
 mod series_memory;

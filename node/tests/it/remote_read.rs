@@ -1,7 +1,7 @@
 //! Remote read, `/federate` and the status routes.
 
 mod limits;
-mod prometheus;
+pub(crate) mod prometheus;
 mod shards;
 
 use crate::cluster::eventually_async;

@@ -1,6 +1,6 @@
 //! `flotilla ctl alerts`: lists alerts, searches their history, and explains their notifications.
 
-mod show;
+pub(super) mod show;
 
 use super::{Caller, CtlError};
 use crate::cli::args::CtlArgs;

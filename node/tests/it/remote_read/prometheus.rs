@@ -15,14 +15,14 @@ use tempfile::TempDir;
 const EVERYTHING: &str = "{__name__=~\".+\"}";
 
 /// A Prometheus server, killed at the end of the test.
-struct Prometheus {
+pub(crate) struct Prometheus {
     child: Child,
-    url: String,
+    pub(crate) url: String,
     _dir: TempDir,
 }
 
 impl Prometheus {
-    fn start(config: &str) -> Self {
+    pub(crate) fn start(config: &str) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1));
         std::fs::write(dir.path().join("prometheus.yml"), config).unwrap();
         let child = Command::new(PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name("prometheus"))

@@ -57,8 +57,9 @@ fn of_prometheus(endpoint: PrometheusEndpoint) -> Effect {
 fn of_read(endpoint: ReadEndpoint) -> Effect {
     use ReadEndpoint as E;
     match endpoint {
-        E::RemoteRead | E::Federate => Effect::ReadsInScope,
-        E::Config | E::Flags | E::RuntimeInfo | E::WalReplay | E::Targets | E::TargetMetadata | E::ScrapePools | E::OpenApi => Effect::None,
+        E::RemoteRead | E::Federate | E::Targets | E::TargetMetadata | E::ScrapePools => Effect::ReadsInScope,
+        E::RelabelSteps => Effect::ReadsAll,
+        E::Config | E::Flags | E::RuntimeInfo | E::WalReplay | E::OpenApi => Effect::None,
     }
 }
 

@@ -61,6 +61,16 @@ const SELECTORS: &[Parameter] = &[required("match[]", "Series selectors.")];
 const FILTERS: &[Parameter] = &[optional("match[]", "Series selectors.")];
 const LIMIT: &[Parameter] = &[optional("limit", "Maximum number of results.")];
 const METRIC: &[Parameter] = &[optional("metric", "Metric name. Default: all metrics.")];
+const TARGETS: &[Parameter] = &[
+    optional("state", "`active`, `dropped` or `any`. Default: any."),
+    optional("scrapePool", "Name of a scrape pool. Default: all pools."),
+    optional("health", "`up`, `down` or `unknown`."),
+    optional("search", "Words that must all occur in the pool, URL, labels, node or errors of a target."),
+    optional("limitPerPool", "Maximum number of active and of dropped targets per pool, unhealthy ones first. `0` returns only counts."),
+];
+const TARGET_SELECTOR: &[Parameter] = &[optional("match_target", "Selector for the labels of targets. Default: all targets.")];
+const DISCOVERED: &[Parameter] =
+    &[required("scrapePool", "Name of a scrape pool."), required("labels", "Discovered labels of a target, as a JSON object.")];
 
 pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
     use PrometheusEndpoint as P;
@@ -92,6 +102,10 @@ pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
         Endpoint::Read(ReadEndpoint::Config) => api("Show the workspace's settings as a Prometheus configuration", &[]),
         Endpoint::Read(ReadEndpoint::Flags) => api("Show the settings that have a Prometheus flag", &[]),
         Endpoint::Read(ReadEndpoint::RuntimeInfo) => api("Show the start time and the retention", &[]),
+        Endpoint::Read(ReadEndpoint::Targets) => api("List scrape targets", &[TARGETS]),
+        Endpoint::Read(ReadEndpoint::TargetMetadata) => api("List the metric metadata of targets", &[TARGET_SELECTOR, METRIC, LIMIT]),
+        Endpoint::Read(ReadEndpoint::RelabelSteps) => api("Show each relabeling step of a target", &[DISCOVERED]),
+        Endpoint::Read(ReadEndpoint::ScrapePools) => api("List scrape pools", &[]),
         _ => return None,
     })
 }
@@ -100,7 +114,7 @@ impl Parameter {
     pub(super) fn schema(&self) -> Value {
         match self.name {
             "match[]" => json!({"type": "array", "items": {"type": "string"}}),
-            "limit" => json!({"type": "integer"}),
+            "limit" | "limitPerPool" => json!({"type": "integer"}),
             _ => json!({"type": "string"}),
         }
     }

@@ -17,9 +17,9 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: ReadEndpoint, workspaces:
         ReadEndpoint::Flags => status::flags(node, workspaces).into_response(),
         ReadEndpoint::RuntimeInfo => status::runtime_info(node, workspaces).into_response(),
         ReadEndpoint::WalReplay => status::wal_replay(),
-        ReadEndpoint::Targets => targets::targets(),
-        ReadEndpoint::TargetMetadata => targets::metadata(),
-        ReadEndpoint::ScrapePools => targets::scrape_pools(),
+        ReadEndpoint::Targets | ReadEndpoint::TargetMetadata | ReadEndpoint::RelabelSteps | ReadEndpoint::ScrapePools => {
+            targets::answer(node, endpoint, workspaces, request.into_parts().0).await
+        }
         ReadEndpoint::OpenApi => openapi::answer(node, request.uri().path().ends_with(".yaml")).await.into_response(),
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn success(data: &Value) -> Response {
     respond::json(success.finish(Annotations { warnings: &[], infos: &[] }))
 }
 
-fn only(workspaces: &Federation) -> Result<&WorkspaceRecord, ApiError> {
+pub(super) fn only(workspaces: &Federation) -> Result<&WorkspaceRecord, ApiError> {
     let several = || ApiError::bad_data(format_args!("this route takes one workspace, and {} are named", workspaces.name()));
     workspaces.only().map(|member| &member.workspace.record).ok_or_else(several)
 }

@@ -202,6 +202,7 @@ pub enum ReadEndpoint {
     WalReplay,
     Targets,
     TargetMetadata,
+    RelabelSteps,
     ScrapePools,
     OpenApi,
 }

@@ -18,7 +18,7 @@ macro_rules! prefixed {
     }};
 }
 
-pub(super) static ROUTES: [[Route; 3]; 11] = [
+pub(super) static ROUTES: [[Route; 3]; 12] = [
     prefixed!(POST, "/api/v1/read", QueryMetrics, RemoteRead),
     prefixed!(GET, "/federate", QueryMetrics, Federate),
     prefixed!(GET, "/api/v1/status/config", GetStatus, Config),
@@ -27,6 +27,7 @@ pub(super) static ROUTES: [[Route; 3]; 11] = [
     prefixed!(GET, "/api/v1/status/walreplay", GetStatus, WalReplay),
     prefixed!(GET, "/api/v1/targets", GetStatus, Targets),
     prefixed!(GET, "/api/v1/targets/metadata", GetStatus, TargetMetadata),
+    prefixed!(GET, "/api/v1/targets/relabel_steps", GetStatus, RelabelSteps),
     prefixed!(GET, "/api/v1/scrape_pools", GetStatus, ScrapePools),
     prefixed!(GET, "/api/v1/openapi.yaml", GetStatus, OpenApi),
     prefixed!(GET, "/api/v1/openapi.json", GetStatus, OpenApi),

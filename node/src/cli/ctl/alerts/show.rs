@@ -4,16 +4,16 @@ use crate::cli::ctl::show::aligned;
 use model::labels::quote;
 use serde_json::Value;
 
-fn items(list: &Value) -> &[Value] {
+pub(in crate::cli::ctl) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Escapes control characters, so that a label or a comment cannot change the terminal.
-fn escaped(text: &str) -> String {
+pub(in crate::cli::ctl) fn escaped(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
-fn text(value: &Value) -> String {
+pub(in crate::cli::ctl) fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => escaped(text),
@@ -22,7 +22,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-fn labels(labels: &Value) -> String {
+pub(in crate::cli::ctl) fn labels(labels: &Value) -> String {
     let pair = |(name, value): (&String, &Value)| format!("{}={}", escaped(name), quote(value.as_str().unwrap_or_default()));
     format!("{{{}}}", labels.as_object().into_iter().flatten().map(pair).collect::<Vec<_>>().join(", "))
 }
