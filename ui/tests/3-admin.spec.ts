@@ -84,6 +84,7 @@ test("a read-only user signs in and sees only what it may do", async ({ page, cl
     "Query",
     "Explain",
     "Alerts",
+    "Targets",
     "Cardinality",
     "Workspaces",
   ]);

@@ -23,7 +23,7 @@ export class Cluster {
   private directory = mkdtempSync(join(tmpdir(), "flotilla-ui-"));
   private nodes: ChildProcess[] = [];
 
-  async start() {
+  async start(...moreFlags: string[]) {
     const binary = process.env.UI_BINARY;
     if (!binary) throw new Error("UI_BINARY must name a flotilla binary that was built with the UI");
     const addresses = await freeAddresses(6);
@@ -40,6 +40,7 @@ export class Cluster {
         `--initial-nodes=${rpc.join(",")}`,
         `--backup.url=file://${backups}`,
         `--supervisor-pid=${process.pid}`,
+        ...moreFlags,
       ];
       return spawn(binary, ["serve", "--root-may-write", "--log.level=error", ...flags], { env, stdio: ["ignore", "ignore", "inherit"] });
     });

@@ -104,7 +104,7 @@ fn assert_covers(ours: &Value, theirs: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the real clients"]
+#[ignore = "needs FLOTILLA_CLIENTS"]
 async fn the_answers_have_the_fields_and_errors_of_prometheus() {
     let scraping = start(1, TEAMS, &[]).await;
     let (ours, prometheus) = (Caller::new(&scraping.up), Prometheus::start(&scraping.config));

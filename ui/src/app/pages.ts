@@ -12,6 +12,7 @@ export const PAGES = [
     actions: ["aps:ListAlertManagerAlertGroups", "aps:ListAlertManagerAlerts", "aps:ListRules", "aps:ListAlertManagerSilences"],
     Page: lazy(() => import("../pages/alerts/AlertsPage")),
   },
+  { id: "targets", title: "Targets", actions: ["aps:GetStatus"], Page: lazy(() => import("../pages/targets/TargetsPage")) },
   {
     id: "cardinality",
     title: "Cardinality",
