@@ -147,7 +147,7 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, request: R
     let all = gather(node, workspaces, &request.filter).await?;
     // Prometheus counts the dropped targets of all pools, whichever is asked for.
     let counted = if request.filter.dropped && request.filter.pool.is_some() {
-        Some(gather(node, workspaces, &Filter { dropped: true, ..Filter::default() }).await?)
+        Some(gather(node, workspaces, &Filter::default()).await?)
     } else {
         None
     };
