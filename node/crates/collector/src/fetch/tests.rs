@@ -80,7 +80,14 @@ impl Scraper {
 
 fn target(url: &str, timeout: Duration) -> Target {
     let timeout_ms = timeout.as_millis().try_into().unwrap();
-    Target { discovered: LabelSet::new(), labels: LabelSet::new(), url: url.to_owned(), interval_ms: timeout_ms, timeout_ms }
+    Target {
+        histograms: None,
+        discovered: LabelSet::new(),
+        labels: LabelSet::new(),
+        url: url.to_owned(),
+        interval_ms: timeout_ms,
+        timeout_ms,
+    }
 }
 
 fn job(http: HttpClient) -> Job {
