@@ -8,6 +8,8 @@ fn config(port: u16) -> String {
     let [node, blackbox, fixed] = [1, 2, 3].map(|offset| format!("static_configs: [{{targets: ['127.0.0.1:{}']}}]", port + offset));
     let (text, native) = ("scrape_protocols: [PrometheusText0.0.4]", "scrape_native_histograms: true, scrape_protocols: [PrometheusProto]");
     let relabel = "[{source_labels: [__name__], regex: '.*_created', action: drop}, {source_labels: [path], target_label: route}]";
+    // While it converts histograms, Prometheus 3.5 loses `_created` series. Later versions keep them.
+    let without_created = "params: {'name[]': [latency_seconds_bucket, latency_seconds_sum, latency_seconds_count, level, requests_total]}";
     format!(
         "global: {{scrape_interval: 1s, scrape_protocols: [OpenMetricsText1.0.0, PrometheusText0.0.4]}}
 scrape_configs:
@@ -16,7 +18,7 @@ scrape_configs:
 - {{job_name: blackbox, metrics_path: /probe, params: {{module: [http], target: ['127.0.0.1:{}/metrics']}}, {blackbox}}}
 - {{job_name: python, {fixed}}}
 - {{job_name: python_text, {text}, honor_labels: true, metric_relabel_configs: {relabel}, {fixed}}}
-- {{job_name: python_converted, convert_classic_histograms_to_nhcb: true, {fixed}}}
+- {{job_name: python_converted, convert_classic_histograms_to_nhcb: true, {without_created}, {fixed}}}
 - {{job_name: python_limited, sample_limit: 2, {fixed}}}
 - {{job_name: protobuf, metrics_path: /protobuf, {native}, {fixed}}}
 - {{job_name: protobuf_both, metrics_path: /protobuf, always_scrape_classic_histograms: true, {native}, {fixed}}}
