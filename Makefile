@@ -5,11 +5,15 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 export PYTHONDONTWRITEBYTECODE := 1
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/flotilla/target
+CARGO_TARGET_DIR ?= $(HOME)/.cache/flotilla/target
+# Tests and build scripts run in other directories, so paths must be absolute. Make's abspath would split them at spaces.
+absolute = $(shell realpath --canonicalize-missing --no-symlinks -- "$(1)")
+override CARGO_TARGET_DIR := $(call absolute,$(CARGO_TARGET_DIR))
+export CARGO_TARGET_DIR
 # ccache stands in for the C and C++ compilers of RocksDB where it is installed; a folder that is missing does no harm.
 export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
 ifdef FLOTILLA_CONFORMANCE
-override FLOTILLA_CONFORMANCE := $(abspath $(FLOTILLA_CONFORMANCE))
+override FLOTILLA_CONFORMANCE := $(call absolute,$(FLOTILLA_CONFORMANCE))
 export FLOTILLA_CONFORMANCE
 endif
 
@@ -19,13 +23,13 @@ BUILD_ENV := scripts/with-ui scripts/with-rocksdb
 # dev-dependencies. Only jepsen has an example, which is not needed.
 TEST_FEATURES := --workspace --exclude jepsen --examples
 
-RELEASE := $(abspath $(CARGO_TARGET_DIR))/release
+RELEASE := $(CARGO_TARGET_DIR)/release
 NODES ?= 3
 HTTP_PORT ?= 9480
 DATA ?= data
 UP_FLAGS ?= --log.level=warn
 IMAGE ?= flotilla:0.2.0
-PEERS := $(abspath $(CARGO_TARGET_DIR))/peers
+PEERS := $(CARGO_TARGET_DIR)/peers
 BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 FUZZ_SECONDS ?= 120
