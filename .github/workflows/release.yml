@@ -69,6 +69,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      # The checkout belongs to another user than the container's. Git would refuse it, and the binary would report no commit.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # jemalloc refuses to start if the kernel's pages are larger than those it was built for. Some arm64 kernels use 64 KiB.
       - if: matrix.architecture == 'arm64'
         run: echo JEMALLOC_SYS_WITH_LG_PAGE=16 >>"$GITHUB_ENV"
