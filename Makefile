@@ -43,7 +43,7 @@ run: install ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=,
 	$(BUILD_ENV) cargo build --release --locked $(TEST_FEATURES) --bin flotilla
 	@exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
 
-test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
+test: install ## Run the tests that this machine can; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
 	@$(BUILD_ENV) scripts/run_tests.py $(TEST_FLAGS)
 
 test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR
