@@ -5,7 +5,7 @@ use super::connection::Connection;
 use super::objects::{Object, Raw, Resource};
 use crate::metrics::kubernetes as metrics;
 use futures::StreamExt;
-use kube::Api;
+use kube::api::{Api, ApiResource};
 use kube::runtime::watcher::{self, Event};
 use model::backoff::Backoff;
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +122,10 @@ impl Task {
         let (mut failures, mut logged) = (0, None);
         loop {
             let mut listed_at = None;
-            let Err(error) = self.follow(&mut listed_at).await;
+            let Err(mut error) = self.follow(&mut listed_at).await;
+            if let (KubernetesError::NotServed { .. }, Resource::Dynamic(resource)) = (&error, &self.query.resource) {
+                error = explain_not_found(&self.connection, resource).await;
+            }
             if listed_at.is_some_and(|time: Instant| time.elapsed() >= STABLE) {
                 (failures, logged) = (0, None);
             }
@@ -216,6 +219,31 @@ impl Task {
         }
         Ok(())
     }
+}
+
+/// Returns [`KubernetesError::NotServed`] only if the API server's own list of resources lacks this one. A proxy that has lost its route
+/// answers 404 too, and taking that for a missing CRD would delete every rule and pool.
+async fn explain_not_found(connection: &Connection, resource: &ApiResource) -> KubernetesError {
+    let client = match connection.client().await {
+        Ok(client) => client,
+        Err(error) => return error,
+    };
+    match is_served(&client, resource).await.map_err(|error| KubernetesError::from_request(&resource.plural, &error)) {
+        Ok(false) => KubernetesError::NotServed { resource: resource.plural.clone() },
+        Ok(true) | Err(KubernetesError::NotServed { .. }) => {
+            KubernetesError::Refused { resource: resource.plural.clone(), status: 404, message: String::new() }
+        }
+        Err(error) => error,
+    }
+}
+
+async fn is_served(client: &kube::Client, resource: &ApiResource) -> Result<bool, kube::Error> {
+    let groups = client.list_api_groups().await?.groups;
+    if !groups.iter().flat_map(|group| &group.versions).any(|version| version.group_version == resource.api_version) {
+        return Ok(false);
+    }
+    let served = client.list_api_group_resources(&resource.api_version).await?.resources;
+    Ok(served.iter().any(|other| other.name == resource.plural))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -86,7 +86,7 @@ impl ApiServer {
     /// Returns the sorted URIs of the requests for first pages.
     pub(super) fn lists(&self) -> Vec<String> {
         let mut uris: Vec<_> = self.cluster.borrow().requests.iter().map(|(uri, _)| uri.replace("?&", "?")).collect();
-        uris.retain(|uri| !uri.contains("watch=") && !uri.contains("continue="));
+        uris.retain(|uri| uri != "/apis" && !uri.contains("watch=") && !uri.contains("continue="));
         uris.sort();
         uris
     }
@@ -114,6 +114,9 @@ async fn answer(
         }
         Some(code) => return (StatusCode::from_u16(code).unwrap(), "private text").into_response(),
         None => {}
+    }
+    if uri.path() == "/apis" {
+        return json!({"apiVersion": "v1", "kind": "APIGroupList", "groups": []}).to_string().into_response();
     }
     let selection = Selection { resource, namespace };
     if query.contains_key("watch") {

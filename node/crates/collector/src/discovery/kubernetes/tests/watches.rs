@@ -232,3 +232,15 @@ async fn a_custom_resource_is_picked_up_when_it_is_installed() {
     server.delete("probes", json!({"metadata": {"namespace": "a", "name": "web"}}));
     assert_eq!(next(&mut lists).await, Ok(Vec::new()));
 }
+
+#[tokio::test]
+async fn a_proxy_that_answers_404_to_everything_is_not_a_missing_custom_resource() {
+    let server = ApiServer::start().await;
+    server.cluster.send_modify(|cluster| cluster.failures = [("probes", 404), ("apis", 404)].into());
+    let resource = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("monitoring.coreos.com", "v1", "Probe"), "probes");
+    let selection = Selection { namespaces: Vec::new(), label: String::new(), field: String::new() };
+    let mut lists = follow_objects(&Watches::default(), &server.api(), &resource, &selection);
+    assert!(matches!(next(&mut lists).await, Err(KubernetesError::Refused { status: 404, .. })));
+    server.cluster.send_modify(|cluster| cluster.failures = [("probes", 404)].into());
+    assert_eq!(next(&mut lists).await, Err(KubernetesError::NotServed { resource: "probes".to_owned() }));
+}
