@@ -328,6 +328,19 @@ tests:
         summary: Nodes keep skipping scrapes of workspace w.
         runbook: docs/operate/runbooks.md#flotillascrapesmissed
 
+- name: a short failure of discovery is tolerated
+  input_series:
+  - {series: 'flotilla_scrape_faulty_pools{workspace="w"}', values: '1x12'}
+  - {series: 'flotilla_scrape_faulty_pools{workspace="v"}', values: '1x4 0x7'}
+  alert_rule_test:
+  - alertname: FlotillaScrapeJobsFailing
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, workspace: w}
+      exp_annotations:
+        summary: Scrape jobs or monitors of workspace w do not work, so targets may be missing.
+        runbook: docs/operate/runbooks.md#flotillascrapejobsfailing
+
 - name: the rules of a real Prometheus are ignored
   input_series:
   - {series: 'prometheus_rule_evaluation_failures_total{workspace="w"}', values: '0+1x17'}

@@ -168,6 +168,13 @@ groups:
     annotations:
       summary: Nodes keep skipping scrapes of workspace {{ $labels.workspace }}.
       runbook: docs/operate/runbooks.md#flotillascrapesmissed
+  - alert: FlotillaScrapeJobsFailing
+    expr: max by (cluster, namespace, job, workspace) (flotilla_scrape_faulty_pools) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: Scrape jobs or monitors of workspace {{ $labels.workspace }} do not work, so targets may be missing.
+      runbook: docs/operate/runbooks.md#flotillascrapejobsfailing
   - alert: FlotillaRuleFailures
     expr: sum by (cluster, namespace, job, workspace) (rate(prometheus_rule_evaluation_failures_total{workspace!=""}[10m])) > 0
     for: 15m

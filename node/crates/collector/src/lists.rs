@@ -83,6 +83,7 @@ impl Lists {
     }
 
     pub(crate) fn set_faulty_pools(&self, workspace: &str, count: usize) {
+        crate::metrics::scrapes::set_faulty_pools(workspace, count);
         self.change(|state| {
             let faulty = &mut state.own.faulty_pools;
             let before = if count > 0 { faulty.insert(workspace.to_owned(), count) } else { faulty.remove(workspace) };

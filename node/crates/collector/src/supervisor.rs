@@ -59,13 +59,14 @@ pub async fn stop(node: &CollectorHandle) {
     queue::flush(node, FLUSH_MAX).await;
 }
 
-/// Returns a line for each workspace in which jobs of the operator's file have problems. The mistakes of tenants are no warnings.
+/// Returns a line for each workspace in which jobs of the operator's file have problems, or pools cannot be listed.
+/// The mistakes of tenants are no warnings.
 #[must_use]
 pub fn warnings(node: &CollectorHandle) -> Vec<String> {
     let mut faulty = node.lists().announcement(node).faulty_pools;
     faulty.extend(node.lists().reachable(node).iter().flat_map(|other| other.faulty_pools.clone()));
     let line = |(workspace, count)| {
-        format!("{count} job(s) of --scrape.config-file do not work as written; see `flotilla ctl targets --workspace {workspace}`")
+        format!("{count} scrape job(s) or source(s) of monitors do not work as written; see `flotilla ctl targets --workspace {workspace}`")
     };
     faulty.into_iter().map(line).collect()
 }

@@ -82,6 +82,9 @@ fn show(data: &Value, is_dropped: bool) -> String {
         (header, items(&data["activeTargets"]).iter().map(active_row).collect(), totals)
     };
     let summary = format!("{} shown of {totals}.", rows.len());
+    if rows.is_empty() && !is_dropped && total("dropped") > 0 {
+        return format!("{summary} Relabeling has dropped {}; see --dropped --explain.", total("dropped"));
+    }
     if rows.is_empty() {
         return summary;
     }

@@ -48,6 +48,8 @@ pub(super) struct Draft {
     /// The origins whose pools are known.
     pub(super) known: BTreeSet<Origin>,
     pub(super) problems: Vec<Problem>,
+    /// The origins whose pools are unknown because of a problem.
+    pub(super) failed_origins: usize,
     /// Whether it is too early for the first list.
     pub(super) is_starting: bool,
     /// Whether a pool is awaited.
@@ -59,7 +61,7 @@ pub(super) struct Draft {
 pub(crate) struct Findings {
     problems: Vec<Problem>,
     pools: Vec<PoolDraft>,
-    /// How many pools of the operator's file have problems.
+    /// How many pools of the operator's file have problems. An origin whose pools cannot be listed counts as one.
     pub(crate) faulty_pools: usize,
 }
 
@@ -108,7 +110,7 @@ impl Draft {
     pub(super) fn build(self, previous: Option<&List>) -> (BTreeMap<String, ListedPool>, Findings) {
         let none = BTreeMap::new();
         let previous = previous.map_or(&none, |list| &list.pools);
-        let (mut defined, mut problems, mut faulty_pools) = (BTreeMap::new(), self.problems, 0);
+        let (mut defined, mut problems, mut faulty_pools) = (BTreeMap::new(), self.problems, self.failed_origins);
         for draft in &self.pools {
             let name = &draft.pool.name;
             defined.insert(name.clone(), (!draft.is_awaited).then(|| draft.build(&self.workspace, previous.get(name)).clone()));

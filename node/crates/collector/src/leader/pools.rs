@@ -130,6 +130,7 @@ impl Pools {
             workspace: workspace.to_owned(),
             known: self.origins.iter().filter(|(_, known)| known.pools.is_some()).map(|(origin, _)| *origin).collect(),
             problems: self.origins.values().flat_map(|known| &known.problems).chain(&self.conflicts).cloned().collect(),
+            failed_origins: self.origins.values().filter(|known| known.pools.is_none() && !known.problems.is_empty()).count(),
             is_starting: !self.has_started,
             is_waiting,
             pools,
@@ -206,6 +207,18 @@ mod tests {
         define(&mut pools, Origin::File, Some(Vec::new()));
         let draft = pools.draft("w", pools.started_at);
         assert_eq!((draft.pools[0].origin, draft.problems.len()), (Origin::Scrapers, 0));
+    }
+
+    #[test]
+    fn an_origin_whose_pools_cannot_be_listed_is_a_fault() {
+        let mut pools = Pools::new(Instant::now());
+        let mut faults = |defined: Option<Vec<Pool>>| {
+            let problems = vec![Problem { subject: "probes".to_owned(), message: "forbidden".to_owned() }];
+            let never = |_: &Access, _: &Discovery| -> GroupStream { futures::stream::pending().boxed() };
+            pools.define(Origin::Monitors, Definitions { pools: defined, problems }, Instant::now(), never);
+            pools.draft("w", Instant::now()).build(None).1.faulty_pools
+        };
+        assert_eq!((faults(None), faults(Some(Vec::new()))), (1, 0));
     }
 
     #[test]

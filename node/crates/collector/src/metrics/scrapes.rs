@@ -9,8 +9,13 @@ const MISSED: &str = "flotilla_scrape_missed_slots_total";
 const DROPPED: &str = "flotilla_scrape_dropped_samples_total";
 const QUEUE_BYTES: &str = "flotilla_scrape_queue_bytes";
 const DISCOVERY_FAILURES: &str = "flotilla_scrape_discovery_failures_total";
+const FAULTY_POOLS: &str = "flotilla_scrape_faulty_pools";
 
 pub(super) fn describe() {
+    describe_gauge!(
+        FAULTY_POOLS,
+        "Jobs of the operator's file that have problems, and origins whose pools cannot be listed, by workspace."
+    );
     describe_gauge!(TARGETS, "Targets that this node owns, by workspace.");
     describe_counter!(SCRAPES, "Scrapes whose result was recorded, by workspace.");
     describe_counter!(FAILURES, "Scrapes that recorded `up` 0, by workspace.");
@@ -28,6 +33,10 @@ fn count(name: &'static str, workspace: &str, amount: u64) {
 pub(crate) fn set_targets(workspace: &str, targets: usize) {
     gauge!(TARGETS, "workspace" => workspace.to_owned()).set(targets as f64);
     [SCRAPES, FAILURES, MISSED, DROPPED, DISCOVERY_FAILURES].into_iter().for_each(|name| count(name, workspace, 0));
+}
+
+pub(crate) fn set_faulty_pools(workspace: &str, count: usize) {
+    gauge!(FAULTY_POOLS, "workspace" => workspace.to_owned()).set(count as f64);
 }
 
 pub(crate) fn count_scrape(workspace: &str, is_up: bool) {
