@@ -33,6 +33,8 @@ pub use transition::{Evaluation, Outcome, RESOLVED_RETENTION_MS};
 use model::{FloatHistogram, Labels};
 use std::sync::Arc;
 
+/// The size of a rule file that a workspace can store.
+pub const FILE_BYTES_MAX: usize = 1 << 20;
 /// The metric that has a series for each pending or firing alert.
 pub const ALERTS: &str = "ALERTS";
 /// The metric whose value is the time, in Unix seconds, at which an alert became active.

@@ -60,6 +60,7 @@ mod remote_read;
 mod renewals;
 mod ruler;
 mod scale;
+mod scrape_alerting;
 mod scrape_amp;
 mod scrape_bad_targets;
 mod scrape_file;

@@ -20,22 +20,24 @@ use tempfile::TempDir;
 const RULES: &str = "groups: [{name: g, rules: [{alert: Answered, expr: answer == 42}]}]";
 const RELOADED: &str = "prometheus_config_last_reload_successful";
 
-/// A target and an Alertmanager in one. It keeps the bodies that are posted to it.
-struct Peer {
-    port: u16,
-    posted: Arc<Mutex<String>>,
+/// A target and an Alertmanager in one. It keeps the heads and bodies of its requests.
+pub(crate) struct Peer {
+    pub(crate) port: u16,
+    pub(crate) heads: Arc<Mutex<String>>,
+    pub(crate) posted: Arc<Mutex<String>>,
 }
 
 impl Peer {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let peer = Self { port: listener.local_addr().unwrap().port(), posted: Arc::default() };
-        let posted = Arc::clone(&peer.posted);
+        let peer = Self { port: listener.local_addr().unwrap().port(), heads: Arc::default(), posted: Arc::default() };
+        let (heads, posted) = (Arc::clone(&peer.heads), Arc::clone(&peer.posted));
         let answer = move |stream: TcpStream| -> std::io::Result<()> {
             stream.set_read_timeout(Some(PATIENCE))?;
             let mut reader = BufReader::new(&stream);
             let head: Vec<String> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
             let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+            heads.lock().unwrap().push_str(&head.join("\n"));
             reader.take(length.unwrap_or(0)).read_to_string(&mut posted.lock().unwrap())?;
             let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nConnection: close\r\nContent-Length: 10";
             write!(&stream, "{head}\r\n\r\nanswer 42\n")
@@ -52,14 +54,14 @@ impl Peer {
 }
 
 /// Replaces a file in one step, and returns its path.
-fn write(dir: &TempDir, name: &str, text: &str) -> PathBuf {
+pub(crate) fn write(dir: &TempDir, name: &str, text: &str) -> PathBuf {
     let (new, path) = (dir.path().join("new"), dir.path().join(name));
     fs::write(&new, text).unwrap();
     fs::rename(new, &path).unwrap();
     path
 }
 
-fn flag(path: &Path) -> String {
+pub(crate) fn flag(path: &Path) -> String {
     format!("--prometheus-config={}", path.display())
 }
 
@@ -73,11 +75,11 @@ fn send(port: u16, method: &str, path: &str, body: &str) -> (u16, String) {
 }
 
 /// Reloads, and repeats that while the workspace has no leader.
-fn reload(port: u16) -> (u16, String) {
+pub(crate) fn reload(port: u16) -> (u16, String) {
     eventually("the leader is reached", || Some(send(port, "POST", "/-/reload", "")).filter(|(status, _)| *status != 503))
 }
 
-fn json_of(port: u16, path: &str) -> Value {
+pub(crate) fn json_of(port: u16, path: &str) -> Value {
     get(port, path).and_then(|(_, body)| serde_json::from_str(&body).ok()).unwrap_or_default()
 }
 

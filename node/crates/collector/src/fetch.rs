@@ -1,4 +1,4 @@
-//! HTTP requests to targets and discovery servers.
+//! HTTP requests to targets, discovery servers and the operator's Alertmanagers.
 //!
 //! | Module | Responsibility |
 //! |---|---|
@@ -25,7 +25,8 @@ pub(crate) mod tests;
 pub use error::FetchError;
 
 use crate::CollectorHandle;
-use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue};
 use base::compute::Lane;
 use base::config::ScrapeEnvironment;
 use base::connections::HttpBudget;
@@ -214,6 +215,16 @@ impl Fetcher {
             scope.set_usual_bytes(key, bytes.len());
             return Ok((inspect(&headers), bytes));
         }
+    }
+
+    /// Posts JSON, and succeeds on a 2xx status. The caller limits the time and the number of requests.
+    ///
+    /// It takes no slot and reads no body, so targets that hang cannot delay or cancel it.
+    pub(crate) async fn post_json(&self, caller: &Caller, url: &str, http: &HttpClient, body: Bytes) -> Result<(), FetchError> {
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        let (scope, head) = (scope::current(&self.0, caller)?, Get { url, http, headers, body_bytes_max: 0 });
+        let status = request::send(&self.0, &scope, &head, Some(body)).await?.status();
+        if status.is_success() { Ok(()) } else { Err(FetchError::Status { status: status.as_u16() }) }
     }
 
     /// Runs work that opens a socket of its own within the budget of connections.

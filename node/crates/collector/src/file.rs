@@ -8,10 +8,12 @@
 //! | `watched` | When a changed file is complete |
 //! | `read` | From `prometheus.yml` and the files that it names to pools, rule files and settings |
 //! | `sections` | The sections that become settings of the workspace |
+//! | `alertmanagers` | Discovering the Alertmanagers of the file |
 //! | `workspace` | Creating and marking the workspace |
 //! | `leader` | Applying the file |
 //! | `reload` | Reloading on all nodes |
 
+mod alertmanagers;
 mod inputs;
 mod leader;
 mod read;
@@ -55,6 +57,7 @@ pub struct Files {
     /// Has a receiver for as long as this node leads the workspace.
     leading: watch::Sender<()>,
     applied: watch::Sender<Applied>,
+    alertmanagers: watch::Sender<alertmanagers::Found>,
     /// Locked during a read of the files, on a thread that may block.
     watched: Mutex<(Watched<Loaded>, Watched<Sources>)>,
 }
@@ -125,6 +128,12 @@ pub fn status(node: &CollectorHandle, workspace: &str) -> Option<FileStatus> {
     Some(FileStatus { redacted: config.has_content().then(|| Arc::clone(&config.redacted)), is_current, loaded_ms: state.loaded_ms })
 }
 
+/// Returns the URLs of the Alertmanagers that `relabel_configs` in this node's file drops, if the file is that of `workspace`.
+#[must_use]
+pub fn dropped_alertmanagers(node: &CollectorHandle, workspace: &str) -> BTreeSet<String> {
+    if node.config().scrape.workspace == workspace { node.files().alertmanagers.borrow().dropped.clone() } else { BTreeSet::new() }
+}
+
 /// Returns a warning for a user who edits a namespace that follows a rule file.
 #[must_use]
 pub fn namespace_override_warning(namespace: &Definition) -> Option<String> {
@@ -162,7 +171,7 @@ pub fn load(node: &CollectorHandle) -> Result<(), FileError> {
     state.config_error.or(state.sources_error).map_or(Ok(()), Err)
 }
 
-/// Follows changes of the files, and creates the workspace with `limits` if it is missing. Runs until dropped.
+/// Follows the files and their Alertmanagers, and creates the workspace with `limits` if it is missing. Runs until dropped.
 pub async fn run(node: Arc<CollectorHandle>, limits: Limits) {
     let poll = async {
         loop {
@@ -170,7 +179,7 @@ pub async fn run(node: Arc<CollectorHandle>, limits: Limits) {
             refresh_off_reactor(&node, Read::IfChanged).await;
         }
     };
-    tokio::join!(poll, workspace::maintain(&node, limits));
+    tokio::join!(poll, workspace::maintain(&node, limits), Box::pin(alertmanagers::follow(&node)));
 }
 
 /// Reloads this node's files whenever `requests` changes.
@@ -217,7 +226,6 @@ fn refresh(node: &CollectorHandle, when: Read) {
             is_changed = true;
             if let Some(config) = accept(path, result, &mut state.config_error, when) {
                 config.warnings.iter().for_each(|warning| tracing::warn!(file = warning.subject, "{}", warning.message));
-                node.rules().set_operator_alertmanagers(config.sections.alertmanager_urls.clone());
                 (state.config, state.loaded_ms) = (Some(Arc::new(config)), node.clock().now_ms());
                 state.generation += 1;
             }

@@ -111,14 +111,6 @@ impl Notifier {
         self.send(workspace, &json_message(url, body)).await.map(drop)
     }
 
-    /// As [`Self::post_json`], for a URL that the operator has configured for the workspace. The egress policy does not apply.
-    ///
-    /// # Errors
-    /// See [`SendError`].
-    pub async fn post_json_unchecked(&self, workspace: &str, url: &str, body: String) -> Result<(), SendError> {
-        self.attempt(&self.operator_pools, workspace, &json_message(url, body)).await.map(drop)
-    }
-
     /// Posts JSON to a URL from the node's own configuration. The egress policy does not apply, and the workspace is empty.
     ///
     /// During a wait that the server has asked for, this returns the same error without a request.

@@ -12,12 +12,13 @@
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | [`backfill`] | any node | The evaluation of past slots |
-//! | [`status`], `external` | the leader | The health and alerts of rules; sending to external Alertmanagers |
+//! | [`status`], `external`, [`destination`] | the leader | The health and alerts of rules; sending to external Alertmanagers |
 
 pub mod backfill;
 mod cache;
 mod commit;
 pub mod definition;
+pub mod destination;
 mod driver;
 mod executor;
 mod external;

@@ -3,6 +3,8 @@
 use crate::alertmanager::test_notification;
 use crate::builtin::fallback::Reported;
 use crate::evaluator::Cache;
+use crate::evaluator::destination::Alertmanager;
+use crate::evaluator::settings::Settings;
 use crate::fair_share::FairShare;
 use crate::group::{Leader, Leaders, Machines};
 use base::config::Address;
@@ -10,10 +12,10 @@ use cluster::ClusterHandle;
 use ingest::IngestHandle;
 use limits::LimitsHandle;
 use notify::Notifier;
-use parking_lot::Mutex;
 use query::QueryHandle;
 use std::ops::Deref;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
 #[derive(Debug)]
@@ -24,8 +26,8 @@ pub struct RulesHandle {
     leaders: Leaders,
     rule_cache: Cache,
     notifier: Notifier,
-    /// The URLs of the external Alertmanagers in the operator's file on this node.
-    operator_alertmanagers: Mutex<Vec<String>>,
+    /// The external Alertmanagers of the operator's file on this node.
+    operator_alertmanagers: watch::Sender<Vec<Arc<Alertmanager>>>,
     rule_templates: FairShare,
     notification_templates: FairShare,
     test_notifications: test_notification::Limiter,
@@ -44,7 +46,7 @@ impl RulesHandle {
             leaders: Leaders::default(),
             rule_cache: Cache::default(),
             notifier,
-            operator_alertmanagers: Mutex::default(),
+            operator_alertmanagers: watch::Sender::default(),
             rule_templates: FairShare::for_cores(),
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),
@@ -58,13 +60,24 @@ impl RulesHandle {
         &self.notifier
     }
 
-    /// Exempts the external Alertmanagers with these URLs from the egress policy, for the workspace of `--scrape.config-file`.
-    pub fn set_operator_alertmanagers(&self, urls: Vec<String>) {
-        *self.operator_alertmanagers.lock() = urls;
+    /// Replaces the Alertmanagers that the operator's file gives to its workspace. All alerts are then sent again.
+    pub fn set_operator_alertmanagers(&self, alertmanagers: Vec<Arc<Alertmanager>>) {
+        self.operator_alertmanagers.send_replace(alertmanagers);
     }
 
-    pub(crate) fn is_operator_alertmanager(&self, workspace: &str, url: &str) -> bool {
-        workspace == self.config().scrape.workspace && self.operator_alertmanagers.lock().iter().any(|known| known == url)
+    /// Follows the Alertmanagers of the operator's file, if it is that of `workspace`.
+    pub(crate) fn watch_operator_alertmanagers(&self, workspace: &str) -> Option<watch::Receiver<Vec<Arc<Alertmanager>>>> {
+        (workspace == self.config().scrape.workspace).then(|| self.operator_alertmanagers.subscribe())
+    }
+
+    /// Returns all external Alertmanagers of a workspace: those of its `settings`, and those of the operator's file on this node.
+    #[must_use]
+    pub fn external_alertmanagers(&self, workspace: &str, settings: &Settings) -> Vec<Arc<Alertmanager>> {
+        let mut all = settings.alertmanagers.clone();
+        if let Some(of_operator) = self.watch_operator_alertmanagers(workspace) {
+            all.extend_from_slice(&of_operator.borrow());
+        }
+        all
     }
 
     /// The ingest layer.

@@ -4,18 +4,19 @@
 //! |---|---|
 //! | `reader` | What an author may write, warnings, and the types of values |
 //! | `job`, `client`, `discovery`, `kubernetes`, `relabel` | The parts of a job, and `global` |
-//! | `other` | The sections `alerting` and `otlp` |
+//! | `alertmanagers`, `otlp` | The sections `alerting` and `otlp` |
 //! | `sources` | The sources file |
 //! | `environment` | Variables in external labels |
 //! | `redact` | A file without its secrets |
 
+mod alertmanagers;
 mod client;
 mod discovery;
 mod environment;
 mod error;
 mod job;
 mod kubernetes;
-mod other;
+mod otlp;
 mod reader;
 mod redact;
 mod relabel;
@@ -30,6 +31,7 @@ pub use redact::redact;
 pub(crate) use reader::{labels, sections_of};
 
 use crate::LabelSet;
+use crate::alertmanager::Alerting;
 use crate::job::{Job, tenant};
 use alerting::receivers::section::Section;
 use reader::Reader;
@@ -74,8 +76,8 @@ pub struct Config {
     pub rule_files: Vec<PathBuf>,
     /// The absolute patterns of `scrape_config_files`. Each file that matches goes to [`Config::add_scrape_file`].
     pub scrape_config_files: Vec<PathBuf>,
-    /// The section `alerting`. Prometheus would accept it, but it may have settings that Flotilla lacks.
-    pub alerting: Option<Node>,
+    /// The section `alerting`.
+    pub alerting: Alerting,
     /// The section `otlp`. Only its keys and its translation strategy are checked.
     pub otlp: Option<Node>,
     /// What has no effect or is not supported, each with its line.
@@ -103,9 +105,8 @@ impl Config {
         config.jobs = config.read_jobs(&file, &mut reader)?;
         config.rule_files = patterns(&file, "rule_files", "rule file path", &reader)?;
         config.scrape_config_files = patterns(&file, "scrape_config_files", "scrape config file path", &reader)?;
-        other::check_alerting(&file, author, config.global.has_legacy_names())?;
-        other::check_otlp(&file, config.global.has_legacy_names())?;
-        config.alerting = file.node("alerting").cloned();
+        config.alerting = alertmanagers::parse(&file, config.global.has_legacy_names(), &mut reader)?;
+        otlp::check(&file, config.global.has_legacy_names())?;
         config.otlp = file.node("otlp").cloned();
         for (key, reason) in IGNORED {
             reader.ignore(&file, key, reason);

@@ -3,6 +3,7 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | [`job`] | A validated scrape job |
+//! | [`alertmanager`] | The validated section `alerting` |
 //! | [`http`] | The settings of an HTTP client |
 //! | [`discovery`] | The settings of service discovery, and the groups of targets that it finds |
 //! | [`config`] | Reading `prometheus.yml` and the configurations of scrapers |
@@ -10,6 +11,7 @@
 //! | [`source`] | What the operator lets tenants reach |
 //! | [`monitor`] | Translating the objects of the Prometheus Operator |
 
+pub mod alertmanager;
 pub mod config;
 pub mod discovery;
 pub mod http;

@@ -1,8 +1,11 @@
 //! From discovered labels to a target.
 
 mod address;
+mod alertmanager;
 #[cfg(test)]
 mod tests;
+
+pub use alertmanager::{Alertmanagers, alertmanagers};
 
 use crate::LabelSet;
 use crate::discovery::TargetGroup;

@@ -4,6 +4,7 @@
 mod tests;
 
 use crate::check_rules::{self, EXIT_FAILURE, Features, matching_files, read};
+use alerting::rules::FILE_BYTES_MAX;
 use clap::Args;
 use scrape::config::{Author, Config};
 use scrape::discovery::{Discovery, KubernetesApi, TargetGroup, parse_groups};
@@ -91,6 +92,10 @@ impl Report {
             self.add_scrape_files(&mut config);
         }
         config.jobs.iter().for_each(|job| self.check_job(job, reads_files));
+        for (name, entry) in config.alerting.named() {
+            let groups = self.check_discovery(&name, &entry.http, &entry.discovery, reads_files);
+            self.errors.extend(scrape::target::alertmanagers(entry, &groups).errors.iter().map(|error| format!("{name}: {error}")));
+        }
         let rules = if reads_files { format!(" and {} rules", self.check_rule_files(&config, args)) } else { String::new() };
         Some(format!("{} jobs{rules}", config.jobs.len()))
     }
@@ -126,6 +131,12 @@ impl Report {
         let mut count = 0;
         for path in paths {
             let Some(file) = self.note(check_rules::load(Some(&path), args.features.enabled)) else { continue };
+            if let Some(bytes) = path.metadata().ok().map(|file| file.len()).filter(|bytes| *bytes > FILE_BYTES_MAX as u64) {
+                self.errors.push(format!("{}: a rule file has at most {FILE_BYTES_MAX} bytes, but this one has {bytes}", path.display()));
+            }
+            if file.groups.iter().any(|group| !group.mimir.source_tenants.is_empty()) {
+                self.errors.push(format!("{}: source_tenants is accepted only through the API", path.display()));
+            }
             let duplicates = check_rules::duplicates(&file);
             self.warnings.extend(file.warnings.iter().chain(&duplicates).map(|warning| format!("{}: {warning}", path.display())));
             count += file.groups.iter().map(|group| group.rules.len()).sum::<usize>();
@@ -133,15 +144,15 @@ impl Report {
         count
     }
 
-    fn check_job(&mut self, job: &Job, reads_files: bool) {
-        let subject = format!("job {:?}", job.name);
-        let (mut groups, mut paths) = (Vec::new(), client_files(&job.http));
-        for discovery in &job.discovery {
+    /// Checks the files of a client and of its discovery, and returns the static and file targets.
+    fn check_discovery(&mut self, subject: &str, http: &HttpClient, mechanisms: &[Discovery], reads_files: bool) -> Vec<TargetGroup> {
+        let (mut groups, mut paths) = (Vec::new(), client_files(http));
+        for discovery in mechanisms {
             match discovery {
                 Discovery::Static(own) => groups.extend_from_slice(own),
                 Discovery::File { patterns, .. } if reads_files => {
                     for pattern in patterns {
-                        for path in self.files(&subject, pattern) {
+                        for path in self.files(subject, pattern) {
                             groups.extend(self.target_file(&path).unwrap_or_default());
                         }
                     }
@@ -152,8 +163,14 @@ impl Report {
             }
         }
         if reads_files {
-            self.check_readable(&subject, paths);
+            self.check_readable(subject, paths);
         }
+        groups
+    }
+
+    fn check_job(&mut self, job: &Job, reads_files: bool) {
+        let subject = format!("job {:?}", job.name);
+        let groups = self.check_discovery(&subject, &job.http, &job.discovery, reads_files);
         let targets = scrape::target::targets(job, &groups);
         self.errors.extend(targets.errors.iter().map(|error| format!("{subject}: {error}")));
         if job.targets_max > 0 && targets.active.len() as u64 > job.targets_max {

@@ -26,6 +26,12 @@ const BAD_HEADER: ConnectError = ConnectError::Invalid { setting: "a header or a
 
 /// Returns the response if its status is 200.
 pub(super) async fn get(shared: &Shared, scope: &Scope, get: &Get<'_>) -> Result<Response<Body>, FetchError> {
+    let response = send(shared, scope, get, None).await?;
+    if response.status() == StatusCode::OK { Ok(response) } else { Err(FetchError::Status { status: response.status().as_u16() }) }
+}
+
+/// Sends `get`, as a `POST` if there is a `body`. Returns the response, whatever its status.
+pub(super) async fn send(shared: &Shared, scope: &Scope, get: &Get<'_>, body: Option<Bytes>) -> Result<Response<Body>, FetchError> {
     let mut url = egress::parse_url(get.url).ok_or(BAD_URL)?;
     let sends_token = scope.source.is_some() && source::sends_token(get.http);
     let api = match &scope.source {
@@ -37,11 +43,11 @@ pub(super) async fn get(shared: &Shared, scope: &Scope, get: &Get<'_>) -> Result
     }
     let session = Session { shared, scope, http: get.http, sends_token, api };
     let (private, oauth2) = session.private_headers(&url).await?;
-    let response = session.send(url, &get.headers, &private, None).await?;
+    let response = session.send(url, &get.headers, &private, body).await?;
     if let (StatusCode::UNAUTHORIZED, Some(client)) = (response.status(), oauth2) {
         scope.tokens.forget("", &client);
     }
-    if response.status() == StatusCode::OK { Ok(response) } else { Err(FetchError::Status { status: response.status().as_u16() }) }
+    Ok(response)
 }
 
 struct Session<'a> {
@@ -54,16 +60,16 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Sends a `GET`, or a `POST` of `form`, and returns the last response, whatever its status.
+    /// Sends a `GET`, or a `POST` of `body`, and returns the last response, whatever its status.
     ///
-    /// `private` headers and the form stay with the first host. The token of a source also stays with the first port.
-    async fn send(&self, url: Url, public: &HeaderMap, private: &HeaderMap, form: Option<Bytes>) -> Result<Response<Body>, FetchError> {
+    /// `private` headers and the body stay with the first host. The token of a source also stays with the first port.
+    async fn send(&self, url: Url, public: &HeaderMap, private: &HeaderMap, body: Option<Bytes>) -> Result<Response<Body>, FetchError> {
         let mut redirects = Redirects::new(url);
         loop {
             let is_trusted = redirects.has_kept_host() && (!self.sends_token || redirects.is_at_origin());
             let mut route = self.route(redirects.url())?;
-            let mut request = Request::new(Full::new(form.clone().unwrap_or_default()));
-            *request.method_mut() = if form.is_some() { Method::POST } else { Method::GET };
+            let mut request = Request::new(Full::new(body.clone().unwrap_or_default()));
+            *request.method_mut() = if body.is_some() { Method::POST } else { Method::GET };
             *request.uri_mut() = redirects.uri().try_into().map_err(|_| BAD_URL)?;
             *request.headers_mut() = public.clone();
             request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
@@ -80,7 +86,7 @@ impl Session<'_> {
             let next = if self.http.follow_redirects { redirects.location(status, response.headers())? } else { None };
             let Some(next) = next else { return Ok(response) };
             redirects.follow(next)?;
-            if form.is_some() && (status <= 303 || !redirects.has_kept_host()) {
+            if body.is_some() && (status <= 303 || !redirects.has_kept_host()) {
                 return Ok(response);
             }
         }

@@ -76,7 +76,7 @@ fn log_new(problems: &[Problem], known: &[Problem]) {
 
 async fn publish_pools(node: &CollectorHandle, sender: &watch::Sender<Definitions>) {
     let (mut states, mut applied, mut meta) = (node.files().state.subscribe(), node.files().applied.subscribe(), node.meta().watch());
-    let mut logged = Vec::new();
+    let (mut alertmanagers, mut logged) = (node.files().alertmanagers.subscribe(), Vec::new());
     loop {
         let (state, newest) = (states.borrow_and_update().clone(), meta.newest());
         let loopback = state.config.as_ref().map(|config| loopback_warnings(config, &newest)).unwrap_or_default();
@@ -84,12 +84,14 @@ async fn publish_pools(node: &CollectorHandle, sender: &watch::Sender<Definition
         let stays = |cause: &str| format!("{cause} (the previous content stays in use)");
         let mut problems: Vec<Problem> = state.errors().map(|error| problem(error.path.display(), stays(&error.cause))).collect();
         problems.extend(applied.borrow_and_update().problems.iter().chain(state.warnings()).chain(&loopback).cloned());
+        problems.extend_from_slice(&alertmanagers.borrow_and_update().problems);
         publish(sender, Definitions { pools: state.config.map(|config| config.pools.clone()), problems });
         logged = loopback;
         tokio::select! {
             biased;
             _ = states.changed() => {}
             _ = applied.changed() => {}
+            _ = alertmanagers.changed() => {}
             is_open = meta.changed() => if !is_open { return },
         }
     }
@@ -99,7 +101,7 @@ pub(super) fn loopback_warnings(config: &Loaded, meta: &MetaState) -> Vec<Proble
     if !has_several_hosts(meta.stores.values().map(|store| store.report.rpc_address.as_str())) {
         return Vec::new();
     }
-    let message = "a target has a loopback address, which is another machine for each node that scrapes it; use the name of its host";
+    let message = "a target has a loopback address, which is another machine for each node that connects to it; use the name of its host";
     config.loopback_jobs.iter().map(|job| problem(job, message)).collect()
 }
 
@@ -142,7 +144,7 @@ async fn store_changes(node: &CollectorHandle, workspace: &str) {
 }
 
 async fn store(node: &CollectorHandle, workspace: &str, config: &Loaded) -> Vec<Problem> {
-    // Settings come first, so that the first alerts of new rules have their labels and reach their Alertmanagers.
+    // Settings come first, so that the first alerts of new rules have their labels.
     let settings = async {
         for command in config.sections.commands(&newest_record(node, workspace).await?)? {
             change(node, workspace, command).await?;
@@ -178,7 +180,8 @@ async fn survey(node: &Arc<CollectorHandle>, record: &WorkspaceRecord) -> Defini
     let holders: Vec<&str> = holders.map(|(name, _)| name.as_str()).collect();
     if !holders.is_empty() {
         let message = format!(
-            "node {} leads the workspace and lacks this setting, so the file is not applied; give it the setting of {}",
+            "node {} leads the workspace and lacks this setting, so the file is not applied and its Alertmanagers get no alerts; \
+             give it the setting of {}",
             node.config().node.name,
             holders.join(", ")
         );
@@ -188,8 +191,8 @@ async fn survey(node: &Arc<CollectorHandle>, record: &WorkspaceRecord) -> Defini
     let mut problems = Vec::new();
     if has_rules || Section::all().any(|section| section.is_owned(record)) {
         let message = format!(
-            "no node has this setting any more, so its jobs have stopped; its rules and settings stay; \
-             remove the workspace's tag {} to keep them, or load an empty file to remove them",
+            "no node has this setting any more, so its jobs have stopped and its Alertmanagers get no alerts; \
+             its rules and settings stay; remove the workspace's tag {} to keep them, or load an empty file to remove them",
             workspace::TAG
         );
         problems.push(problem(SETTING, message));

@@ -9,8 +9,9 @@ use base::config::Config as NodeConfig;
 use meta::chosen;
 use model::WorkspaceId;
 use rules::evaluator::{definition, upload};
+use scrape::alertmanager::Alerting;
 use scrape::config::{Author, Config};
-use scrape::discovery::Discovery;
+use scrape::discovery::{Discovery, TargetGroup};
 use scrape::job::Job;
 use scrape::source::{Access, Sources};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +25,9 @@ pub(super) struct Loaded {
     /// The rule files by namespace, which is the path relative to the configuration.
     pub(super) rule_files: BTreeMap<String, Vec<u8>>,
     pub(super) sections: Sections,
+    pub(super) alerting: Arc<Alerting>,
     pub(super) warnings: Vec<Problem>,
-    /// The jobs that have a static target on a loopback address.
+    /// The jobs and the entries of `alerting.alertmanagers` that have a static target on a loopback address.
     pub(super) loopback_jobs: Vec<String>,
     /// Names each job, rule group and section, to tell whether a later version removes one.
     pub(super) parts: BTreeSet<String>,
@@ -60,9 +62,10 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
         config.add_scrape_file(&inputs.read(&file)?, &directory_of(&file)?).map_err(|error| FileError::new(&file, error))?;
         warnings.extend(config.warnings.drain(..).map(|warning| problem(file.display(), warning)));
     }
-    let sections = Sections::read(&config, path, &directory, inputs, &mut warnings)?;
+    let sections = Sections::read(&config, path)?;
     let mut parts: BTreeSet<String> = sections.present().map(|section| section.name().to_owned()).collect();
     parts.extend(config.jobs.iter().map(|job| format!("job {}", job.name)));
+    parts.extend(config.alerting.named().map(|(name, _)| name));
     let mut rule_files = BTreeMap::new();
     for file in matches(&config.rule_files, inputs, &mut warnings)? {
         let (name, content) = (file.strip_prefix(&directory).unwrap_or(&file).to_string_lossy().into_owned(), inputs.read(&file)?);
@@ -71,7 +74,7 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
         warnings.extend(rules.warnings.iter().map(|warning| problem(file.display(), warning)));
         rule_files.insert(name, content);
     }
-    let loopback_jobs = config.jobs.iter().filter(|job| has_loopback_target(job)).map(|job| job.name.clone()).collect();
+    let loopback_jobs = loopback_jobs(&config);
     let pool = |mut job: Job| {
         if node.scrape.add_external_labels {
             job.samples.external_labels.clone_from(&config.external_labels);
@@ -79,8 +82,8 @@ pub(super) fn config(path: &Path, node: &NodeConfig, inputs: &mut Inputs) -> Res
         Pool { name: job.name.clone(), job: Arc::new(job), access: Access::Operator }
     };
     let pools = config.jobs.into_iter().map(pool).collect();
-    let redacted = scrape::config::redact(&bytes).into();
-    Ok(Loaded { pools, rule_files, sections, warnings, loopback_jobs, parts, redacted, digest: inputs.digest() })
+    let (alerting, redacted) = (Arc::new(config.alerting), scrape::config::redact(&bytes).into());
+    Ok(Loaded { pools, rule_files, sections, alerting, warnings, loopback_jobs, parts, redacted, digest: inputs.digest() })
 }
 
 fn check_workspace(id: &str) -> Result<(), chosen::InvalidId> {
@@ -119,9 +122,17 @@ fn check_rules(name: &str, content: &[u8], node: &NodeConfig) -> Result<RuleFile
 }
 
 /// Looks at the addresses after relabeling, which is where the job of a blackbox exporter has its own.
-fn has_loopback_target(job: &Job) -> bool {
-    let groups = job.discovery.iter().filter_map(|discovery| if let Discovery::Static(groups) = discovery { Some(groups) } else { None });
-    scrape::target::targets(job, groups.flatten()).active.iter().any(|target| is_loopback(&target.url))
+fn loopback_jobs(config: &Config) -> Vec<String> {
+    let targets = |job: &Job| scrape::target::targets(job, static_groups(&job.discovery)).active;
+    let jobs = config.jobs.iter().filter(|job| targets(job).iter().any(|target| is_loopback(&target.url)));
+    let entries = config.alerting.named().filter(|(_, entry)| {
+        scrape::target::alertmanagers(entry, static_groups(&entry.discovery)).active.iter().any(|url| is_loopback(url))
+    });
+    jobs.map(|job| job.name.clone()).chain(entries.map(|(name, _)| name)).collect()
+}
+
+fn static_groups(discovery: &[Discovery]) -> impl Iterator<Item = &TargetGroup> {
+    discovery.iter().filter_map(|discovery| if let Discovery::Static(groups) = discovery { Some(groups) } else { None }).flatten()
 }
 
 fn is_loopback(url: &str) -> bool {

@@ -4,9 +4,7 @@
 //! is reset, so a new leader completes what its predecessor began. Sections that the file lacks and that have no tag belong to users.
 
 use super::OWNER;
-use super::inputs::{FileError, Inputs};
-use crate::definitions::Problem;
-use crate::owned_rules::problem;
+use super::inputs::FileError;
 use meta::otlp::OtlpSettings;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
@@ -16,27 +14,8 @@ use scrape::config::Config;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::path::Path;
-use yaml::{Entry, Kind, Node};
-
-/// The settings that Prometheus has for an Alertmanager and Flotilla lacks, besides service discovery.
-const UNSUPPORTED: [&str; 14] = [
-    "authorization",
-    "bearer_token",
-    "bearer_token_file",
-    "enable_http2",
-    "follow_redirects",
-    "http_headers",
-    "no_proxy",
-    "oauth2",
-    "proxy_connect_header",
-    "proxy_from_environment",
-    "proxy_url",
-    "relabel_configs",
-    "sigv4",
-    "tls_config",
-];
+use yaml::{Kind, Node};
 
 /// A part of `prometheus.yml` that the file and the API can both set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,15 +26,13 @@ pub enum Section {
     EvaluationInterval,
     /// `global.rule_query_offset`.
     RuleQueryOffset,
-    /// `alerting`.
-    Alerting,
     /// `otlp`.
     Otlp,
 }
 
 impl Section {
     /// The sections of the rule settings.
-    pub const RULE_SETTINGS: [Self; 4] = [Self::ExternalLabels, Self::EvaluationInterval, Self::RuleQueryOffset, Self::Alerting];
+    pub const RULE_SETTINGS: [Self; 3] = [Self::ExternalLabels, Self::EvaluationInterval, Self::RuleQueryOffset];
 
     pub(super) fn all() -> impl Iterator<Item = Self> {
         Self::RULE_SETTINGS.into_iter().chain([Self::Otlp])
@@ -66,7 +43,6 @@ impl Section {
             Self::ExternalLabels => "external_labels",
             Self::EvaluationInterval => "evaluation_interval",
             Self::RuleQueryOffset => "rule_query_offset",
-            Self::Alerting => "alerting",
             Self::Otlp => "otlp",
         }
     }
@@ -81,7 +57,7 @@ impl Section {
 
     /// Sets or removes this section in the tree of the rule settings.
     fn set(self, settings: &mut Value, value: Option<&Value>) {
-        let parent = if self == Self::Alerting { settings } else { &mut settings["global"] };
+        let parent = &mut settings["global"];
         match (value, parent.as_object_mut()) {
             (Some(value), _) => parent[self.name()] = value.clone(),
             (None, Some(fields)) => drop(fields.remove(self.name())),
@@ -102,45 +78,25 @@ pub fn override_warning(workspace: &WorkspaceRecord, sections: &[Section]) -> Op
 pub(super) struct Sections {
     rule_settings: BTreeMap<Section, Value>,
     otlp: Option<OtlpSettings>,
-    /// Where the external Alertmanagers take alerts.
-    pub(super) alertmanager_urls: Vec<String>,
 }
 
 impl Sections {
-    /// Takes the sections of the file `path`, whose paths are relative to `directory`.
-    pub(super) fn read(
-        config: &Config,
-        path: &Path,
-        directory: &Path,
-        inputs: &mut Inputs,
-        warnings: &mut Vec<Problem>,
-    ) -> Result<Self, FileError> {
-        let in_section =
-            |node: &Node, name: &str, error: &dyn Display| FileError::new(path, format!("line {}: {name}: {error}", node.line));
+    /// Takes the sections of the file `path`.
+    pub(super) fn read(config: &Config, path: &Path) -> Result<Self, FileError> {
         let globals = [
             (Section::ExternalLabels, (!config.external_labels.is_empty()).then(|| json!(config.external_labels))),
             (Section::EvaluationInterval, config.evaluation_interval_ms.map(|ms| json!(format_duration(ms)))),
             (Section::RuleQueryOffset, config.rule_query_offset_ms.map(|ms| json!(format_duration(ms)))),
         ];
-        let mut rule_settings: BTreeMap<_, _> = globals.into_iter().filter_map(|(section, value)| Some((section, value?))).collect();
-        let alerting = config.alerting.as_ref().filter(|node| !node.is_null());
-        if let Some(node) = alerting {
-            let value = AlertingReader { path, directory, inputs, warnings }.section(node)?;
-            let root = Node { line: node.line, kind: Kind::Mapping([Entry { key: "alerting".into(), line: node.line, value }].into()) };
-            let mut tree = settings::to_json(&root).map_err(|error| FileError::new(path, error))?;
-            rule_settings.insert(Section::Alerting, tree["alerting"].take());
-        }
+        let rule_settings: BTreeMap<_, _> = globals.into_iter().filter_map(|(section, value)| Some((section, value?))).collect();
         let mut tree = json!({});
         rule_settings.iter().for_each(|(section, value)| section.set(&mut tree, Some(value)));
-        let parsed = Settings::parse(&tree.to_string())
-            .map_err(|error| alerting.map_or_else(|| FileError::new(path, &error), |node| in_section(node, "alerting", &error)))?;
+        Settings::parse(&tree.to_string()).map_err(|error| FileError::new(path, error))?;
         let otlp = config.otlp.as_ref().filter(|node| !node.is_null()).map(|node| {
-            let given = edit_entries(node, |entry| Ok(Some(entry.clone())))?;
-            let settings = OtlpSettings::deserialize(&given).map_err(|error| FileError::new(path, error))?;
-            settings.validated().map_err(|error| in_section(node, "otlp", &error))
+            let settings = OtlpSettings::deserialize(&without_empty_entries(node)).map_err(|error| FileError::new(path, error))?;
+            settings.validated().map_err(|error| FileError::new(path, format_args!("line {}: otlp: {error}", node.line)))
         });
-        let alertmanager_urls = parsed.alertmanagers.iter().map(|alertmanager| alertmanager.url.clone()).collect();
-        Ok(Self { rule_settings, otlp: otlp.transpose()?, alertmanager_urls })
+        Ok(Self { rule_settings, otlp: otlp.transpose()? })
     }
 
     pub(super) fn present(&self) -> impl Iterator<Item = Section> {
@@ -177,64 +133,10 @@ impl Sections {
     }
 }
 
-/// Reduces the section `alerting` to what the rule settings accept. Fields that Prometheus lacks too stay, and are refused later.
-struct AlertingReader<'a> {
-    path: &'a Path,
-    directory: &'a Path,
-    inputs: &'a mut Inputs,
-    warnings: &'a mut Vec<Problem>,
-}
-
-impl AlertingReader<'_> {
-    fn section(&mut self, node: &Node) -> Result<Node, FileError> {
-        edit_entries(node, |entry| match &*entry.key {
-            "alertmanagers" => Ok(with_value(entry, edit_items(&entry.value, |item| edit_entries(item, |entry| self.setting(entry)))?)),
-            _ => Ok(Some(entry.clone())),
-        })
-    }
-
-    fn setting(&mut self, entry: &Entry) -> Result<Option<Entry>, FileError> {
-        match &*entry.key {
-            key if key.ends_with("_sd_configs") || UNSUPPORTED.contains(&key) => {
-                let message = format!("line {}: {key} is not supported for Alertmanagers, and has no effect", entry.line);
-                self.warnings.push(problem(self.path.display(), message));
-                Ok(None)
-            }
-            "basic_auth" => Ok(with_value(entry, edit_entries(&entry.value, |field| self.credential(&entry.value, field).map(Some))?)),
-            // In Prometheus too, only `relabel_configs` reads the labels.
-            "static_configs" => {
-                let without_labels = |group: &Node| edit_entries(group, |field| Ok((&*field.key != "labels").then(|| field.clone())));
-                Ok(with_value(entry, edit_items(&entry.value, without_labels)?))
-            }
-            _ => Ok(Some(entry.clone())),
-        }
-    }
-
-    /// Replaces `username_file` and `password_file` with the content of the file.
-    fn credential(&mut self, basic_auth: &Node, entry: &Entry) -> Result<Entry, FileError> {
-        let (Some(key), Some(file)) = (entry.key.strip_suffix("_file"), entry.value.as_text()) else { return Ok(entry.clone()) };
-        if basic_auth.get(key).is_some_and(|inline| !inline.is_null()) {
-            return Err(FileError::new(self.path, format_args!("line {}: at most one of {key} and {key}_file may be set", entry.line)));
-        }
-        let text = String::from_utf8_lossy(&self.inputs.read(&self.directory.join(file))?).trim().into();
-        Ok(Entry { key: key.into(), line: entry.line, value: Node { line: entry.line, kind: Kind::Scalar { text, is_string: true } } })
-    }
-}
-
-fn with_value(entry: &Entry, value: Node) -> Option<Entry> {
-    Some(Entry { value, ..entry.clone() })
-}
-
-/// Replaces or removes the entries of a mapping. An entry without a value is removed, so that it has its default.
-fn edit_entries(node: &Node, edit: impl FnMut(&Entry) -> Result<Option<Entry>, FileError>) -> Result<Node, FileError> {
-    let Kind::Mapping(entries) = &node.kind else { return Ok(node.clone()) };
-    let edited = entries.iter().filter(|entry| !entry.value.is_null()).map(edit).filter_map(Result::transpose);
-    Ok(Node { line: node.line, kind: Kind::Mapping(edited.collect::<Result<_, _>>()?) })
-}
-
-fn edit_items(node: &Node, edit: impl FnMut(&Node) -> Result<Node, FileError>) -> Result<Node, FileError> {
-    let Kind::List(items) = &node.kind else { return Ok(node.clone()) };
-    Ok(Node { line: node.line, kind: Kind::List(items.iter().map(edit).collect::<Result<_, _>>()?) })
+/// An entry without a value has its default.
+fn without_empty_entries(node: &Node) -> Node {
+    let Kind::Mapping(entries) = &node.kind else { return node.clone() };
+    Node { line: node.line, kind: Kind::Mapping(entries.iter().filter(|entry| !entry.value.is_null()).cloned().collect()) }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod retire;
 
 use super::commit::commit;
 use super::definition::Group;
+use super::destination::Alertmanager;
 use super::executor::{RuleResult, Task, TaskResult};
 use super::external::Sent;
 use super::scheduler::{Assignment, Order};
@@ -54,12 +55,14 @@ pub(super) struct Driver {
     aligned: Option<Arc<Group>>,
     overruns: u32,
     sent: Sent,
+    /// Those of the operator's file, if it is that of the workspace.
+    alertmanagers: Option<watch::Receiver<Vec<Arc<Alertmanager>>>>,
 }
 
 impl Driver {
     pub(super) fn new(node: Arc<RulesHandle>, leader: Arc<Leader>, id: GroupId, orders: watch::Receiver<Order>) -> Self {
         let placement = Placement::new(&format!("{}/{};{}", leader.workspace(), id.namespace, id.name));
-        let sent = Sent::default();
+        let (sent, alertmanagers) = (Sent::default(), node.watch_operator_alertmanagers(leader.workspace()));
         Self {
             node,
             leader,
@@ -72,6 +75,7 @@ impl Driver {
             aligned: None,
             overruns: 0,
             sent,
+            alertmanagers,
         }
     }
 
@@ -116,7 +120,7 @@ impl Driver {
         };
         let (slot, missed) = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
         if slot.slot_ms > now_ms {
-            let _ = tokio::time::timeout(duration(slot.slot_ms - now_ms).min(SLEEP_MAX), self.orders.changed()).await;
+            self.wait(duration(slot.slot_ms - now_ms).min(SLEEP_MAX), last).await;
             return Ok(());
         }
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
@@ -144,6 +148,21 @@ impl Driver {
             self.sent.enqueue(&self.node, &self.leader, slot, rules).await;
         }
         Ok(())
+    }
+
+    /// Waits for at most `pause`. If the Alertmanagers change meanwhile, sends them the alerts of the slot `last`.
+    ///
+    /// An alert that fired before discovery had answered therefore waits neither for the next slot nor for the resend delay.
+    async fn wait(&mut self, pause: Duration, last: Cursor) {
+        let discovered = async { self.alertmanagers.as_mut()?.changed().await.ok() };
+        tokio::select! {
+            biased;
+            _ = tokio::time::timeout(pause, self.orders.changed()) => return,
+            Some(()) = discovered => {}
+        }
+        let rules = self.read(|state| state.rules.clone()).unwrap_or_default();
+        self.sent = Sent::default();
+        self.sent.enqueue(&self.node, &self.leader, last, rules).await;
     }
 
     fn task(&self, revision: u64, assignment: &Assignment, (last, slot): (Cursor, Cursor), store: StoreId) -> Task {

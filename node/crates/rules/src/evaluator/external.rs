@@ -1,13 +1,13 @@
 //! Sends alerts to external Alertmanagers as Prometheus does: in batches, without retries, and again after the resend delay.
 
-use super::settings::{self, Alertmanager, Settings};
+use super::destination::{Alertmanager, Key};
+use super::settings::{self, Settings};
 use super::slots::millis;
 use super::state::{Cursor, RuleAlerts};
 use crate::group::Leader;
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Alert;
-use futures::FutureExt;
 use meta::relabel::{Relabel, Relabelled};
 use model::time::format_time;
 use model::{Labels, Timestamp};
@@ -25,13 +25,13 @@ const BATCH_ALERTS_MAX: usize = 256;
 /// How long a failed request counts if no other follows.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(300);
 
-/// The state of each Alertmanager, by its URL.
+/// The state of each Alertmanager.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     /// The encoded alerts that wait. A queue exists for as long as a task drains it.
-    waiting: Mutex<BTreeMap<String, Queue>>,
+    waiting: Mutex<BTreeMap<Key, Queue>>,
     /// When the last request failed, unless it succeeded.
-    failed_at: Mutex<BTreeMap<String, Instant>>,
+    failed_at: Mutex<BTreeMap<Key, Instant>>,
 }
 
 impl Queues {
@@ -78,9 +78,13 @@ impl Sent {
     pub(super) async fn enqueue(&mut self, node: &Arc<RulesHandle>, leader: &Arc<Leader>, slot: Cursor, rules: BTreeMap<u64, RuleAlerts>) {
         let mut sent = std::mem::take(self);
         let Some(workspace) = node.meta().workspace(leader.workspace()).filter(|_| !rules.is_empty()) else { return };
-        let Some(settings) = settings::of(node, &workspace).await.ok().filter(|settings| !settings.alertmanagers.is_empty()) else {
+        let Ok(settings) = settings::of(node, &workspace).await else { return };
+        let targets = node.external_alertmanagers(leader.workspace(), &settings);
+        // The failure of an Alertmanager that has been replaced no longer counts.
+        leader.evaluator().external.failed_at.lock().retain(|key, _| targets.iter().any(|target| target.key() == *key));
+        if targets.is_empty() {
             return;
-        };
+        }
         let resend_ms = millis(node.config().rules.resend_delay);
         let work = move || {
             let valid_until_ms = slot.slot_ms.saturating_add(slot.interval_ms.max(resend_ms).saturating_mul(4));
@@ -89,15 +93,15 @@ impl Sent {
                 let encoded = due.iter().filter_map(|(alert, link)| encode(alert, link, valid_until_ms, &settings, target));
                 let mut queue = Queue::default();
                 let dropped = queue.push(encoded);
-                (target.url.clone(), queue, dropped)
+                (target.key(), queue, dropped)
             };
-            (settings.alertmanagers.iter().map(encode_for).collect::<Vec<_>>(), sent)
+            (targets.iter().map(encode_for).collect::<Vec<_>>(), sent)
         };
         // Without the times, the next slot sends all alerts again.
         let Ok((encoded, sent)) = node.compute(work).await else { return };
         *self = sent;
-        for (url, queue, dropped) in encoded.into_iter().filter(|(_, queue, _)| !queue.alerts.is_empty()) {
-            let dropped = dropped + push(node, leader, url, queue);
+        for (key, queue, dropped) in encoded.into_iter().filter(|(_, queue, _)| !queue.alerts.is_empty()) {
+            let dropped = dropped + push(node, leader, key, queue);
             metrics::count_notifications(leader.workspace(), 0, 0, dropped as u64);
         }
     }
@@ -121,7 +125,7 @@ impl Sent {
 /// Returns an alert as Alertmanager's API takes it, unless a relabel rule drops it.
 fn encode(alert: &Alert, generator_url: &str, valid_until_ms: Timestamp, settings: &Settings, target: &Alertmanager) -> Option<String> {
     let labels = Labels::from_pairs(settings.external_labels.iter().chain(&alert.labels));
-    let labels = relabelled(relabelled(labels, &settings.relabel)?, &target.relabel)?;
+    let labels = target.relabel.iter().try_fold(labels, |labels, relabel| relabelled(labels, relabel))?;
     let body = json!({
         "labels": labels.iter().collect::<BTreeMap<_, _>>(),
         "annotations": alert.annotations,
@@ -143,13 +147,13 @@ fn relabelled(labels: Labels, relabel: &Relabel) -> Option<Labels> {
 }
 
 /// Appends to the queue of an Alertmanager, and starts the task that drains it. Returns how many alerts were dropped.
-fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, url: String, added: Queue) -> usize {
+fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, key: Key, added: Queue) -> usize {
     let mut queues = leader.evaluator().external.waiting.lock();
-    if let Some(queue) = queues.get_mut(&url) {
+    if let Some(queue) = queues.get_mut(&key) {
         return queue.push(added.alerts);
     }
-    queues.insert(url.clone(), added);
-    let (work, ended) = (drain(Arc::clone(node), Arc::clone(leader), url), leader.ended().clone());
+    queues.insert(key.clone(), added);
+    let (work, ended) = (drain(Arc::clone(node), Arc::clone(leader), key), leader.ended().clone());
     leader.spawn(node.tasks(), "external Alertmanager", async move {
         ended.run_until_cancelled(work).await;
     });
@@ -157,49 +161,39 @@ fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, url: String, added: Queue
 }
 
 /// Returns the next batch, or removes the queue if it is empty.
-fn next_batch(leader: &Leader, url: &str) -> Option<Vec<String>> {
+fn next_batch(leader: &Leader, key: &Key) -> Option<Vec<String>> {
     let mut queues = leader.evaluator().external.waiting.lock();
-    let queue = queues.get_mut(url)?;
+    let queue = queues.get_mut(key)?;
     let batch: Vec<String> = std::iter::from_fn(|| queue.pop()).take(BATCH_ALERTS_MAX).collect();
     if batch.is_empty() {
-        queues.remove(url);
+        queues.remove(key);
         return None;
     }
     Some(batch)
 }
 
-async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, url: String) {
-    let id = leader.workspace();
-    while let Some(batch) = next_batch(&leader, &url) {
+async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
+    let (id, url) = (leader.workspace(), &key.0);
+    while let Some(batch) = next_batch(&leader, &key) {
         let alerts = batch.len() as u64;
         // The settings may have changed since the alerts were queued.
         let Some(workspace) = node.meta().workspace(id) else { continue };
         let settings = settings::of(&node, &workspace).await.unwrap_or_default();
-        let Some(target) = settings.alertmanagers.iter().find(|target| target.url == url) else {
+        let Some(target) = node.external_alertmanagers(id, &settings).into_iter().find(|target| target.key() == key) else {
             metrics::count_notifications(id, 0, 0, alerts);
             continue;
         };
-        let body = format!("[{}]", batch.join(","));
-        let post = if node.is_operator_alertmanager(id, &url) {
-            node.notifier().post_json_unchecked(id, &target.url_with_credentials, body).boxed()
-        } else {
-            node.notifier().post_json(id, &target.url_with_credentials, body.into_bytes()).boxed()
-        };
-        let error = match tokio::time::timeout(target.timeout, post).await {
-            Ok(Ok(())) => {
-                metrics::count_notifications(id, alerts, 0, 0);
-                leader.evaluator().external.failed_at.lock().remove(&url);
-                continue;
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(elapsed) => elapsed.to_string(),
+        let Err(error) = target.post(&node, id, format!("[{}]", batch.join(","))).await else {
+            metrics::count_notifications(id, alerts, 0, 0);
+            leader.evaluator().external.failed_at.lock().remove(&key);
+            continue;
         };
         tracing::warn!(workspace = id, alertmanager = url, alerts, error, "cannot send alerts to an external Alertmanager");
         if let Some(log) = Log::of(&node, id) {
             log.ruler(Level::Error, format_args!("Error sending alerts, count={alerts}, err={error}"), &[("alertmanager", url.as_str())]);
         }
         metrics::count_notifications(id, 0, alerts, alerts);
-        leader.evaluator().external.failed_at.lock().insert(url.clone(), Instant::now());
+        leader.evaluator().external.failed_at.lock().insert(key.clone(), Instant::now());
     }
 }
 

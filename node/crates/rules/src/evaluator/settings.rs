@@ -1,5 +1,6 @@
 //! The rule settings of a workspace: the parts of `prometheus.yml` that concern rules and alerts.
 
+use super::destination::{Alertmanager, Route};
 use crate::RulesHandle;
 use base::client::escape;
 use base::compute::ComputeError;
@@ -12,7 +13,6 @@ use model::time::{TimeError, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
 const ALERTMANAGERS_MAX: usize = 16;
@@ -66,27 +66,11 @@ pub struct Settings {
     /// The external Alertmanagers.
     pub alertmanagers: Vec<Arc<Alertmanager>>,
     pub(super) external_labels: Labels,
-    pub(super) relabel: Relabel,
     /// The interval of the groups that set none, in place of the node's setting.
     pub(super) evaluation_interval_ms: Option<i64>,
     /// The query offset of the groups that set none, in place of the workspace's configuration.
     pub(super) query_offset_ms: Option<i64>,
     redacted: File,
-}
-
-/// One external Alertmanager.
-pub struct Alertmanager {
-    /// Where alerts are posted, without credentials.
-    pub url: String,
-    pub(super) url_with_credentials: String,
-    pub(super) timeout: Duration,
-    pub(super) relabel: Arc<Relabel>,
-}
-
-impl std::fmt::Debug for Alertmanager {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Alertmanager").field("url", &self.url).finish_non_exhaustive()
-    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -151,18 +135,10 @@ fn read(text: &str) -> Result<File, yaml::Error> {
     File::deserialize(&root)
 }
 
-/// Returns settings as a JSON tree with their passwords. Its text is valid as settings, and does not depend on the layout of `root`.
+/// Returns settings as a JSON tree with their passwords. Its text is valid as settings, and does not depend on the layout of `text`.
 ///
 /// # Errors
 /// A field is unknown or has the wrong type.
-pub fn to_json(root: &yaml::Node) -> Result<serde_json::Value, yaml::Error> {
-    Ok(serde_json::json!(File::deserialize(root)?))
-}
-
-/// As [`to_json`], for a text that [`Settings::parse`] reads.
-///
-/// # Errors
-/// See [`to_json`].
 pub fn text_to_json(text: &str) -> Result<serde_json::Value, yaml::Error> {
     Ok(serde_json::json!(read(text)?))
 }
@@ -191,16 +167,15 @@ impl Settings {
         if targets.max(configs.len()) > ALERTMANAGERS_MAX {
             return Err(SettingsError::TooManyAlertmanagers);
         }
-        let mut alertmanagers = Vec::new();
+        let (relabel, mut alertmanagers) = (Arc::new(Relabel::new(&file.alerting.alert_relabel_configs)?), Vec::new());
         for config in configs {
-            alertmanagers.extend(config.targets()?.into_iter().map(Arc::new));
+            alertmanagers.extend(config.targets(&relabel)?.into_iter().map(Arc::new));
             config.basic_auth.iter_mut().for_each(|auth| SECRET.clone_into(&mut auth.password));
         }
         let external_labels = Labels::from_pairs(file.global.external_labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         Ok(Self {
             alertmanagers,
             external_labels,
-            relabel: Relabel::new(&file.alerting.alert_relabel_configs)?,
             evaluation_interval_ms: duration_ms("evaluation_interval", file.global.evaluation_interval.as_deref())?.filter(|ms| *ms > 0),
             query_offset_ms: duration_ms("rule_query_offset", file.global.rule_query_offset.as_deref())?,
             redacted: file,
@@ -221,7 +196,7 @@ impl Settings {
 }
 
 impl AlertmanagerConfig {
-    fn targets(&mut self) -> Result<Vec<Alertmanager>, SettingsError> {
+    fn targets(&mut self, shared_relabel: &Arc<Relabel>) -> Result<Vec<Alertmanager>, SettingsError> {
         let scheme = &*self.scheme.get_or_insert_with(|| "http".to_owned());
         require(matches!(scheme.as_str(), "http" | "https"), "scheme", "http or https", scheme)?;
         let version = self.api_version.get_or_insert_with(|| "v2".to_owned());
@@ -234,13 +209,13 @@ impl AlertmanagerConfig {
         }
         let credentials = self.basic_auth.as_ref().map(|auth| format!("{}:{}@", escape(&auth.username), escape(&auth.password)));
         let prefix: String = self.path_prefix.split('/').filter(|part| !part.is_empty()).map(|part| format!("/{}", escape(part))).collect();
-        let relabel = Arc::new(Relabel::new(&self.alert_relabel_configs)?);
+        let relabel = [Arc::clone(shared_relabel), Arc::new(Relabel::new(&self.alert_relabel_configs)?)];
         let alertmanager = |target: &String| {
             let is_address = !target.is_empty() && target.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
             require(is_address, "targets", "HOST or HOST:PORT", target)?;
             let url = |credentials: &str| format!("{scheme}://{credentials}{target}{prefix}/api/v2/alerts");
-            let url_with_credentials = url(credentials.as_deref().unwrap_or_default());
-            Ok(Alertmanager { url: url(""), url_with_credentials, timeout, relabel: Arc::clone(&relabel) })
+            let route = Route::Workspace { url_with_credentials: url(credentials.as_deref().unwrap_or_default()) };
+            Ok(Alertmanager { url: url(""), timeout, relabel: relabel.clone(), route })
         };
         self.static_configs.iter().flat_map(|list| &list.targets).map(alertmanager).collect()
     }
@@ -282,7 +257,8 @@ mod tests {
         let fields = "scheme: https, path_prefix: /am/, basic_auth: {username: u, password: 'p@ss'}, static_configs: [{targets: ['a:1']}]";
         let settings = alertmanager(fields).unwrap();
         assert_eq!(settings.alertmanagers[0].url, "https://a:1/am/api/v2/alerts");
-        assert_eq!(settings.alertmanagers[0].url_with_credentials, "https://u:p%40ss@a:1/am/api/v2/alerts");
+        let Route::Workspace { url_with_credentials } = &settings.alertmanagers[0].route else { panic!() };
+        assert_eq!(url_with_credentials, "https://u:p%40ss@a:1/am/api/v2/alerts");
         let shown = serde_json::to_string(&settings.redacted()).unwrap();
         assert!(!format!("{shown} {settings:?}").contains("p@ss"));
         assert!(Settings::parse(&shown).unwrap_err().to_string().starts_with("password: "));

@@ -2,7 +2,7 @@
 
 use super::definition::{self, DefinitionError, LoadError};
 use crate::RulesHandle;
-use alerting::rules::RuleFile;
+use alerting::rules::{FILE_BYTES_MAX, RuleFile};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::contents;
@@ -10,7 +10,6 @@ use meta::LEVEL_MIMIR_RULES;
 use meta::quotas::Quotas;
 use std::collections::BTreeMap;
 
-const DATA_BYTES_MAX: usize = 1 << 20;
 /// Alloy joins a prefix and the namespace, name and UID of a Kubernetes resource.
 const NAME_BYTES_MAX: usize = 512;
 /// The limit before [`LEVEL_MIMIR_RULES`].
@@ -33,7 +32,7 @@ pub enum UploadError {
     #[error("names with slashes or more than {OLD_NAME_CHARS_MAX} characters are available once every node is upgraded")]
     NameNeedsUpgrade,
     /// The file is empty or too large.
-    #[error("a rule file has 1 to {DATA_BYTES_MAX} bytes, but this one has {bytes}")]
+    #[error("a rule file has 1 to {FILE_BYTES_MAX} bytes, but this one has {bytes}")]
     Size {
         /// Its size.
         bytes: usize,
@@ -75,7 +74,7 @@ pub fn check_name(name: &str, level: u32) -> Result<(), UploadError> {
 /// # Errors
 /// The file is empty or too large.
 pub fn check_size(bytes: usize) -> Result<(), UploadError> {
-    if (1..=DATA_BYTES_MAX).contains(&bytes) { Ok(()) } else { Err(UploadError::Size { bytes }) }
+    if (1..=FILE_BYTES_MAX).contains(&bytes) { Ok(()) } else { Err(UploadError::Size { bytes }) }
 }
 
 /// Validates a rule file, given in base64, for the namespace `name` of the workspace `id`, and returns it.

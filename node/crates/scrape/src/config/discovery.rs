@@ -1,6 +1,6 @@
 //! Reads `static_configs` and the lists `*_sd_configs`.
 
-use super::reader::{Reader, duration, is_pattern, parsed, sections, texts, variant};
+use super::reader::{Purpose, Reader, duration, is_pattern, parsed, sections, texts, variant};
 use super::{Cause, ConfigError, client, kubernetes};
 use crate::discovery::{Discovery, Dns, RecordType, groups};
 use crate::job::tenant;
@@ -27,7 +27,7 @@ const MECHANISMS: [(&str, &[&str], Parse); 4] = [
 
 /// Reads all discovery of a job. If the job `has_rules`, they may still make addresses of static targets that are not.
 pub(super) fn parse(job: &Section<'_>, has_rules: bool, reader: &mut Reader<'_>) -> Result<Vec<Discovery>, ConfigError> {
-    let mut all = Vec::from_iter(static_groups(job, has_rules)?);
+    let mut all = Vec::from_iter(static_groups(job, has_rules, reader.purpose)?);
     for (key, keys, parse) in MECHANISMS {
         for section in sections(job, key, keys)? {
             let discovery = parse(&section, reader)?;
@@ -41,7 +41,11 @@ pub(super) fn parse(job: &Section<'_>, has_rules: bool, reader: &mut Reader<'_>)
         if !job.list(key)?.is_empty() {
             let (line, discovery) = (job.line_of(key), Discovery::Unsupported { key: key.to_owned() });
             reader.restrict(line, || tenant::check_discovery(&discovery))?;
-            reader.warn(line, &format!("{key} is not supported, so its targets are not scraped; use file_sd_configs or http_sd_configs"));
+            let effect = match reader.purpose {
+                Purpose::Scraping => "its targets are not scraped",
+                Purpose::Alerting => "its Alertmanagers get no alerts",
+            };
+            reader.warn(line, &format!("{key} is not supported, so {effect}; use file_sd_configs or http_sd_configs"));
             all.push(discovery);
         }
     }
@@ -57,11 +61,14 @@ fn located(cause: Cause, section: &Section<'_>) -> ConfigError {
     cause.at(line)
 }
 
-fn static_groups(job: &Section<'_>, has_rules: bool) -> Result<Option<Discovery>, ConfigError> {
+fn static_groups(job: &Section<'_>, has_rules: bool, purpose: Purpose) -> Result<Option<Discovery>, ConfigError> {
     let mut all = Vec::new();
     for section in sections(job, "static_configs", &[groups::KEYS])? {
         if !has_rules && let Some((line, value)) = texts(&section, "targets")?.into_iter().find(|(_, address)| address.contains('/')) {
-            let expected = "a host and a port; the rest of a URL belongs in scheme and metrics_path";
+            let expected = match purpose {
+                Purpose::Scraping => "a host and a port; the rest of a URL belongs in scheme and metrics_path",
+                Purpose::Alerting => "a host and a port; the rest of a URL belongs in scheme and path_prefix",
+            };
             return Err(Cause::Invalid { what: "target", value, expected }.at(line));
         }
         all.push(groups::group(&section)?);

@@ -11,6 +11,13 @@ use yaml::Node;
 /// The warnings about one file that are listed.
 const WARNINGS_MAX: usize = 100;
 
+/// What the current discovery and HTTP settings are for.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    Scraping,
+    Alerting,
+}
+
 /// The state of reading one file.
 pub(super) struct Reader<'a> {
     author: Author<'a>,
@@ -19,11 +26,12 @@ pub(super) struct Reader<'a> {
     pub(super) rule_count: usize,
     /// A setting without which the current job cannot run.
     pub(super) missing_feature: Option<String>,
+    pub(super) purpose: Purpose,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(author: Author<'a>) -> Self {
-        Self { author, warnings: Vec::new(), rule_count: 0, missing_feature: None }
+        Self { author, warnings: Vec::new(), rule_count: 0, missing_feature: None, purpose: Purpose::Scraping }
     }
 
     pub(super) fn is_tenant(&self) -> bool {
@@ -62,7 +70,11 @@ impl<'a> Reader<'a> {
     /// Records a setting that Flotilla lacks and the job needs. The operator's job fails alone, and a tenant gets an error.
     pub(super) fn lack(&mut self, line: u64, setting: &str, reason: &'static str) -> Result<(), ConfigError> {
         self.restrict(line, || Err(tenant::refused(setting, reason)))?;
-        self.warn(line, &format!("{setting} is not supported, so the job is not scraped: {reason}"));
+        let effect = match self.purpose {
+            Purpose::Scraping => "the job is not scraped",
+            Purpose::Alerting => "the Alertmanagers of this entry get no alerts",
+        };
+        self.warn(line, &format!("{setting} is not supported, so {effect}: {reason}"));
         self.missing_feature.get_or_insert_with(|| setting.to_owned());
         Ok(())
     }

@@ -72,6 +72,39 @@ fn a_missing_or_invalid_file_fails_unless_only_the_syntax_is_checked() {
 }
 
 #[test]
+fn alertmanagers_are_checked_like_jobs() {
+    let main = "alerting:
+  alertmanagers:
+  - {sigv4: {}, consul_sd_configs: [{}]}
+  - {proxy_url: 'socks5://a.test'}
+  - {bearer_token_file: token, file_sd_configs: [files: [found.yml]]}";
+    let (code, output) = check(&[], &[("main.yml", main), ("token", "t"), ("found.yml", "- targets: [a.test]")]);
+    assert_eq!((code, output.matches("WARNING").count()), (0, 3), "{output}");
+    for expected in [
+        "line 3: sigv4 is not supported, so alerts are sent without a signature",
+        "line 3: consul_sd_configs is not supported, so its Alertmanagers get no alerts",
+        "line 4: this proxy_url is not supported, so the Alertmanagers of this entry get no alerts",
+    ] {
+        assert!(output.contains(expected), "{expected} in {output}");
+    }
+    let (code, output) = check(&[], &[("main.yml", main), ("found.yml", "- targets: ['http://a.test']")]);
+    assert!(code == 1 && output.contains("alertmanagers[2]: token: No such file") && output.contains("not a valid hostname"), "{output}");
+    let (code, output) = check(&[], &[("main.yml", "alerting:\n  alertmanagers: [scheme: ftp]")]);
+    assert!(code == 1 && output.contains("line 2") && output.contains("http or https"), "{output}");
+}
+
+#[test]
+fn a_rule_file_that_the_server_refuses_fails() {
+    let run = |text: &str| check(&[], &[("main.yml", "rule_files: [rules.yml]"), ("rules.yml", text)]);
+    let padded = |bytes: usize| format!("groups: []\n{}", "#".repeat(bytes - "groups: []\n".len()));
+    assert_eq!(run(&padded(FILE_BYTES_MAX)).0, 0);
+    assert!(run(&padded(FILE_BYTES_MAX + 1)).1.contains("FAILED: rules.yml: a rule file has at most 1048576 bytes"));
+    assert!(
+        run("groups: [{name: a, source_tenants: [b], rules: [{record: a, expr: up}]}]").1.contains("FAILED: rules.yml: source_tenants")
+    );
+}
+
+#[test]
 fn a_tenant_is_held_to_its_restrictions() {
     let file = [("main.yml", "scrape_configs:\n- job_name: a\n  scrape_interval: 1s")];
     assert_eq!(check(&[], &file).0, 0);

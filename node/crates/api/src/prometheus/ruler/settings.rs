@@ -8,7 +8,7 @@ use crate::http::respond;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster::propagation;
-use collector::file::{Section, override_warning};
+use collector::file::{Section, dropped_alertmanagers, override_warning};
 use meta::LEVEL_RULE_DEFAULTS;
 use meta::service::ServiceCommand;
 use query::federation::Federation;
@@ -17,14 +17,19 @@ use serde_json::json;
 
 /// `GET /api/v1/alertmanagers`.
 pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
-    let mut active = Vec::new();
+    let (mut active, mut dropped) = (Vec::new(), Vec::new());
     for member in workspaces.members() {
         let settings = settings::of(node.rules(), &member.workspace).await.map_err(unavailable)?;
-        let all = settings.alertmanagers.iter().map(|alertmanager| json!({"url": alertmanager.url}));
-        let new: Vec<_> = all.filter(|alertmanager| !active.contains(alertmanager)).collect();
-        active.extend(new);
+        let id = &member.workspace.record.id;
+        for alertmanager in node.rules().external_alertmanagers(id, &settings) {
+            let listed = json!({"url": alertmanager.url});
+            if !active.contains(&listed) {
+                active.push(listed);
+            }
+        }
+        dropped.extend(dropped_alertmanagers(node.collector(), id).into_iter().map(|url| json!({"url": url})));
     }
-    Ok(respond::json(success(json!({"activeAlertmanagers": active, "droppedAlertmanagers": []}))))
+    Ok(respond::json(success(json!({"activeAlertmanagers": active, "droppedAlertmanagers": dropped}))))
 }
 
 /// Returns the settings without their passwords.

@@ -1,22 +1,15 @@
 use super::*;
 use meta::{MetaCommand, MetaResponse, MetaState, testing};
 
-fn read_in(directory: &Path, text: &str) -> Result<(Sections, Vec<String>), String> {
+fn read(text: &str) -> Result<Sections, String> {
     let root = yaml::parse(text.as_bytes(), yaml::Dialect::Configuration).unwrap().root;
     let config = Config {
-        alerting: root.get("alerting").cloned(),
         otlp: root.get("otlp").cloned(),
         evaluation_interval_ms: root.get("interval").map(|_| 15_000),
         external_labels: root.get("site").map(|site| ("site".to_owned(), site.as_text().unwrap().to_owned())).into_iter().collect(),
         ..Config::default()
     };
-    let mut warnings = Vec::new();
-    let sections = Sections::read(&config, Path::new("p.yml"), directory, &mut Inputs::default(), &mut warnings);
-    Ok((sections.map_err(|error| error.to_string())?, warnings.into_iter().map(|warning| warning.message).collect()))
-}
-
-fn read(text: &str) -> Result<(Sections, Vec<String>), String> {
-    read_in(Path::new("/nonexistent"), text)
+    Sections::read(&config, Path::new("p.yml")).map_err(|error| error.to_string())
 }
 
 fn cluster() -> MetaState {
@@ -33,7 +26,7 @@ fn serve(meta: &mut MetaState, command: ServiceCommand) {
 
 /// Applies a file one command at a time, as leaders that fail after each would. Returns the stored rule settings.
 fn apply(meta: &mut MetaState, text: &str) -> Value {
-    let (sections, _) = read(text).unwrap();
+    let sections = read(text).unwrap();
     for _ in 0..4 {
         sections.commands(&meta.workspaces["w"]).unwrap().into_iter().take(1).for_each(|command| serve(meta, command));
     }
@@ -57,43 +50,18 @@ fn a_section_that_the_file_lacks_stays_and_one_that_it_loses_is_undone() {
     let warning = override_warning(&meta.workspaces["w"], &Section::RULE_SETTINGS);
     assert_eq!(warning.unwrap(), "the operator's prometheus.yml overrides external_labels, evaluation_interval");
 
-    assert_eq!(apply(&mut meta, "{alerting: , otlp: }"), own);
+    assert_eq!(apply(&mut meta, "{otlp: }"), own);
     assert!(meta.workspaces["w"].service.otlp.is_default() && meta.workspaces["w"].tags.is_empty());
 
-    let stored = apply(&mut meta, "alerting: {alertmanagers: [{static_configs: [{targets: [theirs]}]}]}");
-    assert_eq!(stored["alerting"]["alertmanagers"][0]["static_configs"][0]["targets"], json!(["theirs"]));
+    serve(&mut meta, ServiceCommand::PutRuleSettings { text: None });
+    apply(&mut meta, "{site: eu}");
     apply(&mut meta, "{}");
     assert_eq!(meta.workspaces["w"].service.rule_settings, None);
 }
 
 #[test]
-fn unsupported_settings_of_an_alertmanager_are_named_and_the_others_apply() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("password"), "secret\n").unwrap();
-    let text = "alerting:
-  alert_relabel_configs: [{regex: replica, action: labeldrop}]
-  alertmanagers:
-  - scheme:
-    basic_auth: {username: u, password_file: password}
-    tls_config: {insecure_skip_verify: true}
-    dns_sd_configs: [{names: [a]}]
-    static_configs: [{targets: ['a:9093'], labels: {b: c}}, {targets: }]";
-    let (sections, warnings) = read_in(dir.path(), text).unwrap();
-    assert_eq!(sections.alertmanager_urls, ["http://a:9093/api/v2/alerts"]);
-    let alerting = &sections.rule_settings[&Section::Alerting];
-    assert_eq!(alerting["alertmanagers"][0]["basic_auth"], json!({"username": "u", "password": "secret"}));
-    assert_eq!(alerting["alert_relabel_configs"], json!([{"regex": "replica", "action": "labeldrop"}]));
-    let unsupported = |what: &str| format!("{what} is not supported for Alertmanagers, and has no effect");
-    assert_eq!(warnings, [unsupported("line 6: tls_config"), unsupported("line 7: dns_sd_configs")]);
-}
-
-#[test]
 fn an_invalid_section_names_its_line() {
     for (text, expected) in [
-        ("alerting:\n  alertmanagers:\n  - schema: http", "p.yml: line 3: "),
-        ("alerting:\n  alertmanagers: [{scheme: ftp}]", "p.yml: line 2: alerting: scheme: expected http or https"),
-        ("alerting:\n  alertmanagers: [{basic_auth: {password: a, password_file: b}}]", "p.yml: line 2: at most one of password and"),
-        ("alerting: {alertmanagers: [{basic_auth: {password_file: b}}]}", "/nonexistent/b: No such file"),
         ("otlp:\n  promote: []", "p.yml: line 2: "),
         ("otlp:\n  ignore_resource_attributes: [a]", "p.yml: line 2: otlp: ignore_resource_attributes requires"),
     ] {
