@@ -66,6 +66,7 @@ mod scrape_bad_targets;
 mod scrape_file;
 mod scrape_samples;
 mod scrape_spread;
+mod scrape_targets;
 mod sealed;
 mod senders;
 mod series_memory;

@@ -203,6 +203,7 @@ pub enum ReadEndpoint {
     WalReplay,
     Targets,
     TargetMetadata,
+    RelabelSteps,
     ScrapePools,
     OpenApi,
 }
