@@ -10,6 +10,7 @@ use std::time::Duration;
 pub type Post = Arc<dyn Fn(String, String) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// One external Alertmanager.
+#[derive(Debug)]
 pub struct Alertmanager {
     /// Where alerts are posted, without credentials.
     pub url: String,
@@ -62,8 +63,11 @@ impl Alertmanager {
     }
 }
 
-impl std::fmt::Debug for Alertmanager {
+impl std::fmt::Debug for Route {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Alertmanager").field("url", &self.url).finish_non_exhaustive()
+        match self {
+            Self::Workspace { .. } => f.debug_struct("Workspace").finish_non_exhaustive(),
+            Self::Operator { entry, .. } => f.debug_struct("Operator").field("entry", entry).finish_non_exhaustive(),
+        }
     }
 }
