@@ -7,7 +7,7 @@ use base::tls::authority::{Authority, Life};
 use model::{Clock, clock::SystemClock};
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 
 const RULES: &str = "groups: [{name: g, rules: [{alert: Paged, expr: vector(1), labels: {replica: a}}]}]";
 
@@ -127,8 +127,12 @@ fn the_real_alertmanager_is_found_by_file_discovery_and_reached_with_a_client_ce
         command
     };
     let flags = ["--config.file=alertmanager.yml", "--web.config.file=web.yml", "--storage.path=am", "--cluster.listen-address="];
-    let mut server = program("prometheus-alertmanager");
-    let _server = Process(server.args(flags).arg(format!("--web.listen-address=127.0.0.1:{port}")).stderr(Stdio::null()).spawn().unwrap());
+    // Debian's build needs template files at a fixed path. A mount namespace provides empty ones for this process only.
+    let script = r#"mount -t tmpfs none /usr/share && mkdir -p "$0" && touch "$0/default.tmpl" "$0/email.tmpl" && exec "$@""#;
+    let mut server = Command::new("unshare");
+    server.args(["--map-root-user", "--mount", "sh", "-c", script, "/usr/share/prometheus/alertmanager"]);
+    server.arg(program("prometheus-alertmanager").get_program()).arg("--log.level=error").current_dir(dir.path());
+    let _server = Process(server.args(flags).arg(format!("--web.listen-address=127.0.0.1:{port}")).spawn().unwrap());
     let alerts = || {
         let url = format!("--alertmanager.url=https://127.0.0.1:{port}");
         let output = program("amtool").args([&url, "--http.config.file=client.yml", "--output=json", "alert", "query"]).output().unwrap();
