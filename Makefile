@@ -5,11 +5,15 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 export PYTHONDONTWRITEBYTECODE := 1
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/flotilla/target
+CARGO_TARGET_DIR ?= $(HOME)/.cache/flotilla/target
+# Tests and build scripts run in other directories, so paths must be absolute. Make's abspath would split them at spaces.
+absolute = $(shell realpath --canonicalize-missing --no-symlinks -- "$(1)")
+override CARGO_TARGET_DIR := $(call absolute,$(CARGO_TARGET_DIR))
+export CARGO_TARGET_DIR
 # ccache stands in for the C and C++ compilers of RocksDB where it is installed; a folder that is missing does no harm.
 export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
 ifdef FLOTILLA_CONFORMANCE
-override FLOTILLA_CONFORMANCE := $(abspath $(FLOTILLA_CONFORMANCE))
+override FLOTILLA_CONFORMANCE := $(call absolute,$(FLOTILLA_CONFORMANCE))
 export FLOTILLA_CONFORMANCE
 endif
 
@@ -19,14 +23,14 @@ BUILD_ENV := scripts/with-ui scripts/with-rocksdb
 # dev-dependencies. Only jepsen has an example, which is not needed.
 TEST_FEATURES := --workspace --exclude jepsen --examples
 
-RELEASE := $(abspath $(CARGO_TARGET_DIR))/release
+RELEASE := $(CARGO_TARGET_DIR)/release
 NODES ?= 3
 HTTP_PORT ?= 9480
 DATA ?= data
 PROMETHEUS_CONFIG ?= $(DATA)/prometheus.yml
 UP_FLAGS ?= --log.level=warn
 IMAGE ?= flotilla:0.2.0
-PEERS := $(abspath $(CARGO_TARGET_DIR))/peers
+PEERS := $(CARGO_TARGET_DIR)/peers
 BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 FUZZ_SECONDS ?= 120
@@ -46,7 +50,7 @@ demo: ## Monitor this machine in the cluster of `make run`, with node_exporter, 
 	@exec scripts/demo.py --flotilla "$(RELEASE)/flotilla" --url http://127.0.0.1:$(HTTP_PORT) --data "$(DATA)" \
 	  --downloads "$(PEERS)/exporter" $(DEMO_FLAGS)
 
-test: install ## Run every test; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
+test: install ## Run the tests that this machine can; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
 	@$(BUILD_ENV) scripts/run_tests.py $(TEST_FLAGS)
 
 test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR
