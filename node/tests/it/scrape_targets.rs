@@ -190,6 +190,10 @@ async fn a_label_scoped_user_sees_only_its_targets() {
     assert_covers(&own["data"], &json!({"activeTargets": [target, target], "droppedTargets": []}));
     assert!(["consul", "__address__", "module", "unsupported"].iter().all(|hidden| !own.to_string().contains(hidden)), "{own}");
     assert!(world.ask(&user, Method::GET, POOLS).await.2.contains(r#"["secrets","teams"]"#));
+    for (who, sees_jobs) in [(&user, false), (&Who::Root, true)] {
+        let (status, _, config) = world.ask(who, Method::GET, "/api/v1/status/config").await;
+        assert_eq!((status, config.contains("job_name")), (StatusCode::OK, sees_jobs), "{config}");
+    }
     let steps = format!("{STEPS}?scrapePool=teams&labels=%7B%7D");
     assert_eq!(world.ask(&user, Method::GET, &steps).await.0, StatusCode::FORBIDDEN);
     assert_eq!(world.ask(&Who::Root, Method::GET, &steps).await.0, StatusCode::OK);

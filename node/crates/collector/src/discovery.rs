@@ -8,6 +8,8 @@ mod poll;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use poll::unread_origin;
+
 use crate::CollectorHandle;
 use crate::fetch::{Caller, FetchError};
 use futures::stream::{self, BoxStream};

@@ -5,7 +5,8 @@ use alerting::receivers::{TlsConfig, TlsVersion};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, DigitallySignedStruct, InconsistentKeys, RootCertStore, SignatureScheme};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
@@ -46,7 +47,13 @@ pub(crate) fn client(config: Option<&TlsConfig>) -> Result<ClientConfig, Connect
         return Ok(builder.with_no_client_auth());
     }
     let key = PrivateKeyDer::from_pem_slice(config.key.expose().as_bytes()).map_err(|_| BAD_CERTIFICATE)?;
-    builder.with_client_auth_cert(certificates(&config.cert).ok_or(BAD_CERTIFICATE)?, key).map_err(|_| BAD_CERTIFICATE)
+    let key = base::tls::provider().key_provider.load_private_key(key).map_err(|_| BAD_CERTIFICATE)?;
+    let certified = CertifiedKey::new(certificates(&config.cert).ok_or(BAD_CERTIFICATE)?, key);
+    // rustls cannot parse a certificate of version 1 to compare the keys. The server decides whether it accepts one.
+    if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
+        return Err(ConnectError::Invalid { setting: "tls_config.key does not belong to tls_config.cert, so the pair" });
+    }
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified))))
 }
 
 /// A handshake with one server, ready to run.

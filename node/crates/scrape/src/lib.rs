@@ -8,6 +8,7 @@
 //! | [`discovery`] | The settings of service discovery, and the groups of targets that it finds |
 //! | [`config`] | Reading `prometheus.yml` and the configurations of scrapers |
 //! | [`target`] | From discovered labels to a target |
+//! | [`redact`] | Hiding credentials in URLs and labels |
 //! | [`source`] | What the operator lets tenants reach |
 //! | [`monitor`] | Translating the objects of the Prometheus Operator |
 
@@ -17,6 +18,7 @@ pub mod discovery;
 pub mod http;
 pub mod job;
 pub mod monitor;
+pub mod redact;
 pub mod source;
 pub mod target;
 

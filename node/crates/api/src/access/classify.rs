@@ -60,7 +60,9 @@ fn of_read(endpoint: ReadEndpoint) -> Effect {
     match endpoint {
         E::RemoteRead | E::Federate | E::Targets | E::TargetMetadata | E::ScrapePools => Effect::ReadsInScope,
         E::RelabelSteps => Effect::ReadsAll,
-        E::Config | E::Flags | E::RuntimeInfo | E::WalReplay | E::OpenApi => Effect::None,
+        // A restricted caller gets the settings of the workspace in place of the operator's file.
+        E::Config => Effect::ReadsInScope,
+        E::Flags | E::RuntimeInfo | E::WalReplay | E::OpenApi => Effect::None,
     }
 }
 

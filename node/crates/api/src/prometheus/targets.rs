@@ -3,7 +3,6 @@
 //! A caller whose reads are restricted by labels sees the targets whose `up` series it may read, and nothing of the configuration.
 
 mod list;
-mod redact;
 mod steps;
 
 use super::delivery::buffered;
@@ -23,6 +22,7 @@ use model::{Labels, Matcher};
 use query::engine::QueryError;
 use query::federation::{Federation, Member};
 use scrape::LabelSet;
+use scrape::redact;
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeSet;

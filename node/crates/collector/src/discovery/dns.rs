@@ -13,6 +13,7 @@ use scrape::discovery::{Dns, RecordType, TargetGroup};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+const NAME_LABEL: &str = "__meta_dns_name";
 const CONCURRENT_NAMES: usize = 8;
 
 struct Names {
@@ -43,7 +44,8 @@ impl Mechanism for Names {
                 Err(cause) => error = error.or_else(|| Some(failed(name, cause))),
             }
         }
-        Round { parts: Some(self.known.clone()), error }
+        let part = |(known, name): (&Option<Groups>, &String)| known.clone().unwrap_or_else(|| poll::unread(NAME_LABEL, name));
+        Round { parts: Some(self.known.iter().zip(&self.config.names).map(part).collect()), error }
     }
 }
 
@@ -78,7 +80,7 @@ fn target(name: &str, port: u16, record: &RData) -> Option<LabelSet> {
         ),
         _ => return None,
     };
-    let labels = labels.into_iter().chain([("__address__", address), ("__meta_dns_name", name.to_owned())]);
+    let labels = labels.into_iter().chain([("__address__", address), (NAME_LABEL, name.to_owned())]);
     Some(labels.map(|(name, value)| (name.to_owned(), value)).collect())
 }
 

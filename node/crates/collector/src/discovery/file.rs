@@ -59,7 +59,11 @@ impl Files {
         let (patterns, known, bytes_max) = (self.patterns.clone(), self.known.clone(), super::bytes_max(&self.caller));
         let scan = move || Reader::new(root.as_deref(), bytes_max)?.scan(&patterns, known);
         self.known = base::task::blocking(scan).await.map_err(|_| FetchError::Busy)??;
-        let parts = self.known.values().map(|file| file.groups.clone()).collect();
+        let parts = self
+            .known
+            .iter()
+            .map(|(path, file)| file.groups.clone().unwrap_or_else(|| poll::unread(PATH_LABEL, &path.to_string_lossy())))
+            .collect();
         Ok(Round { parts: Some(parts), error: self.known.values().find_map(|file| file.error.clone()) })
     }
 }

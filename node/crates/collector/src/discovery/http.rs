@@ -28,7 +28,7 @@ pub(super) fn discover(fetcher: Fetcher, caller: Caller, url: &Secret, http: &Ht
 
 impl Mechanism for Server {
     async fn refresh(&mut self) -> Round {
-        self.groups().await.map_or_else(Round::from, |groups| Round { parts: Some(vec![Some(groups)]), error: None })
+        self.groups().await.map_or_else(Round::from, |groups| Round { parts: Some(vec![groups]), error: None })
     }
 }
 

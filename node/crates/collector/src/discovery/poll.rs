@@ -8,11 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a list is held back while some of its files or names have never been read.
-///
-/// After a change of leader, such a list would end the series of their targets. Holding it back forever would let one broken file stop
-/// all others.
-pub(super) const INCOMPLETE_WAIT: Duration = Duration::from_secs(30);
+/// Marks a group that stands for a file or name that has never been read.
+const UNREAD_LABEL: &str = "__unread__";
 /// The longest pause after a failure, until there is a first list.
 const FIRST_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -20,8 +17,8 @@ pub(super) type Groups = Vec<Arc<TargetGroup>>;
 
 /// The outcome of asking once.
 pub(super) struct Round {
-    /// The latest known groups of each file, name or URL, with `None` for one that has never been read. Absent if the whole attempt failed.
-    pub(super) parts: Option<Vec<Option<Groups>>>,
+    /// The latest known groups of each file, name or URL, or its [`unread`] group. Absent if the whole attempt failed.
+    pub(super) parts: Option<Vec<Groups>>,
     /// The first failure.
     pub(super) error: Option<DiscoveryError>,
 }
@@ -33,6 +30,17 @@ impl From<DiscoveryError> for Round {
     }
 }
 
+/// Stands for a file or name that has never been read, and whose targets have this discovered label. A new leader keeps those targets.
+pub(super) fn unread(label: &str, value: &str) -> Groups {
+    let labels = [(UNREAD_LABEL, label), (label, value)].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    vec![Arc::new(TargetGroup { targets: Vec::new(), labels })]
+}
+
+/// Returns the label and the value of a group that [`unread`] has made.
+pub(crate) fn unread_origin(group: &TargetGroup) -> Option<(&String, &String)> {
+    group.labels.get_key_value(group.labels.get(UNREAD_LABEL).filter(|_| group.targets.is_empty())?)
+}
+
 pub(super) trait Mechanism: Send + 'static {
     fn refresh(&mut self) -> impl Future<Output = Round> + Send;
 }
@@ -40,7 +48,6 @@ pub(super) trait Mechanism: Send + 'static {
 struct Poller<M> {
     mechanism: M,
     interval: Duration,
-    start: Instant,
     next: Instant,
     list: Option<Groups>,
     error: Option<String>,
@@ -49,8 +56,7 @@ struct Poller<M> {
 }
 
 pub(super) fn changes(mechanism: impl Mechanism, interval: Duration) -> GroupStream {
-    let start = Instant::now();
-    let poller = Poller { mechanism, interval, start, next: start, list: None, error: None, pending: VecDeque::new() };
+    let poller = Poller { mechanism, interval, next: Instant::now(), list: None, error: None, pending: VecDeque::new() };
     let next = |mut poller: Poller<_>| async move {
         loop {
             if let Some(item) = poller.pending.pop_front() {
@@ -67,11 +73,9 @@ impl<M: Mechanism> Poller<M> {
         tokio::time::sleep_until(self.next).await;
         let begun = Instant::now();
         let Round { parts, error } = self.mechanism.refresh().await;
-        let has_waited = self.start.elapsed() >= INCOMPLETE_WAIT;
-        let is_usable = |parts: &Vec<Option<Groups>>| {
-            self.list.is_some() || parts.iter().all(Option::is_some) || has_waited && parts.iter().any(Option::is_some)
-        };
-        let list = parts.filter(is_usable).map(|parts| parts.into_iter().flatten().flatten().collect::<Groups>());
+        let is_read = |part: &Groups| part.iter().all(|group| unread_origin(group).is_none());
+        let is_usable = |parts: &Vec<Groups>| self.list.is_some() || parts.is_empty() || parts.iter().any(is_read);
+        let list = parts.filter(is_usable).map(|parts| parts.concat());
         let text = error.as_ref().map(ToString::to_string);
         let has_recovered = self.error.is_some() && text.is_none();
         if let Some(list) = list.filter(|list| has_recovered || self.list.as_ref() != Some(list)) {

@@ -1,6 +1,5 @@
 //! Discovery from files, and from servers that the tests start on 127.0.0.1.
 
-use super::poll::INCOMPLETE_WAIT;
 use super::{DiscoveryError, GroupStream, dns, file, http};
 use crate::fetch::tests::servers::{Server, header, reply};
 use crate::fetch::tests::{Scraper, parts, source};
@@ -19,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -61,16 +60,18 @@ async fn files_are_followed_and_a_broken_one_keeps_its_groups() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_first_list_that_is_incomplete_is_held_back_for_a_while() {
-    let (dir, scraper, start) = (tempfile::tempdir().unwrap(), Scraper::operator(parts()), Instant::now());
+async fn a_first_list_names_the_files_that_could_not_be_read() {
+    let (dir, scraper) = (tempfile::tempdir().unwrap(), Scraper::operator(parts()));
     fs::write(dir.path().join("a.json"), "[").unwrap();
     fs::write(dir.path().join("b.json"), group("b:1")).unwrap();
     let mut both = file::discover(scraper.caller.clone(), &[dir.path().join("*.json")], HOUR);
+    let groups = both.next().await.unwrap().unwrap();
+    let (label, path) = super::unread_origin(&groups[0]).unwrap();
+    assert!(label == "__meta_filepath" && path.ends_with("a.json") && groups[1].targets.len() == 1, "{groups:?}");
     assert!(next(&mut both).await.is_err());
-    assert!(next(&mut both).await.unwrap().len() == 1 && start.elapsed() >= INCOMPLETE_WAIT);
     let mut broken = file::discover(scraper.caller.clone(), &[dir.path().join("a.json")], HOUR);
     assert!(next(&mut broken).await.is_err());
-    assert!(timeout(2 * INCOMPLETE_WAIT, broken.next()).await.is_err(), "nothing known is not an empty list");
+    assert!(timeout(Duration::from_secs(60), broken.next()).await.is_err(), "nothing known is not an empty list");
 }
 
 #[tokio::test]

@@ -61,7 +61,7 @@ pub enum FetchError {
     #[error("the response is not valid gzip")]
     Gzip,
     /// A file with a credential or a certificate cannot be read.
-    #[error("cannot read {}: {kind}", path.display())]
+    #[error("cannot read {}: {}", path.display(), if *kind == io::ErrorKind::NotFound { "no such file".to_owned() } else { kind.to_string() })]
     File {
         /// The path as the job names it.
         path: PathBuf,

@@ -23,6 +23,8 @@ pub(super) struct MechanismDraft {
     pub(super) key: u64,
     /// Its latest complete result.
     pub(super) groups: Option<Arc<[Arc<TargetGroup>]>>,
+    /// The files or names that `groups` lacks, each as a discovered label and its value.
+    pub(super) unread: Vec<(String, String)>,
     /// Its error since then.
     pub(super) error: Option<String>,
     /// The active targets of `groups`, and what else relabeling has found.
@@ -77,7 +79,7 @@ impl MechanismDraft {
             let active = std::mem::take(&mut targets.active).into_iter();
             (active.map(|target| Shared::new(Entry::new(workspace, self.key, target))).collect(), targets)
         });
-        Progress::Found(entries)
+        if self.unread.is_empty() { Progress::Found(entries) } else { Progress::Partial(entries, &self.unread) }
     }
 }
 

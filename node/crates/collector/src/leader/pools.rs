@@ -105,7 +105,10 @@ impl Pools {
         let Some(mechanism) = followed.mechanisms.iter_mut().find(|mechanism| mechanism.draft.key == discovered.mechanism) else { return };
         match discovered.result {
             Ok(groups) => {
-                mechanism.draft = MechanismDraft { key: discovered.mechanism, groups: Some(groups.into()), ..MechanismDraft::default() }
+                let unread = groups.iter().filter_map(|group| crate::discovery::unread_origin(group));
+                let unread = unread.map(|(label, value)| (label.clone(), value.clone())).collect();
+                mechanism.draft =
+                    MechanismDraft { key: discovered.mechanism, groups: Some(groups.into()), unread, ..MechanismDraft::default() }
             }
             Err(error) => mechanism.draft.error = Some(error),
         }

@@ -12,18 +12,24 @@ pub(crate) enum Progress<'a> {
     Failed,
     /// Its latest complete list.
     Found(&'a [Shared<Entry>]),
+    /// Its latest list, which lacks the targets of some files or names. Each of those is given as a discovered label and its value.
+    Partial(&'a [Shared<Entry>], &'a [(String, String)]),
 }
 
 /// Returns the targets of a pool, from the progress of each of its mechanisms and from its previous version.
 pub(crate) fn targets(mechanisms: &[(u64, Progress<'_>)], previous: Option<&ListedPool>) -> Vec<Shared<Entry>> {
     let is_any_waiting = mechanisms.iter().any(|(_, progress)| matches!(progress, Progress::Waiting));
     let stays = |entry: &&Shared<Entry>| match mechanisms.iter().find(|(key, _)| *key == entry.mechanism) {
+        Some((_, Progress::Partial(_, unread))) => {
+            let discovered = entry.complete_target().discovered;
+            unread.iter().any(|(label, value)| discovered.get(label) == Some(value))
+        }
         Some((_, progress)) => !matches!(progress, Progress::Found(_)),
         // The mechanism was edited or removed. Its successor may find the target again.
         None => is_any_waiting,
     };
     let found = mechanisms.iter().flat_map(|(_, progress)| match progress {
-        Progress::Found(entries) => *entries,
+        Progress::Found(entries) | Progress::Partial(entries, _) => *entries,
         Progress::Waiting | Progress::Failed => &[],
     });
     found.chain(previous.into_iter().flat_map(ListedPool::entries).filter(stays)).cloned().collect()
@@ -69,6 +75,13 @@ mod tests {
         // Mechanism 3 has replaced mechanism 2.
         assert_eq!(merged(&[(1, Progress::Failed), (3, Progress::Waiting)], Some(&previous)), [10, 11, 20]);
         assert_eq!(merged(&[(1, Progress::Failed), (3, Progress::Found(&[]))], Some(&previous)), [10, 11]);
+    }
+
+    #[test]
+    fn a_new_leader_keeps_the_targets_of_a_file_that_it_cannot_read() {
+        let (previous, found) = (pool(Origin::File, entries(1, [10, 11, 12])), entries(1, [12, 13]));
+        let unread = [("__address__".to_owned(), "10".to_owned())];
+        assert_eq!(instances(&pool(Origin::File, targets(&[(1, Progress::Partial(&found, &unread))], Some(&previous)))), [10, 12, 13]);
     }
 
     #[test]

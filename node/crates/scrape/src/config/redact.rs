@@ -8,7 +8,7 @@ use yaml::{Entry, Kind, Node};
 
 /// A key that ends in one of these is secret. That includes the keys of the sections that Flotilla does not read.
 const SECRET_SUFFIXES: &str = "password passphrase secret secrets token key credentials headers header endpoint_params claims";
-/// The mappings whose keys are label or parameter names. The targets API shows their values too.
+/// The mappings whose keys are label or parameter names. Their values are hidden where the targets API hides them.
 const PUBLIC_MAPPINGS: [&str; 3] = ["labels", "external_labels", "params"];
 const PRINTED_BYTES_MAX: usize = 16 << 20;
 
@@ -27,8 +27,11 @@ pub fn redact(bytes: &[u8]) -> String {
 
 /// Redacts the value of `key`, or an item of it.
 fn redacted(key: &str, node: &Node) -> Node {
-    if PUBLIC_MAPPINGS.contains(&key) {
-        return node.clone();
+    if let (true, Kind::Mapping(entries)) = (PUBLIC_MAPPINGS.contains(&key), &node.kind) {
+        let is_secret = if key == "params" { crate::redact::is_secret } else { crate::redact::is_secret_label };
+        let value = |entry: &Entry| if is_secret(&entry.key) { hide(&entry.value) } else { redacted("", &entry.value) };
+        let kind = Kind::Mapping(entries.iter().map(|entry| Entry { value: value(entry), ..entry.clone() }).collect());
+        return Node { line: node.line, kind };
     }
     if key != "http_headers" && SECRET_SUFFIXES.split_whitespace().any(|suffix| key.ends_with(suffix)) {
         return hide(node);
@@ -48,7 +51,8 @@ fn redacted(key: &str, node: &Node) -> Node {
                 None => node.kind.clone(),
             }
         }
-        Kind::Null | Kind::Scalar { .. } => node.kind.clone(),
+        Kind::Scalar { text, is_string } => Kind::Scalar { text: crate::redact::text(text).into(), is_string: *is_string },
+        Kind::Null => Kind::Null,
     };
     Node { line: node.line, kind }
 }

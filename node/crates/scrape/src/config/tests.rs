@@ -129,11 +129,12 @@ fn redaction_hides_every_secret_and_nothing_else() {
     let settings = "oauth2: {client_id: shown1, client_secret: S3, token_url: 'http://u:S3@a.test/?k=S3', endpoint_params: {a: S3}}\n\
         tls_config: {cert: shown2, key: S3}\nproxy_url: u:S3@a.test\nproxy_connect_header: {a: [S3]}\n\
         http_headers: {labels: {secrets: [S3]}, api-key: {values: [shown3]}}\nstatic_configs: [{labels: {key: shown4}}]\n\
+        params: {api_key: [S3], module: [shown6]}\nrelabel_configs: [{target_label: __param_target, replacement: 'http://u:S3@a.test'}]\n\
         kubernetes_sd_configs: [{role: pod, api_server: 'https://u:S3@a.test', bearer_token: S3}]\n\
         http_sd_configs: [{url: 'http://a.test/?t=S3', basic_auth: {username: shown5, password: S3}}] # S3\n\
         ovhcloud_sd_configs: [{application_secret: S3, consumer_key: S3}]";
     let text = redact((with_job(settings) + "remote_write: [{headers: {a: S3}, authorization: {credentials: S3}}]").as_bytes());
-    assert!(!text.contains("S3") && (1..=5).all(|n| text.contains(&format!("shown{n}"))), "{text}");
+    assert!(!text.contains("S3") && (1..=6).all(|n| text.contains(&format!("shown{n}"))), "{text}");
     parse(&text).unwrap();
     assert!(!redact(with_job("pasword: S3").as_bytes()).contains("S3"));
 }

@@ -1,11 +1,11 @@
 //! Hides the credentials in what is shown of targets: the user information of URLs, and values that have the name of a credential.
 
+use crate::LabelSet;
 use percent_encoding::percent_decode_str;
-use scrape::LabelSet;
 use std::collections::BTreeSet;
 
 /// What replaces a credential.
-pub(super) const MASK: &str = "xxxxx";
+pub const MASK: &str = "xxxxx";
 
 /// The `kubectl` annotation with the last applied configuration has the environment variables of a pod.
 const SECRET_PARTS: [&str; 9] =
@@ -14,14 +14,15 @@ const SECRET_LAST_WORDS: [&str; 8] = ["key", "auth", "pass", "pwd", "sig", "jwt"
 /// A shorter credential is found in other labels only as their whole value.
 const CONTAINED_BYTES_MIN: usize = 6;
 
-fn is_secret(name: &str) -> bool {
+pub(crate) fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or("");
     SECRET_PARTS.iter().any(|part| name.contains(part)) || SECRET_LAST_WORDS.contains(&last_word)
 }
 
 /// Labels without the prefix `__` are stored with every series, so their names do not count.
-pub(super) fn is_secret_label(name: &str) -> bool {
+#[must_use]
+pub fn is_secret_label(name: &str) -> bool {
     name.starts_with("__") && is_secret(name)
 }
 
@@ -30,16 +31,21 @@ fn holds_secret(name: &str, value: &str) -> bool {
     !["", "true", "false"].contains(&value) && is_secret_label(name)
 }
 
-pub(super) fn value(name: &str, value: &str) -> String {
+/// Redacts the value of a label.
+#[must_use]
+pub fn value(name: &str, value: &str) -> String {
     if holds_secret(name, value) { MASK.to_owned() } else { text(value) }
 }
 
-pub(super) fn labels(labels: &LabelSet) -> LabelSet {
+/// Redacts the values of all labels.
+#[must_use]
+pub fn labels(labels: &LabelSet) -> LabelSet {
     labels.iter().map(|(name, text)| (name.clone(), value(name, text))).collect()
 }
 
 /// Redacts each URL or address in `text`.
-pub(super) fn text(text: &str) -> String {
+#[must_use]
+pub fn text(text: &str) -> String {
     if !text.contains(['@', '%', '?']) {
         return text.to_owned();
     }
@@ -81,14 +87,18 @@ fn user_information(address: &str) -> Option<(usize, usize)> {
 }
 
 /// The credentials of one target, which relabeling can copy to labels of any name.
-pub(super) struct Secrets<'a>(BTreeSet<&'a str>);
+#[expect(missing_debug_implementations, reason = "it holds credentials")]
+pub struct Secrets<'a>(BTreeSet<&'a str>);
 
 impl<'a> Secrets<'a> {
-    pub(super) fn of(sets: impl Iterator<Item = &'a LabelSet>) -> Self {
+    /// Collects the credentials in some sets of labels.
+    pub fn of(sets: impl Iterator<Item = &'a LabelSet>) -> Self {
         Self(sets.flatten().filter(|(name, value)| holds_secret(name, value)).map(|(_, value)| value.as_str()).collect())
     }
 
-    pub(super) fn hide(&self, set: &LabelSet) -> LabelSet {
+    /// Redacts `set`, and also the values that contain one of the credentials.
+    #[must_use]
+    pub fn hide(&self, set: &LabelSet) -> LabelSet {
         let has_secret =
             |text: &str| self.0.contains(text) || self.0.iter().any(|secret| secret.len() >= CONTAINED_BYTES_MIN && text.contains(secret));
         set.iter().map(|(name, text)| (name.clone(), if has_secret(text) { MASK.to_owned() } else { value(name, text) })).collect()
