@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const HOUR: Duration = Duration::from_secs(3600);

@@ -217,7 +217,7 @@ mod tests {
         let mut pools = Pools::new(Instant::now());
         let mut faults = |defined: Option<Vec<Pool>>| {
             let problems = vec![Problem { subject: "probes".to_owned(), message: "forbidden".to_owned() }];
-            let never = |_: &Access, _: &Discovery| -> GroupStream { futures::stream::pending().boxed() };
+            let never = |_: &Access, _: &Discovery| -> GroupStream { stream::pending().boxed() };
             pools.define(Origin::Monitors, Definitions { pools: defined, problems }, Instant::now(), never);
             pools.draft("w", Instant::now()).build(None).1.faulty_pools
         };
