@@ -22,6 +22,7 @@ use cluster::identity::{Identity, IdentityError, Membership};
 use cluster::peers::Peers;
 use cluster::{ClusterHandle, ClusterParts, bootstrap, watch};
 use control::{ControlHandle, loads, mover, operator, scaler, upkeep};
+use futures::future::BoxFuture;
 use ingest::IngestHandle;
 use ingest::{self_metrics, usage_report};
 use limits::LimitsHandle;
@@ -106,37 +107,39 @@ pub enum AppError {
 ///
 /// # Errors
 /// See [`AppError`].
-pub async fn run(config: Config, stop_on: StopOn) -> Result<(), AppError> {
-    let io_error = |what| move |source| AppError::Io { what, source };
-    let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
-    let hangups = config.scrape.has_files().then(|| signals.reload_on_hangup()).transpose().map_err(io_error("signal handlers"))?;
-    let exposition = metrics::install();
-    connections::raise_descriptor_limit();
-    conditions::log_at_start(&config);
-    // Before anything is written: a wrong key leaves the directory as it is.
-    NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
-    let tls = Tls::open(&config)?;
-    up::write_pid_file(&config.node.data).map_err(io_error("pid file"))?;
-    let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch())));
-    let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
-    let started = tokio::select! {
-        started = start(config, &System, tls, &shared, exposition) => started?,
-        signal = signals.next() => {
-            tracing::info!(signal, "stopping before the node joined");
-            return Ok(());
+pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), AppError>> {
+    Box::pin(async move {
+        let io_error = |what| move |source| AppError::Io { what, source };
+        let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
+        let hangups = config.scrape.has_files().then(|| signals.reload_on_hangup()).transpose().map_err(io_error("signal handlers"))?;
+        let exposition = metrics::install();
+        connections::raise_descriptor_limit();
+        conditions::log_at_start(&config);
+        // Before anything is written: a wrong key leaves the directory as it is.
+        NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
+        let tls = Tls::open(&config)?;
+        up::write_pid_file(&config.node.data).map_err(io_error("pid file"))?;
+        let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch())));
+        let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
+        let started = tokio::select! {
+            started = start(config, &System, tls, &shared, exposition) => started?,
+            signal = signals.next() => {
+                tracing::info!(signal, "stopping before the node joined");
+                return Ok(());
+            }
+        };
+        if let Some(hangups) = hangups {
+            started.node.tasks().spawn("reloads on SIGHUP", collector::file::reload_on(Arc::clone(started.node.collector()), hangups));
         }
-    };
-    if let Some(hangups) = hangups {
-        started.node.tasks().spawn("reloads on SIGHUP", collector::file::reload_on(Arc::clone(started.node.collector()), hangups));
-    }
-    let signal = signals.next().await;
-    tracing::info!(signal, "stopping");
-    tokio::select! {
-        () = stop(started, http_stop, http) => tracing::info!("stopped"),
-        // A supervised node leaves impatience to its supervisor: a signal to the whole process group reaches it twice.
-        signal = signals.next(), if stop_on == StopOn::InterruptOrTerminate => tracing::warn!(signal, "stopping at once"),
-    }
-    Ok(())
+        let signal = signals.next().await;
+        tracing::info!(signal, "stopping");
+        tokio::select! {
+            () = stop(started, http_stop, http) => tracing::info!("stopped"),
+            // A supervised node leaves impatience to its supervisor: a signal to the whole process group reaches it twice.
+            signal = signals.next(), if stop_on == StopOn::InterruptOrTerminate => tracing::warn!(signal, "stopping at once"),
+        }
+        Ok(())
+    })
 }
 
 /// Runs a node on another machine than this process's until the future is dropped, as power is cut; `ready` is told when it serves.

@@ -28,6 +28,7 @@ use crate::snapshot::Arrival;
 use crate::state_machine::{Halted, StateMachine};
 use crate::transport::Announcer;
 use crate::types::{Raft, TypeConfig};
+use futures::future::BoxFuture;
 use model::planted::{self, Bug};
 use model::{LogPoint, ReplicaId, ShardId, StoreId};
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
@@ -135,35 +136,37 @@ impl Group {
     ///
     /// # Errors
     /// This replica does not lead, or no quorum answered within twice an election timeout.
-    pub async fn read_barrier(&self) -> Result<u64, BarrierError> {
-        self.stir();
-        if planted::is(Bug::SkipReadIndex) && self.role() == Role::Leader {
-            return Ok(self.status().commit_index.unwrap_or(0));
-        }
-        if planted::is(Bug::StaleLease)
-            && let Some((at, index)) = *self.inner.lease.lock()
-            && at.elapsed() < Duration::from_secs(3)
-        {
-            return Ok(index);
-        }
-        let _running = self.inner.probes.begin();
-        let probe = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        match tokio::time::timeout(self.inner.config.election_max * 2, probe).await {
-            Err(_) => Err(BarrierError::NoQuorum),
-            Ok(Ok(linearizer)) => {
-                let index = linearizer.read_log_id().index();
-                self.inner.announcer.read_waits_for(index);
-                if planted::is(Bug::StaleLease) {
-                    *self.inner.lease.lock() = Some((Instant::now(), index));
+    pub fn read_barrier(&self) -> BoxFuture<'_, Result<u64, BarrierError>> {
+        Box::pin(async move {
+            self.stir();
+            if planted::is(Bug::SkipReadIndex) && self.role() == Role::Leader {
+                return Ok(self.status().commit_index.unwrap_or(0));
+            }
+            if planted::is(Bug::StaleLease)
+                && let Some((at, index)) = *self.inner.lease.lock()
+                && at.elapsed() < Duration::from_secs(3)
+            {
+                return Ok(index);
+            }
+            let _running = self.inner.probes.begin();
+            let probe = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+            match tokio::time::timeout(self.inner.config.election_max * 2, probe).await {
+                Err(_) => Err(BarrierError::NoQuorum),
+                Ok(Ok(linearizer)) => {
+                    let index = linearizer.read_log_id().index();
+                    self.inner.announcer.read_waits_for(index);
+                    if planted::is(Bug::StaleLease) {
+                        *self.inner.lease.lock() = Some((Instant::now(), index));
+                    }
+                    Ok(index)
                 }
-                Ok(index)
+                Ok(Err(RaftError::Fatal(_))) => Err(BarrierError::Stopped),
+                Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
+                    Err(BarrierError::NotLeader { leader: leader_of(&forward) })
+                }
+                Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) => Err(BarrierError::NoQuorum),
             }
-            Ok(Err(RaftError::Fatal(_))) => Err(BarrierError::Stopped),
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                Err(BarrierError::NotLeader { leader: leader_of(&forward) })
-            }
-            Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) => Err(BarrierError::NoQuorum),
-        }
+        })
     }
 
     /// Returns once the entry at `index` is applied here.
@@ -239,8 +242,8 @@ impl Group {
     ///
     /// # Errors
     /// The group was closed, or openraft did not take note within ten seconds.
-    pub async fn checkpointed(&self, point: LogPoint) -> Result<(), WaitError> {
-        checkpoint::checkpointed(&self.inner, point).await
+    pub fn checkpointed(&self, point: LogPoint) -> BoxFuture<'_, Result<(), WaitError>> {
+        Box::pin(async move { checkpoint::checkpointed(&self.inner, point).await })
     }
 
     /// Purges the whole log up to a point that was told to [`Group::checkpointed`], for good: followers that lag have `patience` to catch up,
@@ -248,8 +251,8 @@ impl Group {
     ///
     /// # Errors
     /// The group was closed, or a transfer to a follower still needs the log ten seconds later.
-    pub async fn purge(&self, point: LogPoint, patience: Duration) -> Result<(), WaitError> {
-        checkpoint::purge_all(&self.inner, point, patience).await
+    pub fn purge(&self, point: LogPoint, patience: Duration) -> BoxFuture<'_, Result<(), WaitError>> {
+        Box::pin(async move { checkpoint::purge_all(&self.inner, point, patience).await })
     }
 
     /// Stops the replica's tasks. Its log stays. Proposals in flight end as [`crate::ProposeError::Unknown`].

@@ -14,6 +14,7 @@ use crate::snapshot::{Arrival, Senders};
 use crate::state_machine::{ApplyPool, Halted, Machine, StateMachine};
 use crate::transport::{Announcer, Identity, Inbox, Mux, PeerFactory, Transport};
 use crate::types::{Raft, point_of};
+use futures::future::BoxFuture;
 use model::clock::Clock;
 use model::{LogPoint, ReplicaId, ShardId, StoreId, WorkspaceId};
 use parking_lot::{Mutex, RwLock};
@@ -196,31 +197,33 @@ impl Groups {
     ///
     /// # Errors
     /// Open already; lost ([`GroupError::Lost`], see also [`Groups::lost`]); or the log cannot be read.
-    pub async fn create(&self, spec: GroupSpec, state_machine: Arc<dyn StateMachine>) -> Result<Group, GroupError> {
-        let shard = spec.shard;
-        {
-            if let Some(lost) = self.lost.lock().get(&spec.replica) {
-                return Err(GroupError::Lost(*lost));
+    pub fn create(&self, spec: GroupSpec, state_machine: Arc<dyn StateMachine>) -> BoxFuture<'_, Result<Group, GroupError>> {
+        Box::pin(async move {
+            let shard = spec.shard;
+            {
+                if let Some(lost) = self.lost.lock().get(&spec.replica) {
+                    return Err(GroupError::Lost(*lost));
+                }
+                let mut opening = self.opening.lock();
+                if opening.contains(&spec.shard) || self.registry.shard(spec.shard).is_some() {
+                    return Err(GroupError::AlreadyOpen(spec.shard));
+                }
+                opening.push(spec.shard);
             }
-            let mut opening = self.opening.lock();
-            if opening.contains(&spec.shard) || self.registry.shard(spec.shard).is_some() {
-                return Err(GroupError::AlreadyOpen(spec.shard));
+            let state_machine = self.config.tap.around(&spec, state_machine);
+            let opened = self.start(spec, state_machine).await;
+            match &opened {
+                Ok(group) => {
+                    self.registry.insert(group);
+                    group.inner.tasks.lock().push(tokio::spawn(stand_after_start(group.clone())));
+                    self.unopened.lock().remove(&group.replica());
+                }
+                Err(GroupError::Lost(lost)) => self.note_lost(*lost),
+                Err(_) => {}
             }
-            opening.push(spec.shard);
-        }
-        let state_machine = self.config.tap.around(&spec, state_machine);
-        let opened = self.start(spec, state_machine).await;
-        match &opened {
-            Ok(group) => {
-                self.registry.insert(group);
-                group.inner.tasks.lock().push(tokio::spawn(stand_after_start(group.clone())));
-                self.unopened.lock().remove(&group.replica());
-            }
-            Err(GroupError::Lost(lost)) => self.note_lost(*lost),
-            Err(_) => {}
-        }
-        self.opening.lock().retain(|other| *other != shard);
-        opened
+            self.opening.lock().retain(|other| *other != shard);
+            opened
+        })
     }
 
     /// Why this replica must not vote again, if that is so.
@@ -351,10 +354,12 @@ impl Groups {
     ///
     /// # Errors
     /// It is not open.
-    pub async fn close(&self, shard: ShardId) -> Result<(), GroupError> {
-        let group = self.registry.remove(shard).ok_or(GroupError::NotOpen(shard))?;
-        group.shutdown().await;
-        Ok(())
+    pub fn close(&self, shard: ShardId) -> BoxFuture<'_, Result<(), GroupError>> {
+        Box::pin(async move {
+            let group = self.registry.remove(shard).ok_or(GroupError::NotOpen(shard))?;
+            group.shutdown().await;
+            Ok(())
+        })
     }
 
     /// Removes a replica's log, durably, and never opens the replica again: to [`Groups::create`] it is lost. Closes its group first if it is
@@ -362,30 +367,34 @@ impl Groups {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub async fn destroy(&self, replica: ReplicaId) -> std::io::Result<()> {
-        if let Some(group) = self.registry.replica(replica) {
-            self.registry.remove(group.shard());
-            group.shutdown().await;
-        }
-        self.writer.destroy(replica).await?;
-        self.forget_absent(replica);
-        Ok(())
+    pub fn destroy(&self, replica: ReplicaId) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(async move {
+            if let Some(group) = self.registry.replica(replica) {
+                self.registry.remove(group.shard());
+                group.shutdown().await;
+            }
+            self.writer.destroy(replica).await?;
+            self.forget_absent(replica);
+            Ok(())
+        })
     }
 
     /// Closes all groups, then the log writer, and flushes the log so that its write-ahead files can go.
     ///
     /// # Errors
     /// The flush failed; nothing acknowledged is lost by that.
-    pub async fn shutdown(&self) -> std::io::Result<()> {
-        let groups: Vec<_> = self.list();
-        futures::future::join_all(groups.iter().map(|group| async move {
-            self.registry.remove(group.shard());
-            group.shutdown().await;
-        }))
-        .await;
-        self.writer.finish().await?;
-        let engine = Arc::clone(&self.engine);
-        blocking(move || engine.flush()).await?
+    pub fn shutdown(&self) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(async move {
+            let groups: Vec<_> = self.list();
+            futures::future::join_all(groups.iter().map(|group| async move {
+                self.registry.remove(group.shard());
+                group.shutdown().await;
+            }))
+            .await;
+            self.writer.finish().await?;
+            let engine = Arc::clone(&self.engine);
+            blocking(move || engine.flush()).await?
+        })
     }
 }
 

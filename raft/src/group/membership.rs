@@ -3,6 +3,7 @@
 use super::{Group, leader_of};
 use crate::error::MembershipError;
 use crate::types::{Metrics, Node, TypeConfig, Vote};
+use futures::future::BoxFuture;
 use model::{ReplicaId, StoreId};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
@@ -25,17 +26,20 @@ impl Group {
     ///
     /// # Errors
     /// The replica has a log or a vote already, or is not in the list.
-    pub async fn initialize(&self, members: BTreeMap<ReplicaId, StoreId>) -> Result<(), MembershipError> {
-        let members: BTreeMap<u64, Node> = members.into_iter().map(|(replica, store)| (replica.0, Node { store_id: store.0 })).collect();
-        let is_highest = members.keys().next_back() == Some(&self.inner.replica.0);
-        self.inner.raft.initialize(members).await.map_err(|error| match error {
-            RaftError::Fatal(_) => MembershipError::Stopped,
-            RaftError::APIError(error) => MembershipError::Refused(error.to_string()),
-        })?;
-        if is_highest {
-            self.inner.tasks.lock().push(tokio::spawn(super::watch::repeat_first_election(self.clone())));
-        }
-        Ok(())
+    pub fn initialize(&self, members: BTreeMap<ReplicaId, StoreId>) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let members: BTreeMap<u64, Node> =
+                members.into_iter().map(|(replica, store)| (replica.0, Node { store_id: store.0 })).collect();
+            let is_highest = members.keys().next_back() == Some(&self.inner.replica.0);
+            self.inner.raft.initialize(members).await.map_err(|error| match error {
+                RaftError::Fatal(_) => MembershipError::Stopped,
+                RaftError::APIError(error) => MembershipError::Refused(error.to_string()),
+            })?;
+            if is_highest {
+                self.inner.tasks.lock().push(tokio::spawn(super::watch::repeat_first_election(self.clone())));
+            }
+            Ok(())
+        })
     }
 
     /// True once the group was founded here or heard of.
@@ -48,30 +52,36 @@ impl Group {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn add_learner(&self, replica: ReplicaId, store: StoreId) -> Result<(), MembershipError> {
-        self.rouse().await;
-        let added = self.inner.raft.add_learner(replica.0, Node { store_id: store.0 }, false).await;
-        added.map(|_| ()).map_err(refused)
+    pub fn add_learner(&self, replica: ReplicaId, store: StoreId) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.rouse().await;
+            let added = self.inner.raft.add_learner(replica.0, Node { store_id: store.0 }, false).await;
+            added.map(|_| ()).map_err(refused)
+        })
     }
 
     /// Makes exactly these replicas the voters, by joint consensus. All must be learners or voters already; those left out are removed.
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn change_membership(&self, voters: BTreeSet<ReplicaId>) -> Result<(), MembershipError> {
-        self.rouse().await;
-        let voters: BTreeSet<u64> = voters.into_iter().map(|replica| replica.0).collect();
-        self.inner.raft.change_membership(voters, false).await.map(|_| ()).map_err(refused)
+    pub fn change_membership(&self, voters: BTreeSet<ReplicaId>) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.rouse().await;
+            let voters: BTreeSet<u64> = voters.into_iter().map(|replica| replica.0).collect();
+            self.inner.raft.change_membership(voters, false).await.map(|_| ()).map_err(refused)
+        })
     }
 
     /// Removes learners.
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn remove_learners(&self, learners: BTreeSet<ReplicaId>) -> Result<(), MembershipError> {
-        self.rouse().await;
-        let learners: BTreeSet<u64> = learners.into_iter().map(|replica| replica.0).collect();
-        self.inner.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.map(|_| ()).map_err(refused)
+    pub fn remove_learners(&self, learners: BTreeSet<ReplicaId>) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.rouse().await;
+            let learners: BTreeSet<u64> = learners.into_iter().map(|replica| replica.0).collect();
+            self.inner.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.map(|_| ()).map_err(refused)
+        })
     }
 
     /// Leader only: returns those of `replicas` that acknowledge a request sent after this call. Waits for an election timeout at most.
@@ -95,16 +105,18 @@ impl Group {
     ///
     /// # Errors
     /// This replica does not lead, the other is no voter, or the group is closed.
-    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), MembershipError> {
-        self.rouse().await;
-        let status = super::status::current(self.inner.shard, &self.inner.raft);
-        if !status.is_leader {
-            return Err(MembershipError::NotLeader { leader: status.leader });
-        }
-        if !status.voters.contains_key(&to) {
-            return Err(MembershipError::Refused(format!("replica {to} is not a voter")));
-        }
-        self.inner.raft.trigger().transfer_leader(to.0).await.map_err(|_| MembershipError::Stopped)
+    pub fn transfer_leader(&self, to: ReplicaId) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.rouse().await;
+            let status = super::status::current(self.inner.shard, &self.inner.raft);
+            if !status.is_leader {
+                return Err(MembershipError::NotLeader { leader: status.leader });
+            }
+            if !status.voters.contains_key(&to) {
+                return Err(MembershipError::Refused(format!("replica {to} is not a voter")));
+            }
+            self.inner.raft.trigger().transfer_leader(to.0).await.map_err(|_| MembershipError::Stopped)
+        })
     }
 
     /// Stands for election again after a handover that `heir` has not taken. A leader that handed over neither leads nor stands by itself, and where
@@ -115,18 +127,20 @@ impl Group {
     ///
     /// # Errors
     /// The group is closed.
-    pub async fn take_back(&self, heir: ReplicaId) -> Result<(), MembershipError> {
-        let raft = &self.inner.raft;
-        let state = raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
-        let (led, last) = state.map_err(|_| MembershipError::Stopped)?;
-        if !led.committed || led.leader_id.node != self.inner.replica.0 {
-            return Ok(());
-        }
-        let later = Vote::new(led.leader_id.term + 1, heir.0);
-        let as_asked = VoteRequest { leadership_transfer: true, ..VoteRequest::new(later, last) };
-        raft.vote(as_asked).await.map_err(|_| MembershipError::Stopped)?;
-        // The others grant it before they have missed their leader: it was this one.
-        let stands = raft.handle_transfer_leader(TransferLeaderRequest::new(later, self.inner.replica.0, last)).await;
-        stands.map(|_| ()).map_err(|_| MembershipError::Stopped)
+    pub fn take_back(&self, heir: ReplicaId) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let raft = &self.inner.raft;
+            let state = raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
+            let (led, last) = state.map_err(|_| MembershipError::Stopped)?;
+            if !led.committed || led.leader_id.node != self.inner.replica.0 {
+                return Ok(());
+            }
+            let later = Vote::new(led.leader_id.term + 1, heir.0);
+            let as_asked = VoteRequest { leadership_transfer: true, ..VoteRequest::new(later, last) };
+            raft.vote(as_asked).await.map_err(|_| MembershipError::Stopped)?;
+            // The others grant it before they have missed their leader: it was this one.
+            let stands = raft.handle_transfer_leader(TransferLeaderRequest::new(later, self.inner.replica.0, last)).await;
+            stands.map(|_| ()).map_err(|_| MembershipError::Stopped)
+        })
     }
 }

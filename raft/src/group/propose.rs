@@ -5,6 +5,7 @@ use crate::error::ProposeError;
 use crate::metrics;
 use crate::types::{Blob, CommittedLeader, TypeConfig};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use model::limits;
 use model::planted::{self, Bug};
 use openraft::errors::ClientWriteError;
@@ -53,12 +54,14 @@ impl Group {
     ///
     /// # Errors
     /// See [`ProposeError`]: only `Unknown` may have been, or may yet be, applied.
-    pub async fn propose(&self, payload: Bytes, expected_term: Option<u64>) -> Result<Bytes, ProposeError> {
-        let proposal = self.submit(payload, expected_term).await?;
-        if planted::is(Bug::AckAtPropose) && self.role() == super::Role::Leader {
-            return Ok(Bytes::new());
-        }
-        proposal.outcome().await
+    pub fn propose(&self, payload: Bytes, expected_term: Option<u64>) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
+        Box::pin(async move {
+            let proposal = self.submit(payload, expected_term).await?;
+            if planted::is(Bug::AckAtPropose) && self.role() == super::Role::Leader {
+                return Ok(Bytes::new());
+            }
+            proposal.outcome().await
+        })
     }
 
     /// Hands `payload` to the group and returns once its place in the order is taken; [`Proposal::outcome`] waits for the answer.

@@ -4,6 +4,7 @@ use crate::error::{BackupError, Result};
 use crate::format::documents::{Manifest, Settings, WorkspaceEntry};
 use crate::format::names;
 use crate::store::Store;
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use meta::state::WorkspaceRecord;
 use model::seal::DataKey;
@@ -56,24 +57,26 @@ pub(crate) async fn manifests(of_cluster: &Store, ids: BTreeSet<String>) -> Vec<
 ///
 /// # Errors
 /// The store cannot be read.
-pub async fn list(store: &Store) -> Result<Vec<Listed>> {
-    let mut listed = Vec::new();
-    for cluster in store.folders().await? {
-        let of_cluster = store.within(&cluster);
-        let found = match ids(&of_cluster).await {
-            Ok(ids) => manifests(&of_cluster, ids).await,
-            Err(error) if names::is_cluster_id(&cluster) => vec![(UNLISTED.to_owned(), Err(error))],
-            // Such as `lost+found`.
-            Err(_) => continue,
+pub fn list(store: &Store) -> BoxFuture<'_, Result<Vec<Listed>>> {
+    Box::pin(async move {
+        let mut listed = Vec::new();
+        for cluster in store.folders().await? {
+            let of_cluster = store.within(&cluster);
+            let found = match ids(&of_cluster).await {
+                Ok(ids) => manifests(&of_cluster, ids).await,
+                Err(error) if names::is_cluster_id(&cluster) => vec![(UNLISTED.to_owned(), Err(error))],
+                // Such as `lost+found`.
+                Err(_) => continue,
+            };
+            listed.extend(found.into_iter().map(|(id, manifest)| Listed { cluster: cluster.clone(), id, manifest }));
+        }
+        // An ID begins with the second of the backup's start. Within a second, an unreadable backup counts as the newest, so that it is not skipped.
+        let key = |one: &Listed| {
+            (one.id.split('-').next().map(str::to_owned), one.manifest.as_ref().map_or(i64::MAX, |manifest| manifest.started_ms))
         };
-        listed.extend(found.into_iter().map(|(id, manifest)| Listed { cluster: cluster.clone(), id, manifest }));
-    }
-    // An ID begins with the second of the backup's start. Within a second, an unreadable backup counts as the newest, so that it is not skipped.
-    let key = |one: &Listed| {
-        (one.id.split('-').next().map(str::to_owned), one.manifest.as_ref().map_or(i64::MAX, |manifest| manifest.started_ms))
-    };
-    listed.sort_by_cached_key(key);
-    Ok(listed)
+        listed.sort_by_cached_key(key);
+        Ok(listed)
+    })
 }
 
 /// The ID of the cluster that made backup `id`.

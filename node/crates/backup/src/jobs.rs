@@ -7,6 +7,7 @@ use crate::{create, forget, metrics, restore, upload, verify};
 use cluster::ClusterHandle;
 use cluster::meta_client::propose;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use meta::backup::{BackupCommand, CatalogChange, DAMAGED_MAX, Job, JobState, LeftOut, Progress, Task};
 use meta::{LEVEL_BACKUP, LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
@@ -26,33 +27,37 @@ const VISIBLE_WITHIN: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// Another job is running, or the meta group cannot decide.
-pub async fn start(node: &ClusterHandle, task: Task) -> Result<String> {
-    let now_ms = node.time().now().map_err(BackupError::unavailable)?;
-    // IDs order the backups, so one from a wrong time would stay the newest.
-    let id = names::job_id(node.meta().clock().map_or(now_ms, |clock| clock.safe_at(now_ms)));
-    change(node, &id, BackupCommand::Start { task }).await?;
-    Ok(id)
+pub fn start(node: &ClusterHandle, task: Task) -> BoxFuture<'_, Result<String>> {
+    Box::pin(async move {
+        let now_ms = node.time().now().map_err(BackupError::unavailable)?;
+        // IDs order the backups, so one from a wrong time would stay the newest.
+        let id = names::job_id(node.meta().clock().map_or(now_ms, |clock| clock.safe_at(now_ms)));
+        change(node, &id, BackupCommand::Start { task }).await?;
+        Ok(id)
+    })
 }
 
 /// Changes a job, and waits until this node sees the change.
 ///
 /// # Errors
 /// The job's state does not allow it, or the meta group cannot decide.
-pub async fn change(node: &ClusterHandle, job: &str, command: BackupCommand) -> Result<()> {
-    if node.meta().get().level < LEVEL_BACKUP {
-        return Err(BackupError::unavailable("backups are available once every node is upgraded"));
-    }
-    let now_ms = node.time().now().map_err(BackupError::unavailable)?;
-    let response = Box::pin(propose(node, MetaCommand::Backup { job: job.to_owned(), command, now_ms })).await;
-    match response.map_err(BackupError::unavailable)? {
-        MetaResponse::Revision { revision } => {
-            let seen = node.meta().reached(revision, Instant::now() + VISIBLE_WITHIN).await;
-            seen.map(drop).ok_or_else(|| BackupError::unavailable("this node has not received the newest cluster metadata"))
+pub fn change<'a>(node: &'a ClusterHandle, job: &'a str, command: BackupCommand) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        if node.meta().get().level < LEVEL_BACKUP {
+            return Err(BackupError::unavailable("backups are available once every node is upgraded"));
         }
-        MetaResponse::Conflict { reason, .. } => Err(BackupError::Refused { reason }),
-        MetaResponse::NotFound { .. } => Err(BackupError::Ended),
-        other => Err(BackupError::unavailable(format_args!("unexpected response {other:?}"))),
-    }
+        let now_ms = node.time().now().map_err(BackupError::unavailable)?;
+        let response = Box::pin(propose(node, MetaCommand::Backup { job: job.to_owned(), command, now_ms })).await;
+        match response.map_err(BackupError::unavailable)? {
+            MetaResponse::Revision { revision } => {
+                let seen = node.meta().reached(revision, Instant::now() + VISIBLE_WITHIN).await;
+                seen.map(drop).ok_or_else(|| BackupError::unavailable("this node has not received the newest cluster metadata"))
+            }
+            MetaResponse::Conflict { reason, .. } => Err(BackupError::Refused { reason }),
+            MetaResponse::NotFound { .. } => Err(BackupError::Ended),
+            other => Err(BackupError::unavailable(format_args!("unexpected response {other:?}"))),
+        }
+    })
 }
 
 /// One attempt at a job on this node.
@@ -119,8 +124,10 @@ pub(crate) fn note_damage<T>(progress: &mut Progress, read: Result<T>) -> Result
 }
 
 /// Runs the schedule and the jobs while this node leads the meta group, and uploads the shards that it leads. Runs until dropped.
-pub async fn run(node: Arc<RulesHandle>) {
-    futures::join!(lead(&node).boxed(), upload::run(&node).boxed(), watch(&node).boxed());
+pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        futures::join!(lead(&node).boxed(), upload::run(&node).boxed(), watch(&node).boxed());
+    })
 }
 
 pub(crate) fn leads(node: &ClusterHandle, shard: ShardId) -> bool {

@@ -9,6 +9,7 @@ mod tests;
 
 use crate::client::{ClientError, HttpClient};
 use crate::config::{CredentialSource, SecretText};
+use futures::future::BoxFuture;
 use model::Clock;
 use model::clock::SystemClock;
 use parking_lot::Mutex;
@@ -151,30 +152,32 @@ impl Provider {
     ///
     /// # Errors
     /// There are no valid credentials, and the source gave no new ones.
-    pub async fn credentials(&self) -> Result<Arc<Credentials>, CredentialsError> {
-        if self.claim_refresh() {
-            return self.refresh().await.or_else(|error| {
-                let previous = self.valid().ok_or_else(|| error.clone())?;
-                tracing::warn!(%error, "cannot refresh the AWS credentials; the previous ones are used until they expire");
-                Ok(previous)
-            });
-        }
-        if let Some(credentials) = self.valid() {
-            return Ok(credentials);
-        }
-        let mut failure = self.failure.lock().await;
-        match (self.valid(), &*failure) {
-            (Some(credentials), _) => Ok(credentials),
-            (None, Some((at, error))) if self.clock.monotonic() < *at + FAILURE_PAUSE => Err(error.clone()),
-            (None, _) => {
-                let result = self.refresh().await;
-                // A file is cheap to read again, and the operator may just have corrected it.
-                let is_remote =
-                    |error: &&CredentialsError| !matches!(error, CredentialsError::File { .. } | CredentialsError::Profile { .. });
-                *failure = result.as_ref().err().filter(is_remote).map(|error| (self.clock.monotonic(), error.clone()));
-                result
+    pub fn credentials(&self) -> BoxFuture<'_, Result<Arc<Credentials>, CredentialsError>> {
+        Box::pin(async move {
+            if self.claim_refresh() {
+                return self.refresh().await.or_else(|error| {
+                    let previous = self.valid().ok_or_else(|| error.clone())?;
+                    tracing::warn!(%error, "cannot refresh the AWS credentials; the previous ones are used until they expire");
+                    Ok(previous)
+                });
             }
-        }
+            if let Some(credentials) = self.valid() {
+                return Ok(credentials);
+            }
+            let mut failure = self.failure.lock().await;
+            match (self.valid(), &*failure) {
+                (Some(credentials), _) => Ok(credentials),
+                (None, Some((at, error))) if self.clock.monotonic() < *at + FAILURE_PAUSE => Err(error.clone()),
+                (None, _) => {
+                    let result = self.refresh().await;
+                    // A file is cheap to read again, and the operator may just have corrected it.
+                    let is_remote =
+                        |error: &&CredentialsError| !matches!(error, CredentialsError::File { .. } | CredentialsError::Profile { .. });
+                    *failure = result.as_ref().err().filter(is_remote).map(|error| (self.clock.monotonic(), error.clone()));
+                    result
+                }
+            }
+        })
     }
 
     /// Discards the cached credentials if `error`, the text of a service's error, says that they have expired, as it does when this node's

@@ -7,6 +7,7 @@ use axum::http::{HeaderValue, Method, Request, Response, header};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper_rustls::ConfigBuilderExt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -156,34 +157,40 @@ impl HttpClient {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ClientError> {
-        self.exchange(request.map(Into::into), || {}).await
+    pub fn send(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<Bytes>, ClientError>> {
+        Box::pin(async move { self.exchange(request.map(Into::into), || {}).await })
     }
 
     /// As [`send`](Self::send), but also fails when no data moves for `stall_timeout`. A slow transfer continues.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn send_unless_stalled(&self, mut request: Request<Bytes>, stall_timeout: Duration) -> Result<Response<Bytes>, ClientError> {
-        let (progress, length) = (Arc::new(Notify::new()), request.body().len());
-        let request = if length <= PROGRESS_BYTES {
-            request.map(Into::into)
-        } else {
-            request.headers_mut().insert(header::CONTENT_LENGTH, length.into());
-            let progress = Arc::clone(&progress);
-            request.map(|body| {
-                reqwest::Body::wrap_stream(futures::stream::iter((0..length).step_by(PROGRESS_BYTES).map(move |start| {
-                    progress.notify_one();
-                    Ok::<_, std::convert::Infallible>(body.slice(start..length.min(start + PROGRESS_BYTES)))
-                })))
-            })
-        };
-        let stalled = async { while tokio::time::timeout(stall_timeout, progress.notified()).await.is_ok() {} };
-        tokio::select! {
-            biased;
-            result = self.exchange(request, || progress.notify_one()) => result,
-            () = stalled => Err(ClientError::Stalled(stall_timeout)),
-        }
+    pub fn send_unless_stalled(
+        &self,
+        mut request: Request<Bytes>,
+        stall_timeout: Duration,
+    ) -> BoxFuture<'_, Result<Response<Bytes>, ClientError>> {
+        Box::pin(async move {
+            let (progress, length) = (Arc::new(Notify::new()), request.body().len());
+            let request = if length <= PROGRESS_BYTES {
+                request.map(Into::into)
+            } else {
+                request.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+                let progress = Arc::clone(&progress);
+                request.map(|body| {
+                    reqwest::Body::wrap_stream(futures::stream::iter((0..length).step_by(PROGRESS_BYTES).map(move |start| {
+                        progress.notify_one();
+                        Ok::<_, std::convert::Infallible>(body.slice(start..length.min(start + PROGRESS_BYTES)))
+                    })))
+                })
+            };
+            let stalled = async { while tokio::time::timeout(stall_timeout, progress.notified()).await.is_ok() {} };
+            tokio::select! {
+                biased;
+                result = self.exchange(request, || progress.notify_one()) => result,
+                () = stalled => Err(ClientError::Stalled(stall_timeout)),
+            }
+        })
     }
 
     async fn exchange(&self, request: Request<reqwest::Body>, on_progress: impl Fn() + Sync) -> Result<Response<Bytes>, ClientError> {

@@ -7,6 +7,7 @@
 use crate::ClusterHandle;
 use crate::peers::{header, request};
 use base::task;
+use futures::future::BoxFuture;
 use meta::MetaState;
 use meta::content::{Content, ContentId};
 use meta::service::Definition;
@@ -115,34 +116,43 @@ pub struct Fetched {
 ///
 /// # Errors
 /// No reachable node has the content.
-pub async fn fetch(node: &ClusterHandle, definition: &Definition) -> Result<Fetched, ContentUnavailable> {
-    let data = match &definition.data {
-        Content::Inline(text) => text.clone(),
-        Content::Detached(id) => String::from(&*find(node, id).await.ok_or_else(|| ContentUnavailable { sha256: id.sha256.clone() })?),
-    };
-    Ok(Fetched { data, version: definition.version, created_ms: definition.created_ms, modified_ms: definition.modified_ms })
+pub fn fetch<'a>(node: &'a ClusterHandle, definition: &'a Definition) -> BoxFuture<'a, Result<Fetched, ContentUnavailable>> {
+    Box::pin(async move {
+        let data = match &definition.data {
+            Content::Inline(text) => text.clone(),
+            Content::Detached(id) => String::from(&*find(node, id).await.ok_or_else(|| ContentUnavailable { sha256: id.sha256.clone() })?),
+        };
+        Ok(Fetched { data, version: definition.version, created_ms: definition.created_ms, modified_ms: definition.modified_ms })
+    })
 }
 
 /// As [`fetch`], for a definition that may not exist.
 ///
 /// # Errors
 /// No reachable node has the content.
-pub async fn fetch_optional(node: &ClusterHandle, definition: Option<&Definition>) -> Result<Option<Fetched>, ContentUnavailable> {
-    let Some(definition) = definition else { return Ok(None) };
-    fetch(node, definition).await.map(Some)
+pub fn fetch_optional<'a>(
+    node: &'a ClusterHandle,
+    definition: Option<&'a Definition>,
+) -> BoxFuture<'a, Result<Option<Fetched>, ContentUnavailable>> {
+    Box::pin(async move {
+        let Some(definition) = definition else { return Ok(None) };
+        fetch(node, definition).await.map(Some)
+    })
 }
 
 /// Returns a copy of `record` in which all contents are inline, as backups store it.
 ///
 /// # Errors
 /// No reachable node has one of the contents.
-pub async fn inline(node: &ClusterHandle, record: &WorkspaceRecord) -> Result<WorkspaceRecord, ContentUnavailable> {
-    let mut record = record.clone();
-    let definitions: Vec<&mut Definition> = record.service.definitions_mut().map(|(_, definition)| definition).collect();
-    for definition in definitions {
-        definition.data = Content::Inline(fetch(node, definition).await?.data);
-    }
-    Ok(record)
+pub fn inline<'a>(node: &'a ClusterHandle, record: &'a WorkspaceRecord) -> BoxFuture<'a, Result<WorkspaceRecord, ContentUnavailable>> {
+    Box::pin(async move {
+        let mut record = record.clone();
+        let definitions: Vec<&mut Definition> = record.service.definitions_mut().map(|(_, definition)| definition).collect();
+        for definition in definitions {
+            definition.data = Content::Inline(fetch(node, definition).await?.data);
+        }
+        Ok(record)
+    })
 }
 
 /// Returns the contents that `state` names and that no reachable node has. Reads all others.
@@ -191,23 +201,25 @@ async fn ask(node: &ClusterHandle, store: StoreId, address: &str, id: &ContentId
 }
 
 /// Keeps the pinned contents current, repairs the local store, and removes replaced contents from the cache. Runs until dropped.
-pub async fn run(node: Arc<ClusterHandle>) {
-    let mut changes = node.meta().watch();
-    let (mut swept, mut named_since_sweep) = (Instant::now(), BTreeSet::new());
-    loop {
-        let meta = changes.newest();
-        let is_complete = pin(&node, &meta).await & repair(&node).await;
-        if swept.elapsed() >= SWEEP_INTERVAL {
-            let named = meta.content_ids();
-            node.meta().contents().cached.lock().retain(|id| named.contains(id) || named_since_sweep.contains(id));
-            (swept, named_since_sweep) = (Instant::now(), BTreeSet::new());
+pub fn run(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut changes = node.meta().watch();
+        let (mut swept, mut named_since_sweep) = (Instant::now(), BTreeSet::new());
+        loop {
+            let meta = changes.newest();
+            let is_complete = pin(&node, &meta).await & repair(&node).await;
+            if swept.elapsed() >= SWEEP_INTERVAL {
+                let named = meta.content_ids();
+                node.meta().contents().cached.lock().retain(|id| named.contains(id) || named_since_sweep.contains(id));
+                (swept, named_since_sweep) = (Instant::now(), BTreeSet::new());
+            }
+            let new: Vec<ContentId> = meta.content_ids().into_iter().filter(|id| !named_since_sweep.contains(*id)).cloned().collect();
+            named_since_sweep.extend(new);
+            if tokio::time::timeout(if is_complete { CHECK_INTERVAL } else { RETRY }, changes.changed()).await == Ok(false) {
+                return;
+            }
         }
-        let new: Vec<ContentId> = meta.content_ids().into_iter().filter(|id| !named_since_sweep.contains(*id)).cloned().collect();
-        named_since_sweep.extend(new);
-        if tokio::time::timeout(if is_complete { CHECK_INTERVAL } else { RETRY }, changes.changed()).await == Ok(false) {
-            return;
-        }
-    }
+    })
 }
 
 /// Returns the contents of the workspaces whose control group has a replica on `store`.

@@ -6,6 +6,7 @@
 use crate::ClusterHandle;
 use crate::identity::{IdentityError, replace_json};
 use base::task;
+use futures::future::BoxFuture;
 use model::StoreId;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,20 +34,22 @@ pub fn load(data: &Path) -> Result<Vec<StoreId>, IdentityError> {
 ///
 /// # Errors
 /// The file cannot be written. Nothing is fenced then.
-pub async fn add(node: &Arc<ClusterHandle>, stores: BTreeSet<u64>) -> io::Result<()> {
-    if stores.iter().all(|store| node.raft_identity().is_fenced(StoreId(*store))) {
-        return Ok(());
-    }
-    let node = Arc::clone(node);
-    task::blocking(move || {
-        let _writing = node.liveness().fence_file.lock();
-        let all: BTreeSet<u64> = node.raft_identity().fenced().into_iter().map(|store| store.0).chain(stores).collect();
-        replace_json(&node.config().node.data, FILE, &all)?;
-        tracing::warn!(stores = ?all, "these stores were declared lost and are refused from now on");
-        node.raft_identity().fence(all.into_iter().map(StoreId));
-        Ok(())
+pub fn add(node: &Arc<ClusterHandle>, stores: BTreeSet<u64>) -> BoxFuture<'_, io::Result<()>> {
+    Box::pin(async move {
+        if stores.iter().all(|store| node.raft_identity().is_fenced(StoreId(*store))) {
+            return Ok(());
+        }
+        let node = Arc::clone(node);
+        task::blocking(move || {
+            let _writing = node.liveness().fence_file.lock();
+            let all: BTreeSet<u64> = node.raft_identity().fenced().into_iter().map(|store| store.0).chain(stores).collect();
+            replace_json(&node.config().node.data, FILE, &all)?;
+            tracing::warn!(stores = ?all, "these stores were declared lost and are refused from now on");
+            node.raft_identity().fence(all.into_iter().map(StoreId));
+            Ok(())
+        })
+        .await?
     })
-    .await?
 }
 
 /// Whether a reply that names `store` as its sender must be ignored. Only binaries before feature level 9 send 0, and a cluster that has

@@ -4,6 +4,7 @@ use crate::ClusterHandle;
 use crate::peers::{header, request};
 use base::config::Config;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meta::command::{decode, encode};
 use meta::state::StoreReport;
 use meta::{MetaCommand, MetaResponse, MetaState};
@@ -56,40 +57,44 @@ pub fn store_report(config: &Config, incarnation: &str) -> StoreReport {
 ///
 /// # Errors
 /// See [`MetaError`].
-pub async fn propose(node: &ClusterHandle, command: MetaCommand) -> Result<MetaResponse, MetaError> {
-    let bytes = encode(&command);
-    // What cannot be read must not get into the log: every replica would stop at it.
-    decode::<MetaCommand>(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
-    let deadline = Instant::now() + BUDGET;
-    let mut repeated = false;
-    loop {
-        let reason = match propose_once(node, bytes.clone(), deadline).await {
-            Ok(answer) => {
-                let response = decode(&answer).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
-                return Ok(if repeated { settle(node, &command, response) } else { response });
+pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
+    Box::pin(async move {
+        let bytes = encode(&command);
+        // What cannot be read must not get into the log: every replica would stop at it.
+        decode::<MetaCommand>(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
+        let deadline = Instant::now() + BUDGET;
+        let mut repeated = false;
+        loop {
+            let reason = match propose_once(node, bytes.clone(), deadline).await {
+                Ok(answer) => {
+                    let response = decode(&answer).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
+                    return Ok(if repeated { settle(node, &command, response) } else { response });
+                }
+                Err((reason, unknown)) => {
+                    repeated |= unknown;
+                    reason
+                }
+            };
+            if Instant::now() + PAUSE >= deadline {
+                return Err(MetaError::Unavailable { reason });
             }
-            Err((reason, unknown)) => {
-                repeated |= unknown;
-                reason
-            }
-        };
-        if Instant::now() + PAUSE >= deadline {
-            return Err(MetaError::Unavailable { reason });
+            tokio::time::sleep(PAUSE).await;
         }
-        tokio::time::sleep(PAUSE).await;
-    }
+    })
 }
 
 /// The meta state with everything that was decided before the call, wherever it was decided.
 ///
 /// # Errors
 /// See [`MetaError`]: also where this node does not hear of it in time.
-pub async fn newest(node: &ClusterHandle) -> Result<Arc<MetaState>, MetaError> {
-    let MetaResponse::Revision { revision } = propose(node, MetaCommand::Confirm).await? else {
-        return Err(MetaError::Malformed { reason: "no revision".to_owned() });
-    };
-    let reached = node.meta().reached(revision, Instant::now() + BUDGET).await;
-    reached.ok_or_else(|| MetaError::Unavailable { reason: "this node has not received the newest cluster metadata".to_owned() })
+pub fn newest(node: &ClusterHandle) -> BoxFuture<'_, Result<Arc<MetaState>, MetaError>> {
+    Box::pin(async move {
+        let MetaResponse::Revision { revision } = propose(node, MetaCommand::Confirm).await? else {
+            return Err(MetaError::Malformed { reason: "no revision".to_owned() });
+        };
+        let reached = node.meta().reached(revision, Instant::now() + BUDGET).await;
+        reached.ok_or_else(|| MetaError::Unavailable { reason: "this node has not received the newest cluster metadata".to_owned() })
+    })
 }
 
 /// A repeated command that finds its own work done has succeeded.

@@ -4,7 +4,7 @@ use super::identity::{Identity, is_recovery_pending};
 use crate::ClusterHandle;
 use crate::peers::{Peers, header, request};
 use base::task;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::LEVEL_SYNCED;
 use model::{ShardId, StoreId};
 use proto::node::PingRequest;
@@ -24,14 +24,16 @@ const MEMORY_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Reads the other nodes' clocks until dropped, and hears whether they can lead and at which of the configured addresses which store answers now: a cluster
 /// whose nodes all moved could otherwise not agree on where they are.
-pub async fn clocks(node: Arc<ClusterHandle>) {
-    let mut rounds = tokio::time::interval(PING);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        join_all(node.addresses().iter().map(|address| ping(&node, address))).await;
-        crate::metrics::set_stamping(node.time().now().is_ok());
-    }
+pub fn clocks(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(PING);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            join_all(node.addresses().iter().map(|address| ping(&node, address))).await;
+            crate::metrics::set_stamping(node.time().now().is_ok());
+        }
+    })
 }
 
 /// How far other nodes have heard that the log of `store` was synced; none if none answers at once. Asked before the log is opened: an older
@@ -94,26 +96,28 @@ fn refuse_old_image(node: &ClusterHandle, heard: u64) {
 
 /// Fetches the meta state until dropped, from one other node after another. A member of the meta group hears of it there and asks
 /// rarely; but one that was removed is told by nobody, and goes on to know the leader it had.
-pub async fn meta(node: Arc<ClusterHandle>) {
-    let mut rounds = tokio::time::interval(FETCH);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut is_told = false;
-    for round in 0.. {
-        rounds.tick().await;
-        if node.groups().group(ShardId::META).is_some() && round % MEMBER_ROUNDS != 0 {
-            continue;
-        }
-        let known: BTreeSet<String> = node.others().into_values().collect();
-        let mut addresses = if known.is_empty() { node.addresses() } else { known.into_iter().collect() };
-        let first = round / MEMBER_ROUNDS % addresses.len().max(1);
-        addresses.rotate_left(first);
-        for address in addresses {
-            // One that has just started, too, may know nothing yet.
-            if fetch(&node, &address, &mut is_told).await.is_some() && node.meta().get().cluster_id.is_some() {
-                break;
+pub fn meta(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(FETCH);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut is_told = false;
+        for round in 0.. {
+            rounds.tick().await;
+            if node.groups().group(ShardId::META).is_some() && round % MEMBER_ROUNDS != 0 {
+                continue;
+            }
+            let known: BTreeSet<String> = node.others().into_values().collect();
+            let mut addresses = if known.is_empty() { node.addresses() } else { known.into_iter().collect() };
+            let first = round / MEMBER_ROUNDS % addresses.len().max(1);
+            addresses.rotate_left(first);
+            for address in addresses {
+                // One that has just started, too, may know nothing yet.
+                if fetch(&node, &address, &mut is_told).await.is_some() && node.meta().get().cluster_id.is_some() {
+                    break;
+                }
             }
         }
-    }
+    })
 }
 
 /// Asks one node; a state that this binary cannot read is told once.
@@ -129,26 +133,28 @@ async fn fetch(node: &ClusterHandle, address: &str, is_told: &mut bool) -> Optio
 }
 
 /// Keeps this node's identity current until dropped: the cluster's id as soon as the meta group tells it, and where the other nodes are.
-pub async fn identity(node: Arc<ClusterHandle>) {
-    let mut changes = node.meta().watch();
-    let mut is_adopted = false;
-    loop {
-        let meta = changes.newest();
-        // A recovered node has its new id before the meta group knows it.
-        let is_old = is_recovery_pending(&node.config().node.data) && meta.cluster_id != Some(node.cluster_id());
-        if let Some(id) = meta.cluster_id.as_ref().filter(|_| !is_old) {
-            if !is_adopted {
-                adopt(&node, id).await;
-                is_adopted = true;
+pub fn identity(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut changes = node.meta().watch();
+        let mut is_adopted = false;
+        loop {
+            let meta = changes.newest();
+            // A recovered node has its new id before the meta group knows it.
+            let is_old = is_recovery_pending(&node.config().node.data) && meta.cluster_id != Some(node.cluster_id());
+            if let Some(id) = meta.cluster_id.as_ref().filter(|_| !is_old) {
+                if !is_adopted {
+                    adopt(&node, id).await;
+                    is_adopted = true;
+                }
+                if meta.level >= LEVEL_SYNCED {
+                    keep_peers(&node).await;
+                }
             }
-            if meta.level >= LEVEL_SYNCED {
-                keep_peers(&node).await;
+            if !changes.changed().await {
+                return;
             }
         }
-        if !changes.changed().await {
-            return;
-        }
-    }
+    })
 }
 
 async fn keep_peers(node: &ClusterHandle) {

@@ -31,6 +31,7 @@ use crate::definitions::Problem;
 use crate::owned_rules::is_owned;
 use crate::{CollectorHandle, metrics};
 use base::config::Config;
+use futures::future::BoxFuture;
 use inputs::Inputs;
 use meta::service::Definition;
 use meta::state::Limits;
@@ -172,14 +173,16 @@ pub fn load(node: &CollectorHandle) -> Result<(), FileError> {
 }
 
 /// Follows the files and their Alertmanagers, and creates the workspace with `limits` if it is missing. Runs until dropped.
-pub async fn run(node: Arc<CollectorHandle>, limits: Limits) {
-    let poll = async {
-        loop {
-            tokio::time::sleep(POLL).await;
-            refresh_off_reactor(&node, Read::IfChanged).await;
-        }
-    };
-    tokio::join!(poll, workspace::maintain(&node, limits), Box::pin(alertmanagers::follow(&node)));
+pub fn run(node: Arc<CollectorHandle>, limits: Limits) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let poll = async {
+            loop {
+                tokio::time::sleep(POLL).await;
+                refresh_off_reactor(&node, Read::IfChanged).await;
+            }
+        };
+        tokio::join!(poll, workspace::maintain(&node, limits), Box::pin(alertmanagers::follow(&node)));
+    })
 }
 
 /// Reloads this node's files whenever `requests` changes.

@@ -5,6 +5,7 @@ use crate::lists::Announcement;
 use crate::status::Filter;
 use bytes::Bytes;
 use control_groups::{CallError, Service, decode, encode};
+use futures::future::BoxFuture;
 use model::StoreId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -51,8 +52,8 @@ async fn serve_local(node: &CollectorHandle, workspace: &str, payload: Bytes) ->
 }
 
 /// Serves an encoded message of another node's collector, and returns the encoded result.
-pub async fn serve_remote(node: &CollectorHandle, workspace: &str, payload: &[u8]) -> Bytes {
-    serve(node, workspace, payload).unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default())
+pub fn serve_remote<'a>(node: &'a CollectorHandle, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
+    Box::pin(async move { serve(node, workspace, payload).unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default()) })
 }
 
 fn serve(node: &CollectorHandle, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {

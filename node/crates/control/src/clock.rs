@@ -4,6 +4,7 @@ use crate::ControlHandle;
 use cluster::ClusterHandle;
 use cluster::meta_client::{MetaError, newest, propose};
 use cluster::time::NoTime;
+use futures::future::BoxFuture;
 use meta::clock::{ClockState, LEAD_MS_MAX, PROBATION_MS};
 use meta::{LEVEL_CLOCK, MetaCommand, MetaResponse};
 use model::Timestamp;
@@ -117,19 +118,21 @@ fn log_change(from: ClockState, to: ClockState) {
 ///
 /// # Errors
 /// See [`ConfirmError`].
-pub async fn confirm(node: &ClusterHandle) -> Result<(Timestamp, i64), ConfirmError> {
-    let from = newest(node).await?.clock.ok_or(ConfirmError::NotRecorded)?;
-    let now_ms = node.time().now()?;
-    let current = from.advance(now_ms, 0);
-    if from.jump_ms() == 0 && current.jump_ms() == 0 {
-        return Ok((now_ms, 0));
-    }
-    let to = current.confirmed().ok_or(ConfirmError::Impossible { now_ms })?;
-    if !set(node, Some(from), to).await? {
-        return Err(ConfirmError::Changed);
-    }
-    log_change(current, to);
-    Ok((now_ms, current.jump_ms()))
+pub fn confirm(node: &ClusterHandle) -> BoxFuture<'_, Result<(Timestamp, i64), ConfirmError>> {
+    Box::pin(async move {
+        let from = newest(node).await?.clock.ok_or(ConfirmError::NotRecorded)?;
+        let now_ms = node.time().now()?;
+        let current = from.advance(now_ms, 0);
+        if from.jump_ms() == 0 && current.jump_ms() == 0 {
+            return Ok((now_ms, 0));
+        }
+        let to = current.confirmed().ok_or(ConfirmError::Impossible { now_ms })?;
+        if !set(node, Some(from), to).await? {
+            return Err(ConfirmError::Changed);
+        }
+        log_change(current, to);
+        Ok((now_ms, current.jump_ms()))
+    })
 }
 
 /// The line for the cluster status while a jump is provisional.

@@ -10,7 +10,7 @@ use super::scaler;
 use crate::{ControlHandle, metrics};
 use cluster::meta_client::propose;
 use cluster::peers::{header, request};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::placement::{kept_stores, replication_target};
 use meta::state::{MetaState, ReplicaRole, ScaleReason, ShardRecord, WorkspaceRecord};
 use meta::{LEVEL_REPLACE_SHARDS, MetaCommand, MetaResponse};
@@ -274,38 +274,42 @@ pub fn own(node: &ControlHandle) -> LoadsReply {
 }
 
 /// What the nodes that answer within `patience` count, this one included, by store. Those that were silent of late are not asked.
-pub async fn of_all(node: &Arc<ControlHandle>, patience: Duration) -> Vec<(StoreId, LoadsReply)> {
-    let answering = node.others().into_iter().filter(|(store, _)| !node.is_silent(store.0));
-    let asked = answering.map(|(store, address)| async move {
-        let mut client = node.peers().client(&address).ok()?;
-        let message = LoadsRequest { header: Some(header(&node.cluster_id(), node.store_id().0, patience)) };
-        let reply = tokio::time::timeout(patience, client.loads(request(message, patience))).await.ok()?.ok()?;
-        Some((store, reply.into_inner()))
-    });
-    join_all(asked).await.into_iter().flatten().chain([(node.store_id(), own(node))]).collect()
+pub fn of_all(node: &Arc<ControlHandle>, patience: Duration) -> BoxFuture<'_, Vec<(StoreId, LoadsReply)>> {
+    Box::pin(async move {
+        let answering = node.others().into_iter().filter(|(store, _)| !node.is_silent(store.0));
+        let asked = answering.map(|(store, address)| async move {
+            let mut client = node.peers().client(&address).ok()?;
+            let message = LoadsRequest { header: Some(header(&node.cluster_id(), node.store_id().0, patience)) };
+            let reply = tokio::time::timeout(patience, client.loads(request(message, patience))).await.ok()?.ok()?;
+            Some((store, reply.into_inner()))
+        });
+        join_all(asked).await.into_iter().flatten().chain([(node.store_id(), own(node))]).collect()
+    })
 }
 
 /// Gathers loads while this node has a replica of the meta group, and acts on them while it leads that group. Runs until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        match node.groups().group(ShardId::META) {
-            Some(_) => gather(&node).await,
-            None => node.clear_loads(),
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            match node.groups().group(ShardId::META) {
+                Some(_) => gather(&node).await,
+                None => node.clear_loads(),
+            }
+            if !node.leads_meta_group() {
+                metrics::set_cluster([0; 5]);
+                continue;
+            }
+            let meta = node.meta().get();
+            show(&node, &meta);
+            if let Err(error) = act(&node, &meta).await {
+                tracing::debug!(%error, "cannot balance the load");
+            }
+            scaler::retire(&node, &meta).await;
         }
-        if !node.leads_meta_group() {
-            metrics::set_cluster([0; 5]);
-            continue;
-        }
-        let meta = node.meta().get();
-        show(&node, &meta);
-        if let Err(error) = act(&node, &meta).await {
-            tracing::debug!(%error, "cannot balance the load");
-        }
-        scaler::retire(&node, &meta).await;
-    }
+    })
 }
 
 async fn gather(node: &Arc<ControlHandle>) {

@@ -8,6 +8,7 @@ mod step;
 use crate::handover::{self, SILENT_AFTER};
 use crate::{ControlHandle, metrics};
 use cluster::meta_client::{self, MetaError, propose};
+use futures::future::BoxFuture;
 use meta::{LEVEL_FINISH_VERSION, MetaCommand, MetaResponse, MetaState};
 use model::planted::{self, Bug};
 use model::{ReplicaId, ShardId};
@@ -40,27 +41,29 @@ enum StepError {
 }
 
 /// Carries out what concerns the groups that this node leads, until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut swept = Instant::now();
-    loop {
-        rounds.tick().await;
-        let meta = node.meta().get();
-        let groups = if swept.elapsed() >= SWEEP && !planted::is(Bug::FinishUnconfirmed) {
-            swept = Instant::now();
-            node.groups().list()
-        } else {
-            meta.changes.keys().filter_map(|shard| node.groups().group(ShardId(*shard))).collect()
-        };
-        let due = groups.iter().filter(|group| group.is_leader()).filter_map(|group| {
-            let status = group.status();
-            let step = step_of(&node, &meta, &status, reachable(&node, &status))?;
-            Some(carry_on(&node, group, status.term, step))
-        });
-        let due: Vec<_> = due.collect();
-        futures::future::join_all(due).await;
-    }
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut swept = Instant::now();
+        loop {
+            rounds.tick().await;
+            let meta = node.meta().get();
+            let groups = if swept.elapsed() >= SWEEP && !planted::is(Bug::FinishUnconfirmed) {
+                swept = Instant::now();
+                node.groups().list()
+            } else {
+                meta.changes.keys().filter_map(|shard| node.groups().group(ShardId(*shard))).collect()
+            };
+            let due = groups.iter().filter(|group| group.is_leader()).filter_map(|group| {
+                let status = group.status();
+                let step = step_of(&node, &meta, &status, reachable(&node, &status))?;
+                Some(carry_on(&node, group, status.term, step))
+            });
+            let due: Vec<_> = due.collect();
+            futures::future::join_all(due).await;
+        }
+    })
 }
 
 /// The members of a group whose nodes answer.

@@ -8,6 +8,7 @@ use super::silence::Silence;
 use crate::ControlHandle;
 use base::config::Config;
 use cluster::meta_client::{MetaError, propose, store_report};
+use futures::future::BoxFuture;
 use meta::disk::DiskRecord;
 use meta::state::{Limits, StoreReport};
 use meta::{MetaCommand, MetaResponse, MetaState};
@@ -40,31 +41,33 @@ pub fn default_limits(config: &Config) -> Limits {
 }
 
 /// Keeps this node known, its peers' addresses current, and, on the leader, the cluster founded. Runs until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let mut reported: Option<Instant> = None;
-    let mut clock = Recorder::default();
-    let mut led_since: Option<Instant> = None;
-    let mut last_round = Instant::now();
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        let store = node.store_id();
-        refresh_peers(&node);
-        if node.meta().get().removed_stores.contains_key(&store.0) {
-            return tracing::error!("{REMOVED}");
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut reported: Option<Instant> = None;
+        let mut clock = Recorder::default();
+        let mut led_since: Option<Instant> = None;
+        let mut last_round = Instant::now();
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let store = node.store_id();
+            refresh_peers(&node);
+            if node.meta().get().removed_stores.contains_key(&store.0) {
+                return tracing::error!("{REMOVED}");
+            }
+            let leads = node.leads_meta_group();
+            // After a pause of this process all others look silent: it counts anew.
+            if last_round.elapsed() > SETTLE {
+                led_since = None;
+            }
+            last_round = Instant::now();
+            led_since = led_since.filter(|_| leads).or_else(|| leads.then(Instant::now));
+            if let Err(e) = round(&node, store, &mut reported, &mut clock, led_since).await {
+                tracing::debug!(error = %e, "meta group maintenance postponed");
+            }
         }
-        let leads = node.leads_meta_group();
-        // After a pause of this process all others look silent: it counts anew.
-        if last_round.elapsed() > SETTLE {
-            led_since = None;
-        }
-        last_round = Instant::now();
-        led_since = led_since.filter(|_| leads).or_else(|| leads.then(Instant::now));
-        if let Err(e) = round(&node, store, &mut reported, &mut clock, led_since).await {
-            tracing::debug!(error = %e, "meta group maintenance postponed");
-        }
-    }
+    })
 }
 
 /// Tells Raft where the other stores are, and cluster time whose clocks count.
@@ -205,13 +208,15 @@ fn report(node: &ControlHandle) -> StoreReport {
 ///
 /// # Errors
 /// See [`MetaError`].
-pub async fn register(node: &ControlHandle, store_id: Option<u64>) -> Result<MetaResponse, MetaError> {
-    let command = MetaCommand::RegisterStore { store_id, report: report(node) };
-    let response = propose(node, command).await?;
-    if let MetaResponse::Conflict { id, reason } = &response {
-        tracing::error!(store = id, reason, "this store is not accepted by its cluster");
-    }
-    Ok(response)
+pub fn register(node: &ControlHandle, store_id: Option<u64>) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
+    Box::pin(async move {
+        let command = MetaCommand::RegisterStore { store_id, report: report(node) };
+        let response = propose(node, command).await?;
+        if let MetaResponse::Conflict { id, reason } = &response {
+            tracing::error!(store = id, reason, "this store is not accepted by its cluster");
+        }
+        Ok(response)
+    })
 }
 
 /// Creates `default` and `system` once all founders are known and time is confirmed.

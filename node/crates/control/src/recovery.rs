@@ -16,7 +16,7 @@ pub use survivor::{run, serve};
 
 use crate::ControlHandle;
 use cluster::meta_client::{MetaError, propose};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::gap::GapCause;
 use meta::recovery::{Decision, Loss, Outcome, Plan, Survey, plan};
 use meta::{MetaCommand, MetaResponse, MetaState};
@@ -101,24 +101,26 @@ struct Observed {
 ///
 /// # Errors
 /// See [`RecoveryError`]. Nothing has changed if a name is refused, or if a node does not respond from the start.
-pub async fn recover(node: &ControlHandle, names: &[&str], is_accepted: bool) -> Result<Report, RecoveryError> {
-    let (lost, first) = identify(node, names).await?;
-    let mut report = Report::new(&first.meta, &lost, &first.plan, false);
-    match first.plan.get(&ShardId::META.0) {
-        Some(Outcome::Empty) => return Err(RecoveryError::NoMetaCopy),
-        Some(Outcome::Postponed { .. }) => return Err(postponed(report)),
-        _ if !is_accepted => return Ok(report),
-        _ => {}
-    }
-    let (deadline, mut done) = (Instant::now() + COMPLETION_TIMEOUT, Plan::new());
-    while let Err(error) = advance(node, &lost, &mut done).await {
-        if Instant::now() >= deadline {
-            return Err(error);
+pub fn recover<'a>(node: &'a ControlHandle, names: &'a [&'a str], is_accepted: bool) -> BoxFuture<'a, Result<Report, RecoveryError>> {
+    Box::pin(async move {
+        let (lost, first) = identify(node, names).await?;
+        let mut report = Report::new(&first.meta, &lost, &first.plan, false);
+        match first.plan.get(&ShardId::META.0) {
+            Some(Outcome::Empty) => return Err(RecoveryError::NoMetaCopy),
+            Some(Outcome::Postponed { .. }) => return Err(postponed(report)),
+            _ if !is_accepted => return Ok(report),
+            _ => {}
         }
-        tokio::time::sleep(PAUSE).await;
-    }
-    report = Report::new(&node.meta().get(), &lost, &done, true);
-    if report.groups.iter().any(|group| group.loss == Loss::Unknown) { Err(postponed(report)) } else { Ok(report) }
+        let (deadline, mut done) = (Instant::now() + COMPLETION_TIMEOUT, Plan::new());
+        while let Err(error) = advance(node, &lost, &mut done).await {
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        report = Report::new(&node.meta().get(), &lost, &done, true);
+        if report.groups.iter().any(|group| group.loss == Loss::Unknown) { Err(postponed(report)) } else { Ok(report) }
+    })
 }
 
 fn postponed(report: Report) -> RecoveryError {

@@ -12,6 +12,7 @@
 use crate::ControlHandle;
 use cluster::meta_client::{MetaError, propose};
 use cluster::view::Workspace;
+use futures::future::BoxFuture;
 use limits::usage::{self, UsageError};
 use meta::state::{MetaState, ScaleReason, WorkspaceRecord};
 use meta::{LEVEL_USAGE, MetaCommand, MetaResponse};
@@ -106,18 +107,20 @@ pub fn next_step(workspace: &WorkspaceRecord, shard: u64, known: &MapState) -> O
 }
 
 /// Carries out what concerns the shards that this node leads, until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        let steps = node.shards().all().into_iter().filter_map(|local| {
-            let workspace = local.group.is_leader().then(|| node.meta().workspace(local.workspace.as_str()))??;
-            let step = next_step(&workspace.record, local.id.0, &local.shard.map_state())?;
-            Some(carry_on(&node, local, workspace, step))
-        });
-        futures::future::join_all(steps).await;
-    }
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let steps = node.shards().all().into_iter().filter_map(|local| {
+                let workspace = local.group.is_leader().then(|| node.meta().workspace(local.workspace.as_str()))??;
+                let step = next_step(&workspace.record, local.id.0, &local.shard.map_state())?;
+                Some(carry_on(&node, local, workspace, step))
+            });
+            futures::future::join_all(steps).await;
+        }
+    })
 }
 
 async fn carry_on(node: &Arc<ControlHandle>, local: Arc<LocalShard>, workspace: Arc<Workspace>, step: Step) {

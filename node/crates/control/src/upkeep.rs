@@ -3,7 +3,7 @@
 use crate::handover::{SILENT_AFTER, hand_over, heirs};
 use crate::{ControlHandle, metrics};
 use base::task;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,41 +20,44 @@ const GIVE_AWAY_PER_GROUP: Duration = Duration::from_millis(5);
 const TRANSFERS_MAX: usize = 32;
 
 /// Brings leadership to where the meta group prefers it, and away from here while this node is not fit to lead. Runs until dropped.
-pub async fn leadership(node: Arc<ControlHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut transferred: HashMap<ShardId, Instant> = HashMap::new();
-    let mut leads_since: HashMap<ShardId, Instant> = HashMap::new();
-    // A transfer that fails leaves its group without a leader, and suggests an overloaded node.
-    let mut failed: Option<Instant> = None;
-    loop {
-        rounds.tick().await;
-        if !node.is_fit() {
-            hand_over_all(&node).await;
-            continue;
-        }
-        transferred.retain(|_, at| at.elapsed() < COOL_DOWN);
-        leads_since.retain(|shard, _| node.groups().group(*shard).is_some());
-        for group in node.groups().list() {
-            if !group.is_leader() {
-                leads_since.remove(&group.shard());
+pub fn leadership(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut transferred: HashMap<ShardId, Instant> = HashMap::new();
+        let mut leads_since: HashMap<ShardId, Instant> = HashMap::new();
+        // A transfer that fails leaves its group without a leader, and suggests an overloaded node.
+        let mut failed: Option<Instant> = None;
+        loop {
+            rounds.tick().await;
+            if !node.is_fit() {
+                hand_over_all(&node).await;
                 continue;
             }
-            let status = group.status();
-            // Whoever handed it over just now may be the one that should lead, and be stopping.
-            let since = *leads_since.entry(status.shard).or_insert_with(Instant::now);
-            let is_cooling = transferred.get(&status.shard).max(failed.as_ref()).is_some_and(|at| at.elapsed() < COOL_DOWN);
-            let Some(preferred) = preferred_leader(&node, status.shard).filter(|_| since.elapsed() >= COOL_DOWN && !is_cooling) else {
-                continue;
-            };
-            if let Some(heir) = heirs(&node, &status).find(|heir| heir.store == preferred && !node.availability().is_opening(preferred)) {
-                transferred.insert(status.shard, Instant::now());
-                if !hand_over(&group, heir).await {
-                    failed = Some(Instant::now());
+            transferred.retain(|_, at| at.elapsed() < COOL_DOWN);
+            leads_since.retain(|shard, _| node.groups().group(*shard).is_some());
+            for group in node.groups().list() {
+                if !group.is_leader() {
+                    leads_since.remove(&group.shard());
+                    continue;
+                }
+                let status = group.status();
+                // Whoever handed it over just now may be the one that should lead, and be stopping.
+                let since = *leads_since.entry(status.shard).or_insert_with(Instant::now);
+                let is_cooling = transferred.get(&status.shard).max(failed.as_ref()).is_some_and(|at| at.elapsed() < COOL_DOWN);
+                let Some(preferred) = preferred_leader(&node, status.shard).filter(|_| since.elapsed() >= COOL_DOWN && !is_cooling) else {
+                    continue;
+                };
+                if let Some(heir) = heirs(&node, &status).find(|heir| heir.store == preferred && !node.availability().is_opening(preferred))
+                {
+                    transferred.insert(status.shard, Instant::now());
+                    if !hand_over(&group, heir).await {
+                        failed = Some(Instant::now());
+                    }
                 }
             }
         }
-    }
+    })
 }
 
 /// Hands over every leadership that somebody else can take, each to the voter that lacks least; tells whether there was any. Groups that
@@ -85,48 +88,54 @@ fn preferred_leader(node: &ControlHandle, shard: ShardId) -> Option<StoreId> {
 
 /// Gives away every leadership that another replica can take, before this node stops: each to the voter that has most of the log, which
 /// openraft waits for. Returns when nothing is led here that others could lead, or after two to eight seconds.
-pub async fn give_away(node: &ControlHandle) {
-    let all = async { while hand_over_all(node).await {} };
-    let groups = u32::try_from(node.groups().list().len()).unwrap_or(u32::MAX);
-    let _ = tokio::time::timeout(GIVE_AWAY_MAX + GIVE_AWAY_PER_GROUP * groups, all).await;
+pub fn give_away(node: &ControlHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let all = async { while hand_over_all(node).await {} };
+        let groups = u32::try_from(node.groups().list().len()).unwrap_or(u32::MAX);
+        let _ = tokio::time::timeout(GIVE_AWAY_MAX + GIVE_AWAY_PER_GROUP * groups, all).await;
+    })
 }
 
 /// Lets groups that nobody uses stop their timers, and wakes those whose leader's node is silent or was started anew. Runs until dropped.
-pub async fn hibernation(node: Arc<ControlHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
-    loop {
-        rounds.tick().await;
-        let starts = node.liveness().process_starts();
-        let is_new = |store: &StoreId| starts.get(store) != known.get(store);
-        let stores = node.others().into_keys();
-        let silent = stores.filter(|store| is_new(store) || node.is_silent_for(*store, SILENT_AFTER)).collect();
-        node.groups().hibernate(silent).await;
-        known = starts;
-    }
+pub fn hibernation(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
+        loop {
+            rounds.tick().await;
+            let starts = node.liveness().process_starts();
+            let is_new = |store: &StoreId| starts.get(store) != known.get(store);
+            let stores = node.others().into_keys();
+            let silent = stores.filter(|store| is_new(store) || node.is_silent_for(*store, SILENT_AFTER)).collect();
+            node.groups().hibernate(silent).await;
+            known = starts;
+        }
+    })
 }
 
 /// Watches the free disk space until dropped.
-pub async fn disk(node: Arc<ControlHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        let data = node.config().node.data.clone();
-        // A file system may take its time to answer, a slow or remote one most of all.
-        let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
-        let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
-        let reserve = node.config().storage.min_free_bytes;
-        if free != u64::MAX {
-            metrics::set_disk(free, free < reserve);
-        }
-        if node.disk_state().record(free, reserve) {
-            if node.disk_state().is_full() {
-                tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
-            } else {
-                tracing::info!(free_bytes = free, "enough disk space is free again: writes are accepted");
+pub fn disk(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let data = node.config().node.data.clone();
+            // A file system may take its time to answer, a slow or remote one most of all.
+            let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
+            let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
+            let reserve = node.config().storage.min_free_bytes;
+            if free != u64::MAX {
+                metrics::set_disk(free, free < reserve);
+            }
+            if node.disk_state().record(free, reserve) {
+                if node.disk_state().is_full() {
+                    tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
+                } else {
+                    tracing::info!(free_bytes = free, "enough disk space is free again: writes are accepted");
+                }
             }
         }
-    }
+    })
 }

@@ -26,6 +26,7 @@ use base::task;
 use bytes::Bytes;
 use cluster::view::Workspace;
 use encode::{Encoded, Encoder, Plan, Routed};
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use lines::Lines;
 use meta::LEVEL_IMPORT;
@@ -55,9 +56,16 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// See [`ImportError`]. Some of the samples may be stored.
-pub async fn import(node: &IngestHandle, workspace: &Arc<Workspace>, scope: &Scope, source: Source) -> Result<Summary, ImportError> {
-    let bytes = if let Source::Frames(body) = &source { body.len() } else { 0 };
-    Importer::begin(node, workspace, scope, bytes, STALL_MAX).await?.run(source).await
+pub fn import<'a>(
+    node: &'a IngestHandle,
+    workspace: &'a Arc<Workspace>,
+    scope: &'a Scope,
+    source: Source,
+) -> BoxFuture<'a, Result<Summary, ImportError>> {
+    Box::pin(async move {
+        let bytes = if let Source::Frames(body) = &source { body.len() } else { 0 };
+        Importer::begin(node, workspace, scope, bytes, STALL_MAX).await?.run(source).await
+    })
 }
 
 /// Limits all imports of a node to half of the memory for write requests, so that live writes keep the other half.

@@ -4,7 +4,7 @@ use super::split::Part;
 use crate::{IngestHandle, metrics};
 use bytes::Bytes;
 use cluster::peers::{header, request};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::MetaState;
 use model::backoff::Backoff;
 use model::planted::{self, Bug};
@@ -238,19 +238,23 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
 }
 
 /// Writes a part, or an imported batch, through this node's own replica.
-pub async fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_import: bool, left: Duration) -> Outcome {
-    let Some(local) = node.shards().get(shard) else { return Outcome::Unavailable(format!("shard {shard} has no replica on this node")) };
-    local.group.stir();
-    let outcome = async {
-        if is_import {
-            return storage::shard::import::submit(node, &local, part).await;
-        }
-        match limits::continuing::look_up(node, &local, &part).await {
-            Ok(lookup) => local.queue.write_with(part, lookup).await,
-            Err(error) => Outcome::Unavailable(error.to_string()),
-        }
-    };
-    tokio::time::timeout(left, outcome).await.unwrap_or(Outcome::Unknown)
+pub fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
+    Box::pin(async move {
+        let Some(local) = node.shards().get(shard) else {
+            return Outcome::Unavailable(format!("shard {shard} has no replica on this node"));
+        };
+        local.group.stir();
+        let outcome = async {
+            if is_import {
+                return storage::shard::import::submit(node, &local, part).await;
+            }
+            match limits::continuing::look_up(node, &local, &part).await {
+                Ok(lookup) => local.queue.write_with(part, lookup).await,
+                Err(error) => Outcome::Unavailable(error.to_string()),
+            }
+        };
+        tokio::time::timeout(left, outcome).await.unwrap_or(Outcome::Unknown)
+    })
 }
 
 async fn write_remote(

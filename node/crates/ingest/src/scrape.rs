@@ -44,6 +44,7 @@ use bytes::Bytes;
 use catalog::Catalog;
 use cluster::view::Workspace;
 use exchange::text::Format;
+use futures::future::BoxFuture;
 use meta::relabel::Relabel;
 use metadata::{Metadata, SharedMetadata};
 use model::Labels;
@@ -257,10 +258,16 @@ impl TargetSeries {
 /// # Errors
 /// See [`crate::write()`]. [`WriteError::Rejected`] names what the workspace's limits refused, also among stale markers and report
 /// series; the other samples are stored.
-pub async fn write_batch(node: &IngestHandle, workspace: &Arc<Workspace>, batch: &Arc<Batch>) -> Result<Accepted, WriteError> {
-    if batch.is_empty() {
-        return Ok(Accepted::Stored);
-    }
-    let _reservation = reserve(node, workspace, batch.split_bytes(false)).await?;
-    crate::write(node, workspace, &Scope::default(), Source::Scrape(Arc::clone(batch))).await.1
+pub fn write_batch<'a>(
+    node: &'a IngestHandle,
+    workspace: &'a Arc<Workspace>,
+    batch: &'a Arc<Batch>,
+) -> BoxFuture<'a, Result<Accepted, WriteError>> {
+    Box::pin(async move {
+        if batch.is_empty() {
+            return Ok(Accepted::Stored);
+        }
+        let _reservation = reserve(node, workspace, batch.split_bytes(false)).await?;
+        crate::write(node, workspace, &Scope::default(), Source::Scrape(Arc::clone(batch))).await.1
+    })
 }

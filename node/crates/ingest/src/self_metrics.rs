@@ -9,6 +9,7 @@ use base::task;
 use cluster::ClusterHandle;
 use cluster::view::Workspace;
 use exchange::text::{Entry, Format, Parser};
+use futures::future::BoxFuture;
 use model::sample::stale_nan;
 use model::{Labels, LabelsBuilder, Sample, Timestamp, WorkspaceId};
 use std::collections::HashSet;
@@ -37,25 +38,27 @@ pub fn text(node: &ClusterHandle) -> Option<String> {
 }
 
 /// Writes the own metrics every `interval` until dropped. A write that fails is not repeated: the next one tells more.
-pub async fn run(node: Arc<IngestHandle>, interval: Duration) {
-    let mut rounds = tokio::time::interval(interval);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        if node.exposition().is_none() {
-            return;
+pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(interval);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            if node.exposition().is_none() {
+                return;
+            }
+            let Some(workspace) = node.meta().workspace(WorkspaceId::SYSTEM) else {
+                rounds.reset_after(FOUNDING);
+                continue;
+            };
+            // The estimate is right even if this node's clock is not, so the node can still report its offset.
+            let estimate = node.time().estimate();
+            let collecting = Arc::clone(&node);
+            let Ok(own) = task::blocking(move || collect(&collecting, estimate.unwrap_or_default())).await else { continue };
+            let is_stored = estimate.is_ok() && write(&node, &workspace, own).await;
+            node.set_scrape_stored(is_stored);
         }
-        let Some(workspace) = node.meta().workspace(WorkspaceId::SYSTEM) else {
-            rounds.reset_after(FOUNDING);
-            continue;
-        };
-        // The estimate is right even if this node's clock is not, so the node can still report its offset.
-        let estimate = node.time().estimate();
-        let collecting = Arc::clone(&node);
-        let Ok(own) = task::blocking(move || collect(&collecting, estimate.unwrap_or_default())).await else { continue };
-        let is_stored = estimate.is_ok() && write(&node, &workspace, own).await;
-        node.set_scrape_stored(is_stored);
-    }
+    })
 }
 
 /// Records the current metrics as the last scrape. Returns them with a stale marker for each series that has ended.

@@ -4,6 +4,7 @@
 use crate::IngestHandle;
 use crate::self_metrics::write;
 use crate::write::OwnSample;
+use futures::future::BoxFuture;
 use limits::usage::{self, ByShard, Usage};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_USAGE, MetaState};
@@ -22,34 +23,36 @@ const LABEL_SET_ACTIVE: &str = "flotilla_workspace_label_set_active_series";
 const LIMIT: &str = "flotilla_workspace_limit";
 
 /// Writes every `interval` while this node leads the meta group, until dropped.
-pub async fn run(node: Arc<IngestHandle>, interval: Duration) {
-    // Where another recorder is installed, nodes write no metrics of their own either.
-    if node.exposition().is_none() {
-        return;
-    }
-    let mut rounds = tokio::time::interval(interval);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // What shards told before: those that would tell the same are not asked.
-    let mut known = ByShard::new();
-    loop {
-        rounds.tick().await;
-        let meta = node.meta().get();
-        let leads = node.leads_meta_group();
-        if !leads || meta.level < LEVEL_USAGE {
-            known.clear();
-            continue;
+pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // Where another recorder is installed, nodes write no metrics of their own either.
+        if node.exposition().is_none() {
+            return;
         }
-        known.retain(|shard, _| meta.shards.contains_key(shard));
-        let told = usage::ask(node.limits(), "", &known).await;
-        known.extend(told);
-        let (Ok(edge), Ok(now_ms), Some(system)) =
-            (usage::told(&node).await, node.time().now(), node.meta().workspace(WorkspaceId::SYSTEM))
-        else {
-            continue;
-        };
-        let samples = samples(&meta, &known, &edge, now_ms);
-        write(&node, &system, samples).await;
-    }
+        let mut rounds = tokio::time::interval(interval);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // What shards told before: those that would tell the same are not asked.
+        let mut known = ByShard::new();
+        loop {
+            rounds.tick().await;
+            let meta = node.meta().get();
+            let leads = node.leads_meta_group();
+            if !leads || meta.level < LEVEL_USAGE {
+                known.clear();
+                continue;
+            }
+            known.retain(|shard, _| meta.shards.contains_key(shard));
+            let told = usage::ask(node.limits(), "", &known).await;
+            known.extend(told);
+            let (Ok(edge), Ok(now_ms), Some(system)) =
+                (usage::told(&node).await, node.time().now(), node.meta().workspace(WorkspaceId::SYSTEM))
+            else {
+                continue;
+            };
+            let samples = samples(&meta, &known, &edge, now_ms);
+            write(&node, &system, samples).await;
+        }
+    })
 }
 
 /// One sample for each number; workspaces of which a shard has not told are left out.

@@ -25,6 +25,7 @@ use crate::split::{Findings, Part, SplitRequest, SplitRules, Splitter};
 use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
+use futures::future::BoxFuture;
 use limits::leases::{self, Metered};
 use meta::LEVEL_QUOTAS;
 use model::ShardId;
@@ -100,16 +101,18 @@ pub async fn reserve(node: &IngestHandle, workspace: &Workspace, bytes: usize) -
 ///
 /// Returns what is stored together with the result, because the valid samples of a rejected write stay. Dropping the future leaves
 /// parts that may or may not be applied; repeating the write is safe.
-pub async fn write(
-    node: &IngestHandle,
-    workspace: &Arc<Workspace>,
-    scope: &Scope,
+pub fn write<'a>(
+    node: &'a IngestHandle,
+    workspace: &'a Arc<Workspace>,
+    scope: &'a Scope,
     source: Source,
-) -> (Written, Result<Accepted, WriteError>) {
-    match store(node, workspace, scope, source).await {
-        Ok((written, result, _)) => (written, result),
-        Err(error) => (Written::default(), Err(error)),
-    }
+) -> BoxFuture<'a, (Written, Result<Accepted, WriteError>)> {
+    Box::pin(async move {
+        match store(node, workspace, scope, source).await {
+            Ok((written, result, _)) => (written, result),
+            Err(error) => (Written::default(), Err(error)),
+        }
+    })
 }
 
 /// The outer error means that no shard has reported a result.

@@ -14,6 +14,7 @@
 use super::bucket::{Bucket, Rate};
 use crate::LimitsHandle;
 use cluster::peers::{header, request};
+use futures::future::BoxFuture;
 use meta::quotas::Quotas;
 use meta::state::{ShardRecord, WorkspaceRecord};
 use model::{ShardId, StoreId};
@@ -265,29 +266,31 @@ impl Leases {
 ///
 /// # Errors
 /// They are too many now: when to come again.
-pub async fn take(node: &LimitsHandle, workspace: &WorkspaceRecord, of: Metered, number: u32) -> Result<(), Duration> {
-    let Some(rate) = of.rate(&workspace.quotas).filter(|_| number > 0) else { return Ok(()) };
-    let wanted = f64::from(number);
-    let own = node.leases().book(of).of(&workspace.id, |id| node.meta().workspace(id).is_some());
-    let mut lease = own.lease.lock().await;
-    lease.put_back(std::mem::take(&mut *own.returned.lock()));
-    let mut verdict = lease.take(rate, wanted, node.clock().monotonic());
-    if verdict == Verdict::Ask {
-        let asked = lease.ask(node.store_id().0, wanted, node.clock().monotonic());
-        let answer = tokio::time::timeout(PATIENCE, ask(node, &workspace.id, of, rate, asked)).await.ok().flatten();
-        let now = node.clock().monotonic();
-        verdict = match answer {
-            Some(answer) => lease.heard(answer, rate, wanted, now),
-            None => {
-                lease.unheard(rate, asked.left, node.others().len() + 1, now);
-                lease.take(rate, wanted, now)
-            }
-        };
-    }
-    match verdict {
-        Verdict::Refuse(after) => Err(after),
-        Verdict::LetIn | Verdict::Ask => Ok(()),
-    }
+pub fn take<'a>(node: &'a LimitsHandle, workspace: &'a WorkspaceRecord, of: Metered, number: u32) -> BoxFuture<'a, Result<(), Duration>> {
+    Box::pin(async move {
+        let Some(rate) = of.rate(&workspace.quotas).filter(|_| number > 0) else { return Ok(()) };
+        let wanted = f64::from(number);
+        let own = node.leases().book(of).of(&workspace.id, |id| node.meta().workspace(id).is_some());
+        let mut lease = own.lease.lock().await;
+        lease.put_back(std::mem::take(&mut *own.returned.lock()));
+        let mut verdict = lease.take(rate, wanted, node.clock().monotonic());
+        if verdict == Verdict::Ask {
+            let asked = lease.ask(node.store_id().0, wanted, node.clock().monotonic());
+            let answer = tokio::time::timeout(PATIENCE, ask(node, &workspace.id, of, rate, asked)).await.ok().flatten();
+            let now = node.clock().monotonic();
+            verdict = match answer {
+                Some(answer) => lease.heard(answer, rate, wanted, now),
+                None => {
+                    lease.unheard(rate, asked.left, node.others().len() + 1, now);
+                    lease.take(rate, wanted, now)
+                }
+            };
+        }
+        match verdict {
+            Verdict::Refuse(after) => Err(after),
+            Verdict::LetIn | Verdict::Ask => Ok(()),
+        }
+    })
 }
 
 /// Asks whoever leads the meta group.

@@ -3,6 +3,7 @@
 
 use crate::LimitsHandle;
 use cluster::meta_client::{MetaError, propose};
+use futures::future::BoxFuture;
 use meta::usage::{Batch, Taken, UsageCommand};
 use meta::{LEVEL_USAGE, MetaCommand};
 use parking_lot::Mutex;
@@ -73,20 +74,24 @@ impl Ledger {
 }
 
 /// Tells the meta group until dropped.
-pub async fn run(node: Arc<LimitsHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        if let Err(error) = tell(&node).await {
-            tracing::debug!(%error, "usage report postponed");
+pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            if let Err(error) = tell(&node).await {
+                tracing::debug!(%error, "usage report postponed");
+            }
         }
-    }
+    })
 }
 
 /// Tells what is left, once, before the node stops.
-pub async fn flush(node: &LimitsHandle) {
-    let _ = tokio::time::timeout(PATIENCE, tell(node)).await;
+pub fn flush(node: &LimitsHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let _ = tokio::time::timeout(PATIENCE, tell(node)).await;
+    })
 }
 
 /// Tells the meta group everything that was counted before the call.

@@ -14,6 +14,7 @@ mod tests;
 pub(crate) use reports::{Reports, accept, follower_rooms, is_resharding, moving};
 
 use crate::LimitsHandle;
+use futures::future::BoxFuture;
 use meta::LEVEL_WRITE_RULES_V3;
 use meta::state::MetaState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,22 +74,24 @@ fn total(parts: impl Iterator<Item = SeriesMemory>) -> SeriesMemory {
 }
 
 /// Measures the replicas of this node twice a second, until dropped.
-pub async fn run(node: Arc<LimitsHandle>) {
-    let mut rounds = tokio::time::interval(INTERVAL);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut published = BTreeSet::<String>::new();
-    let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
-    loop {
-        rounds.tick().await;
-        let meta = node.meta().get();
-        if meta.level < LEVEL_WRITE_RULES_V3 {
-            continue;
+pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(INTERVAL);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut published = BTreeSet::<String>::new();
+        let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
+        loop {
+            rounds.tick().await;
+            let meta = node.meta().get();
+            if meta.level < LEVEL_WRITE_RULES_V3 {
+                continue;
+            }
+            let ratios = measure(&node, &meta, &mut before_moves, started.elapsed() < REPLAY_WAIT);
+            published.iter().filter(|id| !ratios.contains_key(*id)).for_each(|id| set_series_memory_ratio(id, 0.0));
+            ratios.iter().for_each(|(id, ratio)| set_series_memory_ratio(id, *ratio));
+            published = ratios.into_keys().collect();
         }
-        let ratios = measure(&node, &meta, &mut before_moves, started.elapsed() < REPLAY_WAIT);
-        published.iter().filter(|id| !ratios.contains_key(*id)).for_each(|id| set_series_memory_ratio(id, 0.0));
-        ratios.iter().for_each(|(id, ratio)| set_series_memory_ratio(id, *ratio));
-        published = ratios.into_keys().collect();
-    }
+    })
 }
 
 /// Gives each replica its room. Returns the used part of the fair share for the workspaces where it is worth publishing.

@@ -7,7 +7,7 @@ use super::shares::{Use, next};
 use crate::LimitsHandle;
 use crate::memory::{self, Reports};
 use cluster::peers::{header, request};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::LEVEL_USAGE;
 use meta::service::LabelSetLimit;
 use meta::state::{MetaState, WorkspaceRecord};
@@ -197,19 +197,21 @@ impl Planner<'_> {
 }
 
 /// Watches over the limits of series while this node leads the meta group, until dropped.
-pub async fn run(node: Arc<LimitsHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut watch = Watch::default();
-    loop {
-        rounds.tick().await;
-        let meta = node.meta().get();
-        let leads = node.leads_meta_group();
-        match node.time().now() {
-            Ok(now_ms) if leads && meta.level >= LEVEL_USAGE => watch.round(&node, &meta, now_ms).await,
-            _ => watch = Watch::default(),
+pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut watch = Watch::default();
+        loop {
+            rounds.tick().await;
+            let meta = node.meta().get();
+            let leads = node.leads_meta_group();
+            match node.time().now() {
+                Ok(now_ms) if leads && meta.level >= LEVEL_USAGE => watch.round(&node, &meta, now_ms).await,
+                _ => watch = Watch::default(),
+            }
         }
-    }
+    })
 }
 
 /// What the leader of the meta group knows of the limits of series.

@@ -7,6 +7,7 @@ use crate::{SendError, aws, smtp};
 use alerting::receivers::{Authentication, AwsSigning, Content, HttpMessage, Message, Protocol, Receiver, Request};
 use base::config::{ProxyConfig, SnsConfig};
 use egress::{Connector, Policy, Pools, RpcAddresses, Tokens};
+use futures::future::BoxFuture;
 use model::Clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -98,17 +99,19 @@ impl Notifier {
     ///
     /// # Errors
     /// See [`SendError`].
-    pub async fn send(&self, workspace: &str, message: &Message) -> Result<Sent, SendError> {
-        self.attempt(&self.pools, workspace, message).await
+    pub fn send<'a>(&'a self, workspace: &'a str, message: &'a Message) -> BoxFuture<'a, Result<Sent, SendError>> {
+        Box::pin(async move { self.attempt(&self.pools, workspace, message).await })
     }
 
     /// Posts JSON for a workspace. A user name and password in the URL are sent as basic authentication.
     ///
     /// # Errors
     /// See [`SendError`].
-    pub async fn post_json(&self, workspace: &str, url: &str, body: Vec<u8>) -> Result<(), SendError> {
-        let body = String::from_utf8(body).map_err(|_| SendError::Invalid { setting: "the body" })?;
-        self.send(workspace, &json_message(url, body)).await.map(drop)
+    pub fn post_json<'a>(&'a self, workspace: &'a str, url: &'a str, body: Vec<u8>) -> BoxFuture<'a, Result<(), SendError>> {
+        Box::pin(async move {
+            let body = String::from_utf8(body).map_err(|_| SendError::Invalid { setting: "the body" })?;
+            self.send(workspace, &json_message(url, body)).await.map(drop)
+        })
     }
 
     /// Posts JSON to a URL from the node's own configuration. The egress policy does not apply, and the workspace is empty.
@@ -117,13 +120,16 @@ impl Notifier {
     ///
     /// # Errors
     /// See [`SendError`].
-    pub async fn post_json_for_operator(&self, url: &str, body: String) -> Result<(), SendError> {
-        if let Some((_, error)) = self.operator_pause.lock().clone().filter(|(end, _)| Instant::now() < *end) {
-            return Err(error);
-        }
-        let result = self.attempt(&self.operator_pools, "", &json_message(url, body)).await;
-        *self.operator_pause.lock() = result.as_ref().err().and_then(|error| Some((Instant::now() + error.retry_after()?, error.clone())));
-        result.map(drop)
+    pub fn post_json_for_operator<'a>(&'a self, url: &'a str, body: String) -> BoxFuture<'a, Result<(), SendError>> {
+        Box::pin(async move {
+            if let Some((_, error)) = self.operator_pause.lock().clone().filter(|(end, _)| Instant::now() < *end) {
+                return Err(error);
+            }
+            let result = self.attempt(&self.operator_pools, "", &json_message(url, body)).await;
+            *self.operator_pause.lock() =
+                result.as_ref().err().and_then(|error| Some((Instant::now() + error.retry_after()?, error.clone())));
+            result.map(drop)
+        })
     }
 
     async fn attempt(&self, pools: &Pools, workspace: &str, message: &Message) -> Result<Sent, SendError> {

@@ -11,6 +11,7 @@ use super::federation::{Federation, Member};
 use super::log::{self, Agent};
 use super::result::{QueryResult, value_bytes};
 use crate::{QueryHandle, blocked, metrics};
+use futures::future::BoxFuture;
 use limits::leases::{self, Metered};
 use model::Timestamp;
 use model::time::DisplayDuration;
@@ -81,22 +82,31 @@ pub struct Answer {
 ///
 /// # Errors
 /// See [`QueryError`].
-pub async fn run(node: &QueryHandle, workspaces: &Federation, request: QueryRequest) -> Result<Answer, QueryError> {
-    let began = Instant::now();
-    charge(node, workspaces).await?;
-    let expr = super::parse::query(node, &request.text).await?;
-    blocked::check_query(node, workspaces, &request.text, &expr)?;
-    run_charged(node, workspaces, request, &expr, began, Class::Query).await
+pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: QueryRequest) -> BoxFuture<'a, Result<Answer, QueryError>> {
+    Box::pin(async move {
+        let began = Instant::now();
+        charge(node, workspaces).await?;
+        let expr = super::parse::query(node, &request.text).await?;
+        blocked::check_query(node, workspaces, &request.text, &expr)?;
+        run_charged(node, workspaces, request, &expr, began, Class::Query).await
+    })
 }
 
 /// As [`run`], for a rule, whose text is already parsed. Rules have a reserve of memory, and blocked queries do not apply to them.
 ///
 /// # Errors
 /// See [`QueryError`].
-pub async fn run_parsed(node: &QueryHandle, workspaces: &Federation, request: QueryRequest, expr: &Expr) -> Result<Answer, QueryError> {
-    let began = Instant::now();
-    charge(node, workspaces).await?;
-    run_charged(node, workspaces, request, expr, began, Class::Rule).await
+pub fn run_parsed<'a>(
+    node: &'a QueryHandle,
+    workspaces: &'a Federation,
+    request: QueryRequest,
+    expr: &'a Expr,
+) -> BoxFuture<'a, Result<Answer, QueryError>> {
+    Box::pin(async move {
+        let began = Instant::now();
+        charge(node, workspaces).await?;
+        run_charged(node, workspaces, request, expr, began, Class::Rule).await
+    })
 }
 
 async fn run_charged(

@@ -11,6 +11,7 @@ use crate::{QueryHandle, metrics};
 use axum::http::header::USER_AGENT;
 use axum::http::request::Parts;
 use base::task;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -123,25 +124,29 @@ fn file_name(log_group_arn: &str) -> Option<String> {
 }
 
 /// Writes lines until dropped.
-pub async fn run(node: Arc<QueryHandle>) {
-    loop {
-        node.query_log().wake.notified().await;
-        flush(&node).await;
-    }
+pub fn run(node: Arc<QueryHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            node.query_log().wake.notified().await;
+            flush(&node).await;
+        }
+    })
 }
 
 /// Writes the lines that wait.
-pub async fn flush(node: &QueryHandle) {
-    let waiting = std::mem::take(&mut *node.query_log().waiting.lock());
-    if waiting.is_empty() {
-        return;
-    }
-    let (count, folder, is_full) = (waiting.len() as u64, node.config().node.data.join(FOLDER), node.disk_state().is_full());
-    let written = task::blocking(move || if is_full { Err(io::ErrorKind::StorageFull.into()) } else { write(&folder, waiting) }).await;
-    if let Ok(Err(error)) = written {
-        metrics::count_lost_query_log_lines(count);
-        tracing::warn!(%error, "cannot write query logs");
-    }
+pub fn flush(node: &QueryHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let waiting = std::mem::take(&mut *node.query_log().waiting.lock());
+        if waiting.is_empty() {
+            return;
+        }
+        let (count, folder, is_full) = (waiting.len() as u64, node.config().node.data.join(FOLDER), node.disk_state().is_full());
+        let written = task::blocking(move || if is_full { Err(io::ErrorKind::StorageFull.into()) } else { write(&folder, waiting) }).await;
+        if let Ok(Err(error)) = written {
+            metrics::count_lost_query_log_lines(count);
+            tracing::warn!(%error, "cannot write query logs");
+        }
+    })
 }
 
 fn write(folder: &Path, lines: Vec<(String, String)>) -> io::Result<()> {

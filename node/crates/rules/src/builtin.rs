@@ -10,6 +10,7 @@ use crate::RulesHandle;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::meta_client::{self, MetaError};
+use futures::future::BoxFuture;
 use meta::backup::Task;
 use meta::content::BUILT_IN_NAMESPACE as NAMESPACE;
 use meta::service::{DefinitionVersion, ServiceCommand};
@@ -26,25 +27,27 @@ const RETRY: Duration = Duration::from_secs(1);
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 
 /// Installs, updates or removes the rules while this node leads the meta group. Runs until dropped.
-pub async fn run(node: Arc<RulesHandle>) {
-    let config = &node.config().self_metrics;
-    let wanted = (config.has_alerts && config.interval.is_some()).then(|| STANDARD.encode(RULE_FILE));
-    let mut changes = node.meta().watch();
-    loop {
-        if next_step(&changes.newest(), wanted.as_deref()).is_none() {
-            if !changes.changed().await {
-                return;
+pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let config = &node.config().self_metrics;
+        let wanted = (config.has_alerts && config.interval.is_some()).then(|| STANDARD.encode(RULE_FILE));
+        let mut changes = node.meta().watch();
+        loop {
+            if next_step(&changes.newest(), wanted.as_deref()).is_none() {
+                if !changes.changed().await {
+                    return;
+                }
+            } else if !node.leads_meta_group() {
+                tokio::time::sleep(RETRY).await;
+            } else {
+                let pause = take_step(&node, wanted.as_deref()).await.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "cannot update the built-in alert rules");
+                    RETRY
+                });
+                tokio::time::sleep(pause).await;
             }
-        } else if !node.leads_meta_group() {
-            tokio::time::sleep(RETRY).await;
-        } else {
-            let pause = take_step(&node, wanted.as_deref()).await.unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot update the built-in alert rules");
-                RETRY
-            });
-            tokio::time::sleep(pause).await;
         }
-    }
+    })
 }
 
 /// Returns whether a workspace has rules other than the unchanged built-in ones.

@@ -6,7 +6,7 @@
 use crate::RulesHandle;
 use alerting::receivers::webhook_body;
 use alerting::template::notification::{Alert, Data, KeyValues, Status};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::MetaState;
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,19 +21,21 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Watches the groups if a webhook is configured. Runs until dropped.
-pub async fn run(node: Arc<RulesHandle>) {
-    let config = &node.config().emergency;
-    let Some(url) = &config.webhook_url else { return };
-    let mut outages = Outages::default();
-    loop {
-        tokio::time::sleep((config.after / 4).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX)).await;
-        let leaderless = leaderless_groups(&node).await;
-        outages.observe(&leaderless, Instant::now(), node.clock().now_ms());
-        let Some(report) = outages.report(config.after, Instant::now()) else { continue };
-        if send(&node, url.expose(), ("alertname", ALERT_NAME), &report, describe).await {
-            outages.delivered(report, Instant::now());
+pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let config = &node.config().emergency;
+        let Some(url) = &config.webhook_url else { return };
+        let mut outages = Outages::default();
+        loop {
+            tokio::time::sleep((config.after / 4).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX)).await;
+            let leaderless = leaderless_groups(&node).await;
+            outages.observe(&leaderless, Instant::now(), node.clock().now_ms());
+            let Some(report) = outages.report(config.after, Instant::now()) else { continue };
+            if send(&node, url.expose(), ("alertname", ALERT_NAME), &report, describe).await {
+                outages.delivered(report, Instant::now());
+            }
         }
-    }
+    })
 }
 
 async fn leaderless_groups(node: &RulesHandle) -> BTreeSet<ShardId> {

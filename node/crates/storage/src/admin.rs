@@ -6,7 +6,7 @@ use crate::read::scatter::{sets_from_wire, sets_to_wire, shards_in_range};
 use crate::shard::LocalShard;
 use base::task;
 use cluster::peers::{header, request};
-use futures::future::{join_all, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use model::planted::{self, Bug};
 use model::time::format_time;
 use model::{Matcher, ShardId, StoreId, Timestamp};
@@ -95,43 +95,45 @@ impl Asked<'_> {
 ///
 /// # Errors
 /// See [`AdminError`]; some shards may have deleted their share.
-pub async fn delete_series(
-    node: &Arc<StorageHandle>,
-    workspace: &str,
+pub fn delete_series<'a>(
+    node: &'a Arc<StorageHandle>,
+    workspace: &'a str,
     start_ms: Timestamp,
     end_ms: Timestamp,
-    matcher_sets: &[Vec<Matcher>],
-) -> Result<(), AdminError> {
-    tsdb::entry::delete(&Delete { known_revision: 0, first_ms: start_ms, last_ms: end_ms, matcher_sets: matcher_sets.to_vec() })?;
-    let deadline = Instant::now() + DELETE_BUDGET;
-    let mut done: BTreeSet<ShardId> = BTreeSet::new();
-    for attempt in 0.. {
-        // Looked up anew each time: a shard that knows a newer map refuses until this node knows it too.
-        let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
-        let known_revision = known.record.decided_rev;
-        let kind = admin_request::Kind::Delete;
-        let asked = Asked { workspace, known_revision, kind, matcher_sets, start_ms, end_ms, series: &[] };
-        let mut meant = shards_in_range(&known.record, start_ms, end_ms);
-        if planted::is(Bug::DeleteByNewestMap) {
-            meant.retain(|shard| known.record.current_shards().contains(&shard.0));
-        }
-        let open: Vec<ShardId> = meant.difference(&done).copied().collect();
-        let outcomes = join_all(open.iter().map(|shard| ask_leader(node, &asked, *shard, attempt, deadline))).await;
-        let mut failed = None;
-        for (shard, outcome) in open.into_iter().zip(outcomes) {
-            match outcome {
-                Ok(_) => drop(done.insert(shard)),
-                Err(reason) => failed = Some(AdminError::Unavailable { shard, reason }),
+    matcher_sets: &'a [Vec<Matcher>],
+) -> BoxFuture<'a, Result<(), AdminError>> {
+    Box::pin(async move {
+        tsdb::entry::delete(&Delete { known_revision: 0, first_ms: start_ms, last_ms: end_ms, matcher_sets: matcher_sets.to_vec() })?;
+        let deadline = Instant::now() + DELETE_BUDGET;
+        let mut done: BTreeSet<ShardId> = BTreeSet::new();
+        for attempt in 0.. {
+            // Looked up anew each time: a shard that knows a newer map refuses until this node knows it too.
+            let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
+            let known_revision = known.record.decided_rev;
+            let kind = admin_request::Kind::Delete;
+            let asked = Asked { workspace, known_revision, kind, matcher_sets, start_ms, end_ms, series: &[] };
+            let mut meant = shards_in_range(&known.record, start_ms, end_ms);
+            if planted::is(Bug::DeleteByNewestMap) {
+                meant.retain(|shard| known.record.current_shards().contains(&shard.0));
             }
+            let open: Vec<ShardId> = meant.difference(&done).copied().collect();
+            let outcomes = join_all(open.iter().map(|shard| ask_leader(node, &asked, *shard, attempt, deadline))).await;
+            let mut failed = None;
+            for (shard, outcome) in open.into_iter().zip(outcomes) {
+                match outcome {
+                    Ok(_) => drop(done.insert(shard)),
+                    Err(reason) => failed = Some(AdminError::Unavailable { shard, reason }),
+                }
+            }
+            let Some(error) = failed else { return Ok(()) };
+            let is_out_of_room = matches!(&error, AdminError::Unavailable { shard, .. } if node.is_out_of_room(*shard));
+            if is_out_of_room || Instant::now() + PAUSE >= deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(PAUSE).await;
         }
-        let Some(error) = failed else { return Ok(()) };
-        let is_out_of_room = matches!(&error, AdminError::Unavailable { shard, .. } if node.is_out_of_room(*shard));
-        if is_out_of_room || Instant::now() + PAUSE >= deadline {
-            return Err(error);
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    Err(AdminError::NoWorkspace)
+        Err(AdminError::NoWorkspace)
+    })
 }
 
 /// Asks the shard's leader, as far as it is known, once.
@@ -206,23 +208,25 @@ pub async fn newest_on(
 ///
 /// # Errors
 /// See [`AdminError`]; all other replicas have done it, or tried.
-pub async fn clean_tombstones(node: &Arc<StorageHandle>, workspace: &str) -> Result<(), AdminError> {
-    let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
-    let known_revision = known.record.decided_rev;
-    let kind = admin_request::Kind::CleanTombstones;
-    let asked = Asked { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[] };
-    let meta = node.meta().get();
-    let deadline = Instant::now() + CLEAN_BUDGET;
-    let replicas = shards_in_range(&known.record, i64::MIN, i64::MAX).into_iter().flat_map(|shard| {
-        let replicas = meta.shards.get(&shard.0).map(|record| record.replicas.clone()).unwrap_or_default();
-        replicas.into_iter().map(move |replica| (shard, StoreId(replica.store)))
-    });
-    let asked = &asked;
-    let cleaned = join_all(replicas.map(|(shard, store)| async move {
-        let unavailable = |reason| AdminError::Unavailable { shard, reason: format!("store {store}: {reason}") };
-        asked.ask(node, shard, store, deadline).await.map_err(unavailable)
-    }));
-    cleaned.await.into_iter().try_for_each(|outcome| outcome.map(drop))
+pub fn clean_tombstones<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) -> BoxFuture<'a, Result<(), AdminError>> {
+    Box::pin(async move {
+        let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
+        let known_revision = known.record.decided_rev;
+        let kind = admin_request::Kind::CleanTombstones;
+        let asked = Asked { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[] };
+        let meta = node.meta().get();
+        let deadline = Instant::now() + CLEAN_BUDGET;
+        let replicas = shards_in_range(&known.record, i64::MIN, i64::MAX).into_iter().flat_map(|shard| {
+            let replicas = meta.shards.get(&shard.0).map(|record| record.replicas.clone()).unwrap_or_default();
+            replicas.into_iter().map(move |replica| (shard, StoreId(replica.store)))
+        });
+        let asked = &asked;
+        let cleaned = join_all(replicas.map(|(shard, store)| async move {
+            let unavailable = |reason| AdminError::Unavailable { shard, reason: format!("store {store}: {reason}") };
+            asked.ask(node, shard, store, deadline).await.map_err(unavailable)
+        }));
+        cleaned.await.into_iter().try_for_each(|outcome| outcome.map(drop))
+    })
 }
 
 /// Why something of what was deleted is still on this disk.
@@ -238,60 +242,62 @@ fn not_cleaned(error: &StoreError) -> Status {
 /// # Errors
 /// `UNAVAILABLE` if the replica is not here, does not lead or cannot do it now; see `AdminRequest` for the others.
 #[allow(clippy::result_large_err)]
-pub async fn serve(node: &Arc<StorageHandle>, request: &AdminRequest, left: Duration) -> Result<AdminReply, Status> {
-    let shard = ShardId(request.shard);
-    let local = node.shards().get(shard).ok_or_else(|| Status::unavailable(format!("shard {shard} has no replica on this node")))?;
-    if local.workspace.as_str() != request.workspace {
-        return Err(Status::permission_denied(format!("shard {shard} does not belong to workspace {}", request.workspace)));
-    }
-    match request.kind() {
-        admin_request::Kind::Delete => {
-            let matcher_sets = sets_from_wire(&request.matcher_sets)?;
-            if !local.shard.takes_deletes(matcher_sets.len()) {
-                return Err(Status::resource_exhausted("too many deletes are pending: call clean_tombstones to apply them"));
-            }
-            let known_revision = request.known_revision;
-            let delete = Delete { known_revision, first_ms: request.start_ms, last_ms: request.end_ms, matcher_sets };
-            let payload = tsdb::entry::delete(&delete).map_err(|e| Status::invalid_argument(e.to_string()))?;
-            let status = local.group.status();
-            if !status.is_leader {
-                return Err(Status::unavailable("the replica is not the leader"));
-            }
-            // A delete makes room, so it is taken as long as followers with as little would take it.
-            if node.disk_state().is_reserve_spent() {
-                return Err(Status::unavailable("too little free disk space"));
-            }
-            let response =
-                local.group.propose(payload, Some(status.term)).await.map_err(|e: ProposeError| Status::unavailable(e.to_string()))?;
-            let response = ApplyResponse::decode(&response).map_err(|e| Status::internal(e.to_string()))?;
-            if response.parts.iter().all(tsdb::PartVerdict::is_final) {
-                return Ok(AdminReply::default());
-            }
-            Err(Status::failed_precondition("the shard has a newer map"))
+pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: Duration) -> BoxFuture<'a, Result<AdminReply, Status>> {
+    Box::pin(async move {
+        let shard = ShardId(request.shard);
+        let local = node.shards().get(shard).ok_or_else(|| Status::unavailable(format!("shard {shard} has no replica on this node")))?;
+        if local.workspace.as_str() != request.workspace {
+            return Err(Status::permission_denied(format!("shard {shard} does not belong to workspace {}", request.workspace)));
         }
-        admin_request::Kind::CleanTombstones => {
-            let unavailable = |e: &dyn std::fmt::Display| Status::unavailable(e.to_string());
-            let deadline = Instant::now() + left;
-            ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| unavailable(&e))?;
-            let _alone = node.acquire_rewrite_permit().await;
-            let cleaned = node.blocking_until_shutdown(move |stop| local.shard.clean_tombstones(stop)).await;
-            cleaned.map_err(|e| unavailable(&e))?.map_err(|e| not_cleaned(&e))?;
-            Ok(AdminReply::default())
+        match request.kind() {
+            admin_request::Kind::Delete => {
+                let matcher_sets = sets_from_wire(&request.matcher_sets)?;
+                if !local.shard.takes_deletes(matcher_sets.len()) {
+                    return Err(Status::resource_exhausted("too many deletes are pending: call clean_tombstones to apply them"));
+                }
+                let known_revision = request.known_revision;
+                let delete = Delete { known_revision, first_ms: request.start_ms, last_ms: request.end_ms, matcher_sets };
+                let payload = tsdb::entry::delete(&delete).map_err(|e| Status::invalid_argument(e.to_string()))?;
+                let status = local.group.status();
+                if !status.is_leader {
+                    return Err(Status::unavailable("the replica is not the leader"));
+                }
+                // A delete makes room, so it is taken as long as followers with as little would take it.
+                if node.disk_state().is_reserve_spent() {
+                    return Err(Status::unavailable("too little free disk space"));
+                }
+                let response =
+                    local.group.propose(payload, Some(status.term)).await.map_err(|e: ProposeError| Status::unavailable(e.to_string()))?;
+                let response = ApplyResponse::decode(&response).map_err(|e| Status::internal(e.to_string()))?;
+                if response.parts.iter().all(tsdb::PartVerdict::is_final) {
+                    return Ok(AdminReply::default());
+                }
+                Err(Status::failed_precondition("the shard has a newer map"))
+            }
+            admin_request::Kind::CleanTombstones => {
+                let unavailable = |e: &dyn std::fmt::Display| Status::unavailable(e.to_string());
+                let deadline = Instant::now() + left;
+                ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| unavailable(&e))?;
+                let _alone = node.acquire_rewrite_permit().await;
+                let cleaned = node.blocking_until_shutdown(move |stop| local.shard.clean_tombstones(stop)).await;
+                cleaned.map_err(|e| unavailable(&e))?.map_err(|e| not_cleaned(&e))?;
+                Ok(AdminReply::default())
+            }
+            admin_request::Kind::NewestSample => {
+                let deadline = Instant::now() + left;
+                ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| Status::unavailable(e.to_string()))?;
+                let newest_ms = local.shard.newest_sample_ms();
+                let Some(day) = Day::of(request.start_ms).filter(|_| !request.series.is_empty()) else {
+                    return Ok(AdminReply { newest_ms, series: Vec::new() });
+                };
+                let series = request.series.clone();
+                let told = task::blocking(move || local.shard.newest_on(day, &series)).await;
+                let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
+                let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
+                Ok(AdminReply { newest_ms, series })
+            }
         }
-        admin_request::Kind::NewestSample => {
-            let deadline = Instant::now() + left;
-            ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| Status::unavailable(e.to_string()))?;
-            let newest_ms = local.shard.newest_sample_ms();
-            let Some(day) = Day::of(request.start_ms).filter(|_| !request.series.is_empty()) else {
-                return Ok(AdminReply { newest_ms, series: Vec::new() });
-            };
-            let series = request.series.clone();
-            let told = task::blocking(move || local.shard.newest_on(day, &series)).await;
-            let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
-            let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
-            Ok(AdminReply { newest_ms, series })
-        }
-    }
+    })
 }
 
 #[cfg(test)]

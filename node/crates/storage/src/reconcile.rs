@@ -9,7 +9,7 @@ use crate::shard::runner::{Runner, WriteQueue};
 use base::{compute, task};
 use cluster::availability::{Cause, Overview};
 use cluster::meta_client;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
 use meta::{MetaCommand, MetaResponse, MetaState};
 use model::planted::{self, Bug};
@@ -97,22 +97,24 @@ impl ReconcileError {
 }
 
 /// Follows the meta state until dropped.
-pub async fn run(node: Arc<StorageHandle>) {
-    let mut changes = node.meta().watch();
-    let mut confirmed = None;
-    loop {
-        let meta = changes.newest();
-        let done = reconcile(&node, &meta, &mut confirmed).await;
-        tokio::select! {
-            changed = changes.changed() => {
-                if !changed {
-                    return;
+pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut changes = node.meta().watch();
+        let mut confirmed = None;
+        loop {
+            let meta = changes.newest();
+            let done = reconcile(&node, &meta, &mut confirmed).await;
+            tokio::select! {
+                changed = changes.changed() => {
+                    if !changed {
+                        return;
+                    }
                 }
+                () = tokio::time::sleep(RETRY), if !done => {}
+                () = node.keys().answered() => {}
             }
-            () = tokio::time::sleep(RETRY), if !done => {}
-            () = node.keys().answered() => {}
         }
-    }
+    })
 }
 
 /// Brings this node to what `meta` says; answers whether everything is so.
@@ -297,20 +299,22 @@ async fn confirm(node: &StorageHandle) -> Option<u64> {
 ///
 /// # Errors
 /// See [`ReconcileError`].
-pub async fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> Result<raft::Group, ReconcileError> {
-    let known = is_stored(node.db(), ShardId::META, replica);
-    let workspace = WorkspaceId::new(NO_WORKSPACE);
-    let store = if known {
-        node.db().open_shard(ShardId::META, replica)?
-    } else {
-        node.db().create_shard(ShardIdentity { shard: ShardId::META, replica, workspace: workspace.clone() })?
-    };
-    let machine = MetaMachine::open(store, node.meta().clone())?;
-    let spec = GroupSpec { shard: ShardId::META, replica, workspace, is_new: !known && node.horizon().is_before(replica) };
-    let group = node.groups().create(spec, Arc::clone(&machine) as Arc<dyn raft::StateMachine>).await?;
-    node.set_meta_machine(Some(machine));
-    tracing::info!(%replica, "replica of the meta group open");
-    Ok(group)
+pub fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> BoxFuture<'_, Result<raft::Group, ReconcileError>> {
+    Box::pin(async move {
+        let known = is_stored(node.db(), ShardId::META, replica);
+        let workspace = WorkspaceId::new(NO_WORKSPACE);
+        let store = if known {
+            node.db().open_shard(ShardId::META, replica)?
+        } else {
+            node.db().create_shard(ShardIdentity { shard: ShardId::META, replica, workspace: workspace.clone() })?
+        };
+        let machine = MetaMachine::open(store, node.meta().clone())?;
+        let spec = GroupSpec { shard: ShardId::META, replica, workspace, is_new: !known && node.horizon().is_before(replica) };
+        let group = node.groups().create(spec, Arc::clone(&machine) as Arc<dyn raft::StateMachine>).await?;
+        node.set_meta_machine(Some(machine));
+        tracing::info!(%replica, "replica of the meta group open");
+        Ok(group)
+    })
 }
 
 /// Opens a replica of a control group. Its state is encrypted with the cluster key.
@@ -423,9 +427,11 @@ fn release(node: &StorageHandle, id: ShardId, replica: ReplicaId) {
 ///
 /// # Errors
 /// Its group is not open.
-pub async fn close(node: &StorageHandle, id: ShardId, replica: ReplicaId) -> Result<(), ReconcileError> {
-    release(node, id, replica);
-    Ok(node.groups().close(id).await?)
+pub fn close(node: &StorageHandle, id: ShardId, replica: ReplicaId) -> BoxFuture<'_, Result<(), ReconcileError>> {
+    Box::pin(async move {
+        release(node, id, replica);
+        Ok(node.groups().close(id).await?)
+    })
 }
 
 async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), ReconcileError> {

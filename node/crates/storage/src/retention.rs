@@ -7,6 +7,7 @@ mod tests;
 use crate::admin::{self, AdminError};
 use crate::{StorageHandle, metrics};
 use cluster::meta_client::{MetaError, newest, propose};
+use futures::future::BoxFuture;
 use meta::retention::{GRACE_MS, RetentionRecord};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
@@ -31,28 +32,30 @@ enum RetentionError {
 }
 
 /// Deletes what has expired while this node leads the meta group. Runs until dropped.
-pub async fn run(node: Arc<StorageHandle>) {
-    loop {
-        let mut pause = ROUND;
-        let meta = node.meta().get();
-        for workspace in meta.workspaces.values() {
-            for record in &workspace.service.retention_rules {
-                let is_leader = node.leads_meta_group();
-                let Some(now_ms) = node.time().now().ok().filter(|_| is_leader) else { continue };
-                let now_ms = node.meta().safe_ms(now_ms);
-                if due(&meta, workspace, record, now_ms).is_some()
-                    && let Err(error) = carry_out(&node, &workspace.id, record, now_ms).await
-                {
-                    tracing::warn!(workspace = workspace.id, selector = record.rule.selector, %error, "retention rule not carried out");
-                    metrics::count_retention_delete(false);
-                    pause = PAUSE_AFTER_ERROR;
+pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let mut pause = ROUND;
+            let meta = node.meta().get();
+            for workspace in meta.workspaces.values() {
+                for record in &workspace.service.retention_rules {
+                    let is_leader = node.leads_meta_group();
+                    let Some(now_ms) = node.time().now().ok().filter(|_| is_leader) else { continue };
+                    let now_ms = node.meta().safe_ms(now_ms);
+                    if due(&meta, workspace, record, now_ms).is_some()
+                        && let Err(error) = carry_out(&node, &workspace.id, record, now_ms).await
+                    {
+                        tracing::warn!(workspace = workspace.id, selector = record.rule.selector, %error, "retention rule not carried out");
+                        metrics::count_retention_delete(false);
+                        pause = PAUSE_AFTER_ERROR;
+                    }
                 }
             }
+            gaps::end_expired(&node, &meta).await;
+            drop(meta);
+            tokio::time::sleep(pause).await;
         }
-        gaps::end_expired(&node, &meta).await;
-        drop(meta);
-        tokio::time::sleep(pause).await;
-    }
+    })
 }
 
 /// The range that a rule has to delete at the safe time `now_ms`. Only a time that a majority has confirmed expires samples (`invariants.md` C5).

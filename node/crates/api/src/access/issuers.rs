@@ -10,6 +10,7 @@ use axum::http::{Method, StatusCode};
 use base::client::{ClientError, Credentials, HttpClient, Trust};
 use base::config::{IssuerConfig, KeySource};
 use base::task;
+use futures::future::BoxFuture;
 use model::backoff::Backoff;
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -187,20 +188,22 @@ impl TrustedIssuers {
 }
 
 /// Takes up what changes until dropped.
-pub async fn run(node: Arc<ApiHandle>) {
-    let issuers = node.gate().issuers();
-    let mut rounds = tokio::time::interval(LOOK_INTERVAL);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !issuers.sources.is_empty() {
-        rounds.tick().await;
-        for source in &issuers.sources {
-            let mut state = source.state.lock().await;
-            // Who was never needed is not asked.
-            if matches!(source.config.keys, KeySource::File(_)) || state.asked.is_some() {
-                issuers.look(source, &mut state, AGE_MAX).await;
+pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let issuers = node.gate().issuers();
+        let mut rounds = tokio::time::interval(LOOK_INTERVAL);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !issuers.sources.is_empty() {
+            rounds.tick().await;
+            for source in &issuers.sources {
+                let mut state = source.state.lock().await;
+                // Who was never needed is not asked.
+                if matches!(source.config.keys, KeySource::File(_)) || state.asked.is_some() {
+                    issuers.look(source, &mut state, AGE_MAX).await;
+                }
             }
         }
-    }
+    })
 }
 
 fn issuer(config: &IssuerConfig, keys: Option<PublicKeys>) -> Issuer {

@@ -11,6 +11,7 @@ use crate::{ApiHandle, metrics};
 use auth::Action;
 use auth::audit::{Class, Details, Judgement, Record, RequestId, Usage, Who};
 use cluster::meta_client::{MetaError, newest, propose};
+use futures::future::BoxFuture;
 use meta::audit::{Batch, Put};
 use meta::command::AuditCommand;
 use meta::{LEVEL_AUDIT, MetaCommand, MetaResponse};
@@ -145,61 +146,65 @@ pub(super) enum Begun {
 }
 
 /// Records that this node continues alone after `flotilla ctl recover --data`, a change that no request asks for.
-pub async fn record_offline_recovery(node: &ApiHandle) {
-    let record = Record {
-        time: now_ms(node),
-        request_id: RequestId(rand::rng().random()),
-        who: Who { principal: None, access_key_id: None },
-        source_ip: None,
-        action: Action::ChangeCluster,
-        resource: None,
-        decision: Judgement { is_allowed: true, error: None, policy: None, sid: None },
-        status: 200,
-        usage: Usage::default(),
-        folded: 0,
-        details: Details { command: Some("flotilla ctl recover --data".to_owned()), ..Details::default() },
-    };
-    finish(node, record, Begun::Yes).await;
+pub fn record_offline_recovery(node: &ApiHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let record = Record {
+            time: now_ms(node),
+            request_id: RequestId(rand::rng().random()),
+            who: Who { principal: None, access_key_id: None },
+            source_ip: None,
+            action: Action::ChangeCluster,
+            resource: None,
+            decision: Judgement { is_allowed: true, error: None, policy: None, sid: None },
+            status: 200,
+            usage: Usage::default(),
+            folded: 0,
+            details: Details { command: Some("flotilla ctl recover --data".to_owned()), ..Details::default() },
+        };
+        finish(node, record, Begun::Yes).await;
+    })
 }
 
 /// Sends records to the meta group until dropped, starting with those that earlier processes left in the journal.
-pub async fn run(node: Arc<ApiHandle>) {
-    let recorder = node.audit();
-    match journal::left_over(&node).await {
-        Ok(records) => {
-            for (record, path) in records {
-                let ticket = recorder.push(record);
-                recorder.files.lock().push((ticket, path));
+pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let recorder = node.audit();
+        match journal::left_over(&node).await {
+            Ok(records) => {
+                for (record, path) in records {
+                    let ticket = recorder.push(record);
+                    recorder.files.lock().push((ticket, path));
+                }
+            }
+            Err(error) => tracing::error!(%error, "cannot read the audit journal"),
+        }
+        let mut expired_at = None;
+        loop {
+            let now = node.clock().monotonic();
+            if send_batch(&node).await {
+                expired_at = Some(now).filter(|_| node.meta().get().level >= LEVEL_AUDIT);
+                continue;
+            }
+            // A batch without records also reports this node's retention setting.
+            let is_due = node.meta().get().level >= LEVEL_AUDIT && expired_at.is_none_or(|at| now.saturating_sub(at) >= EXPIRY_INTERVAL);
+            let expire = async {
+                if is_due && send(&node, 0, Vec::new()).await.is_ok() {
+                    expired_at = Some(now);
+                }
+                tokio::time::sleep(if expired_at.is_some() { FOLDED_FOR } else { PAUSE }).await;
+            };
+            tokio::select! {
+                biased;
+                () = recorder.wake.notified() => {}
+                () = expire => {}
             }
         }
-        Err(error) => tracing::error!(%error, "cannot read the audit journal"),
-    }
-    let mut expired_at = None;
-    loop {
-        let now = node.clock().monotonic();
-        if send_batch(&node).await {
-            expired_at = Some(now).filter(|_| node.meta().get().level >= LEVEL_AUDIT);
-            continue;
-        }
-        // A batch without records also reports this node's retention setting.
-        let is_due = node.meta().get().level >= LEVEL_AUDIT && expired_at.is_none_or(|at| now.saturating_sub(at) >= EXPIRY_INTERVAL);
-        let expire = async {
-            if is_due && send(&node, 0, Vec::new()).await.is_ok() {
-                expired_at = Some(now);
-            }
-            tokio::time::sleep(if expired_at.is_some() { FOLDED_FOR } else { PAUSE }).await;
-        };
-        tokio::select! {
-            biased;
-            () = recorder.wake.notified() => {}
-            () = expire => {}
-        }
-    }
+    })
 }
 
 /// Sends what is left, once, before the node stops.
-pub async fn flush(node: &ApiHandle) {
-    while let Ok(true) = tokio::time::timeout(FINISH_TIMEOUT, send_batch(node)).await {}
+pub fn flush(node: &ApiHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move { while let Ok(true) = tokio::time::timeout(FINISH_TIMEOUT, send_batch(node)).await {} })
 }
 
 /// Sends one batch until the meta group has it. Returns false if there is none.

@@ -7,6 +7,7 @@ use crate::archive::{self, Archive};
 use crate::error::{BackupError, Result};
 use crate::store::Store;
 use cluster::meta_client::newest;
+use futures::future::BoxFuture;
 use meta::MetaState;
 use meta::backup::{Job, JobState, Restore, Task};
 use meta::retention::DAY_MS;
@@ -31,32 +32,34 @@ pub struct Request {
 ///
 /// # Errors
 /// There is no such backup or several clusters have one, its key is not here, or the restore would overwrite something.
-pub async fn resolve(node: &StorageHandle, store: &Store, Request { mut restore, backup }: Request) -> Result<Restore> {
-    let meta = Box::pin(newest(node)).await.map_err(BackupError::unavailable)?;
-    let default = meta.workspaces.get(WorkspaceId::DEFAULT).filter(|_| meta.workspaces.contains_key(WorkspaceId::SYSTEM));
-    let default = default.ok_or_else(|| BackupError::unavailable("the cluster is still bootstrapping"))?;
-    restore.backup = match backup {
-        Some(id) => id,
-        None => {
-            let destination = Destination { cluster: &node.cluster_id(), created_ms: default.created_ms };
-            choice::newest(&archive::list(store).await?, restore.workspace.as_deref(), destination)?
+pub fn resolve<'a>(node: &'a StorageHandle, store: &'a Store, Request { mut restore, backup }: Request) -> BoxFuture<'a, Result<Restore>> {
+    Box::pin(async move {
+        let meta = Box::pin(newest(node)).await.map_err(BackupError::unavailable)?;
+        let default = meta.workspaces.get(WorkspaceId::DEFAULT).filter(|_| meta.workspaces.contains_key(WorkspaceId::SYSTEM));
+        let default = default.ok_or_else(|| BackupError::unavailable("the cluster is still bootstrapping"))?;
+        restore.backup = match backup {
+            Some(id) => id,
+            None => {
+                let destination = Destination { cluster: &node.cluster_id(), created_ms: default.created_ms };
+                choice::newest(&archive::list(store).await?, restore.workspace.as_deref(), destination)?
+            }
+        };
+        let manifest = Archive::open(node, store, &restore.backup).await?.manifest;
+        match &restore.workspace {
+            Some(id) if !fits(&manifest, Some(id)) => {
+                let alternative = choice::alternative(&archive::list(store).await?, &manifest.cluster, id);
+                Err(BackupError::NotFound { what: format!("workspace {id} in backup {}; {alternative}", manifest.id) })
+            }
+            Some(id) if restore.rename.is_none() && meta.workspaces.get(id).is_some_and(|existing| !existing.awaits_restore()) => {
+                Err(BackupError::refused(format_args!("workspace {id} exists; restore it beside that one with --as ALIAS")))
+            }
+            Some(_) => Ok(restore),
+            None if !fits(&manifest, None) => {
+                Err(BackupError::refused(format_args!("backup {} holds only one workspace; name it with --workspace", manifest.id)))
+            }
+            None => ensure_empty(node, &meta, default, &manifest).await.map(|()| restore),
         }
-    };
-    let manifest = Archive::open(node, store, &restore.backup).await?.manifest;
-    match &restore.workspace {
-        Some(id) if !fits(&manifest, Some(id)) => {
-            let alternative = choice::alternative(&archive::list(store).await?, &manifest.cluster, id);
-            Err(BackupError::NotFound { what: format!("workspace {id} in backup {}; {alternative}", manifest.id) })
-        }
-        Some(id) if restore.rename.is_none() && meta.workspaces.get(id).is_some_and(|existing| !existing.awaits_restore()) => {
-            Err(BackupError::refused(format_args!("workspace {id} exists; restore it beside that one with --as ALIAS")))
-        }
-        Some(_) => Ok(restore),
-        None if !fits(&manifest, None) => {
-            Err(BackupError::refused(format_args!("backup {} holds only one workspace; name it with --workspace", manifest.id)))
-        }
-        None => ensure_empty(node, &meta, default, &manifest).await.map(|()| restore),
-    }
+    })
 }
 
 /// Samples that senders may have written to `default` since the backup do not count.

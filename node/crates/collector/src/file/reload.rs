@@ -4,7 +4,7 @@ use super::{Read, leader, refresh_off_reactor, workspace};
 use crate::CollectorHandle;
 use crate::definitions::Problem;
 use cluster::peers::{header, request};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use model::StoreId;
 use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,14 +66,16 @@ fn list(unreachable: &[String]) -> String {
 ///
 /// # Errors
 /// See [`ReloadError`].
-pub async fn reload_cluster(node: &Arc<CollectorHandle>) -> Result<Vec<String>, ReloadError> {
-    let deadline = Instant::now() + LEADER_TIMEOUT;
-    loop {
-        match conclude(&ask_all(node, true).await) {
-            Err(ReloadError::NoLeader { .. }) if Instant::now() < deadline => sleep(PAUSE).await,
-            result => return result,
+pub fn reload_cluster(node: &Arc<CollectorHandle>) -> BoxFuture<'_, Result<Vec<String>, ReloadError>> {
+    Box::pin(async move {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        loop {
+            match conclude(&ask_all(node, true).await) {
+                Err(ReloadError::NoLeader { .. }) if Instant::now() < deadline => sleep(PAUSE).await,
+                result => return result,
+            }
         }
-    }
+    })
 }
 
 /// Returns the replies of all nodes. That of this node is the first.
@@ -96,34 +98,36 @@ async fn ask(node: &CollectorHandle, store: StoreId, address: &str, is_reload: b
 }
 
 /// Returns the state of this node's files. With `is_reload`, reads them first and, on the leader, waits until they are applied.
-pub async fn answer(node: &Arc<CollectorHandle>, is_reload: bool) -> ScrapeFilesReply {
-    let (files, settings) = (node.files(), &node.config().scrape);
-    let mut reply = ScrapeFilesReply { has_sources: settings.sources_file.is_some(), ..ScrapeFilesReply::default() };
-    if is_reload && settings.has_files() && !refresh_off_reactor(node, Read::Now).await {
-        reply.errors.push("reading the files was interrupted".to_owned());
-    }
-    let (state, meta) = (files.state(), node.meta().get());
-    reply.errors.extend(state.errors().map(ToString::to_string));
-    let Some(config) = &state.config else { return reply };
-    let text = |problem: &Problem| format!("{}: {}", problem.subject, problem.message);
-    reply.workspace.clone_from(&settings.workspace);
-    reply.digest = config.digest;
-    reply.needs_leader = config.has_content() || meta.workspaces.get(&settings.workspace).is_some_and(workspace::is_marked);
-    reply.warnings = config.warnings.iter().chain(&leader::loopback_warnings(config, &meta)).map(text).collect();
-    if is_reload && reply.errors.is_empty() {
-        let mut applied = files.applied.subscribe();
-        let outcome = async {
-            let applied = applied.wait_for(|applied| applied.generation >= state.generation).await.ok()?;
-            Some(applied.problems.iter().map(text).collect())
-        };
-        let errors: Option<Vec<String>> = tokio::select! {
-            biased;
-            () = files.leading.closed() => None,
-            outcome = timeout(APPLY_TIMEOUT, outcome) => outcome.ok().flatten(),
-        };
-        (reply.is_leader, reply.errors) = (errors.is_some(), errors.unwrap_or_default());
-    }
-    reply
+pub fn answer(node: &Arc<CollectorHandle>, is_reload: bool) -> BoxFuture<'_, ScrapeFilesReply> {
+    Box::pin(async move {
+        let (files, settings) = (node.files(), &node.config().scrape);
+        let mut reply = ScrapeFilesReply { has_sources: settings.sources_file.is_some(), ..ScrapeFilesReply::default() };
+        if is_reload && settings.has_files() && !refresh_off_reactor(node, Read::Now).await {
+            reply.errors.push("reading the files was interrupted".to_owned());
+        }
+        let (state, meta) = (files.state(), node.meta().get());
+        reply.errors.extend(state.errors().map(ToString::to_string));
+        let Some(config) = &state.config else { return reply };
+        let text = |problem: &Problem| format!("{}: {}", problem.subject, problem.message);
+        reply.workspace.clone_from(&settings.workspace);
+        reply.digest = config.digest;
+        reply.needs_leader = config.has_content() || meta.workspaces.get(&settings.workspace).is_some_and(workspace::is_marked);
+        reply.warnings = config.warnings.iter().chain(&leader::loopback_warnings(config, &meta)).map(text).collect();
+        if is_reload && reply.errors.is_empty() {
+            let mut applied = files.applied.subscribe();
+            let outcome = async {
+                let applied = applied.wait_for(|applied| applied.generation >= state.generation).await.ok()?;
+                Some(applied.problems.iter().map(text).collect())
+            };
+            let errors: Option<Vec<String>> = tokio::select! {
+                biased;
+                () = files.leading.closed() => None,
+                outcome = timeout(APPLY_TIMEOUT, outcome) => outcome.ok().flatten(),
+            };
+            (reply.is_leader, reply.errors) = (errors.is_some(), errors.unwrap_or_default());
+        }
+        reply
+    })
 }
 
 /// Combines the replies to a reload, of which the first is that of this node.

@@ -8,7 +8,7 @@ use crate::scheduler::{Owners, fit_others};
 use crate::supervisor::scraped_workspaces;
 use crate::{CollectorHandle, sync};
 use control_groups::{CallError, ensure_control_group};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use model::StoreId;
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,42 +16,44 @@ use std::collections::{BTreeMap, HashMap};
 ///
 /// # Errors
 /// The leader of the workspace does not answer.
-pub async fn gather(node: &CollectorHandle, workspace: &str, filter: &Filter) -> Result<Status, CallError> {
-    let is_scraped = scraped_workspaces(node).contains(workspace);
-    if !is_scraped && !sync::newer_lists(node).contains_key(workspace) {
-        return Ok(Status::default());
-    }
-    ensure_control_group(node, workspace).await?;
-    let mut report: Report = ask_leader(node, workspace, &Message::Report(filter.clone())).await?;
-    let meta = node.meta().get();
-    let names: BTreeMap<StoreId, String> = meta.stores.iter().map(|(id, store)| (StoreId(*id), store.report.name.clone())).collect();
-    let name = |store: StoreId| names.get(&store).cloned().unwrap_or_else(|| store.to_string());
-    if is_scraped && !report.is_configured {
-        let message = "this node leads the workspace, but has no scrape configuration for it".to_owned();
-        report.problems.push(Problem { subject: name(StoreId(report.store)), message });
-    }
-    if node.lists().get(workspace).map(|list| list.version) < report.version {
-        sync::fetch(node, StoreId(report.store), workspace).await?;
-    }
-    let Some(list) = node.lists().get(workspace) else { return Ok(Status { problems: report.problems, ..Status::default() }) };
-    let planned = node.scheduler().owners(workspace);
-    let owners = planned.unwrap_or_else(|| Owners::new(node.store_id(), node.is_fit(), &fit_others(node), workspace, list.version));
+pub fn gather<'a>(node: &'a CollectorHandle, workspace: &'a str, filter: &'a Filter) -> BoxFuture<'a, Result<Status, CallError>> {
+    Box::pin(async move {
+        let is_scraped = scraped_workspaces(node).contains(workspace);
+        if !is_scraped && !sync::newer_lists(node).contains_key(workspace) {
+            return Ok(Status::default());
+        }
+        ensure_control_group(node, workspace).await?;
+        let mut report: Report = ask_leader(node, workspace, &Message::Report(filter.clone())).await?;
+        let meta = node.meta().get();
+        let names: BTreeMap<StoreId, String> = meta.stores.iter().map(|(id, store)| (StoreId(*id), store.report.name.clone())).collect();
+        let name = |store: StoreId| names.get(&store).cloned().unwrap_or_else(|| store.to_string());
+        if is_scraped && !report.is_configured {
+            let message = "this node leads the workspace, but has no scrape configuration for it".to_owned();
+            report.problems.push(Problem { subject: name(StoreId(report.store)), message });
+        }
+        if node.lists().get(workspace).map(|list| list.version) < report.version {
+            sync::fetch(node, StoreId(report.store), workspace).await?;
+        }
+        let Some(list) = node.lists().get(workspace) else { return Ok(Status { problems: report.problems, ..Status::default() }) };
+        let planned = node.scheduler().owners(workspace);
+        let owners = planned.unwrap_or_else(|| Owners::new(node.store_id(), node.is_fit(), &fit_others(node), workspace, list.version));
 
-    let asked = if filter.active && !list.pools.is_empty() { owners.stores() } else { &[] };
-    let (mut outcomes, mut missing_nodes) = (HashMap::<u64, Outcome>::new(), Vec::new());
-    for (store, result) in asked.iter().zip(join_all(asked.iter().map(|store| outcomes_of(node, *store, workspace, filter))).await) {
-        missing_nodes.extend(result.is_err().then(|| name(*store)));
-        // After a handover, the previous owner has the latest outcome until the next slot.
-        for (id, outcome) in result.unwrap_or_default() {
-            if outcomes.get(&id).is_none_or(|known| known.last.time_ms < outcome.last.time_ms) {
-                outcomes.insert(id, outcome);
+        let asked = if filter.active && !list.pools.is_empty() { owners.stores() } else { &[] };
+        let (mut outcomes, mut missing_nodes) = (HashMap::<u64, Outcome>::new(), Vec::new());
+        for (store, result) in asked.iter().zip(join_all(asked.iter().map(|store| outcomes_of(node, *store, workspace, filter))).await) {
+            missing_nodes.extend(result.is_err().then(|| name(*store)));
+            // After a handover, the previous owner has the latest outcome until the next slot.
+            for (id, outcome) in result.unwrap_or_default() {
+                if outcomes.get(&id).is_none_or(|known| known.last.time_ms < outcome.last.time_ms) {
+                    outcomes.insert(id, outcome);
+                }
             }
         }
-    }
-    let filter = filter.clone();
-    let assemble =
-        move || Status { missing_nodes, ..assemble(&list, report, &filter, outcomes, |hash| names.get(&owners.of(hash)?).cloned()) };
-    base::task::blocking(assemble).await.map_err(CallError::unavailable)
+        let filter = filter.clone();
+        let assemble =
+            move || Status { missing_nodes, ..assemble(&list, report, &filter, outcomes, |hash| names.get(&owners.of(hash)?).cloned()) };
+        base::task::blocking(assemble).await.map_err(CallError::unavailable)
+    })
 }
 
 async fn outcomes_of(node: &CollectorHandle, store: StoreId, workspace: &str, filter: &Filter) -> Result<Vec<(u64, Outcome)>, CallError> {

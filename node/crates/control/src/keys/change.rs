@@ -2,6 +2,7 @@
 
 use crate::ControlHandle;
 use cluster::meta_client::{MetaError, newest, propose};
+use futures::future::BoxFuture;
 use meta::keys::{KEYS_MAX, KeyCommand, KeyHistory};
 use meta::state::WorkspaceRecord;
 use meta::{LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
@@ -47,12 +48,14 @@ pub enum KeyChangeError {
 ///
 /// # Errors
 /// See [`KeyChangeError`].
-pub async fn rotate(node: &ControlHandle, id: &str) -> Result<WorkspaceRecord, KeyChangeError> {
-    let record = known(node, id).await?;
-    let mut keys = node.keys().open_keys(&record).await?;
-    keys.push(random_key());
-    let made_ms = node.time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
-    replace(node, &record, &keys, (record.service.kms_key_arn.clone(), made_ms)).await
+pub fn rotate<'a>(node: &'a ControlHandle, id: &'a str) -> BoxFuture<'a, Result<WorkspaceRecord, KeyChangeError>> {
+    Box::pin(async move {
+        let record = known(node, id).await?;
+        let mut keys = node.keys().open_keys(&record).await?;
+        keys.push(random_key());
+        let made_ms = node.time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
+        replace(node, &record, &keys, (record.service.kms_key_arn.clone(), made_ms)).await
+    })
 }
 
 /// Has a workspace's newest data key wrapped anew, by the key that `arn` names or by that of the key file. Under the same ARN as before its keeper
@@ -60,10 +63,12 @@ pub async fn rotate(node: &ControlHandle, id: &str) -> Result<WorkspaceRecord, K
 ///
 /// # Errors
 /// See [`KeyChangeError`].
-pub async fn rewrap(node: &StorageHandle, id: &str, arn: Option<String>) -> Result<WorkspaceRecord, KeyChangeError> {
-    let record = known(node, id).await?;
-    let keys = node.keys().open_keys(&record).await?;
-    replace(node, &record, &keys, (arn, record.key_made_ms())).await
+pub fn rewrap<'a>(node: &'a StorageHandle, id: &'a str, arn: Option<String>) -> BoxFuture<'a, Result<WorkspaceRecord, KeyChangeError>> {
+    Box::pin(async move {
+        let record = known(node, id).await?;
+        let keys = node.keys().open_keys(&record).await?;
+        replace(node, &record, &keys, (arn, record.key_made_ms())).await
+    })
 }
 
 /// The workspace as it is by now: another node may have changed its key, or made it, a moment ago.
@@ -96,22 +101,24 @@ async fn replace(
 }
 
 /// Gives workspaces another data key when theirs is as old as `--storage.key-rotation`, while this node leads the meta group. Runs until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let Some(age) = node.config().keys.rotation.filter(|_| node.keys().seal.encrypts()) else { return };
-    let mut rounds = tokio::time::interval((age / ROUNDS_OF_AGE).min(ROUND_MAX));
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        let meta = node.meta().get();
-        let leads = node.leads_meta_group();
-        let Some(now_ms) = node.time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
-        for id in due(&meta, age, now_ms) {
-            match rotate(&node, &id).await {
-                Ok(_) => tracing::info!(workspace = id, "data key rotated"),
-                Err(error) => tracing::warn!(workspace = id, %error, "cannot rotate the workspace's data key"),
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Some(age) = node.config().keys.rotation.filter(|_| node.keys().seal.encrypts()) else { return };
+        let mut rounds = tokio::time::interval((age / ROUNDS_OF_AGE).min(ROUND_MAX));
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let meta = node.meta().get();
+            let leads = node.leads_meta_group();
+            let Some(now_ms) = node.time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
+            for id in due(&meta, age, now_ms) {
+                match rotate(&node, &id).await {
+                    Ok(_) => tracing::info!(workspace = id, "data key rotated"),
+                    Err(error) => tracing::warn!(workspace = id, %error, "cannot rotate the workspace's data key"),
+                }
             }
         }
-    }
+    })
 }
 
 /// Workspaces whose newest key is so old.

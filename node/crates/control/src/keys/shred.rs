@@ -9,6 +9,7 @@
 use crate::{ControlHandle, metrics};
 use base::task;
 use cluster::meta_client::propose;
+use futures::future::BoxFuture;
 use meta::keys::KeyCommand;
 use meta::{MetaCommand, MetaState};
 use model::ShardId;
@@ -42,30 +43,32 @@ enum ShredError {
 }
 
 /// Runs until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let mut changes = node.meta().watch();
-    loop {
-        let meta = changes.newest();
-        let store_id = node.store_id().0;
-        let is_due = meta.may_hold_old_keys(store_id) && meta.stores.contains_key(&store_id);
-        metrics::set_old_keys_on_disk(is_due);
-        if !is_due {
-            if !changes.changed().await {
-                return;
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut changes = node.meta().watch();
+        loop {
+            let meta = changes.newest();
+            let store_id = node.store_id().0;
+            let is_due = meta.may_hold_old_keys(store_id) && meta.stores.contains_key(&store_id);
+            metrics::set_old_keys_on_disk(is_due);
+            if !is_due {
+                if !changes.changed().await {
+                    return;
+                }
+                continue;
             }
-            continue;
+            if !is_time(&node, &meta) {
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+            match shred(&node).await {
+                Ok(true) => tell(&node, KeyCommand::Shredded { store_id, revision: meta.shredding.revision }).await,
+                Ok(false) => tracing::debug!("checkpoints that hold removed wrapped keys are still being read"),
+                Err(error) => tracing::warn!(%error, "removed wrapped keys may still be on this disk"),
+            }
+            tokio::time::sleep(REST).await;
         }
-        if !is_time(&node, &meta) {
-            tokio::time::sleep(RETRY).await;
-            continue;
-        }
-        match shred(&node).await {
-            Ok(true) => tell(&node, KeyCommand::Shredded { store_id, revision: meta.shredding.revision }).await,
-            Ok(false) => tracing::debug!("checkpoints that hold removed wrapped keys are still being read"),
-            Err(error) => tracing::warn!(%error, "removed wrapped keys may still be on this disk"),
-        }
-        tokio::time::sleep(REST).await;
-    }
+    })
 }
 
 async fn tell(node: &ControlHandle, command: KeyCommand) {

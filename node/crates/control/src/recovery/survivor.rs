@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cluster::availability::{Cause, Overview};
 use cluster::fence;
 use cluster::peers::{header, request};
+use futures::future::BoxFuture;
 use meta::MetaCommand;
 use meta::MetaState;
 use meta::command::{decode, encode};
@@ -56,12 +57,14 @@ pub(super) async fn call(node: &ControlHandle, meta: &MetaState, store: u64, act
 ///
 /// # Errors
 /// The request is for another store or is malformed, or its action failed.
-pub async fn serve(node: &ControlHandle, request: &RecoveryRequest) -> Result<Bytes, tonic::Status> {
-    if request.to_store != node.store_id().0 {
-        return Err(tonic::Status::failed_precondition(format!("store {} has its address now", node.store_id())));
-    }
-    let action = decode(&request.action).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-    act(node, action).await.map(|survey| encode(&survey)).map_err(tonic::Status::unavailable)
+pub fn serve<'a>(node: &'a ControlHandle, request: &'a RecoveryRequest) -> BoxFuture<'a, Result<Bytes, tonic::Status>> {
+    Box::pin(async move {
+        if request.to_store != node.store_id().0 {
+            return Err(tonic::Status::failed_precondition(format!("store {} has its address now", node.store_id())));
+        }
+        let action = decode(&request.action).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
+        act(node, action).await.map(|survey| encode(&survey)).map_err(tonic::Status::unavailable)
+    })
 }
 
 async fn act(node: &ControlHandle, action: Action) -> Result<Survey, String> {
@@ -114,20 +117,22 @@ async fn survey(node: &ControlHandle) -> Survey {
 }
 
 /// Carries out what the meta group has recorded of recoveries, also after a crash and on nodes that join later. Runs until dropped.
-pub async fn run(node: Arc<ControlHandle>) {
-    let mut changes = node.meta().watch();
-    loop {
-        let result = follow(&node, &changes.newest()).await;
-        let is_done = result.inspect_err(|error| tracing::debug!(error, "recovery step postponed")).is_ok();
-        tokio::select! {
-            is_changed = changes.changed() => {
-                if !is_changed {
-                    return;
+pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut changes = node.meta().watch();
+        loop {
+            let result = follow(&node, &changes.newest()).await;
+            let is_done = result.inspect_err(|error| tracing::debug!(error, "recovery step postponed")).is_ok();
+            tokio::select! {
+                is_changed = changes.changed() => {
+                    if !is_changed {
+                        return;
+                    }
                 }
+                () = tokio::time::sleep(RETRY), if !is_done => {}
             }
-            () = tokio::time::sleep(RETRY), if !is_done => {}
         }
-    }
+    })
 }
 
 async fn follow(node: &ControlHandle, meta: &MetaState) -> Result<(), String> {

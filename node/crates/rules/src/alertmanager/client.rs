@@ -8,6 +8,7 @@ use crate::log::{Level, Log};
 use alerting::alertmanager::alert::{AlertError, PostedAlert};
 use alerting::alertmanager::limits::{ALERT_BYTES_MAX, batches};
 use alerting::alertmanager::silence::{Silence, SilenceError};
+use futures::future::BoxFuture;
 use std::sync::Arc;
 
 fn unexpected() -> CallError {
@@ -18,24 +19,33 @@ fn unexpected() -> CallError {
 ///
 /// # Errors
 /// See [`CallError`]. Some alerts may have been stored, and posting them again is safe.
-pub async fn post_alerts(node: &Arc<RulesHandle>, workspace: &str, alerts: Vec<PostedAlert>) -> Result<Rejected, CallError> {
-    let (alerts, too_large): (Vec<_>, Vec<_>) = alerts.into_iter().partition(|alert| alert.bytes() <= ALERT_BYTES_MAX);
-    metrics::count_rejected(workspace, too_large.len(), 0);
-    let invalid = too_large.into_iter().map(|alert| AlertError::TooLarge { bytes: alert.bytes() }).collect();
-    let mut rejected = Rejected { invalid, over_limit: 0 };
-    for batch in batches(alerts, PostedAlert::bytes) {
-        ensure_control_group(node, workspace).await?;
-        let Response::Posted(more) = call_alertmanager(node, workspace, Request::PostAlerts(batch)).await? else {
-            return Err(unexpected());
-        };
-        rejected.invalid.extend(more.invalid);
-        rejected.over_limit += more.over_limit;
-    }
-    rejected.invalid.truncate(INVALID_LISTED_MAX);
-    if let Some(log) = Log::of(node, workspace) {
-        rejected.invalid.iter().for_each(|error| log.alertmanager(Level::Warn, format_args!("Failed to validate alerts, {error}"), &[]));
-    }
-    Ok(rejected)
+pub fn post_alerts<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
+    alerts: Vec<PostedAlert>,
+) -> BoxFuture<'a, Result<Rejected, CallError>> {
+    Box::pin(async move {
+        let (alerts, too_large): (Vec<_>, Vec<_>) = alerts.into_iter().partition(|alert| alert.bytes() <= ALERT_BYTES_MAX);
+        metrics::count_rejected(workspace, too_large.len(), 0);
+        let invalid = too_large.into_iter().map(|alert| AlertError::TooLarge { bytes: alert.bytes() }).collect();
+        let mut rejected = Rejected { invalid, over_limit: 0 };
+        for batch in batches(alerts, PostedAlert::bytes) {
+            ensure_control_group(node, workspace).await?;
+            let Response::Posted(more) = call_alertmanager(node, workspace, Request::PostAlerts(batch)).await? else {
+                return Err(unexpected());
+            };
+            rejected.invalid.extend(more.invalid);
+            rejected.over_limit += more.over_limit;
+        }
+        rejected.invalid.truncate(INVALID_LISTED_MAX);
+        if let Some(log) = Log::of(node, workspace) {
+            rejected
+                .invalid
+                .iter()
+                .for_each(|error| log.alertmanager(Level::Warn, format_args!("Failed to validate alerts, {error}"), &[]));
+        }
+        Ok(rejected)
+    })
 }
 
 /// Creates a silence with the ID `new_id`, or edits the silence `id`. Returns the ID of the result, which is committed on return.

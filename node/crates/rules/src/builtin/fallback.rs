@@ -14,6 +14,7 @@ use crate::group::call_evaluator;
 use alerting::alertmanager::alert::PostedAlert;
 use alerting::rules::{Alert, AlertState, Evaluation, RuleKind, RuleState};
 use alerting::template::notification::KeyValues;
+use futures::future::BoxFuture;
 use ingest::write::OwnSample;
 use model::{Labels, LabelsBuilder, Timestamp, WorkspaceId};
 use parking_lot::Mutex;
@@ -45,18 +46,20 @@ pub fn alerts(node: &RulesHandle, workspace: &str) -> Vec<Alert> {
 }
 
 /// Evaluates the group at its interval. Runs until dropped.
-pub async fn run(node: Arc<RulesHandle>) {
-    let (mut fallback, mut evaluated) = (Fallback::default(), Instant::now());
-    loop {
-        tokio::time::sleep(POLL).await;
-        let Ok(group) = health_group(&node).await else { continue };
-        let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(&Settings::default(), node.config()));
-        let interval = Duration::from_millis(interval_ms.unsigned_abs()).max(POLL);
-        if evaluated.elapsed() >= interval {
-            evaluated = Instant::now();
-            Box::pin(fallback.round(&node, group, interval)).await;
+pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut fallback, mut evaluated) = (Fallback::default(), Instant::now());
+        loop {
+            tokio::time::sleep(POLL).await;
+            let Ok(group) = health_group(&node).await else { continue };
+            let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(&Settings::default(), node.config()));
+            let interval = Duration::from_millis(interval_ms.unsigned_abs()).max(POLL);
+            if evaluated.elapsed() >= interval {
+                evaluated = Instant::now();
+                Box::pin(fallback.round(&node, group, interval)).await;
+            }
         }
-    }
+    })
 }
 
 /// Returns the stored group, so that edits apply here too. None if it is deleted or invalid.

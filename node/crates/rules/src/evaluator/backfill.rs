@@ -8,6 +8,7 @@ use crate::RulesHandle;
 use alerting::rules::{Rule, RuleKind, Sample, SampleValue};
 use base::scope::Scope;
 use cluster::view::Workspace;
+use futures::future::BoxFuture;
 use ingest::import::{Series, Source, Summary};
 use model::sample::stale_nan;
 use model::time::format_time;
@@ -82,33 +83,37 @@ struct Slots {
 ///
 /// # Errors
 /// See [`BackfillError`].
-pub async fn backfill(
-    node: &RulesHandle,
-    workspace: &Arc<Workspace>,
-    (namespace, group): (&str, &Arc<Group>),
+pub fn backfill<'a>(
+    node: &'a RulesHandle,
+    workspace: &'a Arc<Workspace>,
+    (namespace, group): (&'a str, &'a Arc<Group>),
     batch: Batch,
-) -> Result<Backfilled, BackfillError> {
-    let settings = settings::of(node, workspace).await.map_err(|error| BackfillError::Unavailable { reason: error.to_string() })?;
-    let schedule = Schedule::new(&workspace.record, namespace, &group.definition, &settings, node.config());
-    let interval_ms = schedule.interval_ms;
-    let (start_ms, end_ms) = (schedule.sample_at(batch.start_ms - 1).saturating_add(interval_ms), schedule.sample_at(batch.end_ms));
-    if start_ms > end_ms {
-        return Ok(Backfilled::default());
-    }
-    let unavailable = |reason: String| BackfillError::Unavailable { reason };
-    let analyzed = Arc::clone(group);
-    let is_stepwise = node.compute(move || is_stepwise(&analyzed)).await.map_err(|error| unavailable(error.to_string()))?;
-    let count = ((end_ms - start_ms) / interval_ms + 1).min(if is_stepwise { 1 } else { batch.slots_max.into() });
-    let last_ms = start_ms + (count - 1) * interval_ms;
-    let slots = Slots { first_ms: if batch.is_continued { start_ms - interval_ms } else { start_ms }, start_ms, last_ms, interval_ms };
-    let mut done = Backfilled { slots: count, samples: Summary::default(), next_start_ms: (last_ms < end_ms).then_some(last_ms + 1) };
-    for (index, (rule, _)) in group.rules().enumerate().filter(|(_, (rule, _))| rule.kind == RuleKind::Recording) {
-        done.samples.add(backfill_rule(node, workspace, (group, index), slots, is_stepwise).await.map_err(|failure| match failure {
-            Failure::Unavailable { reason } => unavailable(reason),
-            Failure::Rule { reason } => BackfillError::Rule { rule: rule.name.clone(), start_ms, reason },
-        })?);
-    }
-    Ok(done)
+) -> BoxFuture<'a, Result<Backfilled, BackfillError>> {
+    Box::pin(async move {
+        let settings = settings::of(node, workspace).await.map_err(|error| BackfillError::Unavailable { reason: error.to_string() })?;
+        let schedule = Schedule::new(&workspace.record, namespace, &group.definition, &settings, node.config());
+        let interval_ms = schedule.interval_ms;
+        let (start_ms, end_ms) = (schedule.sample_at(batch.start_ms - 1).saturating_add(interval_ms), schedule.sample_at(batch.end_ms));
+        if start_ms > end_ms {
+            return Ok(Backfilled::default());
+        }
+        let unavailable = |reason: String| BackfillError::Unavailable { reason };
+        let analyzed = Arc::clone(group);
+        let is_stepwise = node.compute(move || is_stepwise(&analyzed)).await.map_err(|error| unavailable(error.to_string()))?;
+        let count = ((end_ms - start_ms) / interval_ms + 1).min(if is_stepwise { 1 } else { batch.slots_max.into() });
+        let last_ms = start_ms + (count - 1) * interval_ms;
+        let slots = Slots { first_ms: if batch.is_continued { start_ms - interval_ms } else { start_ms }, start_ms, last_ms, interval_ms };
+        let mut done = Backfilled { slots: count, samples: Summary::default(), next_start_ms: (last_ms < end_ms).then_some(last_ms + 1) };
+        for (index, (rule, _)) in group.rules().enumerate().filter(|(_, (rule, _))| rule.kind == RuleKind::Recording) {
+            done.samples.add(backfill_rule(node, workspace, (group, index), slots, is_stepwise).await.map_err(
+                |failure| match failure {
+                    Failure::Unavailable { reason } => unavailable(reason),
+                    Failure::Rule { reason } => BackfillError::Rule { rule: rule.name.clone(), start_ms, reason },
+                },
+            )?);
+        }
+        Ok(done)
+    })
 }
 
 /// Whether a range query would give other results than one instant query per slot: a rule reads its own series or those of a later

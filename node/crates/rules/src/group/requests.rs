@@ -3,6 +3,7 @@
 use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
 use control_groups::{CallError, Service, decode, encode, send};
+use futures::future::BoxFuture;
 use model::StoreId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,42 +21,44 @@ enum Message {
 ///
 /// # Errors
 /// See [`CallError`].
-pub async fn call_evaluator(
-    node: &Arc<RulesHandle>,
-    workspace: &str,
+pub fn call_evaluator<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
     request: evaluator::Request,
-) -> Result<evaluator::Response, CallError> {
-    call(node, workspace, &Message::Evaluator(request)).await
+) -> BoxFuture<'a, Result<evaluator::Response, CallError>> {
+    Box::pin(async move { call(node, workspace, &Message::Evaluator(request)).await })
 }
 
 /// Sends a request to the Alertmanager of a workspace. The request is repeated while its outcome is unknown.
 ///
 /// # Errors
 /// See [`CallError`].
-pub async fn call_alertmanager(
-    node: &Arc<RulesHandle>,
-    workspace: &str,
+pub fn call_alertmanager<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
     request: alertmanager::Request,
-) -> Result<alertmanager::Response, CallError> {
-    call(node, workspace, &Message::Alertmanager(request)).await
+) -> BoxFuture<'a, Result<alertmanager::Response, CallError>> {
+    Box::pin(async move { call(node, workspace, &Message::Alertmanager(request)).await })
 }
 
 /// Runs a task on `store`, which may be this node. Makes one attempt.
 ///
 /// # Errors
 /// The node did not respond within `timeout`. The task may have run.
-pub async fn execute_on(
-    node: &Arc<RulesHandle>,
+pub fn execute_on<'a>(
+    node: &'a Arc<RulesHandle>,
     store: StoreId,
-    workspace: &str,
+    workspace: &'a str,
     task: evaluator::Task,
     timeout: Duration,
-) -> Result<evaluator::TaskResult, CallError> {
-    if store == node.store_id() {
-        return tokio::time::timeout(timeout, evaluator::execute(node, workspace, task)).await.map_err(CallError::unavailable);
-    }
-    let payload = encode(&Message::Task(task)).map_err(CallError::malformed)?;
-    send(node, store, workspace, (Service::Rules, payload), timeout, |payload| serve_local(node, workspace, payload)).await
+) -> BoxFuture<'a, Result<evaluator::TaskResult, CallError>> {
+    Box::pin(async move {
+        if store == node.store_id() {
+            return tokio::time::timeout(timeout, evaluator::execute(node, workspace, task)).await.map_err(CallError::unavailable);
+        }
+        let payload = encode(&Message::Task(task)).map_err(CallError::malformed)?;
+        send(node, store, workspace, (Service::Rules, payload), timeout, |payload| serve_local(node, workspace, payload)).await
+    })
 }
 
 async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
@@ -67,9 +70,11 @@ async fn serve_local(node: &Arc<RulesHandle>, workspace: &str, payload: Bytes) -
 }
 
 /// Serves an encoded message and returns the encoded result.
-pub async fn serve_remote(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Bytes {
-    let failed = |error: CallError| encode(&Err::<(), _>(error)).unwrap_or_default();
-    Box::pin(serve(node, workspace, payload)).await.unwrap_or_else(failed)
+pub fn serve_remote<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
+    Box::pin(async move {
+        let failed = |error: CallError| encode(&Err::<(), _>(error)).unwrap_or_default();
+        Box::pin(serve(node, workspace, payload)).await.unwrap_or_else(failed)
+    })
 }
 
 async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {

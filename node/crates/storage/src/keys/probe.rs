@@ -5,7 +5,7 @@
 //! providers charge by the request. A failed probe is repeated every interval.
 
 use crate::{StorageHandle, metrics};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meta::state::WorkspaceRecord;
 use model::WorkspaceId;
 use std::collections::BTreeMap;
@@ -26,34 +26,37 @@ struct Probed {
 }
 
 /// Probes the external keys of the workspaces on this node until dropped.
-pub async fn run(node: Arc<StorageHandle>) {
-    let keys = &node.config().keys;
-    let Some(interval) = keys.probe_interval.filter(|_| keys.kms.is_some() || keys.vault.is_some()) else { return };
-    let mut probed: BTreeMap<String, Probed> = BTreeMap::new();
-    loop {
-        tokio::time::sleep(ROUND).await;
-        let meta = node.meta().get();
-        let is_held =
-            |record: &&WorkspaceRecord| record.service.kms_key_arn.is_some() && node.keys().seal.keys_of(&WorkspaceId::new(&record.id)) > 0;
-        let held: Vec<&WorkspaceRecord> = meta.workspaces.values().filter(is_held).collect();
-        probed.retain(|id, _| held.iter().any(|record| record.id == *id));
-        let due = due(&held, &probed, Instant::now(), interval);
-        let results = join_all(due.iter().map(|record| node.keys().open_keys(record))).await;
-        for (record, result) in due.into_iter().zip(results) {
-            let probe = Probed { wrapped_key: record.wrapped_key.clone(), at: Instant::now(), has_failed: result.is_err() };
-            let had_failed = probed.insert(record.id.clone(), probe).is_some_and(|before| before.has_failed);
-            match (result, had_failed) {
-                (Err(error), false) => {
-                    tracing::error!(workspace = record.id, %error, "key probe failed: this node could not open the workspace after a restart");
+pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let keys = &node.config().keys;
+        let Some(interval) = keys.probe_interval.filter(|_| keys.kms.is_some() || keys.vault.is_some()) else { return };
+        let mut probed: BTreeMap<String, Probed> = BTreeMap::new();
+        loop {
+            tokio::time::sleep(ROUND).await;
+            let meta = node.meta().get();
+            let is_held = |record: &&WorkspaceRecord| {
+                record.service.kms_key_arn.is_some() && node.keys().seal.keys_of(&WorkspaceId::new(&record.id)) > 0
+            };
+            let held: Vec<&WorkspaceRecord> = meta.workspaces.values().filter(is_held).collect();
+            probed.retain(|id, _| held.iter().any(|record| record.id == *id));
+            let due = due(&held, &probed, Instant::now(), interval);
+            let results = join_all(due.iter().map(|record| node.keys().open_keys(record))).await;
+            for (record, result) in due.into_iter().zip(results) {
+                let probe = Probed { wrapped_key: record.wrapped_key.clone(), at: Instant::now(), has_failed: result.is_err() };
+                let had_failed = probed.insert(record.id.clone(), probe).is_some_and(|before| before.has_failed);
+                match (result, had_failed) {
+                    (Err(error), false) => {
+                        tracing::error!(workspace = record.id, %error, "key probe failed: this node could not open the workspace after a restart");
+                    }
+                    (Ok(_), true) => tracing::info!(workspace = record.id, "key probe succeeds again"),
+                    _ => {}
                 }
-                (Ok(_), true) => tracing::info!(workspace = record.id, "key probe succeeds again"),
-                _ => {}
             }
+            let failed = probed.values().filter(|probe| probe.has_failed).count();
+            node.keys().failed_probes.store(failed, Ordering::Relaxed);
+            metrics::set_failed_key_probes(failed);
         }
-        let failed = probed.values().filter(|probe| probe.has_failed).count();
-        node.keys().failed_probes.store(failed, Ordering::Relaxed);
-        metrics::set_failed_key_probes(failed);
-    }
+    })
 }
 
 fn due<'a>(held: &[&'a WorkspaceRecord], probed: &BTreeMap<String, Probed>, now: Instant, interval: Duration) -> Vec<&'a WorkspaceRecord> {

@@ -2,6 +2,7 @@
 
 use super::external::ProviderError;
 use super::{NodeKeys, random_key, random_nonce};
+use futures::future::BoxFuture;
 use meta::state::WorkspaceRecord;
 use model::seal::{DataKey, KeyError, KeyProvider};
 
@@ -17,31 +18,35 @@ impl NodeKeys {
     ///
     /// # Errors
     /// See [`ProviderError`].
-    pub async fn new_workspace_key_under(&self, workspace: &str, arn: &str) -> Result<String, ProviderError> {
-        self.wrap(workspace, Some(arn), &random_key()).await
+    pub fn new_workspace_key_under<'a>(&'a self, workspace: &'a str, arn: &'a str) -> BoxFuture<'a, Result<String, ProviderError>> {
+        Box::pin(async move { self.wrap(workspace, Some(arn), &random_key()).await })
     }
 
     /// Wraps a workspace's newest data key, by the key that `arn` names or by that of the key file.
     ///
     /// # Errors
     /// See [`ProviderError`].
-    pub async fn wrap(&self, workspace: &str, arn: Option<&str>, key: &DataKey) -> Result<String, ProviderError> {
-        match (&self.provider, arn) {
-            (None, _) => Err(ProviderError::NotEncrypted),
-            (Some(provider), None) => Ok(provider.wrap(&workspace_purpose(workspace), key, random_nonce())),
-            (Some(_), Some(arn)) => self.external.wrap(arn, workspace, key).await,
-        }
+    pub fn wrap<'a>(&'a self, workspace: &'a str, arn: Option<&'a str>, key: &'a DataKey) -> BoxFuture<'a, Result<String, ProviderError>> {
+        Box::pin(async move {
+            match (&self.provider, arn) {
+                (None, _) => Err(ProviderError::NotEncrypted),
+                (Some(provider), None) => Ok(provider.wrap(&workspace_purpose(workspace), key, random_nonce())),
+                (Some(_), Some(arn)) => self.external.wrap(arn, workspace, key).await,
+            }
+        })
     }
 
     /// All data keys of a workspace by their numbers, whoever has to be asked for the newest.
     ///
     /// # Errors
     /// See [`ProviderError`].
-    pub async fn open_keys(&self, record: &WorkspaceRecord) -> Result<Vec<DataKey>, ProviderError> {
-        match (&record.wrapped_key, &record.service.kms_key_arn) {
-            (Some(wrapped), Some(arn)) => Ok(with_older(record, self.external.unwrap(arn, &record.id, wrapped).await?)?),
-            _ => Ok(self.open_keys_here(record)?),
-        }
+    pub fn open_keys<'a>(&'a self, record: &'a WorkspaceRecord) -> BoxFuture<'a, Result<Vec<DataKey>, ProviderError>> {
+        Box::pin(async move {
+            match (&record.wrapped_key, &record.service.kms_key_arn) {
+                (Some(wrapped), Some(arn)) => Ok(with_older(record, self.external.unwrap(arn, &record.id, wrapped).await?)?),
+                _ => Ok(self.open_keys_here(record)?),
+            }
+        })
     }
 
     /// The same of a workspace whose newest key is wrapped by that of the key file.

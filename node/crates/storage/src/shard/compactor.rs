@@ -7,6 +7,7 @@ use super::damage::Damage;
 use super::{LocalShard, import, repair};
 use crate::{StorageHandle, metrics};
 use base::task;
+use futures::future::BoxFuture;
 use model::ShardId;
 use space::Space;
 use std::collections::HashMap;
@@ -30,28 +31,30 @@ const PAUSE_FOR_IMPORTS: Duration = Duration::from_secs(60);
 const STOP_CHECK: Duration = Duration::from_millis(50);
 
 /// Watches all replicas until dropped.
-pub async fn run(node: Arc<StorageHandle>) {
-    let mut paused: HashMap<ShardId, Instant> = HashMap::new();
-    let mut damage = Damage::default();
-    let mut space = Space::default();
-    loop {
-        paused.retain(|_, until| *until > Instant::now());
-        for local in node.shards().all() {
-            // A full disk has no room for a second copy of a day.
-            let may_rewrite = !paused.contains_key(&local.id) && !node.disk_state().is_full();
-            if may_rewrite
-                && local.is_recovered()
-                && let Err(Pause(pause)) = tend(&node, &local).await
-            {
-                paused.insert(local.id, Instant::now() + pause);
+pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut paused: HashMap<ShardId, Instant> = HashMap::new();
+        let mut damage = Damage::default();
+        let mut space = Space::default();
+        loop {
+            paused.retain(|_, until| *until > Instant::now());
+            for local in node.shards().all() {
+                // A full disk has no room for a second copy of a day.
+                let may_rewrite = !paused.contains_key(&local.id) && !node.disk_state().is_full();
+                if may_rewrite
+                    && local.is_recovered()
+                    && let Err(Pause(pause)) = tend(&node, &local).await
+                {
+                    paused.insert(local.id, Instant::now() + pause);
+                }
             }
+            damage.tend(&node).await;
+            let has_freed = space.free(&node).await;
+            let wants_more = |local: &Arc<LocalShard>| !paused.contains_key(&local.id) && local.shard.wants_rewrite(true);
+            let has_more = has_freed || node.shards().all().iter().any(wants_more);
+            tokio::time::sleep(if has_more { ROUND_WITH_MORE } else { ROUND }).await;
         }
-        damage.tend(&node).await;
-        let has_freed = space.free(&node).await;
-        let wants_more = |local: &Arc<LocalShard>| !paused.contains_key(&local.id) && local.shard.wants_rewrite(true);
-        let has_more = has_freed || node.shards().all().iter().any(wants_more);
-        tokio::time::sleep(if has_more { ROUND_WITH_MORE } else { ROUND }).await;
-    }
+    })
 }
 
 /// Something failed, and the replica is to be left alone for so long.

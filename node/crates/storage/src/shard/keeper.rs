@@ -5,6 +5,7 @@ use crate::StorageHandle;
 use crate::meta_machine::MetaMachine;
 use crate::metrics;
 use base::{compute, task};
+use futures::future::BoxFuture;
 use model::seal::Seal;
 use model::{ShardId, WorkspaceId};
 use std::cmp::Reverse;
@@ -35,53 +36,56 @@ const QUIET_PAUSE: Duration = Duration::from_secs(3600);
 const STOP_BUDGET: Duration = Duration::from_secs(5);
 
 /// Watches all replicas until dropped.
-pub async fn run(node: Arc<StorageHandle>) {
-    let mut rounds = tokio::time::interval(ROUND);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut cpu, mut background_errors, mut shown) = (CpuShare::default(), 0, BTreeMap::new());
-    let mut silences = BTreeMap::<ShardId, Silence>::new();
-    loop {
-        rounds.tick().await;
-        let idle = cpu.sample(&node) < IDLE_SHARE;
-        node.set_idle(idle);
-        for local in node.shards().all() {
-            let shard = &local.shard;
-            let mut is_left_alone = || {
-                let silence = silences.entry(local.id).or_default();
-                silence.is_due(shard.changes_since_checkpoint(), shard.log_bytes_since_checkpoint(), Instant::now())
-            };
-            if is_free(shard, &local.workspace, &node.keys().seal) && (shard.wants_checkpoint(idle).is_some() || (idle && is_left_alone()))
-            {
+pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut cpu, mut background_errors, mut shown) = (CpuShare::default(), 0, BTreeMap::new());
+        let mut silences = BTreeMap::<ShardId, Silence>::new();
+        loop {
+            rounds.tick().await;
+            let idle = cpu.sample(&node) < IDLE_SHARE;
+            node.set_idle(idle);
+            for local in node.shards().all() {
+                let shard = &local.shard;
+                let mut is_left_alone = || {
+                    let silence = silences.entry(local.id).or_default();
+                    silence.is_due(shard.changes_since_checkpoint(), shard.log_bytes_since_checkpoint(), Instant::now())
+                };
+                if is_free(shard, &local.workspace, &node.keys().seal)
+                    && (shard.wants_checkpoint(idle).is_some() || (idle && is_left_alone()))
+                {
+                    checkpoint(&local).await;
+                }
+            }
+            silences.retain(|shard, _| node.shards().get(*shard).is_some());
+            if let Some(local) = import::due_checkpoint(&node, |local| is_free(&local.shard, &local.workspace, &node.keys().seal)) {
                 checkpoint(&local).await;
             }
+            keep_heads_within(&node).await;
+            keep_log_short(&node).await;
+            keep_start_short(&node).await;
+            node.groups().give_up_interrupted().await;
+            base::metrics::set_memory_used("chunk_db", node.db().memory_used());
+            let failed_before = std::mem::replace(&mut background_errors, node.db().background_errors());
+            metrics::set_background_errors(background_errors);
+            if background_errors > failed_before {
+                tracing::error!(
+                    errors = background_errors,
+                    "flushes or compactions of the chunk database fail: it may reject writes until the node is restarted"
+                );
+                node.tasks().spawn("search for damage", damage::search(Arc::clone(&node)));
+            }
+            let meta = node.meta_machine();
+            if let Some(machine) = meta.filter(|m| m.wants_checkpoint(META_ENTRIES)) {
+                checkpoint_meta(&node, &machine).await;
+            }
+            if idle && let Err(e) = node.groups().reclaim_log().await {
+                tracing::error!(error = %e, "cannot reclaim the space of purged log entries");
+            }
+            show_active_series(&node, &mut shown);
         }
-        silences.retain(|shard, _| node.shards().get(*shard).is_some());
-        if let Some(local) = import::due_checkpoint(&node, |local| is_free(&local.shard, &local.workspace, &node.keys().seal)) {
-            checkpoint(&local).await;
-        }
-        keep_heads_within(&node).await;
-        keep_log_short(&node).await;
-        keep_start_short(&node).await;
-        node.groups().give_up_interrupted().await;
-        base::metrics::set_memory_used("chunk_db", node.db().memory_used());
-        let failed_before = std::mem::replace(&mut background_errors, node.db().background_errors());
-        metrics::set_background_errors(background_errors);
-        if background_errors > failed_before {
-            tracing::error!(
-                errors = background_errors,
-                "flushes or compactions of the chunk database fail: it may reject writes until the node is restarted"
-            );
-            node.tasks().spawn("search for damage", damage::search(Arc::clone(&node)));
-        }
-        let meta = node.meta_machine();
-        if let Some(machine) = meta.filter(|m| m.wants_checkpoint(META_ENTRIES)) {
-            checkpoint_meta(&node, &machine).await;
-        }
-        if idle && let Err(e) = node.groups().reclaim_log().await {
-            tracing::error!(error = %e, "cannot reclaim the space of purged log entries");
-        }
-        show_active_series(&node, &mut shown);
-    }
+    })
 }
 
 /// Whether a checkpoint of a shard can be written now. One that is being rewritten has its turn afterwards, and one whose workspace's key is
@@ -150,50 +154,56 @@ fn overlong(replays: &[(Duration, bool)], cores: usize) -> Option<usize> {
 }
 
 /// Checkpoints one replica and purges its log behind that; errors are logged, the log then stays.
-pub async fn checkpoint(local: &Arc<LocalShard>) {
-    let began = Instant::now();
-    let shard = Arc::clone(&local.shard);
-    match task::blocking(move || shard.checkpoint()).await {
-        Ok(Ok(Some(point))) => {
-            metrics::observe_checkpoint(began.elapsed());
-            tracing::debug!(shard = %local.id, %point, took = ?began.elapsed(), "checkpoint written");
-            if let Err(e) = local.group.checkpointed(point).await {
-                tracing::warn!(shard = %local.id, error = %e, "cannot purge the log");
+pub fn checkpoint(local: &Arc<LocalShard>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let began = Instant::now();
+        let shard = Arc::clone(&local.shard);
+        match task::blocking(move || shard.checkpoint()).await {
+            Ok(Ok(Some(point))) => {
+                metrics::observe_checkpoint(began.elapsed());
+                tracing::debug!(shard = %local.id, %point, took = ?began.elapsed(), "checkpoint written");
+                if let Err(e) = local.group.checkpointed(point).await {
+                    tracing::warn!(shard = %local.id, error = %e, "cannot purge the log");
+                }
             }
+            Ok(Ok(None)) => {}
+            Ok(Err(e)) => tracing::error!(shard = %local.id, error = %e, "cannot write checkpoint"),
+            Err(e) => tracing::error!(shard = %local.id, error = %e, "checkpoint aborted"),
         }
-        Ok(Ok(None)) => {}
-        Ok(Err(e)) => tracing::error!(shard = %local.id, error = %e, "cannot write checkpoint"),
-        Err(e) => tracing::error!(shard = %local.id, error = %e, "checkpoint aborted"),
-    }
+    })
 }
 
 /// Checkpoints the replicas of a node that stops, the longest log first. Once that has taken five seconds, short logs are left for the
 /// next start to replay.
-pub async fn checkpoint_at_stop(node: &StorageHandle) {
-    let (began, mut shards) = (Instant::now(), node.shards().all());
-    shards.sort_by_cached_key(|local| Reverse(local.shard.log_bytes_since_checkpoint()));
-    for local in shards {
-        if began.elapsed() < STOP_BUDGET || local.shard.log_bytes_since_checkpoint() >= QUIET_LOG_BYTES {
-            checkpoint(&local).await;
+pub fn checkpoint_at_stop(node: &StorageHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let (began, mut shards) = (Instant::now(), node.shards().all());
+        shards.sort_by_cached_key(|local| Reverse(local.shard.log_bytes_since_checkpoint()));
+        for local in shards {
+            if began.elapsed() < STOP_BUDGET || local.shard.log_bytes_since_checkpoint() >= QUIET_LOG_BYTES {
+                checkpoint(&local).await;
+            }
         }
-    }
+    })
 }
 
 /// Checkpoints the meta group's replica and purges its log behind that.
-pub async fn checkpoint_meta(node: &StorageHandle, machine: &Arc<MetaMachine>) {
-    let writer = Arc::clone(machine);
-    match task::blocking(move || writer.checkpoint()).await {
-        Ok(Ok(Some(point))) => {
-            if let Some(group) = node.groups().group(ShardId::META)
-                && let Err(e) = group.checkpointed(point).await
-            {
-                tracing::warn!(error = %e, "cannot purge the log of the meta group");
+pub fn checkpoint_meta<'a>(node: &'a StorageHandle, machine: &'a Arc<MetaMachine>) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let writer = Arc::clone(machine);
+        match task::blocking(move || writer.checkpoint()).await {
+            Ok(Ok(Some(point))) => {
+                if let Some(group) = node.groups().group(ShardId::META)
+                    && let Err(e) = group.checkpointed(point).await
+                {
+                    tracing::warn!(error = %e, "cannot purge the log of the meta group");
+                }
             }
+            Ok(Ok(None)) => {}
+            Ok(Err(e)) => tracing::error!(error = %e, "cannot write the checkpoint of the meta group"),
+            Err(e) => tracing::error!(error = %e, "meta checkpoint aborted"),
         }
-        Ok(Ok(None)) => {}
-        Ok(Err(e)) => tracing::error!(error = %e, "cannot write the checkpoint of the meta group"),
-        Err(e) => tracing::error!(error = %e, "meta checkpoint aborted"),
-    }
+    })
 }
 
 /// Shows the active series that this node answers for; `shown` are the workspaces of the last time, which it may do no more.

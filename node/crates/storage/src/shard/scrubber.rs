@@ -3,6 +3,7 @@
 
 use super::LocalShard;
 use crate::{StorageHandle, metrics};
+use futures::future::BoxFuture;
 use model::ShardId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,8 +45,10 @@ impl Suspicion {
 }
 
 /// Goes over all replicas again and again until dropped; a pass takes about `period`.
-pub async fn run(node: Arc<StorageHandle>, period: Duration) {
-    tokio::join!(follow_suspicions(&node), pass_steadily(Arc::clone(&node), period));
+pub fn run(node: Arc<StorageHandle>, period: Duration) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        tokio::join!(follow_suspicions(&node), pass_steadily(Arc::clone(&node), period));
+    })
 }
 
 async fn follow_suspicions(node: &Arc<StorageHandle>) {

@@ -6,6 +6,7 @@ use super::problem::Verdict;
 use crate::{ApiHandle, metrics};
 use base::tls::Tls;
 use cluster::availability::Overview;
+use futures::future::BoxFuture;
 use meta::MetaState;
 use meta::placement::held;
 use meta::state::ReplicaChange;
@@ -66,21 +67,23 @@ fn certificate_findings(node: &ApiHandle) -> Health {
 }
 
 /// Updates this node's report and the metric of the verdict. Runs until dropped.
-pub async fn run(node: Arc<ApiHandle>) {
-    let mut was_leaderless = BTreeSet::new();
-    loop {
-        tokio::time::sleep(ROUND).await;
-        let (meta, leaderless) = (node.meta().get(), BTreeSet::from_iter(leaderless_groups(&node)));
-        // A report outlasts an election, so it names only the groups that had no leader in two rounds.
-        let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();
-        node.conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
-        was_leaderless = leaderless;
-        node.monitor().note_drains(&meta, node.clock().monotonic());
-        let verdict = recent_assessment(&node).verdict;
-        for candidate in Verdict::ALL {
-            metrics::set_verdict(candidate.name(), candidate == verdict);
+pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut was_leaderless = BTreeSet::new();
+        loop {
+            tokio::time::sleep(ROUND).await;
+            let (meta, leaderless) = (node.meta().get(), BTreeSet::from_iter(leaderless_groups(&node)));
+            // A report outlasts an election, so it names only the groups that had no leader in two rounds.
+            let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();
+            node.conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
+            was_leaderless = leaderless;
+            node.monitor().note_drains(&meta, node.clock().monotonic());
+            let verdict = recent_assessment(&node).verdict;
+            for candidate in Verdict::ALL {
+                metrics::set_verdict(candidate.name(), candidate == verdict);
+            }
         }
-    }
+    })
 }
 
 /// Returns an assessment that is at most [`ASSESSMENT_LIFETIME`] old.

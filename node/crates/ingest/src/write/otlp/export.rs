@@ -7,6 +7,7 @@ use crate::write::{Accepted, RETRY_AFTER, Source, WriteError, store};
 use crate::{IngestHandle, route};
 use base::scope::Scope;
 use cluster::view::Workspace;
+use futures::future::BoxFuture;
 use promql::EvalError;
 use std::sync::Arc;
 use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
@@ -29,41 +30,43 @@ pub struct Exported {
 ///
 /// # Errors
 /// Any [`WriteError`] but [`WriteError::Rejected`].
-pub async fn write_otlp(
-    node: &IngestHandle,
-    workspace: &Arc<Workspace>,
-    scope: &Scope,
+pub fn write_otlp<'a>(
+    node: &'a IngestHandle,
+    workspace: &'a Arc<Workspace>,
+    scope: &'a Scope,
     request: OtlpRequest,
-) -> Result<Exported, WriteError> {
-    // The request holds the memory for its endings, so it must outlive the write.
-    let request = Arc::new(request);
-    let (written, result, findings) = Box::pin(store(node, workspace, scope, Source::Otlp(Arc::clone(&request)))).await?;
-    let Findings { mut warnings, mut endings } = findings;
-    let rejected = match result {
-        Ok(Accepted::Deduplicated) => return Ok(Exported { rejected: None, warnings }),
-        Ok(Accepted::Stored) => None,
-        Err(WriteError::Rejected { text }) => Some((written.rejected, text)),
-        Err(error) => return Err(error),
-    };
-    // The series are read after the write, because the request itself may have begun them.
-    endings.sort_by_key(|ending| ending.timestamp_ms);
-    let (mut endings, mut failure) = (endings.into_iter(), None);
-    while endings.len() > 0 {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        while bytes < READ_BYTES_TARGET
-            && let Some(ending) = endings.next()
-        {
-            bytes += ending.bytes();
-            batch.push(ending);
-        }
-        match Box::pin(end_series(node, workspace, scope, batch, request.lookback_ms)).await {
-            Ok(()) => {}
-            Err(WriteError::Rejected { text }) => failure = failure.or(Some(text)),
+) -> BoxFuture<'a, Result<Exported, WriteError>> {
+    Box::pin(async move {
+        // The request holds the memory for its endings, so it must outlive the write.
+        let request = Arc::new(request);
+        let (written, result, findings) = Box::pin(store(node, workspace, scope, Source::Otlp(Arc::clone(&request)))).await?;
+        let Findings { mut warnings, mut endings } = findings;
+        let rejected = match result {
+            Ok(Accepted::Deduplicated) => return Ok(Exported { rejected: None, warnings }),
+            Ok(Accepted::Stored) => None,
+            Err(WriteError::Rejected { text }) => Some((written.rejected, text)),
             Err(error) => return Err(error),
+        };
+        // The series are read after the write, because the request itself may have begun them.
+        endings.sort_by_key(|ending| ending.timestamp_ms);
+        let (mut endings, mut failure) = (endings.into_iter(), None);
+        while endings.len() > 0 {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while bytes < READ_BYTES_TARGET
+                && let Some(ending) = endings.next()
+            {
+                bytes += ending.bytes();
+                batch.push(ending);
+            }
+            match Box::pin(end_series(node, workspace, scope, batch, request.lookback_ms)).await {
+                Ok(()) => {}
+                Err(WriteError::Rejected { text }) => failure = failure.or(Some(text)),
+                Err(error) => return Err(error),
+            }
         }
-    }
-    warnings.extend(failure.map(|cause| format!("some series of points without a recorded value have no stale marker: {cause}")));
-    Ok(Exported { rejected, warnings })
+        warnings.extend(failure.map(|cause| format!("some series of points without a recorded value have no stale marker: {cause}")));
+        Ok(Exported { rejected, warnings })
+    })
 }
 
 /// Reads the series of `batch`, which is sorted by time, and writes their stale markers. A permanent failure is a rejection.
