@@ -2,6 +2,8 @@
 
 /// Offsets are multiples of this if the interval is, so that scrapes start together and their writes share log entries.
 pub(crate) const TICK_MS: i64 = 250;
+/// From this interval on, offsets are whole seconds, so that still more writes share an entry.
+const LONG_INTERVAL_MS: i64 = 10_000;
 
 /// The slots of one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +16,8 @@ impl Slots {
     pub(crate) fn new(hash: u64, interval_ms: i64) -> Self {
         let interval_ms = interval_ms.max(1);
         let offset_ms = (hash % interval_ms.unsigned_abs()).cast_signed();
-        Self { interval_ms, offset_ms: if interval_ms % TICK_MS == 0 { offset_ms - offset_ms % TICK_MS } else { offset_ms } }
+        let step_ms = if interval_ms >= LONG_INTERVAL_MS && interval_ms % 1000 == 0 { 1000 } else { TICK_MS };
+        Self { interval_ms, offset_ms: if interval_ms % step_ms == 0 { offset_ms - offset_ms % step_ms } else { offset_ms } }
     }
 
     pub(crate) fn interval_ms(self) -> i64 {
@@ -50,11 +53,12 @@ mod tests {
     #[test]
     fn slots_are_one_interval_apart_and_spread_over_the_ticks() {
         let slots = Slots::new(15_000 * 7 + 1_300, 15_000);
-        assert_eq!((slots.latest(31_249), slots.latest(31_250), slots.next(31_250)), (16_250, 31_250, 46_250));
-        assert!(slots.is_in_time(31_250, 34_999) && !slots.is_in_time(31_250, 35_000));
+        assert_eq!((slots.latest(30_999), slots.latest(31_000), slots.next(31_000)), (16_000, 31_000, 46_000));
+        assert!(slots.is_in_time(31_000, 34_749) && !slots.is_in_time(31_000, 34_750));
         assert_eq!(Slots::new(1_037, 100).next(0), 37);
-        let offsets: BTreeSet<i64> = (0..10_000).map(|hash| Slots::new(hash * 7_919, 15_000).next(-1)).collect();
-        assert_eq!(offsets, (0..60).map(|tick| tick * TICK_MS).collect());
+        let offsets = |interval_ms| (0..10_000).map(|hash| Slots::new(hash * 7_919, interval_ms).next(-1)).collect::<BTreeSet<i64>>();
+        assert_eq!(offsets(5_000), (0..20).map(|tick| tick * TICK_MS).collect());
+        assert_eq!(offsets(15_000), (0..15).map(|second| second * 1000).collect());
     }
 
     #[test]
