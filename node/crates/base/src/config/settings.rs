@@ -43,7 +43,7 @@ pub const ENV_PREFIX: &str = "FLOTILLA_";
 macro_rules! settings {
     ($($name:ident = $key:literal, $flag:literal, $value:literal, $default:literal, $help:literal;)*) => {
         $(
-            #[doc = $help]
+            #[doc = concat!("The setting `", $key, "`.")]
             pub static $name: Setting = Setting { key: $key, flag: $flag, value_name: $value, default: $default, help: $help };
         )*
 
