@@ -149,8 +149,7 @@ async fn routes_that_cannot_be_cut_are_closed_to_whoever_may_touch_some_series_o
         use Endpoint::RemoteWrite;
         use PrometheusEndpoint::{LabelValues, Labels, Query, QueryExemplars, QueryRange, Series};
         let cuts = matches!(route.endpoint, Endpoint::Prometheus(Query | QueryRange | Series | Labels | LabelValues | QueryExemplars));
-        let others = ["/api/v1/read", "/federate", "/targets", "/targets/metadata", "/scrape_pools"];
-        let cuts = cuts || others.iter().any(|end| route.path.ends_with(end));
+        let cuts = cuts || route.path.ends_with("/api/v1/read") || route.path.ends_with("/federate");
         for method in methods(route) {
             let path = path_of(route, &workspace);
             for (who, may) in [(&reader, cuts), (&writer, matches!(route.endpoint, RemoteWrite | Endpoint::Otlp(_) | Endpoint::Import(_)))]
