@@ -182,7 +182,7 @@ async fn a_job_over_its_target_limit_is_down_and_a_warning_and_an_unsupported_me
     let (_, targets) = cluster.caller.get(0, "/api/v1/targets", &[]).await;
     assert_eq!(targets["data"]["activeTargets"][0]["lastError"], "target_limit exceeded (number of targets: 3, limit: 2)");
     eventually_async("the status has a warning", || async {
-        cluster.caller.get(0, "/cluster/status", &[]).await.1.to_string().contains("1 job(s) of --scrape.config-file").then_some(())
+        cluster.caller.get(0, "/cluster/status", &[]).await.1.to_string().contains("1 scrape job(s) or source(s)").then_some(())
     })
     .await;
 
