@@ -8,6 +8,7 @@
 //! | [`encoding`] | gzip and deflate answers |
 //! | `alias` | other spellings of paths |
 //! | [`asker`] | who asks |
+//! | [`etag`] | versions of resources and preconditions of changes |
 //! | [`extract`] | bodies with a byte and a time limit |
 //! | [`write_headers`] | the headers of a remote write request |
 //! | [`respond`] | answers that are whole in memory |
@@ -16,6 +17,7 @@ pub(crate) mod alias;
 pub mod asker;
 pub mod encoding;
 pub mod error;
+pub mod etag;
 pub mod extract;
 pub mod json;
 pub(crate) mod mistake;

@@ -11,6 +11,7 @@
 //! | [`ceilings`] | the operator's upper bounds for those limits |
 //! | [`chosen`] | workspace IDs that an operator chooses, and their reuse |
 //! | [`content`] | the contents of definitions, which are stored beside the state |
+//! | [`precondition`] | conditions on the version of a resource |
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
@@ -35,6 +36,7 @@ pub mod ingest;
 pub mod keys;
 pub mod otlp;
 pub mod placement;
+pub mod precondition;
 pub mod quotas;
 pub mod recovery;
 pub mod relabel;
@@ -122,6 +124,9 @@ pub const LEVEL_MIMIR_RULES: u32 = 9;
 
 /// The level from which workspaces can have [scrapers](scraper), and policies can name the action for their sources.
 pub const LEVEL_SCRAPERS: u32 = 9;
+
+/// The level from which control groups store documents.
+pub const LEVEL_DOCUMENTS: u32 = 9;
 
 /// The level from which the operator can set [ceilings].
 pub const LEVEL_CEILINGS: u32 = 9;

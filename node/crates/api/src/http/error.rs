@@ -28,6 +28,8 @@ pub enum ErrorType {
     NotFound,
     /// No answer in an accepted form.
     NotAcceptable,
+    /// The resource was changed since the client read it.
+    PreconditionFailed,
     /// The workspace asks for too much at once; not one of Prometheus's, which has no workspaces.
     TooManyRequests,
     /// A shard cannot answer, or the server is not ready; worth a retry.
@@ -46,6 +48,7 @@ impl ErrorType {
             Self::Internal => "internal",
             Self::NotFound => "not_found",
             Self::NotAcceptable => "not_acceptable",
+            Self::PreconditionFailed => "precondition_failed",
             Self::TooManyRequests => "too_many_requests",
             Self::Unavailable => "unavailable",
         }
@@ -62,6 +65,7 @@ impl ErrorType {
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
+            Self::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
         }
     }

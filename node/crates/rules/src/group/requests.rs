@@ -1,6 +1,6 @@
 //! The requests to the leader of a workspace, and the tasks for any node.
 
-use crate::{RulesHandle, alertmanager, evaluator};
+use crate::{RulesHandle, alertmanager, documents, evaluator};
 use bytes::Bytes;
 use control_groups::{CallError, Service, decode, encode, send};
 use futures::future::BoxFuture;
@@ -15,6 +15,7 @@ enum Message {
     Evaluator(evaluator::Request),
     Alertmanager(alertmanager::Request),
     Task(evaluator::Task),
+    Documents(documents::Request),
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -39,6 +40,18 @@ pub fn call_alertmanager<'a>(
     request: alertmanager::Request,
 ) -> BoxFuture<'a, Result<alertmanager::Response, CallError>> {
     Box::pin(async move { call(node, workspace, &Message::Alertmanager(request)).await })
+}
+
+/// Sends a request about the documents of a workspace. The request is repeated while its outcome is unknown.
+///
+/// # Errors
+/// See [`CallError`].
+pub fn call_documents<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
+    request: documents::Request,
+) -> BoxFuture<'a, Result<documents::Response, CallError>> {
+    Box::pin(async move { call(node, workspace, &Message::Documents(request)).await })
 }
 
 /// Runs a task on `store`, which may be this node. Makes one attempt.
@@ -85,6 +98,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
     match decode(payload).map_err(CallError::malformed)? {
         Message::Evaluator(request) => reply(evaluator::serve(node, &leader()?, request).await?),
         Message::Alertmanager(request) => reply(alertmanager::serve(node, &leader()?, request).await?),
+        Message::Documents(request) => reply(documents::serve(&*leader()?, request).await?),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }

@@ -1,13 +1,13 @@
 //! What a control group replicates for each workspace, and the commands that change it.
 
-use crate::{alertmanager, evaluator};
+use crate::{alertmanager, documents, evaluator};
 use bytes::Bytes;
 use control_groups::{Entry, GroupState, State, encode};
 use model::Timestamp;
 use model::planted::{self, Bug};
 use serde::{Deserialize, Serialize};
 
-/// The alerting state of one workspace.
+/// The replicated state of one workspace.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WorkspaceState {
@@ -17,6 +17,9 @@ pub struct WorkspaceState {
     pub evaluator: evaluator::State,
     /// The alerts, silences, notification log and history of its Alertmanager.
     pub alertmanager: alertmanager::State,
+    /// Its documents. Written from feature level 9 on.
+    #[serde(default, skip_serializing_if = "documents::State::is_empty")]
+    pub documents: documents::State,
 }
 
 /// The change in a log entry.
@@ -31,6 +34,8 @@ pub enum Command {
     RemoveWorkspace,
     /// Moves the workspace's time back to that of the entry. Written from feature level 9 on.
     StepBack,
+    /// Stores or removes a document. Written from feature level 9 on.
+    Document(documents::Change),
 }
 
 impl State for WorkspaceState {
@@ -54,6 +59,9 @@ impl State for WorkspaceState {
             }
             Command::Alertmanager(command) => {
                 change(group, workspace, time_ms, safe_ms, |state, now_ms| alertmanager::apply(state, now_ms, command))
+            }
+            Command::Document(command) => {
+                change(group, workspace, time_ms, safe_ms, |state, now_ms| state.documents.apply(now_ms, command))
             }
             Command::StepBack => {
                 if let Some(state) = group.workspaces.get_mut(&workspace).filter(|state| state.time_ms > time_ms) {
