@@ -19,7 +19,7 @@ from requirements import CONFORMANCE, Requirements
 
 ROOT = Path(__file__).resolve().parent.parent
 CARGO_TEST = ["cargo", "test", "--release", "--locked", "--workspace"]
-# The tests of these codecs are integration tests, which scripts/rustc-overflow-checks does not cover.
+# The tests of these codecs are integration tests, which scripts/rustc-test-flags does not cover.
 CARGO_TEST_OVERFLOW = ["cargo", "test", "--profile", "overflow-checks", "--locked", "--package", "exchange", "--test", "it"]
 # Packages whose integration tests start processes and take most of the time.
 SLOW_PACKAGES = {"node", "jepsen", "sim"}

@@ -59,7 +59,7 @@ pub use time::Timestamp;
 
 #[cfg(test)]
 mod tests {
-    /// Fails if cargo does not run rustc through `scripts/rustc-overflow-checks`.
+    /// Fails if cargo does not run rustc through `scripts/rustc-test-flags`.
     #[test]
     #[should_panic(expected = "attempt to add with overflow")]
     fn unit_tests_have_overflow_checks() {

@@ -6,14 +6,15 @@
 pub(crate) mod merge;
 pub(crate) mod transfer;
 
+pub(crate) use alerting::alertmanager::Shared;
+
 use crate::definitions::Pool;
 use ingest::scrape::JobRules;
 use scrape::job::Job;
 use scrape::source::Access;
 use scrape::target::{Histograms, Target};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
@@ -49,42 +50,6 @@ impl Origin {
             Self::Monitors => "an object of the Prometheus Operator",
             Self::Scrapers => "a scraper",
         }
-    }
-}
-
-/// An `Arc` that is serialized as its content.
-#[derive(Debug)]
-pub(crate) struct Shared<T>(Arc<T>);
-
-impl<T> Shared<T> {
-    pub(crate) fn new(value: T) -> Self {
-        Self(Arc::new(value))
-    }
-}
-
-impl<T> Clone for Shared<T> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<T> Deref for Shared<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.0
-    }
-}
-
-impl<T: Serialize> Serialize for Shared<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        T::serialize(&self.0, serializer)
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Shared<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        T::deserialize(deserializer).map(Self::new)
     }
 }
 
@@ -153,7 +118,7 @@ impl Spec {
     pub(crate) fn new(pool: &Pool) -> Self {
         let job = Job { discovery: Vec::new(), ..Job::clone(&pool.job) };
         let (digest, bytes) = digest(&(&job, &pool.access));
-        Self { digest, bytes, job: Shared::new(job), access: pool.access.clone(), rules: Default::default() }
+        Self { digest, bytes, job: Shared::from(job), access: pool.access.clone(), rules: Default::default() }
     }
 
     pub(crate) fn rules_of(&self, target: &Target) -> &CompiledRules {
@@ -196,7 +161,7 @@ impl ListedPool {
         let pages = entries.chunk_by(|a, b| number(a) == number(b)).map(|entries| {
             let mut hasher = Xxh3::new();
             entries.iter().for_each(|entry| hasher.update(&entry.digest.to_le_bytes()));
-            Shared::new(Page { digest: hasher.digest(), entries: entries.to_vec() })
+            Shared::from(Page { digest: hasher.digest(), entries: entries.to_vec() })
         });
         Self { origin, spec, pages: pages.collect() }
     }
@@ -229,11 +194,11 @@ pub(crate) mod testing {
     }
 
     pub(crate) fn entries(mechanism: u64, numbers: impl IntoIterator<Item = u32>) -> Vec<Shared<Entry>> {
-        numbers.into_iter().map(|n| Shared::new(Entry::new("w", mechanism, target(&n.to_string(), &format!("http://{n}/"))))).collect()
+        numbers.into_iter().map(|n| Shared::from(Entry::new("w", mechanism, target(&n.to_string(), &format!("http://{n}/"))))).collect()
     }
 
     pub(crate) fn spec(job: Job) -> Shared<Spec> {
-        Shared::new(Spec::new(&Pool { name: job.name.clone(), job: Arc::new(job), access: Access::Operator }))
+        Shared::from(Spec::new(&Pool { name: job.name.clone(), job: Arc::new(job), access: Access::Operator }))
     }
 
     pub(crate) fn pool(origin: Origin, entries: Vec<Shared<Entry>>) -> ListedPool {

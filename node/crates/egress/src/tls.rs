@@ -131,3 +131,26 @@ impl ServerCertVerifier for AnyCertificate {
         [&self.0[..], &[SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448]].concat()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::Engine;
+
+    fn with_certificate(der: &[u8], key: &rcgen::KeyPair) -> Result<ClientConfig, ConnectError> {
+        let cert = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", base64::prelude::BASE64_STANDARD.encode(der));
+        client(Some(&TlsConfig { cert: cert.into(), key: key.serialize_pem().into(), insecure_skip_verify: true, ..TlsConfig::default() }))
+    }
+
+    #[test]
+    fn a_client_certificate_may_have_version_1_but_not_another_key() {
+        let made = rcgen::generate_simple_self_signed(["client".to_owned()]).unwrap();
+        let mut der = made.cert.der().to_vec();
+        let error = with_certificate(&der, &rcgen::KeyPair::generate().unwrap()).unwrap_err();
+        assert!(error.to_string().contains("does not belong"), "{error}");
+
+        let version = der.windows(5).position(|field| field == [0xa0, 3, 2, 1, 2]).unwrap() + 4;
+        der[version] = 0;
+        assert!(with_certificate(&der, &made.signing_key).unwrap().client_auth_cert_resolver.has_certs());
+    }
+}

@@ -118,13 +118,18 @@ pub(crate) fn aliases(endpoint: Endpoint, has_group: bool, is_new: bool) -> &'st
         Endpoint::Otlp(_) => &[A::WriteOtlp],
         Endpoint::Alertmanager(AlertmanagerEndpoint::SetConfiguration) if is_new => &[A::CreateAlertManagerDefinition],
         Endpoint::Ruler(R::GetGroups | R::Rules) => &[A::DescribeRuleGroupsNamespace],
-        Endpoint::Ruler(R::PutGroup | R::PutNamespace) if is_new => &[A::PutRuleGroupsNamespace, A::CreateRuleGroupsNamespace],
-        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::Backfill) => &[A::PutRuleGroupsNamespace],
+        // Rules run without a principal. They query and write series on behalf of whoever stored them.
+        Endpoint::Ruler(R::PutGroup | R::PutNamespace) if is_new => {
+            &[A::PutRuleGroupsNamespace, A::CreateRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite]
+        }
+        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::Backfill) => &[A::PutRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite],
         // Deleting a group rewrites its namespace, or deletes it with the last group.
         Endpoint::Ruler(R::DeleteGroups) if has_group => &[A::DeleteRuleGroupsNamespace, A::PutRuleGroupsNamespace],
         Endpoint::Ruler(R::DeleteGroups) => &[A::DeleteRuleGroupsNamespace],
         Endpoint::Control(Operation::DescribeRuleGroupsNamespace) => &[A::GetRulerConfig],
-        Endpoint::Control(Operation::CreateRuleGroupsNamespace | Operation::PutRuleGroupsNamespace) => &[A::PutRulerConfig],
+        Endpoint::Control(Operation::CreateRuleGroupsNamespace | Operation::PutRuleGroupsNamespace) => {
+            &[A::PutRulerConfig, A::QueryMetrics, A::RemoteWrite]
+        }
         Endpoint::Control(Operation::DeleteRuleGroupsNamespace) => &[A::DeleteRulerConfig],
         _ => &[],
     }

@@ -77,7 +77,7 @@ impl MechanismDraft {
         let (entries, _) = self.relabeled.get_or_init(|| {
             let mut targets = scrape::target::targets(job, groups.iter().map(|group| &**group));
             let active = std::mem::take(&mut targets.active).into_iter();
-            (active.map(|target| Shared::new(Entry::new(workspace, self.key, target))).collect(), targets)
+            (active.map(|target| Shared::from(Entry::new(workspace, self.key, target))).collect(), targets)
         });
         if self.unread.is_empty() { Progress::Found(entries) } else { Progress::Partial(entries, &self.unread) }
     }

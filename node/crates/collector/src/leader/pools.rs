@@ -90,7 +90,7 @@ impl Pools {
                         old => {
                             let old = old.map(|old| old.mechanisms).unwrap_or_default();
                             let mechanisms = mechanisms(pool, old, &mut discover, &mut started);
-                            let spec = Shared::new(Spec::new(pool));
+                            let spec = Shared::from(Spec::new(pool));
                             Followed { origin, pool: pool.clone(), spec, mechanisms, defined_at: now, built: Arc::default() }
                         }
                     });

@@ -232,6 +232,22 @@ fn a_deny_on_a_namespace_holds_on_all_its_routes_under_either_action() {
 }
 
 #[test]
+fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
+    let stores_rules = |route: &Route| match route.endpoint {
+        Endpoint::Ruler(_) => route.action == Some(Action::PutRulerConfig) && route.path.contains("{name}"),
+        _ => matches!(route.action, Some(Action::CreateRuleGroupsNamespace | Action::PutRuleGroupsNamespace)),
+    };
+    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 11);
+    for action in [Action::QueryMetrics, Action::RemoteWrite] {
+        let world = World::new(&[allow(&["aps:*"]), statement("Deny", &[action.as_str()], WORKSPACE)], None);
+        for route in of_workspaces().filter(|route| route.action != Some(action)) {
+            assert_eq!(world.allows(route), !stores_rules(route), "{action}: {:?} {}", route.methods, route.path);
+            assert!(world.decide(route, ("other", "n")).is_allowed(), "{action}: {}", route.path);
+        }
+    }
+}
+
+#[test]
 fn a_deny_of_remote_read_or_otlp_closes_exactly_their_routes() {
     for (action, ends) in [("aps:RemoteRead", &["/read"][..]), ("aps:WriteOtlp", &["/v1/metrics", "/Export"])] {
         let world = World::new(&[allow(&["aps:*"]), statement("Deny", &[action], "*")], None);
