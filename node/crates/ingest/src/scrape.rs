@@ -112,11 +112,12 @@ pub struct Body {
 }
 
 impl Body {
-    fn read(&self, settings: &SampleRules, seed: u64, sink: &mut impl sink::Sink) -> Result<(), BodyError> {
+    /// `known` are the lines of metadata in the previous body.
+    fn read(&self, settings: &SampleRules, seed: u64, known: &[sink::MetadataLine], sink: &mut impl sink::Sink) -> Result<(), BodyError> {
         match self.protocol {
             Protocol::Protobuf => protobuf::read(&self.bytes, settings, seed, sink),
-            Protocol::OpenMetrics1 | Protocol::OpenMetrics0 => text::read(&self.bytes, Format::OpenMetrics, settings, seed, sink),
-            Protocol::Text1 | Protocol::Text0 => text::read(&self.bytes, Format::Prometheus, settings, seed, sink),
+            Protocol::OpenMetrics1 | Protocol::OpenMetrics0 => text::read(&self.bytes, Format::OpenMetrics, settings, seed, known, sink),
+            Protocol::Text1 | Protocol::Text0 => text::read(&self.bytes, Format::Prometheus, settings, seed, known, sink),
         }
     }
 }
@@ -213,7 +214,10 @@ impl TargetSeries {
         // As in Prometheus, an empty body is valid in every format.
         let body = attempt.body.as_ref().filter(|body| !body.bytes.is_empty());
         if let Some(body) = body {
-            error = body.read(&self.rules.settings, scan.seed(), &mut scan).and_then(|()| scan.check_limits()).err();
+            error = body
+                .read(&self.rules.settings, scan.seed(), &self.metadata.known.lines, &mut scan)
+                .and_then(|()| scan.check_limits())
+                .err();
         }
         let mut counts = scan.counts();
         if error.is_some() {
@@ -249,7 +253,7 @@ impl TargetSeries {
     /// The metadata of the latest successful scrape, sorted by name.
     #[must_use]
     pub fn metadata(&self) -> Arc<[FamilyMetadata]> {
-        Arc::clone(&self.metadata.families)
+        Arc::clone(&self.metadata.known.families)
     }
 }
 

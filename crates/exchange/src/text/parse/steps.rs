@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use model::Timestamp;
 
-use super::{Entry, Parser, TextError};
+use super::{Entry, MetricType, Parser, TextError};
 
 /// Label names and values. Values may be empty.
 pub type Pairs<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
@@ -61,13 +61,58 @@ impl Parser {
         Ok(Some(Start::Series { labels: self.pairs(&mut cursor)?, bytes: cursor.position() }))
     }
 
+    /// Takes the place of parsing a line of metadata that is known to be valid. `metric_type` is what the line declares, if anything.
+    ///
+    /// # Errors
+    /// The document has ended.
+    #[inline]
+    pub fn skip_metadata(&mut self, metric_type: Option<MetricType>) -> Result<(), TextError> {
+        if let Some(metric_type) = metric_type {
+            self.set_type(metric_type);
+        }
+        if self.is_after_eof { Err(TextError::AfterEof) } else { Ok(()) }
+    }
+
     /// Parses what follows the first `series_bytes` of a sample's line. Allocates only for an exemplar or an error.
     ///
     /// # Errors
     /// The first thing that is wrong with that part of the line.
     #[inline]
     pub fn parse_reading<'a>(&mut self, line: &'a [u8], series_bytes: usize) -> Result<Reading<'a>, TextError> {
+        if let Some(value) = line.get(series_bytes..).and_then(short_decimal).filter(|_| !self.is_after_eof) {
+            return Ok(Reading { value, timestamp_ms: None, exemplar: None });
+        }
         let mut cursor = self.cursor(line, series_bytes)?;
         self.reading(&mut cursor)
+    }
+}
+
+/// Reads the usual end of a line: a space, and up to 15 digits with at most one point among them.
+///
+/// The digits and the power of ten are exact as floats, so their quotient is correctly rounded.
+#[inline]
+fn short_decimal(rest: &[u8]) -> Option<f64> {
+    let text = rest.strip_prefix(b" ").filter(|text| text.len() <= 15 && text.first().is_some_and(u8::is_ascii_digit))?;
+    let (mut digits, mut point) = (0i64, None);
+    for (at, byte) in text.iter().enumerate() {
+        match byte {
+            b'0'..=b'9' => digits = digits * 10 + i64::from(byte - b'0'),
+            b'.' if point.is_none() => point = Some(at),
+            _ => return None,
+        }
+    }
+    Some(point.map_or(digits as f64, |at| digits as f64 / 10i64.pow((text.len() - at - 1) as u32) as f64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn a_short_decimal_has_the_bits_of_the_general_parser(text in "[0-9]{1,10}[.e]?[0-9]{0,8}") {
+            let expected = text.parse().ok().filter(|_| text.len() <= 15 && !text.contains('e'));
+            assert_eq!(short_decimal(format!(" {text}").as_bytes()).map(f64::to_bits), expected.map(f64::to_bits));
+        }
     }
 }

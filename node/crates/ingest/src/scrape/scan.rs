@@ -5,7 +5,7 @@ use super::catalog::{Catalog, Fate, Seen, Series, Stored, stale_markers};
 use super::label_store::LabelWriter;
 use super::metadata::Described;
 use super::resolve::Resolver;
-use super::sink::{Description, Exposed, Point, Sink};
+use super::sink::{Description, Exposed, MetadataLine, Point, Sink};
 use super::{BodyError, EXPANDED_BYTES_MAX, SAMPLES_MAX};
 use crate::decode::WireHistogram;
 use crate::split::encode_labels;
@@ -354,6 +354,14 @@ impl Sink for Scan<'_> {
     #[inline]
     fn describe(&mut self, family: &str, description: Description<'_>) {
         self.described.push(family, description);
+    }
+
+    fn describe_line(&mut self, line: MetadataLine) {
+        self.described.push_line(line);
+    }
+
+    fn repeat_descriptions(&mut self) {
+        self.described.is_repeated = true;
     }
 }
 

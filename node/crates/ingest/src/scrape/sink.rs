@@ -2,7 +2,7 @@
 
 use super::BodyError;
 use crate::decode::WireHistogram;
-use exchange::text::Exemplar;
+use exchange::text::{Exemplar, MetricType};
 use model::Timestamp;
 use tsdb::metadata::MetricKind;
 
@@ -33,6 +33,15 @@ pub(super) enum Description<'a> {
     Unit(&'a str),
 }
 
+/// A valid line of metadata in a text format.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MetadataLine {
+    /// A hash of the format and the text.
+    pub(super) hash: u64,
+    /// The type that it declares.
+    pub(super) metric_type: Option<MetricType>,
+}
+
 /// Takes the contents of a body. A series has a *key*, a hash of everything in the body that its labels depend on, and a number.
 pub(super) trait Sink {
     /// The length of the text of the series that probably comes next.
@@ -49,4 +58,10 @@ pub(super) trait Sink {
 
     /// Takes metadata.
     fn describe(&mut self, family: &str, description: Description<'_>);
+
+    /// Takes the line that the last description came from.
+    fn describe_line(&mut self, _line: MetadataLine) {}
+
+    /// Takes the place of all descriptions if the body has the same lines of metadata as the previous one.
+    fn repeat_descriptions(&mut self) {}
 }

@@ -253,6 +253,37 @@ fn metadata_is_sent_when_it_changes_and_after_an_interval() {
 }
 
 #[test]
+fn the_metadata_of_the_previous_body_changes_no_result() {
+    let (a, b) = ("# HELP a One.\n# TYPE a histogram\na_bucket{le=\"1\"} 1\n", "# TYPE b gauge\nb{le=\"1\"} 1.5\n");
+    let texts = [
+        format!("{a}{b}"),
+        format!("{a}# a comment\n{b}"),
+        format!("{a} {b}"),
+        format!("{b}{a}"),
+        format!("{a}{b}").replace("gauge", "histogram"),
+        format!("{a}{b}").replace("gauge", "info"),
+        format!("{a}{b}# EOF\n"),
+        format!("{a}# EOF\n# TYPE b gauge\n"),
+        format!("{a}# EOF\n"),
+        "b 1\n".to_owned(),
+    ];
+    let bodies = || texts.iter().flat_map(|text| [Protocol::Text0, Protocol::OpenMetrics1].map(|protocol| (text, protocol)));
+    let result = |target: &mut Target, (text, protocol)| {
+        target.slot_ms = 10;
+        let (batch, error) = target.scrape(text, protocol);
+        // Stale markers and the metadata after a failure do depend on the previous body.
+        let mut lines = samples(&batch);
+        lines.retain(|line| !line.contains("stale"));
+        (lines, error.is_none().then(|| target.series.metadata()), error)
+    };
+    for (previous, next) in bodies().flat_map(|previous| bodies().map(move |next| (previous, next))) {
+        let mut target = Target::new(SampleRules::default());
+        target.scrape(previous.0, previous.1);
+        assert_eq!(result(&mut target, next), result(&mut Target::new(SampleRules::default()), next), "{previous:?} {next:?}");
+    }
+}
+
+#[test]
 fn an_exemplar_without_a_timestamp_gets_that_of_its_sample() {
     let mut target = Target::new(SampleRules::default());
     for slot in 1..=2 {

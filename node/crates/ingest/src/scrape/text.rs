@@ -1,7 +1,7 @@
 //! Reads a body in the Prometheus text format or in OpenMetrics.
 
 use super::classic::{Classic, Member};
-use super::sink::{Description, Exposed, Point, Sink};
+use super::sink::{Description, Exposed, MetadataLine, Point, Sink};
 use super::{BodyError, LINE_BYTES_MAX};
 use exchange::lines::lines_of;
 use exchange::text::{Entry, Format, MetricType, Pairs, Parser, Reading, Start};
@@ -13,19 +13,37 @@ use std::borrow::Cow;
 use tsdb::metadata::MetricKind;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Hands the contents of `body` to `sink`. Keys are derived from `seed`.
-pub(super) fn read(body: &[u8], format: Format, settings: &SampleRules, seed: u64, sink: &mut impl Sink) -> Result<(), BodyError> {
+/// Hands the contents of `body` to `sink`. Keys are derived from `seed`. Lines of metadata that repeat `known` are not parsed.
+pub(super) fn read(
+    body: &[u8],
+    format: Format,
+    settings: &SampleRules,
+    seed: u64,
+    known: &[MetadataLine],
+    sink: &mut impl Sink,
+) -> Result<(), BodyError> {
     // Text that is valid in one format may be invalid in the other, and the type decides how `le` and `quantile` are read.
     let seeds = [0, 1, 2].map(|kind| xxh3_64_with_seed(&[b't', format as u8, kind], seed));
-    let mut reader = Reader { parser: Parser::strict(format), settings, sink, seeds, seed: seeds[0], converted_family: None, open: None };
+    // A conversion needs the names of the families.
+    let known = if settings.convert_classic_histograms { &[] } else { known };
+    let parser = Parser::strict(format);
+    let mut reader =
+        Reader { body, format, parser, settings, sink, seeds, seed: seeds[0], known, repeated: 0, converted_family: None, open: None };
     for (line, number) in lines_of(body).zip(1..) {
         reader.line(line).map_err(|error| BodyError::Line { number, error: Box::new(error) })?;
     }
     reader.parser.finish()?;
+    if !known.is_empty() && reader.repeated == known.len() {
+        reader.sink.repeat_descriptions();
+    } else {
+        reader.stop_repeating();
+    }
     reader.close_histogram()
 }
 
 struct Reader<'a, 's, S> {
+    body: &'a [u8],
+    format: Format,
     parser: Parser,
     settings: &'s SampleRules,
     sink: &'s mut S,
@@ -33,6 +51,10 @@ struct Reader<'a, 's, S> {
     seeds: [u64; 3],
     /// That of the current type.
     seed: u64,
+    /// The lines of metadata in the previous body, until this one has another.
+    known: &'s [MetadataLine],
+    /// How many of those it has repeated. The sink has not got their descriptions.
+    repeated: usize,
     /// The current family, if it is a histogram that is converted.
     converted_family: Option<Cow<'a, str>>,
     open: Option<OpenHistogram<'a>>,
@@ -49,15 +71,22 @@ impl<'a, S: Sink> Reader<'a, '_, S> {
     #[inline]
     fn line(&mut self, line: &'a [u8]) -> Result<(), BodyError> {
         BodyError::check(line.len(), LINE_BYTES_MAX, "bytes in a line")?;
-        if self.converted_family.is_none()
-            && line.first() != Some(&b'#')
+        if line.first() == Some(&b'#') {
+            if let Some(known) = self.known.get(self.repeated).filter(|known| known.hash == self.hash(line)) {
+                self.repeated += 1;
+                if let Some(metric_type) = known.metric_type {
+                    self.set_type(metric_type);
+                }
+                return Ok(self.parser.skip_metadata(known.metric_type)?);
+            }
+        } else if self.converted_family.is_none()
             && let Some((series, bytes)) = self.recognize(line)
             && let Ok(reading) = self.parser.parse_reading(line, bytes)
         {
             return self.add(series, &reading);
         }
         match self.parser.parse_start(line)? {
-            Some(Start::Metadata(entry)) => self.metadata(entry),
+            Some(Start::Metadata(entry)) => self.metadata(line, entry),
             Some(Start::Series { labels, bytes }) => self.sample(line, &labels, bytes),
             None => Ok(()),
         }
@@ -94,20 +123,47 @@ impl<'a, S: Sink> Reader<'a, '_, S> {
         }
     }
 
-    fn metadata(&mut self, entry: Entry<'a>) -> Result<(), BodyError> {
+    fn metadata(&mut self, line: &[u8], entry: Entry<'a>) -> Result<(), BodyError> {
         self.close_histogram()?;
-        match entry {
-            Entry::Help(family, help) => self.sink.describe(&family, Description::Help(&help)),
-            Entry::Unit(family, unit) => self.sink.describe(&family, Description::Unit(unit)),
-            Entry::Type(family, metric_type) => {
-                self.sink.describe(&family, Description::Kind(kind_of(metric_type)));
-                let is_histogram = metric_type == MetricType::Histogram;
-                self.seed = self.seeds[if is_histogram { 1 } else { 2 * usize::from(metric_type == MetricType::Summary) }];
-                self.converted_family = (is_histogram && self.settings.convert_classic_histograms).then_some(family);
-            }
-            Entry::Sample(_) => {}
+        self.stop_repeating();
+        self.describe(line, &entry);
+        if let Entry::Type(family, metric_type) = entry {
+            self.set_type(metric_type);
+            self.converted_family = (metric_type == MetricType::Histogram && self.settings.convert_classic_histograms).then_some(family);
         }
         Ok(())
+    }
+
+    #[inline]
+    fn set_type(&mut self, metric_type: MetricType) {
+        self.seed = self.seeds[usize::from(metric_type == MetricType::Histogram) + 2 * usize::from(metric_type == MetricType::Summary)];
+    }
+
+    #[inline]
+    fn hash(&self, line: &[u8]) -> u64 {
+        xxh3_64_with_seed(line, self.format as u64)
+    }
+
+    /// Describes the lines that were skipped, because the metadata differs from that of the previous body after all.
+    fn stop_repeating(&mut self) {
+        let (mut parser, skipped) = (Parser::strict(self.format), std::mem::take(&mut self.repeated));
+        self.known = &[];
+        let comments = lines_of(self.body).filter(|line| line.starts_with(b"#"));
+        for (line, entry) in comments.filter_map(|line| Some((line, parser.parse_line(line).ok()??))).take(skipped) {
+            self.describe(line, &entry);
+        }
+    }
+
+    fn describe(&mut self, line: &[u8], entry: &Entry<'_>) {
+        let (family, description, metric_type) = match entry {
+            Entry::Help(family, help) => (family, Description::Help(help), None),
+            Entry::Unit(family, unit) => (family, Description::Unit(unit), None),
+            Entry::Type(family, metric_type) => (family, Description::Kind(kind_of(*metric_type)), Some(*metric_type)),
+            Entry::Sample(_) => return,
+        };
+        let line = MetadataLine { hash: self.hash(line), metric_type };
+        self.sink.describe(family, description);
+        self.sink.describe_line(line);
     }
 
     /// Adds a sample to the histogram that is converted, and returns whether it belongs to one.

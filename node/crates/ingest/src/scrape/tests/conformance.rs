@@ -93,7 +93,7 @@ fn check(name: &str, body: Body, settings: &SampleRules, recorded: &Value) {
     let mut recorder = Recorder::default();
     // The second time, the series are known.
     for _ in 0..2 {
-        let result = body.read(settings, 0, &mut recorder);
+        let result = body.read(settings, 0, &[], &mut recorder);
         let found = std::mem::take(&mut recorder.entries);
         let Some(expected) = expected.filter(|_| recorded.get("error").is_none()) else {
             assert!(result.is_err(), "{name}");
