@@ -30,6 +30,7 @@ export interface Options {
   form?: Params;
   json?: unknown;
   yaml?: string;
+  headers?: Record<string, string>;
   signal?: AbortSignal;
   authorization?: string;
 }
@@ -57,11 +58,11 @@ function errorMessage(text: string): string {
 
 export async function send(
   route: string,
-  { method, params = {}, form, json, yaml, signal, authorization }: Options = {},
+  { method, params = {}, form, json, yaml, headers: extraHeaders, signal, authorization }: Options = {},
 ): Promise<Response> {
   const url = new URL(route, apiRoot);
   url.search = encode(params).toString();
-  const headers = new Headers();
+  const headers = new Headers(extraHeaders);
   const credentials = authorization ?? getAuthorization();
   if (credentials) headers.set("Authorization", credentials);
   if (json !== undefined) headers.set("Content-Type", "application/json");
