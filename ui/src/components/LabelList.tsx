@@ -1,16 +1,34 @@
-import { Group } from "@mantine/core";
+import { Group, UnstyledButton } from "@mantine/core";
 import { formatPairs, type Labels } from "../lib/format";
 
-export function Chips({ texts }: { texts: string[] }) {
+interface ChipsProps {
+  texts: string[];
+  /** Makes the chips buttons that add to a filter. */
+  onSelect?: (index: number) => void;
+}
+
+export function Chips({ texts, onSelect }: ChipsProps) {
   return (
-    <Group gap={4}>
-      {texts.map((text, index) => (
-        <span key={index} className="mono label">
-          {text}
-        </span>
-      ))}
+    <Group gap={4} miw={0}>
+      {texts.map((text, index) =>
+        onSelect ? (
+          <UnstyledButton key={index} className="mono label" title="Add to the filter" onClick={() => onSelect(index)}>
+            {text}
+          </UnstyledButton>
+        ) : (
+          <span key={index} className="mono label">
+            {text}
+          </span>
+        ),
+      )}
     </Group>
   );
 }
 
-export const LabelList = ({ labels }: { labels: Labels }) => <Chips texts={formatPairs(labels)} />;
+export function LabelList({ labels, onSelect }: { labels: Labels; onSelect?: (name: string, value: string) => void }) {
+  const select = (index: number) => {
+    const pair = Object.entries(labels)[index];
+    if (pair) onSelect?.(...pair);
+  };
+  return <Chips texts={formatPairs(labels)} onSelect={onSelect && select} />;
+}

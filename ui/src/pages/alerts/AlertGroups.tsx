@@ -1,106 +1,123 @@
-import { Badge, Button, Divider, Group, Stack, Text } from "@mantine/core";
-import { useState } from "react";
+import { Alert, Badge, NativeSelect, Text } from "@mantine/core";
 import { useJson } from "../../api/hooks";
 import { useSession } from "../../app/session";
-import { LabelList } from "../../components/LabelList";
-import { Link, TextOrLink } from "../../components/Link";
-import { Empty, Loaded } from "../../components/Loaded";
-import { Section } from "../../components/Section";
-import { formatTime, plural, type Labels } from "../../lib/format";
-import { isWebUrl, pageHref, setParams, useParam } from "../../lib/url";
-import { MatcherFilter, useFilter } from "./MatcherFilter";
-import { matchersOf } from "./matchers";
-import { NewSilence } from "./NewSilence";
-import { REFRESH_MS, type Alert } from "./types";
+import { Link } from "../../components/Link";
+import { Empty, Failure, Loaded, useLastError } from "../../components/Loaded";
+import { plural } from "../../lib/format";
+import { pageHref, setParams, useParam } from "../../lib/url";
+import { useFailures } from "./failures";
+import { MatcherFilter, ReceiverFilter, StateFilter, useAddLabel, useSearch } from "./Filters";
+import { groupAlerts, type Routed, type ShownGroup } from "./grouping";
+import { Counts, GroupList } from "./GroupList";
+import { InstanceList } from "./InstanceList";
+import { alertConverter, common, countStates, instanceOfRule, useRules } from "./instances";
+import { alertMatchers, equalities, formatMatcher, labelOf, labelsTest } from "./matchers";
+import { useSilences } from "./silence";
+import { SilenceButton } from "./SilenceDialog";
+import { Relative, useClock } from "./time";
+import { REFRESH_MS, type AlertGroup, type Matcher, type Rule } from "./types";
 
-const PAGE_SIZE = 20;
-
-interface AlertGroup {
-  labels: Labels;
-  receiver: { name: string };
-  alerts: Alert[];
-}
-
-/** Returns the first items of a list, and a button that shows more. */
-function usePaged<T>(items: T[]) {
-  const [count, setCount] = useState(PAGE_SIZE);
-  const more = items.length > count && (
-    <Button variant="subtle" onClick={() => setCount(count * 2)}>
-      Show more ({items.length - count} left)
-    </Button>
+function pendingAlerts(rules: Rule[], matchers: Matcher[]): Routed[] {
+  const matches = labelsTest(matchers);
+  return rules.flatMap((rule) =>
+    (rule.alerts ?? [])
+      .filter(({ state, labels }) => state === "pending" && matches(labels))
+      .map((alert) => ({ instance: instanceOfRule(rule, alert) })),
   );
-  return [items.slice(0, count), more] as const;
 }
 
 export function AlertGroups() {
   const { base } = useSession();
-  const filter = useFilter();
-  const receiver = useParam("receiver") || undefined;
-  const params = { filter, receiver };
+  const [receiver, state, groupBy] = [useParam("receiver"), useParam("state"), useParam("by")];
+  const matchers = alertMatchers(useSearch("filter"));
+  const params = { filter: matchers.map(formatMatcher), receiver };
   const groups = useJson<AlertGroup[]>(`${base}/alertmanager/api/v2/alerts/groups`, { params, refreshMs: REFRESH_MS });
-  const [shown, more] = usePaged(groups.data ?? []);
+  const ruleGroups = useRules();
+  const silences = useSilences(groups.data?.some(({ alerts }) => alerts.some(({ status }) => status.silencedBy.length > 0)) ?? false);
+  const [groupsError, rulesError] = [useLastError(groups), useLastError(ruleGroups)];
+  const failureOf = useFailures();
+  useClock();
+
+  const rules = ruleGroups.data?.groups.flatMap((group) => group.rules) ?? [];
+  const convert = alertConverter(rules, silences.data ?? []);
+  const firing = (groups.data ?? []).flatMap((group) => {
+    const route = { groupLabels: group.labels, receiver: group.receiver.name, failure: failureOf(group) };
+    return group.alerts.map((alert): Routed => ({ instance: convert(alert), ...route }));
+  });
+  const all = receiver ? firing : [...firing, ...pendingAlerts(rules, matchers)];
+  const instances = all.map(({ instance }) => instance);
+  const selected = all.filter(({ instance }) => !state || instance.state === state);
+  const names = new Set(["alertname", groupBy, ...instances.flatMap(({ labels }) => Object.keys(labels))].filter(Boolean).sort());
+  const failingRules = rules.filter(({ health }) => health === "err").length;
   return (
     <>
-      <MatcherFilter />
-      {receiver && (
-        <Group gap="xs" fz="sm">
-          Only for the receiver {receiver}
-          <Button size="compact-xs" variant="subtle" onClick={() => setParams({ receiver: "" })}>
-            Show all receivers
-          </Button>
-        </Group>
+      <div className="filters">
+        <MatcherFilter param="filter" label="Filter by name or labels" />
+        <ReceiverFilter />
+        <NativeSelect
+          label="Group by"
+          data={[{ value: "", label: "Notification" }, ...names]}
+          value={groupBy}
+          onChange={(event) => setParams({ by: event.target.value })}
+        />
+      </div>
+      {failingRules > 0 && (
+        <Alert role="status" color="red" py="xs">
+          {plural(failingRules, "rule is", "rules are")} failing, so alerts may be missing.{" "}
+          <Link href={pageHref("alerts", { tab: "rules", state: "failing" })}>Show failing rules</Link>
+        </Alert>
       )}
+      {rulesError && !groupsError && <Failure error={new Error(`Pending alerts cannot be read: ${rulesError.message}`)} />}
       <Loaded query={groups}>
-        {({ length }) => length === 0 && <Empty>{filter || receiver ? "No firing alert matches." : "No alert is firing."}</Empty>}
+        {() => (
+          <GroupList
+            groups={groupAlerts(selected, groupBy)}
+            toolbar={<StateFilter total={new Set(instances.map(({ key }) => key)).size} counts={countStates(instances)} />}
+            empty={<Empty>{matchers.length > 0 || receiver || state ? "No alert matches." : "No alert is firing."}</Empty>}
+            view={(group) => ({ hint: hintOf(group), aside: <Summary {...group} />, content: <Details {...group} /> })}
+          />
+        )}
       </Loaded>
-      {shown.map((group, index) => (
-        <GroupSection key={`${index} ${matchersOf(group.labels)}`} {...group} />
-      ))}
-      {more}
     </>
   );
 }
 
-function GroupSection({ labels, receiver, alerts }: AlertGroup) {
-  const [shown, more] = usePaged(alerts);
+/** Says what the title does not: the names of the alerts, or the summary that they share. */
+function hintOf({ labels, instances }: ShownGroup): string | undefined {
+  if (labels.alertname) return common(instances.map(({ annotations }) => annotations)).summary;
+  return [...new Set(instances.map((instance) => labelOf(instance.labels, "alertname")))].slice(0, 10).join(", ");
+}
+
+function Summary({ instances, receivers, failures }: ShownGroup) {
+  const shared = common(instances.map(({ labels }) => labels));
+  // The group labels alone can match alerts of other routes, and alerts that the filter hides.
+  const narrowing = alertMatchers(useSearch("filter")).filter(({ name }) => !Object.hasOwn(shared, name));
+  const facts = [shared.severity, receivers.length > 0 && `→ ${receivers.join(", ")}`].filter(Boolean).join(" ");
   return (
-    <Section title={matchersOf(labels) || "Not grouped"} note={`${plural(alerts.length, "alert")} for the receiver ${receiver.name}`}>
-      {shown.map((alert) => (
-        <AlertRow key={alert.fingerprint} {...alert} />
-      ))}
-      {more}
-    </Section>
+    <>
+      <Text size="xs" c="dimmed" className="one-line" maw={220} title={facts}>
+        {facts}
+      </Text>
+      {failures.length > 0 && (
+        <Badge color="red" variant="filled">
+          receiver failing
+        </Badge>
+      )}
+      <Counts counts={countStates(instances)} />
+      {Object.keys(shared).length > 0 && <SilenceButton label="Silence group" matchers={[...equalities(shared), ...narrowing]} />}
+    </>
   );
 }
 
-function AlertRow({ labels: all, annotations, startsAt, status, generatorURL = "" }: Alert) {
-  const { may } = useSession();
-  const { alertname, ...labels } = all;
-  const state = status.silencedBy.length > 0 ? "silenced" : status.inhibitedBy.length > 0 ? "inhibited" : "muted";
+function Details({ instances, failures }: ShownGroup) {
   return (
-    <Stack component="article" gap={6} fz="sm" style={{ overflowWrap: "anywhere" }}>
-      <Divider />
-      <Group gap="xs">
-        {status.state === "suppressed" ? <Badge color="gray">{state}</Badge> : <Badge color="red">firing</Badge>}
-        <b>{alertname}</b>
-        <Text size="xs" c="dimmed" mr="auto">
-          since {formatTime(startsAt)}
+    <>
+      {failures.map(({ receiver, integration, time, detail }) => (
+        <Text key={`${receiver} ${integration}`} size="sm" c="red" className="user-text">
+          {receiver} / {integration} failed <Relative time={time} />: {detail}
         </Text>
-        <Group gap="xs" fz="xs" fw={600}>
-          {isWebUrl(generatorURL) && <TextOrLink text={generatorURL} label="Source" />}
-          {may("aps:ListAlertManagerAlerts") && <Link href={pageHref("alerts", { tab: "why", filter: matchersOf(all) })}>Why?</Link>}
-          <NewSilence label="Silence" matchers={matchersOf(all)} />
-        </Group>
-      </Group>
-      <LabelList labels={labels} />
-      {Object.entries(annotations).map(([name, text]) => (
-        <div key={name}>
-          <Text span inherit c="dimmed">
-            {name}:
-          </Text>{" "}
-          <TextOrLink text={text} />
-        </div>
       ))}
-    </Stack>
+      <InstanceList instances={instances} onLabel={useAddLabel("filter")} />
+    </>
   );
 }

@@ -1,8 +1,10 @@
+import "./alerts.css";
 import { lazy } from "react";
 import { PageTabs, type Tab } from "../../components/PageTabs";
 import { AlertGroups } from "./AlertGroups";
 import { History } from "./History";
 import { Rules } from "./Rules";
+import { SilenceDialog } from "./SilenceDialog";
 import { Silences } from "./Silences";
 import { Why } from "./Why";
 
@@ -17,5 +19,10 @@ const TABS: Tab[] = [
 ];
 
 export default function AlertsPage() {
-  return <PageTabs tabs={TABS} />;
+  return (
+    <>
+      <PageTabs tabs={TABS} />
+      <SilenceDialog />
+    </>
+  );
 }

@@ -6,12 +6,13 @@ import { LabelList } from "../../components/LabelList";
 import { Loaded } from "../../components/Loaded";
 import { formatTime } from "../../lib/format";
 import { setParams, useParam } from "../../lib/url";
-import { MatcherFilter, useFilter } from "./MatcherFilter";
+import { MatcherFilter, useSearch } from "./Filters";
+import { alertMatchers, formatMatcher } from "./matchers";
 import { REFRESH_MS, stateColor, type HistoryEvent } from "./types";
 
 export function History() {
   const { base } = useSession();
-  const params = { filter: useFilter(), nextToken: useParam("before") };
+  const params = { filter: alertMatchers(useSearch("filter")).map(formatMatcher), nextToken: useParam("before") };
   const history = useJson<{ events: HistoryEvent[]; nextToken?: string }>(`${base}/alertmanager/api/v2/history`, {
     params,
     refreshMs: REFRESH_MS,
@@ -19,7 +20,7 @@ export function History() {
   const before = history.data?.nextToken;
   return (
     <>
-      <MatcherFilter />
+      <MatcherFilter param="filter" label="Filter by name or labels" />
       <Loaded query={history}>{({ events }) => <Events events={events} />}</Loaded>
       <Group>
         {params.nextToken && (
@@ -48,7 +49,7 @@ export function Events({ events }: { events: HistoryEvent[] }) {
         { title: "Event", cell: ({ kind }) => <Badge color={stateColor(kind)}>{kind.replace("_", " ")}</Badge> },
         { title: "Alert or group", cell: (event) => !event.silenceID && <LabelList labels={event.labels ?? event.groupLabels ?? {}} /> },
         { title: "Receiver", cell: ({ receiver, integration }) => [receiver, integration].filter(Boolean).join(" / ") },
-        { title: "Detail", cell: ({ detail, silenceID }) => detail ?? silenceID },
+        { title: "Detail", cell: ({ detail, silenceID }) => <span className="user-text">{detail ?? silenceID}</span> },
       ]}
     />
   );

@@ -1,108 +1,144 @@
-import { Badge, Group, Text } from "@mantine/core";
+import { Badge, Button, Group, Stack, Text } from "@mantine/core";
 import { path, send } from "../../api/client";
-import { useData } from "../../api/hooks";
+import { useJson } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
-import { DataTable } from "../../components/DataTable";
-import { CommitInput } from "../../components/Form";
+import { LabelList } from "../../components/LabelList";
 import { Link } from "../../components/Link";
 import { Empty, Loaded } from "../../components/Loaded";
-import { Section } from "../../components/Section";
-import { formatCount, formatDuration, formatSeconds } from "../../lib/format";
-import { graphHref, pageHref, setParams, useParam } from "../../lib/url";
-import { REFRESH_MS, stateColor } from "./types";
+import { formatDuration, formatSeconds, plural } from "../../lib/format";
+import { graphHref, pageHref, useParam } from "../../lib/url";
+import { setExpanded, useIsExpanded } from "./expanded";
+import { MatcherFilter, ReceiverFilter, StateFilter, useAddLabel, useSearch } from "./Filters";
+import { Counts, GroupList, usePaged } from "./GroupList";
+import { InstanceList } from "./InstanceList";
+import { countStates, useRules } from "./instances";
+import { arrange, containedIn, countRules, searchRules, type ShownRule, type ShownRuleGroup } from "./ruleSearch";
+import { useClock } from "./time";
+import { REFRESH_MS, stateColor, type Alert, type RuleGroup } from "./types";
 
-const GROUPS_MAX = 50;
-
-interface Rule {
-  name: string;
-  query: string;
-  state?: string;
-  health: string;
-  lastError?: string;
-  evaluationTime: number;
-  samplesRead: number;
-}
-
-interface RuleGroup {
-  name: string;
-  file: string;
-  interval: number;
-  evaluationTime: number;
-  rules: Rule[];
-}
+const RULES_SHOWN = 50;
 
 export function Rules() {
-  const { base } = useSession();
-  const search = useParam("search");
-  const rules = useData<{ groups: RuleGroup[] }>(`${base}/api/v1/rules`, { params: { exclude_alerts: "true" }, refreshMs: REFRESH_MS });
-  const matches = (group: RuleGroup) => (rule: Rule) =>
-    [group.file, group.name, rule.name, rule.state, rule.health].join(" ").toLowerCase().includes(search.toLowerCase());
-  const groups = rules.data?.groups.map((group) => ({ ...group, rules: group.rules.filter(matches(group)) })) ?? [];
-  const found = groups.filter((group) => group.rules.length > 0);
+  const { base, may } = useSession();
+  const rules = useRules();
+  const [chosen, mayListAlerts] = [useParam("receiver"), may("aps:ListAlertManagerAlerts")];
+  const receiver = mayListAlerts ? chosen : "";
+  const routed = useJson<Alert[]>(`${base}/alertmanager/api/v2/alerts`, {
+    params: { receiver },
+    enabled: !!receiver,
+    refreshMs: REFRESH_MS,
+  });
   return (
     <>
-      <CommitInput label="Search by name, state or health" value={search} onCommit={(text) => setParams({ search: text })} />
+      <div className="filters">
+        <MatcherFilter param="search" label="Filter by name or labels" />
+        {mayListAlerts && <ReceiverFilter />}
+      </div>
       <Loaded query={rules}>
-        {() =>
-          found.length === 0 && <Empty>{search ? "No rule matches." : "This workspace has no rules. Write one in the rule editor."}</Empty>
+        {({ groups }) =>
+          receiver ? <Loaded query={routed}>{(alerts) => <List groups={groups} routed={alerts} />}</Loaded> : <List groups={groups} />
         }
       </Loaded>
-      {found.slice(0, GROUPS_MAX).map((group) => (
-        <GroupSection key={JSON.stringify([group.file, group.name])} {...group} />
-      ))}
-      {found.length > GROUPS_MAX && <Empty>{found.length - GROUPS_MAX} more groups are not shown. Search to find them.</Empty>}
     </>
   );
 }
 
-function Definition({ name, query, lastError }: Rule) {
+function List({ groups, routed }: { groups: RuleGroup[]; routed?: Alert[] }) {
+  const found = searchRules(groups, useSearch("search"), routed && containedIn(routed));
+  const rules = found.flatMap((group) => group.rules);
+  useClock();
   return (
-    <>
-      <Text size="sm" fw={600}>
-        {name}
-      </Text>
-      <span className="mono">
-        <Link href={graphHref(query)}>{query}</Link>
-      </span>
-      <Text size="xs" c="red">
-        {lastError}
-      </Text>
-    </>
+    <GroupList
+      groups={arrange(found, useParam("state"))}
+      toolbar={<StateFilter total={rules.length} counts={countRules(rules)} />}
+      empty={<Empty>{groups.length > 0 ? "No rule matches." : "This workspace has no rules."}</Empty>}
+      view={(group) => ({ hint: plural(group.rules.length, "rule"), aside: <Summary group={group} />, content: <Details group={group} /> })}
+    />
   );
 }
 
-function GroupSection({ name, file, interval, evaluationTime, rules }: RuleGroup) {
+function Summary({ group: { name, file, rules } }: { group: ShownRuleGroup }) {
   const { base, may } = useSession();
   const remove = () => send(base + path`/config/v1/rules/${file}/${name}`, { method: "DELETE" });
-  const actions = (
-    <Group gap="xs" fz="xs" fw={600}>
-      {may("aps:GetRulerConfig") && <Link href={pageHref("alerts", { tab: "editor", namespace: file, group: name })}>Edit</Link>}
+  return (
+    <>
+      <Counts counts={countRules(rules, ["failing", "firing", "pending"])} />
+      {may("aps:GetRulerConfig") && (
+        <Link href={pageHref("alerts", { tab: "editor", namespace: file, group: name })}>
+          {may("aps:PutRulerConfig") ? "Edit" : "View"}
+        </Link>
+      )}
       {may("aps:DeleteRulerConfig") && (
-        <ActionDialog label="Delete" title={`Delete the group ${name}?`} isDangerous action={remove}>
-          All its rules are deleted, and their alerts resolve.
+        <ActionDialog label="Delete" title="Delete this group?" isDangerous action={remove}>
+          <span className="user-text">
+            All rules of {file} / {name} are deleted, including those that the filters hide. Their alerts resolve.
+          </span>
         </ActionDialog>
       )}
-    </Group>
+    </>
   );
+}
+
+function Details({ group: { interval, evaluationTime, rules } }: { group: ShownRuleGroup }) {
+  const isExpanded = useIsExpanded();
+  const [shown, more] = usePaged(rules, RULES_SHOWN, ({ key }) => isExpanded(key));
   return (
-    <Section
-      title={`${file} / ${name}`}
-      note={`Runs every ${formatDuration(interval)} and took ${formatSeconds(evaluationTime)}.`}
-      actions={actions}
-    >
-      <DataTable
-        rows={rules}
-        minWidth={640}
-        empty=""
-        columns={[
-          { title: "Rule", cell: (rule) => <Definition {...rule} /> },
-          { title: "State", isNumeric: true, cell: ({ state = "recording" }) => <Badge color={stateColor(state)}>{state}</Badge> },
-          { title: "Health", isNumeric: true, cell: ({ health }) => <Badge color={stateColor(health)}>{health}</Badge> },
-          { title: "Time", isNumeric: true, cell: (rule) => formatSeconds(rule.evaluationTime) },
-          { title: "Samples read", isNumeric: true, cell: (rule) => formatCount(rule.samplesRead) },
-        ]}
-      />
-    </Section>
+    <>
+      <Text size="xs" c="dimmed">
+        Runs every {formatDuration(interval)} and took {formatSeconds(evaluationTime)}.
+      </Text>
+      <div className="rows">
+        {shown.map((rule) => (
+          <RuleRow key={rule.key} rule={rule} isExpanded={isExpanded(rule.key)} />
+        ))}
+      </div>
+      {more}
+    </>
+  );
+}
+
+function RuleRow({ rule, isExpanded }: { rule: ShownRule; isExpanded: boolean }) {
+  const { may } = useSession();
+  const addLabel = useAddLabel("search");
+  const { key, name, query, labels, duration, states, instances, lastError, evaluationTime, samplesRead } = rule;
+  const counts = countStates(instances).filter(([, count]) => count > 0);
+  return (
+    <div role="group" aria-label={name}>
+      <div className="row">
+        <Stack gap={4}>
+          <Group gap={6}>
+            {states.map((state) => (
+              <Badge key={state} color={stateColor(state)}>
+                {state}
+              </Badge>
+            ))}
+            <b>{name}</b>
+            <LabelList labels={labels} onSelect={addLabel} />
+            <Text size="xs" c="dimmed">
+              {duration ? `for ${formatDuration(duration)}, ` : ""}took {formatSeconds(evaluationTime)}, read{" "}
+              {plural(samplesRead, "sample")}
+            </Text>
+          </Group>
+          <div className="mono annotation">{may("aps:QueryMetrics") ? <Link href={graphHref(query)}>{query}</Link> : query}</div>
+          {lastError && (
+            <Text size="xs" c="red" className="annotation user-text">
+              {lastError}
+            </Text>
+          )}
+        </Stack>
+        {instances.length > 0 && (
+          <Button size="compact-xs" variant="default" aria-expanded={isExpanded} onClick={() => setExpanded([key], !isExpanded)}>
+            <span aria-hidden>{isExpanded ? "▾" : "▸"}&nbsp;</span>
+            {counts.map(([state, count]) => `${count} ${state}`).join(", ")}
+          </Button>
+        )}
+      </div>
+      {isExpanded && instances.length > 0 && (
+        <Stack gap={6} mb="xs" className="tree">
+          <InstanceList instances={instances} onLabel={addLabel} />
+        </Stack>
+      )}
+    </div>
   );
 }

@@ -5,9 +5,9 @@ import { LabelList } from "../../components/LabelList";
 import { Empty, Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatTime, type Labels } from "../../lib/format";
+import { MatcherFilter, useSearch } from "./Filters";
 import { Events } from "./History";
-import { MatcherFilter, useFilter } from "./MatcherFilter";
-import { matchersOf } from "./matchers";
+import { equality, formatMatchers, matchersOf } from "./matchers";
 import { stateColor, type HistoryEvent } from "./types";
 
 interface Explanation {
@@ -29,14 +29,15 @@ interface Explanation {
 
 export function Why() {
   const { base } = useSession();
-  const labels = useFilter();
+  const { words, matchers } = useSearch("filter");
+  const labels = formatMatchers([...words.map((word) => equality("alertname", word)), ...matchers]);
   const result = useJson<{ matched: number; alerts: Explanation[] }>(`${base}/alertmanager/api/v2/explain`, {
     params: { labels },
-    enabled: labels !== undefined,
+    enabled: labels !== "",
   });
   return (
     <>
-      <MatcherFilter label="Labels of the alert" />
+      <MatcherFilter param="filter" label="Name or labels of the alert" />
       {labels ? (
         <Loaded query={result}>
           {({ matched, alerts }) => (
@@ -73,7 +74,7 @@ function Answer(alert: Explanation) {
   return (
     <Section title={alert.labels.alertname ?? "Alert"} actions={<Badge color={stateColor(alert.state)}>{alert.state}</Badge>}>
       <LabelList labels={alert.labels} />
-      <List size="sm" listStyleType="disc">
+      <List size="sm" listStyleType="disc" className="user-text">
         {reasons(alert).map((reason, index) => (
           <List.Item key={index}>{reason}</List.Item>
         ))}

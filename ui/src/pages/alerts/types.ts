@@ -11,6 +11,55 @@ export interface Alert {
   status: { state: string; silencedBy: string[]; inhibitedBy: string[] };
 }
 
+export interface AlertGroup {
+  labels: Labels;
+  receiver: { name: string };
+  alerts: Alert[];
+}
+
+/** A pending or firing alert, as its rule has it. */
+export interface RuleAlert {
+  labels: Labels;
+  annotations: Labels;
+  state: string;
+  activeAt: string;
+  value: string;
+}
+
+export interface Rule {
+  name: string;
+  query: string;
+  labels: Labels;
+  /** A recording rule has no state, duration or alerts. */
+  state?: string;
+  duration?: number;
+  alerts?: RuleAlert[];
+  health: string;
+  lastError?: string;
+  evaluationTime: number;
+  samplesRead: number;
+}
+
+export interface RuleGroup {
+  name: string;
+  file: string;
+  interval: number;
+  evaluationTime: number;
+  rules: Rule[];
+}
+
+export interface Silence {
+  id: string;
+  matchers: Matcher[];
+  startsAt: string;
+  endsAt: string;
+  updatedAt: string;
+  createdBy: string;
+  comment: string;
+  annotations: Labels;
+  status: { state: string };
+}
+
 export interface Matcher {
   name: string;
   value: string;
@@ -30,8 +79,9 @@ export interface HistoryEvent {
 }
 
 const COLORS: Record<string, string[]> = {
-  red: ["firing", "err", "failed", "dropped"],
+  red: ["firing", "err", "failing", "failed", "dropped"],
   orange: ["pending", "retrying"],
+  blue: ["scheduled"],
   green: ["ok", "resolved", "delivered", "active"],
 };
 
