@@ -7,20 +7,38 @@ import { Failure } from "./Loaded";
 /** Returns the value of a named field of the dialog. */
 export type Fields = (name: string) => string;
 
-interface Props {
+interface ButtonProps {
   label: string;
   title: string;
-  action: (field: Fields) => Promise<unknown>;
-  confirm?: string;
   isDangerous?: boolean;
   isPrimary?: boolean;
   startsOpen?: boolean;
   onClose?: () => void;
+}
+
+interface BodyProps {
+  action: (field: Fields) => Promise<unknown>;
+  confirm?: string;
+  isDangerous?: boolean;
   children: ReactNode;
 }
 
 /** A button that asks for confirmation and input before it runs an action. */
-export function ActionDialog({ label, title, isPrimary, startsOpen = false, onClose, ...props }: Props) {
+export function ActionDialog({ action, confirm, children, ...button }: ButtonProps & BodyProps) {
+  return (
+    <DialogButton {...button}>
+      {(close) => (
+        <Body action={action} confirm={confirm ?? button.label} isDangerous={button.isDangerous} close={close}>
+          {children}
+        </Body>
+      )}
+    </DialogButton>
+  );
+}
+
+/** A button that opens a dialog. The content is mounted only while that is open. */
+export function DialogButton(props: ButtonProps & { children: (close: () => void) => ReactNode }) {
+  const { label, title, isDangerous, isPrimary, startsOpen = false, onClose, children } = props;
   const [isOpen, setOpen] = useState(startsOpen);
   const close = () => {
     setOpen(false);
@@ -31,19 +49,40 @@ export function ActionDialog({ label, title, isPrimary, startsOpen = false, onCl
       <Button
         size={isPrimary ? "xs" : "compact-xs"}
         variant={isPrimary ? "filled" : "subtle"}
-        color={props.isDangerous ? "red" : undefined}
+        color={isDangerous ? "red" : undefined}
         onClick={() => setOpen(true)}
       >
         {label}
       </Button>
       <Modal opened={isOpen} onClose={close} title={title} size="lg" closeButtonProps={{ "aria-label": "Close" }}>
-        <Body confirm={label} {...props} close={close} />
+        {children(close)}
       </Modal>
     </>
   );
 }
 
-function Body({ action, confirm, isDangerous, children, close }: Omit<Props, "label" | "title"> & { close: () => void }) {
+interface FooterProps {
+  confirm?: string;
+  isDangerous?: boolean;
+  isDisabled?: boolean;
+  isPending: boolean;
+  close: () => void;
+}
+
+export function DialogFooter({ confirm, isDangerous, isDisabled, isPending, close }: FooterProps) {
+  return (
+    <Group justify="end">
+      <Button variant="default" onClick={close}>
+        Back
+      </Button>
+      <Button type="submit" color={isDangerous ? "red" : undefined} disabled={isDisabled} loading={isPending}>
+        {confirm}
+      </Button>
+    </Group>
+  );
+}
+
+function Body({ action, confirm, isDangerous, children, close }: BodyProps & { close: () => void }) {
   const [content, setContent] = useState<HTMLDivElement | null>(null);
   const change = useChange(() => {
     const values = new FormData(content?.closest("form") ?? undefined);
@@ -54,14 +93,7 @@ function Body({ action, confirm, isDangerous, children, close }: Omit<Props, "la
       <Stack ref={setContent} gap="sm" fz="sm">
         {children}
         <Failure error={change.error} />
-        <Group justify="end">
-          <Button variant="default" onClick={close}>
-            Back
-          </Button>
-          <Button type="submit" color={isDangerous ? "red" : undefined} loading={change.isPending}>
-            {confirm}
-          </Button>
-        </Group>
+        <DialogFooter confirm={confirm} isDangerous={isDangerous} isPending={change.isPending} close={close} />
       </Stack>
     </Form>
   );

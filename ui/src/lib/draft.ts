@@ -38,6 +38,8 @@ window.addEventListener("beforeunload", (event) => {
   if ([...drafts.values()].some(({ isStored }) => !isStored)) event.preventDefault();
 });
 
+const notify = () => listeners.forEach((listener) => listener());
+
 function subscribe(listener: () => void) {
   listeners.add(listener);
   return () => void listeners.delete(listener);
@@ -88,13 +90,23 @@ export function useDraft<T>(key: string, initial: T): [value: T, setValue: Dispa
     (next: SetStateAction<T>) => {
       const current = drafts.has(name) ? (drafts.get(name)?.value as T) : fallback.current;
       store(name, next instanceof Function ? next(current) : next);
-      listeners.forEach((listener) => listener());
+      notify();
     },
     [name],
   );
   const discard = useCallback(() => {
     remove(name);
-    listeners.forEach((listener) => listener());
+    notify();
   }, [name]);
   return [entry ? (entry.value as T) : initial, setValue, discard];
+}
+
+/** Returns the keys of the principal's drafts in the workspace. */
+export function useDraftKeys(): string[] {
+  const { principal, workspace } = useSession();
+  const names = useSyncExternalStore(subscribe, () => [...drafts.keys()].sort().join("\n"));
+  return names.split("\n").flatMap((name) => {
+    const [owner, place, key] = name ? (JSON.parse(name.slice(PREFIX.length)) as [string | null, string, string]) : [];
+    return owner === principal && place === workspace && key ? key : [];
+  });
 }

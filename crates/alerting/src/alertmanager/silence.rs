@@ -53,6 +53,9 @@ pub enum SilenceError {
     /// No silence has the ID.
     #[error("silence not found")]
     NotFound,
+    /// It does not have the version that the edit expects. Only edits of feature level 9 expect one.
+    #[error("the silence was changed or expired since it was read")]
+    Changed,
     /// It does not start before it ends.
     #[error("Failed to create silence: start time must be before end time")]
     EndsBeforeStart,
@@ -98,6 +101,12 @@ impl Silence {
         } else {
             SilenceState::Active
         }
+    }
+
+    /// Identifies its content and the time of its last change.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(self).unwrap_or_default())
     }
 
     /// What it counts for in a size limit.

@@ -162,6 +162,9 @@ pub enum Command {
         id: Option<String>,
         /// The content, which has passed [`Silence::validate`].
         silence: Silence,
+        /// The silence to edit must have one of these [versions](Silence::version). Written from feature level 9 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expected: Option<Vec<u64>>,
     },
     /// Ends the silence with this ID.
     ExpireSilence(String),
@@ -241,7 +244,9 @@ impl State {
     pub fn apply(&mut self, now_ms: Timestamp, command: Command) -> Outcome {
         match command {
             Command::PutAlerts(alerts) => return Outcome::Dropped(self.put_alerts(now_ms, alerts)),
-            Command::PutSilence { new_id, id, silence } => return Outcome::Silence(self.put_silence(now_ms, new_id, id, silence)),
+            Command::PutSilence { new_id, id, silence, expected } => {
+                return Outcome::Silence(self.put_silence(now_ms, new_id, id, silence, expected));
+            }
             Command::ExpireSilence(id) => return Outcome::Silence(self.expire_silence(now_ms, &id).map(|()| id)),
             Command::Begin(begins) => return Outcome::Begun(begins.into_iter().map(|begin| self.begin(now_ms, begin)).collect()),
             Command::ExtendAlerts(extensions) => extensions.into_iter().for_each(|extension| self.extend(now_ms, extension)),

@@ -6,6 +6,7 @@
 //! | `body` | bodies that are read before the decision |
 //! | [`subject`] | what a request does to what |
 //! | `classify`, `decide` | what each route does to series, and the decision that follows from it |
+//! | `condition` | changes that depend on the version that their author has read |
 //! | [`refusal`] | how a refusal is answered |
 //! | `first_write` | writes that create their workspace |
 //! | `retry` | which refused writes get 503 |
@@ -20,6 +21,7 @@ pub mod admin;
 pub(crate) mod body;
 pub mod change;
 mod classify;
+pub(crate) mod condition;
 pub(crate) mod decide;
 pub(crate) mod first_write;
 pub mod gate;

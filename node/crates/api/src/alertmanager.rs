@@ -18,7 +18,8 @@ mod status;
 mod test_notification;
 
 use crate::ApiHandle;
-use crate::access::Granted;
+use crate::access::{Granted, condition};
+use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use crate::routes::AlertmanagerEndpoint;
@@ -27,6 +28,7 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderValue, Request};
 use axum::response::{IntoResponse, Response};
 use error::Error;
+use meta::conditional::Part;
 use query::federation::Federation;
 use std::collections::HashMap;
 
@@ -60,6 +62,7 @@ async fn serve(
     let (head, body) = request.into_parts();
     let params = Params::new(head.uri.query().unwrap_or(""), None).map_err(|error| Error::bad_request(error.message))?;
     let body = read_body(&head.headers, body, ReadLimits::ALERTMANAGER).await?;
+    let expectation = || condition::expect(node, granted, etag::precondition(&head.headers), Part::Alertmanager(workspace.to_owned()));
     match endpoint {
         E::Status => status::status(node, workspace).await,
         E::Receivers => status::receivers(node, workspace, &params).await,
@@ -67,14 +70,14 @@ async fn serve(
         E::ListGroups => alerts::groups(node, workspace, &params).await,
         E::PostAlerts => alerts::post(node, workspace, granted.writes.clone(), body).await,
         E::ListSilences => silences::list(node, workspace, &params).await,
-        E::PostSilence => silences::post(node, workspace, body).await,
+        E::PostSilence => silences::post(node, workspace, body, etag::precondition(&head.headers)).await,
         E::GetSilence => silences::get(node, workspace, id).await,
         E::DeleteSilence => silences::delete(node, workspace, id).await,
         E::History => history::history(node, workspace, &params).await,
         E::Explain => history::explain(node, workspace, &params).await,
         E::TestReceiver => test_notification::post(node, workspace, &params).await,
         E::GetConfiguration => Ok(configuration::get(node, workspace, granted.hides_secrets).await),
-        E::SetConfiguration => Ok(configuration::set(node, workspace, body).await),
-        E::DeleteConfiguration => Ok(configuration::delete(node, workspace).await),
+        E::SetConfiguration => Ok(configuration::set(node, workspace, body, expectation()).await),
+        E::DeleteConfiguration => Ok(configuration::delete(node, workspace, expectation()).await),
     }
 }

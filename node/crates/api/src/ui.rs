@@ -4,10 +4,13 @@
 //! |---|---|
 //! | [`files`] | the embedded files below `/ui/`, and the redirects to them |
 //! | `permissions` | what the caller or another principal may do |
-//! | `rule_check` | validation of a rule group |
+//! | `policy_document` | one policy with its version |
+//! | `rule_check`, `alertmanager_check` | validation of a rule group and of an Alertmanager definition |
 
+mod alertmanager_check;
 pub mod files;
 mod permissions;
+mod policy_document;
 mod rule_check;
 
 use crate::ApiHandle;
@@ -22,13 +25,16 @@ use std::sync::Arc;
 pub(crate) async fn answer(
     node: &Arc<ApiHandle>,
     endpoint: UiEndpoint,
+    workspace: &str,
     granted: Granted,
     request: Request<Body>,
 ) -> Result<Response, ApiError> {
     match endpoint {
         UiEndpoint::Caller => permissions::caller(node, granted.principal, request.into_parts().0).await,
         UiEndpoint::CheckAccess => permissions::check(node, &request.into_parts().0),
+        UiEndpoint::PolicyDocument => policy_document::answer(node, request.into_parts().0).await,
         UiEndpoint::CheckRules => rule_check::answer(node, request).await,
+        UiEndpoint::CheckAlertmanager => alertmanager_check::answer(node, workspace, request).await,
     }
 }
 

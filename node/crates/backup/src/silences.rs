@@ -28,7 +28,7 @@ pub(crate) async fn read(node: &Arc<RulesHandle>, workspace: &WorkspaceRecord) -
 /// Creates the silences that have not ended since the backup, under their old IDs. Repeating it changes nothing.
 pub(crate) async fn write(node: &Arc<RulesHandle>, workspace: &str, silences: BTreeMap<String, Silence>) -> Result<()> {
     for (id, silence) in silences {
-        match Box::pin(client::put_silence(node, workspace, (None, id.clone()), silence)).await.map_err(BackupError::unavailable)? {
+        match Box::pin(client::put_silence(node, workspace, (None, id.clone()), silence, None)).await.map_err(BackupError::unavailable)? {
             Ok(_) | Err(SilenceError::EndsInThePast) => {}
             Err(error) => return Err(BackupError::refused(format_args!("cannot restore silence {id} of workspace {workspace}: {error}"))),
         }

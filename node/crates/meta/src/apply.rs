@@ -4,6 +4,7 @@ mod backup;
 mod change;
 mod chosen;
 mod clock;
+mod conditional;
 mod control_groups;
 mod keys;
 mod loss;
@@ -81,6 +82,7 @@ impl MetaState {
             MetaCommand::Serve { id, command, token, now_ms } => {
                 self.assigning_control_groups(|state| state.serve(id, command, token, now_ms))
             }
+            MetaCommand::Conditional { change } => self.apply_conditional(*change),
             MetaCommand::Scraper { id, command, token, now_ms } => {
                 self.assigning_control_groups(|state| state.change_scraper(id, command, token, now_ms))
             }

@@ -214,6 +214,11 @@ pub enum MetaCommand {
         /// Cluster time of the proposer.
         now_ms: i64,
     },
+    /// Applies a command if its precondition holds. Requires [`LEVEL_CONDITIONAL`](super::LEVEL_CONDITIONAL).
+    Conditional {
+        /// The command and its precondition.
+        change: Box<super::conditional::Conditional>,
+    },
     /// Changes a scraper. Requires [`LEVEL_SCRAPERS`](super::LEVEL_SCRAPERS).
     Scraper {
         /// Its ID, which the proposer generates for a new one.

@@ -11,7 +11,7 @@
 //! | [`ceilings`] | the operator's upper bounds for those limits |
 //! | [`chosen`] | workspace IDs that an operator chooses, and their reuse |
 //! | [`content`] | the contents of definitions, which are stored beside the state |
-//! | [`precondition`] | conditions on the version of a resource |
+//! | [`precondition`], [`conditional`] | conditions on the version of a resource, and commands that have one |
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
@@ -29,6 +29,7 @@ pub mod ceilings;
 pub mod chosen;
 pub mod clock;
 pub mod command;
+pub mod conditional;
 pub mod content;
 pub mod disk;
 pub mod gap;
@@ -115,6 +116,9 @@ pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
 
 /// The level from which an Alertmanager definition can have a `proxy_url`. An older node would deliver nothing for such a definition.
 pub const LEVEL_PROXY_URL: u32 = 9;
+
+/// The level from which commands and edits of silences can be [conditional], and a rule group can move to another namespace in one step.
+pub const LEVEL_CONDITIONAL: u32 = 9;
 
 /// The level from which workspaces can have [chosen] IDs.
 pub const LEVEL_CHOSEN_IDS: u32 = 9;

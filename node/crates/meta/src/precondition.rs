@@ -1,8 +1,9 @@
 //! Conditions on the current version of a resource, so that a change does not overwrite a concurrent one.
 
 use serde::{Deserialize, Serialize};
+use std::fmt::Display;
 
-/// Identifies the content of a resource. Equal contents have equal versions, on every node and after a restore.
+/// Identifies the content of a resource. It is the same on every node and after a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Version(pub u64);
@@ -40,6 +41,12 @@ impl Precondition {
             Self::Present => current.is_some(),
             Self::OneOf(versions) => current.is_some_and(|current| versions.contains(&current)),
         }
+    }
+
+    /// Returns the message for a client whose condition on the resource `what` does not hold.
+    #[must_use]
+    pub fn failure(&self, what: impl Display) -> String {
+        if *self == Self::Absent { format!("{what} already exists") } else { format!("{what} was changed or deleted since it was read") }
     }
 
     /// Whether the change is unconditional.

@@ -45,6 +45,10 @@ pub struct ServiceRecord {
     /// The external labels and external Alertmanagers of its rules, as YAML. Set from [`LEVEL_RULER`](super::LEVEL_RULER) on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_settings: Option<String>,
+    /// The revision of the state in which the rule settings were last set, or 0 if there are none. Set from
+    /// [`LEVEL_CONDITIONAL`](super::LEVEL_CONDITIONAL) on.
+    #[serde(skip_serializing_if = "crate::state::is_zero")]
+    pub rule_settings_revision: u64,
     /// The workspaces that its rule groups may name in `source_tenants`: a caller who could read them has stored such a group. A deleted
     /// workspace is removed. From the level [`LEVEL_MIMIR_RULES`](super::LEVEL_MIMIR_RULES) on.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -265,6 +269,11 @@ pub enum ServiceCommand {
         expected: Option<DefinitionVersion>,
         /// Its new bytes in base64; none removes it.
         data: Option<String>,
+    },
+    /// Makes all of these changes or none. From [`LEVEL_CONDITIONAL`](super::LEVEL_CONDITIONAL) on.
+    Batch {
+        /// The changes, in order. None of them sets the alias.
+        commands: Vec<ServiceCommand>,
     },
     /// Sets or removes [`ServiceRecord::rule_settings`]. From [`LEVEL_RULER`](super::LEVEL_RULER) on.
     PutRuleSettings {

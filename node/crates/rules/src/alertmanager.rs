@@ -74,6 +74,9 @@ pub enum Request {
         id: Option<String>,
         /// The content, which has passed [`Silence::validate`].
         silence: Silence,
+        /// The silence to edit must have one of these versions. Sent from feature level 9 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expected: Option<Vec<u64>>,
     },
     /// Ends the silence with this ID.
     ExpireSilence(String),

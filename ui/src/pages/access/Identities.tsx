@@ -1,4 +1,5 @@
 import { NativeSelect, TextInput } from "@mantine/core";
+import type { Write } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { ActionDialog, type Fields } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
@@ -6,7 +7,7 @@ import { Chips } from "../../components/LabelList";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { BUILT_IN_POLICIES, CHANGE, command, useDirectory, type Holder } from "./directory";
-import { examplePolicy, PolicyInput } from "./PolicyInput";
+import { CreatePolicy, EditPolicy, examplePolicy } from "./PolicyDialogs";
 
 type Kind = "user" | "group" | "role";
 
@@ -34,15 +35,17 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
     Action: "sts:AssumeRole",
     Principal: { AWS: `arn:aws:iam::${principal?.split(":")[4] ?? "000000000000"}:user/NAME` },
   });
-  const create = (field: Fields) => command(`create-${kind}`, { name: field("name"), trust: field("trust") || undefined });
-  const actions = may(CHANGE) && (
-    <ActionDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" action={create}>
-      <TextInput data-autofocus name="name" label="Name" required />
-      {kind === "role" && <PolicyInput name="trust" label="Trust policy" text={trust} />}
-    </ActionDialog>
-  );
+  const create = (field: Fields) => command(`create-${kind}`, { name: field("name") });
+  const creation =
+    kind === "role" ? (
+      <CreatePolicy kind="role" example={trust} write={({ name, text }) => command("create-role", { name, trust: text })} />
+    ) : (
+      <ActionDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" action={create}>
+        <TextInput data-autofocus name="name" label="Name" required />
+      </ActionDialog>
+    );
   return (
-    <Section title={title} actions={actions}>
+    <Section title={title} actions={may(CHANGE) && creation}>
       <DataTable
         rows={rows}
         rowKey={({ name }) => name}
@@ -66,14 +69,10 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
 
 function Actions({ kind, name, attached, trust, policies }: Holder & { kind: Kind; name: string; policies: string[] }) {
   const change = (verb: string) => (field: Fields) => command(`${verb}-policy`, { holder: { kind, name }, policy: field("policy") });
-  const updateTrust = (field: Fields) => command("update-trust", { role: name, trust: field("trust") });
+  const updateTrust: Write<string> = (text, headers) => command("update-trust", { role: name, trust: text }, headers);
   return (
     <>
-      {trust && (
-        <ActionDialog label="Trust" title={`Who may assume ${name}`} confirm="Save" action={updateTrust}>
-          <PolicyInput name="trust" label="Trust policy" text={trust.text} />
-        </ActionDialog>
-      )}
+      {trust && <EditPolicy kind="role" name={name} label="Trust" title={`Who may assume ${name}`} write={updateTrust} />}
       {attached.policies.length > 0 && (
         <ActionDialog label="Detach" title={`Detach a policy from ${name}`} action={change("detach")}>
           <NativeSelect name="policy" label="Policy" data={attached.policies} />

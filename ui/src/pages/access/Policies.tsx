@@ -1,24 +1,27 @@
-import { Code, Group, TextInput } from "@mantine/core";
+import { Code, Group } from "@mantine/core";
 import { useSession } from "../../app/session";
-import { ActionDialog, type Fields } from "../../components/ActionDialog";
+import { ActionDialog } from "../../components/ActionDialog";
 import { Chips } from "../../components/LabelList";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { BUILT_IN_POLICIES, CHANGE, command, useDirectory } from "./directory";
-import { examplePolicy, PolicyInput } from "./PolicyInput";
+import { CreatePolicy, EditPolicy, examplePolicy } from "./PolicyDialogs";
 
 const EXAMPLE = examplePolicy({ Action: ["aps:QueryMetrics", "aps:GetLabels", "aps:GetSeries"], Resource: "*" });
 
-const put = (field: Fields) => command("put-policy", { name: field("name"), document: field("document") });
+const put = (name: string, document: string, headers: Record<string, string>) => command("put-policy", { name, document }, headers);
 
 export function Policies() {
   const { may } = useSession();
-  const actions = (name: string, text: string) => (
+  const actions = (name: string) => (
     <>
-      <ActionDialog label="Edit" title="Edit the policy" confirm="Save" action={put}>
-        <TextInput name="name" label="Name" readOnly value={name} />
-        <PolicyInput name="document" label="Document" text={text} />
-      </ActionDialog>
+      <EditPolicy
+        kind="policy"
+        name={name}
+        label="Edit"
+        title={`Edit the policy ${name}`}
+        write={(text, headers) => put(name, text, headers)}
+      />
       <ActionDialog label="Delete" title={`Delete ${name}?`} isDangerous action={() => command("delete-policy", { name })}>
         This cannot be undone.
       </ActionDialog>
@@ -30,20 +33,11 @@ export function Policies() {
         <>
           {may(CHANGE) && (
             <Group>
-              <ActionDialog
-                isPrimary
-                label="Create policy"
-                title="Create a policy"
-                confirm="Create"
-                action={(field) => (Object.hasOwn(policies, field("name")) ? Promise.reject(new Error("This name is taken.")) : put(field))}
-              >
-                <TextInput data-autofocus name="name" label="Name" required />
-                <PolicyInput name="document" label="Document" text={EXAMPLE} />
-              </ActionDialog>
+              <CreatePolicy kind="policy" example={EXAMPLE} write={({ name, text }, headers) => put(name, text, headers)} />
             </Group>
           )}
           {Object.entries(policies).map(([name, { text }]) => (
-            <Section key={name} title={name} actions={may(CHANGE) && actions(name, text)}>
+            <Section key={name} title={name} actions={may(CHANGE) && actions(name)}>
               <Code block>{text}</Code>
             </Section>
           ))}

@@ -31,4 +31,5 @@ export const CHANGE = "flotilla:ChangeIdentities";
 
 export const useDirectory = () => useData<Directory>("access");
 
-export const command = <T>(name: string, json: object) => fetchData<T>(`access/${name}`, { json });
+export const command = <T>(name: string, json: object, headers?: Record<string, string>) =>
+  fetchData<T>(`access/${name}`, { json, headers });

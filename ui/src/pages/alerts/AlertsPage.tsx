@@ -12,6 +12,12 @@ const TABS: Tab[] = [
   { id: "editor", title: "Rule editor", action: "aps:GetRulerConfig", Content: lazy(() => import("./RuleEditor")) },
   { id: "silences", title: "Silences", action: "aps:ListAlertManagerSilences", Content: Silences },
   { id: "routing", title: "Routing", action: "aps:GetAlertManagerStatus", Content: lazy(() => import("./Routing")) },
+  {
+    id: "configuration",
+    title: "Configuration",
+    action: "aps:DescribeAlertManagerDefinition",
+    Content: lazy(() => import("./ConfigurationEditor")),
+  },
   { id: "history", title: "History", action: "aps:ListAlertManagerAlerts", Content: History },
   { id: "why", title: "Why was I paged?", action: "aps:ListAlertManagerAlerts", Content: Why },
 ];

@@ -1,16 +1,22 @@
-import { Alert, Button, Group, NativeSelect, Textarea, TextInput } from "@mantine/core";
-import { useDebouncedValue } from "@mantine/hooks";
-import { useQuery } from "@tanstack/react-query";
+import { Alert, Button, Group, NativeSelect, Text, TextInput } from "@mantine/core";
 import { useState } from "react";
-import { fetchData, path, send } from "../../api/client";
+import { fetchJson, path } from "../../api/client";
+import { absent, mergeFields, readStored, useEditing, type Editing, type Write } from "../../api/editing";
 import { useSession } from "../../app/session";
-import { ActionDialog } from "../../components/ActionDialog";
-import { Failure, Loaded } from "../../components/Loaded";
+import { DialogButton, DialogFooter } from "../../components/ActionDialog";
+import { CodeInput } from "../../components/CodeInput";
+import { EditStatus } from "../../components/EditStatus";
+import { Form } from "../../components/Form";
+import { Link } from "../../components/Link";
+import { Loaded } from "../../components/Loaded";
+import { useDraftKeys } from "../../lib/draft";
 import { plural } from "../../lib/format";
 import { navigate, pageHref, setParams, useParam } from "../../lib/url";
 import { RulePreview, type CheckedRule } from "./RulePreview";
+import { useValidation, Validation, Warnings } from "./Validation";
 
 const PREVIEWS_MAX = 20;
+const DRAFT = "rule group ";
 const EXAMPLE = `name: example
 rules:
   - alert: TargetDown
@@ -22,62 +28,95 @@ rules:
       summary: "{{ $labels.instance }} is down"
 `;
 
-type Verdict = { isValid: true; name: string; rules: CheckedRule[] } | { isValid: false; error: string };
+/** Where a group is stored. `group` is empty for a new one. */
+type Place = { namespace: string; group: string };
+type Value = { namespace: string; text: string };
+
+const keyOf = ({ namespace, group }: Place) => DRAFT + JSON.stringify({ namespace, group });
 
 export default function RuleEditor() {
-  const { base } = useSession();
-  const [namespace, group] = [useParam("namespace"), useParam("group")];
-  const stored = useQuery({
-    queryKey: ["rule group", base, namespace, group],
-    queryFn: async () => (group ? (await send(base + path`/config/v1/rules/${namespace}/${group}`)).text() : EXAMPLE),
-    gcTime: 0,
-  });
-  return (
-    <Loaded query={stored}>
-      {(text) => <Draft key={`${namespace}/${group}`} initialNamespace={namespace || "default"} initialText={text} />}
-    </Loaded>
-  );
-}
-
-function Draft({ initialNamespace, initialText }: { initialNamespace: string; initialText: string }) {
-  const { base, may } = useSession();
-  const [namespace, setNamespace] = useState(initialNamespace);
-  const [text, setText] = useState(initialText);
-  const [previewed, setPreviewed] = useState<CheckedRule[]>([]);
-  const [yaml] = useDebouncedValue(text, 400);
-  const range = useParam("range", "6h");
-  const verdict = useQuery({
-    queryKey: ["check rules", base, yaml],
-    queryFn: ({ signal }) => fetchData<Verdict>(`${base}/api/v1/check_rules`, { yaml, signal }),
-  });
-  const valid = yaml === text && verdict.data?.isValid ? verdict.data : undefined;
-  const save = async () => {
-    await send(base + path`/config/v1/rules/${namespace}`, { yaml: text });
-    navigate(pageHref("alerts", { tab: "rules" }));
+  const place = { namespace: useParam("namespace"), group: useParam("group") };
+  const [last, setLast] = useState<{ key: string; warnings: string[] }>();
+  const key = keyOf(place);
+  // Warnings, such as that the operator's file overrides the change, keep the user in the editor.
+  const onSaved = (saved: Place, warnings: string[]) => {
+    setLast({ key: keyOf(saved), warnings });
+    navigate(pageHref("alerts", warnings.length > 0 ? { tab: "editor", ...saved } : { tab: "rules" }));
   };
   return (
     <>
-      <TextInput label="Namespace" maw={320} required value={namespace} onChange={(event) => setNamespace(event.target.value)} />
-      <Textarea
-        label="Rule group"
-        classNames={{ input: "mono" }}
-        rows={14}
-        resize="vertical"
-        spellCheck={false}
-        value={text}
-        onChange={(event) => setText(event.target.value)}
+      <OtherDrafts current={key} />
+      {last?.key === key && <Warnings title="The group was saved with warnings" texts={last.warnings} />}
+      <GroupEditor key={key} place={place} onSaved={onSaved} />
+    </>
+  );
+}
+
+function GroupEditor({ place, onSaved }: Omit<Props, "editing">) {
+  const { base } = useSession();
+  const { namespace, group } = place;
+  const blank = { namespace: namespace || "default", text: EXAMPLE };
+  const parse = async (response: Response) => ({ namespace, text: await response.text() });
+  const resource = {
+    key: keyOf(place),
+    read: async () => (group ? readStored(base + path`/config/v1/rules/${namespace}/${group}`, parse, { blank }) : absent(blank)),
+    print: (value: Value) => `# namespace: ${value.namespace}\n${value.text}`,
+    merge: mergeFields<Value>,
+  };
+  return <Loaded query={useEditing(resource)}>{(editing) => <GroupForm place={place} editing={editing} onSaved={onSaved} />}</Loaded>;
+}
+
+/** The tab opens without parameters, so these links lead back to the groups that were being edited. */
+function OtherDrafts({ current }: { current: string }) {
+  const keys = useDraftKeys().filter((key) => key.startsWith(DRAFT) && key !== current);
+  if (keys.length === 0) return null;
+  return (
+    <Alert role="note" title="Unsaved drafts" style={{ overflowWrap: "anywhere" }}>
+      <Group gap="md">
+        {keys.map((key) => {
+          const place = JSON.parse(key.slice(DRAFT.length)) as Place;
+          return (
+            <Link key={key} href={pageHref("alerts", { tab: "editor", ...place })}>
+              {place.group ? `${place.namespace} / ${place.group}` : `New group${place.namespace && ` in ${place.namespace}`}`}
+            </Link>
+          );
+        })}
+      </Group>
+    </Alert>
+  );
+}
+
+interface Props {
+  place: Place;
+  editing: Editing<Value>;
+  onSaved: (saved: Place, warnings: string[]) => void;
+}
+
+function GroupForm({ place, editing, onSaved }: Props) {
+  const { base, may } = useSession();
+  const { value, setValue, stored } = editing;
+  const [previewed, setPreviewed] = useState<CheckedRule[]>([]);
+  const range = useParam("range", "6h");
+  const validation = useValidation<{ name: string; rules: CheckedRule[] }>(`${base}/api/v1/check_rules`, value.text);
+  const { valid } = validation;
+  return (
+    <>
+      {place.group && !stored.exists && !editing.conflict && (
+        <Text size="sm">
+          The namespace {place.namespace} has no group {place.group}. Saving creates a group.
+        </Text>
+      )}
+      <TextInput
+        label="Namespace"
+        maw={320}
+        required
+        readOnly={stored.exists && !may("aps:DeleteRulerConfig")}
+        value={value.namespace}
+        onChange={(event) => setValue({ ...value, namespace: event.target.value })}
       />
-      <Loaded query={verdict}>
-        {(result) =>
-          result.isValid ? (
-            <Alert role="status" color="green">
-              The group is valid and has {plural(result.rules.length, "rule")}.
-            </Alert>
-          ) : (
-            <Failure error={new Error(result.error)} />
-          )
-        }
-      </Loaded>
+      <CodeInput label="Rule group" value={value.text} onChange={(text) => setValue({ ...value, text })} />
+      <Validation of={validation}>{({ rules }) => `The group is valid and has ${plural(rules.length, "rule")}.`}</Validation>
+      <EditStatus editing={editing} />
       <Group gap="xs">
         {may("aps:QueryMetrics") && (
           <>
@@ -93,10 +132,8 @@ function Draft({ initialNamespace, initialText }: { initialNamespace: string; in
             />
           </>
         )}
-        {may("aps:PutRulerConfig") && valid && namespace && (
-          <ActionDialog isPrimary label="Save group" title="Save this group?" confirm="Save" action={save}>
-            This creates or replaces the group {valid.name} in the namespace {namespace}.
-          </ActionDialog>
+        {may("aps:PutRulerConfig") && valid && value.namespace && editing.canSave && (
+          <Save place={place} name={valid.name} editing={editing} onSaved={onSaved} />
         )}
       </Group>
       {previewed.slice(0, PREVIEWS_MAX).map((rule, index) => (
@@ -104,5 +141,36 @@ function Draft({ initialNamespace, initialText }: { initialNamespace: string; in
       ))}
       {previewed.length > PREVIEWS_MAX && <Alert>Only the first {PREVIEWS_MAX} rules are previewed.</Alert>}
     </>
+  );
+}
+
+function Save({ place, name, editing, onSaved }: Props & { name: string }) {
+  const { base } = useSession();
+  const { namespace } = editing.value;
+  const moves = editing.stored.exists && (namespace !== place.namespace || name !== place.group);
+  const target = `${name} in the namespace ${namespace}`;
+  let effect = `This ${editing.stored.exists ? "replaces" : "creates"} the group ${target}.`;
+  if (moves) effect = `The group ${place.group} in the namespace ${place.namespace} becomes ${target}.`;
+  const write: Write<Value> = ({ text: yaml }, headers) =>
+    moves
+      ? fetchJson(base + path`/config/v1/rules/${place.namespace}/${place.group}/move`, { params: { to: namespace }, yaml, headers })
+      : fetchJson(base + path`/config/v1/rules/${namespace}`, { yaml, headers });
+  if (editing.isSaving)
+    return (
+      <Button size="xs" loading>
+        Save group
+      </Button>
+    );
+  return (
+    <DialogButton isPrimary label="Save group" title="Save this group?">
+      {(close) => (
+        <Form onSubmit={() => editing.save(write, (warnings) => onSaved({ namespace, group: name }, warnings))}>
+          <Text size="sm" mb="sm" style={{ overflowWrap: "anywhere" }}>
+            {effect}
+          </Text>
+          <DialogFooter confirm="Save" isPending={false} close={close} />
+        </Form>
+      )}
+    </DialogButton>
   );
 }

@@ -14,11 +14,11 @@ interface Report {
   integrations: { name: string; status: "delivered" | "failed"; error?: string }[];
 }
 
-export function TestReceivers() {
+export function TestReceivers({ note = "" }: { note?: string }) {
   const { base } = useSession();
   const receivers = useJson<Receiver[]>(`${base}/alertmanager/api/v2/receivers`);
   return (
-    <Section title="Receivers" note="A test sends a real notification, which can page someone.">
+    <Section title="Receivers" note={`A test sends a real notification, which can page someone. ${note}`}>
       <Loaded query={receivers}>
         {(rows) => (
           <DataTable

@@ -1,13 +1,16 @@
 import { Checkbox, TextInput } from "@mantine/core";
-import { useState } from "react";
 import { send } from "../../api/client";
+import type { Editing, Write } from "../../api/editing";
 import { useJson } from "../../api/hooks";
 import { useSession } from "../../app/session";
-import { ActionDialog, type Fields } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
+import { EditDialog } from "../../components/EditDialog";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
 import { formatCount } from "../../lib/format";
+import { numbersAt, type Numbers } from "./numberForm";
+
+type Configuration = { workspaceConfiguration: Record<string, number> };
 
 const RETENTION = "retentionPeriodInDays";
 const SETTINGS = [
@@ -18,25 +21,23 @@ const SETTINGS = [
 ];
 
 /** The form cannot be sent with a shorter retention until the user has confirmed the loss. */
-function SettingsFields({ values }: { values: Record<string, number> }) {
-  const current = values[RETENTION] ?? 0;
-  const [days, setDays] = useState(current);
+function SettingsFields({ value, setValue, stored }: Editing<Numbers>) {
+  const [current, days] = [Number(stored.value[RETENTION]), Number(value[RETENTION])];
   return (
     <>
       {SETTINGS.map(({ name, label, unit }) => (
         <TextInput
           key={name}
-          name={name}
           label={`${label} in ${unit}`}
           type="number"
           min={0}
           required
-          defaultValue={values[name]}
-          onChange={(event) => name === RETENTION && setDays(Number(event.currentTarget.value))}
+          value={value[name]}
+          onChange={(event) => setValue({ ...value, [name]: event.target.value })}
         />
       ))}
       {days > 0 && days < current && (
-        <Checkbox key={days} required label={`Permanently delete the samples that are ${days} to ${current} days old`} />
+        <Checkbox key={`${days} ${current}`} required label={`Permanently delete the samples that are ${days} to ${current} days old`} />
       )}
     </>
   );
@@ -44,19 +45,17 @@ function SettingsFields({ values }: { values: Record<string, number> }) {
 
 export function Settings() {
   const { base, may } = useSession();
-  const configuration = useJson<{ workspaceConfiguration: Record<string, number> }>(`${base}/configuration`);
-  const values = configuration.data?.workspaceConfiguration;
-  const save = (field: Fields) => {
-    const changed = SETTINGS.filter(({ name }) => Number(field(name)) !== values?.[name]);
-    return send(`${base}/configuration`, {
-      method: "PATCH",
-      json: Object.fromEntries(changed.map(({ name }) => [name, Number(field(name))])),
-    });
+  const route = `${base}/configuration`;
+  const configuration = useJson<Configuration>(route);
+  const resource = numbersAt<Configuration>(route, (body) => SETTINGS.map(({ name }) => [name, body.workspaceConfiguration[name]]));
+  const write: Write<Numbers> = (values, headers, before) => {
+    const changed = Object.entries(values).filter(([name, text]) => text !== before.value[name]);
+    return send(route, { method: "PATCH", headers, json: Object.fromEntries(changed.map(([name, text]) => [name, Number(text)])) });
   };
-  const actions = values && may("aps:UpdateWorkspaceConfiguration") && (
-    <ActionDialog label="Edit settings" title="Settings" confirm="Save" action={save}>
-      <SettingsFields values={values} />
-    </ActionDialog>
+  const actions = may("aps:UpdateWorkspaceConfiguration") && (
+    <EditDialog label="Edit settings" title="Settings" resource={resource} write={write}>
+      {(editing) => <SettingsFields {...editing} />}
+    </EditDialog>
   );
   return (
     <Section title="Settings" actions={actions}>

@@ -18,6 +18,7 @@ impl State {
         new_id: String,
         id: Option<String>,
         mut silence: Silence,
+        expected: Option<Vec<u64>>,
     ) -> Result<String, SilenceError> {
         if let Some((_, stored)) = self.silence_requests.iter().find(|(request, _)| *request == new_id) {
             return Ok(stored.clone());
@@ -29,6 +30,9 @@ impl State {
             return Err(SilenceError::EndsInThePast);
         }
         let previous = id.as_ref().map(|id| self.silences.get(id).ok_or(SilenceError::NotFound)).transpose()?;
+        if expected.is_some_and(|versions| !previous.is_some_and(|previous| versions.contains(&previous.version()))) {
+            return Err(SilenceError::Changed);
+        }
         let id = match id {
             Some(id) if previous.is_some_and(|previous| previous.can_become(&silence, now_ms)) => id,
             replaced => {

@@ -232,7 +232,12 @@ fn a_failed_or_unrecorded_notification_is_repeated_with_its_id_and_a_recorded_on
 #[test]
 fn what_mutes_an_alert_is_honoured_and_explained() {
     let mut world = World::new();
-    world.apply(Command::PutSilence { new_id: "s".to_owned(), id: None, silence: silence("n=quiet", START, START + 2 * MINUTE) });
+    world.apply(Command::PutSilence {
+        new_id: "s".to_owned(),
+        id: None,
+        expected: None,
+        silence: silence("n=quiet", START, START + 2 * MINUTE),
+    });
     for text in ["n=quiet,g=1", "n=source,g=2,i=1", "n=source,g=2,i=2", "n=target,g=2", "n=late,to=night"] {
         world.fire(text);
     }

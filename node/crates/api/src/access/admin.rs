@@ -1,10 +1,11 @@
 //! Users, groups, roles, policies, keys and tokens over HTTP: `POST /access/{command}` with the fields of a
 //! [`Command`] as JSON, `GET /access` for everything but secrets. A secret is shown once, in the answer to the command that made it.
 
+use super::{Granted, condition};
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
-use crate::http::respond;
+use crate::http::{etag, respond};
 use auth::Secret;
 use auth::directory::{Command, Fact, Outcome};
 use auth::id::{Id, IdKind};
@@ -15,7 +16,7 @@ use axum::http::Request;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::meta_client::{MetaError, propose};
+use meta::conditional::Part;
 use meta::{LEVEL_SERVICE, MetaCommand, MetaResponse};
 use rand::RngExt;
 use serde::Deserialize;
@@ -76,8 +77,8 @@ struct NewRole {
 /// `POST /access/{command}`.
 ///
 /// # Errors
-/// 400 for what is no command, 404 and 409 as its names do or do not exist.
-pub async fn change(node: &ApiHandle, kind: &str, request: Request<Body>) -> Result<Response, ApiError> {
+/// 400 for what is no command, 404 and 409 as its names do or do not exist, 412 if its precondition does not hold.
+pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let bytes = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let fields: Map<String, Value> =
@@ -92,8 +93,11 @@ pub async fn change(node: &ApiHandle, kind: &str, request: Request<Body>) -> Res
     if let Some(document) = policy_of(&command) {
         check_level(node.meta().get().level, &document).map_err(unavailable)?;
     }
-    let answer = propose(node, MetaCommand::Access { command }).await.map_err(|e: MetaError| unavailable(e.to_string()))?;
+    let precondition = etag::precondition(&head.headers);
+    let expectation = if precondition.is_none() { None } else { condition::expect(node, granted, precondition, part_of(&command)?) };
+    let answer = condition::propose(node, expectation, MetaCommand::Access { command }).await.map_err(|e| unavailable(e.to_string()))?;
     match answer {
+        MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
         MetaResponse::Access { outcome } => {
             let mut body = json!({"status": "success", "changed": outcome == Outcome::Changed});
             if outcome == Outcome::Changed {
@@ -118,6 +122,15 @@ pub fn show(node: &ApiHandle) -> Response {
     }
     directory["session_keys"] = json!(meta.directory.session_keys.keys().collect::<Vec<_>>());
     respond::json(json!({"status": "success", "data": directory}).to_string().into_bytes())
+}
+
+/// Returns the part of the state that the precondition of a command refers to.
+fn part_of(command: &Command) -> Result<Part, ApiError> {
+    match command {
+        Command::PutPolicy { name, .. } | Command::DeletePolicy { name } => Ok(Part::Policy(name.clone())),
+        Command::UpdateTrust { role, .. } => Ok(Part::Trust(role.clone())),
+        _ => Err(ApiError::bad_data("only put-policy, delete-policy and update-trust take If-Match or If-None-Match")),
+    }
 }
 
 /// Rejects a command that is meant to remove access and would remove none.

@@ -70,7 +70,7 @@ fn of_ruler(endpoint: RulerEndpoint) -> Effect {
     use RulerEndpoint as E;
     match endpoint {
         E::Rules | E::Alerts | E::Alertmanagers => Effect::ReadsAll,
-        E::PutGroup | E::PutNamespace | E::DeleteGroups | E::Backfill | E::PutSettings => Effect::ChangesAll,
+        E::PutGroup | E::PutNamespace | E::DeleteGroups | E::MoveGroup | E::Backfill | E::PutSettings => Effect::ChangesAll,
         E::GetGroups | E::GetSettings => Effect::None,
     }
 }
@@ -119,7 +119,7 @@ pub(crate) fn aliases(endpoint: Endpoint, has_group: bool, is_new: bool) -> &'st
         Endpoint::Alertmanager(AlertmanagerEndpoint::SetConfiguration) if is_new => &[A::CreateAlertManagerDefinition],
         Endpoint::Ruler(R::GetGroups | R::Rules) => &[A::DescribeRuleGroupsNamespace],
         Endpoint::Ruler(R::PutGroup | R::PutNamespace) if is_new => &[A::PutRuleGroupsNamespace, A::CreateRuleGroupsNamespace],
-        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::Backfill) => &[A::PutRuleGroupsNamespace],
+        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::MoveGroup | R::Backfill) => &[A::PutRuleGroupsNamespace],
         // Deleting a group rewrites its namespace, or deletes it with the last group.
         Endpoint::Ruler(R::DeleteGroups) if has_group => &[A::DeleteRuleGroupsNamespace, A::PutRuleGroupsNamespace],
         Endpoint::Ruler(R::DeleteGroups) => &[A::DeleteRuleGroupsNamespace],

@@ -109,6 +109,7 @@ fn parameters(endpoint: Endpoint) -> &'static [&'static str] {
         Endpoint::Recovery(_) => &["lost"],
         Endpoint::Backup(BackupEndpoint::Create | BackupEndpoint::Restore) => &["workspace", "as", "start", "end"],
         Endpoint::Prometheus(PrometheusEndpoint::DeleteSeries) => &["match[]", "start", "end"],
+        Endpoint::Ruler(RulerEndpoint::MoveGroup) => &["to"],
         Endpoint::Ruler(RulerEndpoint::Backfill) => &["start", "end"],
         Endpoint::Alertmanager(AlertmanagerEndpoint::TestReceiver) => &["receiver"],
         Endpoint::Control(Operation::UntagResource) => &["tagKeys"],

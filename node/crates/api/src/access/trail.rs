@@ -197,7 +197,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
         E::Control(_)
             | E::Sts
             | E::ShowAccess
-            | E::Ui(UiEndpoint::CheckAccess)
+            | E::Ui(UiEndpoint::CheckAccess | UiEndpoint::PolicyDocument)
             | E::ChangeAccess
             | E::AuditRecords
             | E::ShowLimits

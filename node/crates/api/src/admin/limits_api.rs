@@ -1,15 +1,17 @@
 //! What a workspace may take: shown, and replaced as a whole; and what it took.
 
 use crate::ApiHandle;
+use crate::access::{Granted, condition};
 use crate::amp::ControlError;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
-use crate::http::respond;
+use crate::http::{etag, respond};
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::{IntoResponse, Response};
-use cluster::meta_client::{newest, propose};
+use cluster::meta_client::newest;
 use limits::usage::{self, Usage, UsageError};
+use meta::conditional::Part;
 use meta::quotas::Quotas;
 use meta::service::LabelSetLimit;
 use meta::state::WorkspaceRecord;
@@ -25,14 +27,16 @@ use std::sync::Arc;
 /// 503 without a leader of the meta group.
 pub async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
     let meta = newest(node).await.map_err(unavailable)?;
-    Ok(meta.workspaces.get(id).map_or_else(|| ControlError::no_workspace(id).into_response(), shown))
+    let response = meta.workspaces.get(id).map_or_else(|| ControlError::no_workspace(id).into_response(), shown);
+    Ok(condition::tagged(response, condition::version(&meta, &Part::Quotas(id.to_owned()))))
 }
 
 /// Replaces all limits of a workspace by the JSON object in the body: one that it does not name is none from then on.
 ///
 /// # Errors
-/// 400 with everything that is wrong with the body or exceeds a ceiling; 503 without a leader of the meta group, or while some nodes have an older binary.
-pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
+/// 400 with everything that is wrong with the body or exceeds a ceiling; 412 if its precondition does not hold;
+/// 503 without a leader of the meta group, or while some nodes have an older binary.
+pub async fn put(node: &ApiHandle, id: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
     let body = match read_body(&head.headers, body, limits).await {
@@ -42,7 +46,9 @@ pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<R
     let given: Map<String, Value> = crate::http::user_json::parse(&body).map_err(ApiError::bad_data)?;
     let quotas = Quotas::read(&given).map_err(|problems| ApiError::bad_data(problems.join("; ")))?;
     ensure_level(node, quotas.level())?;
-    match propose(node, MetaCommand::SetQuotas { id: id.to_owned(), quotas }).await.map_err(unavailable)? {
+    let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::Quotas(id.to_owned()));
+    match condition::propose(node, expectation, MetaCommand::SetQuotas { id: id.to_owned(), quotas }).await.map_err(unavailable)? {
+        MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
         MetaResponse::Workspace { workspace } => Ok(shown(&workspace)),
         MetaResponse::NotFound { id } => Ok(ControlError::no_workspace(&id).into_response()),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),

@@ -75,7 +75,12 @@ impl From<CallError> for Error {
 
 impl From<SilenceError> for Error {
     fn from(error: SilenceError) -> Self {
-        Self::new(if error == SilenceError::NotFound { StatusCode::NOT_FOUND } else { StatusCode::BAD_REQUEST }, error)
+        let status = match error {
+            SilenceError::NotFound => StatusCode::NOT_FOUND,
+            SilenceError::Changed => StatusCode::PRECONDITION_FAILED,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Self::new(status, error)
     }
 }
 

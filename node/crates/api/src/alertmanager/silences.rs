@@ -4,6 +4,7 @@ use super::alerts::array;
 use super::error::Error;
 use super::input;
 use crate::ApiHandle;
+use crate::access::condition;
 use crate::http::params::Params;
 use crate::http::{respond, user_json};
 use alerting::alertmanager::matchers::{MatcherSpec, compile};
@@ -12,6 +13,8 @@ use alerting::alertmanager::view::Page;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use meta::LEVEL_CONDITIONAL;
+use meta::precondition::{Precondition, Version};
 use model::Timestamp;
 use model::time::format_time;
 use rules::alertmanager::{self, Query, client};
@@ -45,7 +48,7 @@ struct PostableMatcher {
 }
 
 /// `POST silences`.
-pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes) -> Result<Response, Error> {
+pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes, precondition: Precondition) -> Result<Response, Error> {
     if body.len() > BODY_BYTES_MAX {
         return Err(SilenceError::TooLarge { bytes: body.len() }.into());
     }
@@ -68,9 +71,19 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes) -> Resu
         comment: posted.comment.ok_or_else(|| Error::missing("comment"))?,
         annotations: posted.annotations.unwrap_or_default(),
     };
-    let ids = (posted.id.filter(|id| !id.is_empty()), Uuid::new_v4().to_string());
-    let id = client::put_silence(node.rules(), workspace, ids, silence).await??;
+    let id = posted.id.filter(|id| !id.is_empty());
+    let expected: Option<Vec<u64>> = match precondition {
+        Precondition::OneOf(versions) => Some(versions.iter().map(|version| version.0).collect()),
+        other => (!other.holds(id.as_ref().map(|_| Version(0)))).then(Vec::new),
+    };
+    let new_id = expected.as_ref().map_or_else(Uuid::new_v4, |versions| request_id(&json!([id, versions, silence])));
+    let id = client::put_silence(node.rules(), workspace, (id, new_id.to_string()), silence, expected).await??;
     Ok(respond::json(json!({ "silenceID": id }).to_string().into_bytes()))
+}
+
+/// Derives the ID of a conditional edit from its content, so that the leader recognizes a client's repetition.
+fn request_id(edit: &Value) -> Uuid {
+    uuid::Builder::from_random_bytes(xxhash_rust::xxh3::xxh3_128(edit.to_string().as_bytes()).to_be_bytes()).into_uuid()
 }
 
 async fn read(node: &ApiHandle, workspace: &str, query: Query) -> Result<(Page<(String, Silence)>, Timestamp), Error> {
@@ -133,7 +146,8 @@ fn silence_id(text: &str) -> Result<String, Error> {
 pub(super) async fn get(node: &ApiHandle, workspace: &str, id: &str) -> Result<Response, Error> {
     let (page, now_ms) = read(node, workspace, Query::Silence(silence_id(id)?)).await?;
     let (id, silence) = page.items.first().ok_or(SilenceError::NotFound)?;
-    Ok(respond::json(render(id, silence, silence.state(now_ms)).to_string().into_bytes()))
+    let version = (node.meta().get().level >= LEVEL_CONDITIONAL).then(|| Version(silence.version()));
+    Ok(condition::tagged(respond::json(render(id, silence, silence.state(now_ms)).to_string().into_bytes()), version))
 }
 
 /// `DELETE silence/{id}`, which expires it.

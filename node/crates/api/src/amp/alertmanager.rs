@@ -1,9 +1,10 @@
 //! The Alertmanager definition of a workspace. It is validated when it is written, and returned byte for byte to callers that may see its secrets.
 
 use super::ControlError;
-use super::input::{Input, change, described};
+use super::input::{Input, change_if, described};
 use super::shapes::{ResourceType, active, time};
 use crate::ApiHandle;
+use crate::access::{Granted, condition};
 use crate::http::respond;
 use alerting::alertmanager::definition::{self, Definition, DefinitionError};
 use axum::http::StatusCode;
@@ -13,6 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cluster::contents::{self, Fetched};
 use cluster::propagation;
+use meta::conditional::{Expectation, Part};
+use meta::precondition::{Precondition, Version};
 use meta::service::ServiceCommand;
 use rules::alertmanager::Loaded;
 use serde::Deserialize;
@@ -31,18 +34,19 @@ struct Body {
 }
 
 /// `POST` and `PUT /workspaces/{id}/alertmanager/definition`.
-pub(super) async fn set(node: &ApiHandle, input: &Input, is_new: bool) -> Result<Response, ControlError> {
+pub(super) async fn set(node: &ApiHandle, input: &Input, granted: &Granted, is_new: bool) -> Result<Response, ControlError> {
     let Body { data, client_token } = input.body()?;
     let bytes = STANDARD.decode(&data).map_err(|error| ControlError::field("data", &error.to_string()))?;
     let definition = parse_new(node, bytes.into()).await?.map_err(|error| ControlError::field("data", &error.to_string()))?;
-    write(node, input.workspace(), put_command(data, is_new), client_token).await?;
+    let expectation = input.expect(node, granted, Part::Alertmanager(input.workspace().to_owned()));
+    write(node, input.workspace(), put_command(data, is_new), client_token, expectation).await?;
     let status = in_effect(&faults(node, input.workspace(), &definition));
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": status}).to_string().into_bytes()))
 }
 
 /// `GET /workspaces/{id}/alertmanager/definition`. A definition that an earlier version stored may be invalid.
 pub(super) async fn describe(node: &ApiHandle, input: &Input, hides_secrets: bool) -> Result<Response, ControlError> {
-    let stored = stored(node, input.workspace()).await?;
+    let (stored, version) = stored(node, input.workspace(), hides_secrets).await?;
     let parsed = node.compute(move || (Loaded::parse(Some(&stored)), stored)).await;
     let (loaded, stored) = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
     let faults = faults(node, input.workspace(), &loaded.definition);
@@ -51,12 +55,13 @@ pub(super) async fn describe(node: &ApiHandle, input: &Input, hides_secrets: boo
     let failed = if stored.version == 1 { "CREATION_FAILED" } else { "UPDATE_FAILED" };
     let status = error.map_or_else(|| in_effect(&faults), |reason| json!({"statusCode": failed, "statusReason": reason}));
     let body = json!({"status": status, "data": data, "createdAt": time(stored.created_ms), "modifiedAt": time(stored.modified_ms)});
-    Ok(respond::json(json!({ "alertManagerDefinition": body }).to_string().into_bytes()))
+    Ok(condition::tagged(respond::json(json!({ "alertManagerDefinition": body }).to_string().into_bytes()), version))
 }
 
 /// `DELETE /workspaces/{id}/alertmanager/definition`.
-pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
-    remove(node, input.workspace(), input.param("clientToken").map(str::to_owned)).await?;
+pub(super) async fn delete(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
+    let expectation = input.expect(node, granted, Part::Alertmanager(input.workspace().to_owned()));
+    remove(node, input.workspace(), input.param("clientToken").map(str::to_owned), expectation).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new()))
 }
 
@@ -90,11 +95,14 @@ fn in_effect(faults: &[String]) -> Value {
     status
 }
 
-/// Returns the newest definition.
-pub(crate) async fn stored(node: &ApiHandle, id: &str) -> Result<Fetched, ControlError> {
-    let stored = described(node, id).await?.1.service.alert_manager;
-    let stored = stored.ok_or_else(|| ControlError::NotFound { id: id.to_owned(), kind: KIND })?;
-    contents::fetch(node, &stored).await.map_err(|error| ControlError::Unavailable(error.to_string()))
+/// Returns the newest definition and the version for its `ETag`. The form without secrets has a version that no change matches, so a
+/// conditional change cannot store it in place of the real one.
+pub(crate) async fn stored(node: &ApiHandle, id: &str, hides_secrets: bool) -> Result<(Fetched, Option<Version>), ControlError> {
+    let (meta, workspace) = described(node, id).await?;
+    let version = condition::version(&meta, &Part::Alertmanager(id.to_owned()));
+    let version = version.map(|version| if hides_secrets { Version(!version.0) } else { version });
+    let stored = workspace.service.alert_manager.ok_or_else(|| ControlError::NotFound { id: id.to_owned(), kind: KIND })?;
+    Ok((contents::fetch(node, &stored).await.map_err(|error| ControlError::Unavailable(error.to_string()))?, version))
 }
 
 /// Returns a definition, given in base64, as text without its secrets.
@@ -104,17 +112,30 @@ pub(crate) async fn redacted(node: &ApiHandle, data: String) -> Result<String, C
 }
 
 /// Stores a valid definition, given in base64, whether or not there is one.
-pub(crate) async fn create_or_replace(node: &ApiHandle, id: &str, data: String) -> Result<(), ControlError> {
+pub(crate) async fn create_or_replace(
+    node: &ApiHandle,
+    id: &str,
+    data: String,
+    expectation: Option<Expectation>,
+) -> Result<(), ControlError> {
+    if let Some(is_new) = expectation.as_ref().map(|expected| expected.precondition == Precondition::Absent) {
+        return write(node, id, put_command(data, is_new), None, expectation).await;
+    }
     let is_new = node.meta().workspace(id).is_none_or(|workspace| workspace.record.service.alert_manager.is_none());
-    match write(node, id, put_command(data.clone(), is_new), None).await {
-        Err(ControlError::Conflict { .. } | ControlError::NotFound { .. }) => write(node, id, put_command(data, !is_new), None).await,
+    match write(node, id, put_command(data.clone(), is_new), None, None).await {
+        Err(ControlError::Conflict { .. } | ControlError::NotFound { .. }) => write(node, id, put_command(data, !is_new), None, None).await,
         result => result,
     }
 }
 
 /// Removes the definition. Alerts and silences stay.
-pub(crate) async fn remove(node: &ApiHandle, id: &str, token: Option<String>) -> Result<(), ControlError> {
-    write(node, id, ServiceCommand::DeleteDefinition { namespace: None }, token).await
+pub(crate) async fn remove(
+    node: &ApiHandle,
+    id: &str,
+    token: Option<String>,
+    expectation: Option<Expectation>,
+) -> Result<(), ControlError> {
+    write(node, id, ServiceCommand::DeleteDefinition { namespace: None }, token, expectation).await
 }
 
 fn put_command(data: String, is_new: bool) -> ServiceCommand {
@@ -122,8 +143,14 @@ fn put_command(data: String, is_new: bool) -> ServiceCommand {
 }
 
 /// Waits until the other nodes have the change, so that the next alert is routed by it.
-async fn write(node: &ApiHandle, id: &str, command: ServiceCommand, token: Option<String>) -> Result<(), ControlError> {
-    change(node, id, command, token, (KIND, id)).await?;
+async fn write(
+    node: &ApiHandle,
+    id: &str,
+    command: ServiceCommand,
+    token: Option<String>,
+    expectation: Option<Expectation>,
+) -> Result<(), ControlError> {
+    change_if(node, id, command, token, (KIND, id), expectation).await?;
     propagation::wait(node).await;
     Ok(())
 }

@@ -1,14 +1,16 @@
 //! The configuration of a workspace: retention, windows, limits of label sets.
 
 use super::ControlError;
-use super::input::{Input, change, described};
+use super::input::{Input, change_if, described};
 use super::shapes::{ResourceType, active};
 use crate::ApiHandle;
+use crate::access::{Granted, condition};
 use crate::http::respond;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster::propagation;
 use meta::LEVEL_WRITE_RULES_V2;
+use meta::conditional::Part;
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use meta::service::{LabelSetLimit, ServiceCommand};
 use meta::state::WorkspaceRecord;
@@ -52,12 +54,13 @@ struct LabelSetLimits {
 
 /// `GET /workspaces/{id}/configuration`.
 pub(super) async fn describe(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
-    let (_, workspace) = described(node, input.workspace()).await?;
-    Ok(respond::json(json!({"workspaceConfiguration": description(&workspace)}).to_string().into_bytes()))
+    let (meta, workspace) = described(node, input.workspace()).await?;
+    let response = respond::json(json!({"workspaceConfiguration": description(&workspace)}).to_string().into_bytes());
+    Ok(condition::tagged(response, condition::version(&meta, &Part::Configuration(workspace.id))))
 }
 
 /// `PATCH /workspaces/{id}/configuration`: what is absent stays.
-pub(super) async fn update(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
+pub(super) async fn update(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let body: UpdateBody = input.body()?;
     let token = body.client_token.clone();
     let command = checked(body)?;
@@ -65,7 +68,8 @@ pub(super) async fn update(node: &ApiHandle, input: &Input) -> Result<Response, 
     if let ServiceCommand::Configure { late_window_ms: Some(late_window_ms), retention_ms, .. } = command {
         check_late_window(node, id, late_window_ms, retention_ms).await?;
     }
-    change(node, id, command, token, (ResourceType::Workspace, id)).await?;
+    let expectation = input.expect(node, granted, Part::Configuration(id.to_owned()));
+    change_if(node, id, command, token, (ResourceType::Workspace, id), expectation).await?;
     propagation::wait(node).await;
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
 }

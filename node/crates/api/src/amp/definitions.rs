@@ -1,15 +1,16 @@
 //! Files of users: rule groups namespaces. They come back byte for byte.
 
-use super::input::{Input, change, check_tags, described};
+use super::input::{Input, change_if, check_tags, described};
 use super::rules::{self, check_name};
 use super::shapes::{ResourceType, active, namespace_arn, namespace_summary};
 use super::{ControlError, page, sources};
 use crate::ApiHandle;
-use crate::access::Granted;
+use crate::access::{Granted, condition};
 use crate::http::respond;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster::contents;
+use meta::conditional::Part;
 use meta::service::{Definition, ServiceCommand};
 use serde::Deserialize;
 use serde_json::json;
@@ -53,7 +54,8 @@ async fn set_namespace(
         return rejection.into_result();
     }
     let command = ServiceCommand::PutDefinition { namespace: Some(name.to_owned()), data: body.data, is_new, tags: body.tags };
-    let workspace = change(node, id, command, body.client_token, (kind, name)).await?;
+    let expectation = input.expect(node, granted, Part::Namespace(id.to_owned(), name.to_owned()));
+    let workspace = change_if(node, id, command, body.client_token, (kind, name), expectation).await?;
     let tags = workspace.service.rules.get(name).map(|definition| definition.tags.clone()).unwrap_or_default();
     let body = json!({"name": name, "arn": namespace_arn(node, id, name), "status": active(), "tags": tags});
     Ok(respond::json_with(StatusCode::ACCEPTED, body.to_string().into_bytes()))
@@ -62,13 +64,14 @@ async fn set_namespace(
 /// `GET /workspaces/{id}/rulegroupsnamespaces/{name}`.
 pub(super) async fn describe_namespace(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let (id, name) = (input.workspace(), input.part("name"));
-    let (_, workspace) = described(node, id).await?;
+    let (meta, workspace) = described(node, id).await?;
     let missing = || ControlError::NotFound { id: name.to_owned(), kind: ResourceType::RuleGroupsNamespace };
     let definition = workspace.service.rules.get(name).ok_or_else(missing)?;
     let mut body = namespace_summary(node, id, name, definition);
     body["status"] = rules::status(node, id, name, definition).await?;
     body["data"] = json!(contents::fetch(node, definition).await.map_err(rules::unavailable)?.data);
-    Ok(respond::json(json!({"ruleGroupsNamespace": body}).to_string().into_bytes()))
+    let version = condition::version(&meta, &Part::Namespace(id.to_owned(), name.to_owned()));
+    Ok(condition::tagged(respond::json(json!({"ruleGroupsNamespace": body}).to_string().into_bytes()), version))
 }
 
 /// `GET /workspaces/{id}/rulegroupsnamespaces`.
@@ -94,11 +97,12 @@ pub(super) async fn list_namespaces(node: &ApiHandle, input: &Input, granted: &G
 }
 
 /// `DELETE /workspaces/{id}/rulegroupsnamespaces/{name}`.
-pub(super) async fn delete_namespace(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
+pub(super) async fn delete_namespace(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let name = input.part("name");
     let command = ServiceCommand::DeleteDefinition { namespace: Some(name.to_owned()) };
     let token = input.param("clientToken").map(str::to_owned);
-    change(node, input.workspace(), command, token, (ResourceType::RuleGroupsNamespace, name)).await?;
+    let expectation = input.expect(node, granted, Part::Namespace(input.workspace().to_owned(), name.to_owned()));
+    change_if(node, input.workspace(), command, token, (ResourceType::RuleGroupsNamespace, name), expectation).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new()))
 }
 

@@ -45,6 +45,8 @@ pub enum ControlError {
         /// What is full.
         message: String,
     },
+    /// 412: the resource does not have the version that the request expects. AMP has no such error.
+    PreconditionFailed(String),
     /// 503: the meta group has no leader now.
     Unavailable(String),
 }
@@ -94,6 +96,9 @@ impl ControlError {
                 body["serviceCode"] = json!("aps");
                 body["quotaCode"] = json!(kind.quota_code());
                 (StatusCode::PAYMENT_REQUIRED, "ServiceQuotaExceededException", body)
+            }
+            Self::PreconditionFailed(message) => {
+                (StatusCode::PRECONDITION_FAILED, "PreconditionFailedException", json!({"message": message}))
             }
             Self::Unavailable(message) => (StatusCode::SERVICE_UNAVAILABLE, "InternalServerException", json!({"message": message})),
         }

@@ -3,7 +3,9 @@
 use super::ControlError;
 use super::shapes::ResourceType;
 use crate::ApiHandle;
+use crate::access::{Granted, condition};
 use crate::http::asker::OverTls;
+use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use axum::body::Body;
@@ -13,7 +15,9 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use bytes::Bytes;
 use cluster::identity::random_hex;
-use cluster::meta_client::{newest, propose};
+use cluster::meta_client::newest;
+use meta::conditional::{Expectation, Part};
+use meta::precondition::Precondition;
 use meta::service::{ServiceCommand, TAGS_MAX};
 use meta::state::{MetaState, WorkspaceRecord};
 use meta::{LEVEL_SERVICE, MetaCommand, MetaResponse};
@@ -32,6 +36,7 @@ pub(super) struct Input {
     path: HashMap<String, String>,
     params: Params,
     body: Bytes,
+    precondition: Precondition,
     /// Scheme, host and port that the client used, if the request names a host.
     pub(super) base_url: Option<String>,
 }
@@ -42,7 +47,12 @@ impl Input {
         let params = Params::new(head.uri.query().unwrap_or(""), None).map_err(|e| ControlError::cannot_parse(e.message))?;
         let limits = ReadLimits { bytes: CONTROL_BODY_BYTES_MAX, time: REQUEST_BODY_TIMEOUT };
         let body = read_body(&head.headers, body, limits).await.map_err(ControlError::cannot_parse)?;
-        Ok(Self { path: path.clone(), params, body, base_url: base_url(&head) })
+        Ok(Self { path: path.clone(), params, body, precondition: etag::precondition(&head.headers), base_url: base_url(&head) })
+    }
+
+    /// What the request expects of `part`, unless it is unconditional.
+    pub(super) fn expect(&self, node: &ApiHandle, granted: &Granted, part: Part) -> Option<Expectation> {
+        condition::expect(node, granted, self.precondition.clone(), part)
     }
 
     /// The workspace's id.
@@ -103,7 +113,19 @@ pub(super) async fn change(
     id: &str,
     command: ServiceCommand,
     token: Option<String>,
+    resource: (ResourceType, &str),
+) -> Result<WorkspaceRecord, ControlError> {
+    change_if(node, id, command, token, resource, None).await
+}
+
+/// As [`change`], if the expectation holds.
+pub(super) async fn change_if(
+    node: &ApiHandle,
+    id: &str,
+    command: ServiceCommand,
+    token: Option<String>,
     (kind, name): (ResourceType, &str),
+    expectation: Option<Expectation>,
 ) -> Result<WorkspaceRecord, ControlError> {
     check_token(token.as_deref())?;
     if node.meta().get().level < LEVEL_SERVICE {
@@ -112,7 +134,9 @@ pub(super) async fn change(
     // A command whose outcome is unknown is repeated, and must not be refused then because it has been done.
     let token = format!("{}/{}/{}", kind.name(), verb(&command), token.unwrap_or_else(random_hex));
     let now_ms = node.time().now().map_err(|e| ControlError::Unavailable(e.to_string()))?;
-    match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: Some(token), now_ms }).await? {
+    let command = MetaCommand::Serve { id: id.to_owned(), command, token: Some(token), now_ms };
+    match condition::propose(node, expectation, command).await.map_err(|e| ControlError::Unavailable(e.to_string()))? {
+        MetaResponse::PreconditionFailed { reason } => Err(ControlError::PreconditionFailed(reason)),
         MetaResponse::Workspace { workspace } => Ok(*workspace),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),
         MetaResponse::Missing { .. } => Err(ControlError::NotFound { id: name.to_owned(), kind }),
@@ -135,6 +159,7 @@ const fn verb(command: &ServiceCommand) -> &'static str {
         | C::PutIngestRules { .. }
         | C::PutOtlp { .. }
         | C::SwapNamespace { .. }
+        | C::Batch { .. }
         | C::PutRuleSettings { .. }
         | C::Configure { .. }
         | C::PutRetentionRules { .. }
@@ -178,8 +203,13 @@ mod tests {
 
     #[test]
     fn members_of_a_body_have_names() {
-        let input =
-            |body: &'static [u8]| Input { path: HashMap::new(), params: Params::default(), body: Bytes::from_static(body), base_url: None };
+        let input = |body: &'static [u8]| Input {
+            path: HashMap::new(),
+            params: Params::default(),
+            body: Bytes::from_static(body),
+            precondition: Precondition::None,
+            base_url: None,
+        };
         assert_eq!(input(b"\n{\"a\":1}").body::<BTreeMap<String, u8>>(), Ok(BTreeMap::from([("a".to_owned(), 1)])));
         assert_eq!(input(b"").body::<BTreeMap<String, u8>>(), Ok(BTreeMap::new()));
         assert!(input(b"[1]").body::<[u8; 1]>().is_err());

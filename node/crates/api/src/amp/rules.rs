@@ -8,6 +8,7 @@ use meta::service::Definition;
 use rules::evaluator::definition;
 use rules::evaluator::upload::{self, UploadError};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// Refuses names that ARNs cannot hold in a cluster of the feature level `level`.
 pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ControlError> {
@@ -20,6 +21,18 @@ pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ControlError> {
 /// 400 for a file that promtool rejects; 402 beyond a limit.
 pub(crate) async fn check(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, ControlError> {
     upload::check(node.rules(), id, name, data).await.map_err(|error| refusal(name, &error))
+}
+
+/// Validates the files of namespaces that change in one step, and returns their warnings. `None` removes a namespace.
+///
+/// # Errors
+/// As [`check`].
+pub(crate) async fn check_together(
+    node: &ApiHandle,
+    id: &str,
+    files: &BTreeMap<String, Option<String>>,
+) -> Result<Vec<String>, ControlError> {
+    upload::check_together(node.rules(), id, files).await.map_err(|error| refusal(id, &error))
 }
 
 fn refusal(name: &str, error: &UploadError) -> ControlError {

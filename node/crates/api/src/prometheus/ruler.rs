@@ -2,25 +2,27 @@
 
 mod backfill;
 mod namespaces;
+mod relocate;
 mod settings;
 
 use super::{alerts_api, rules_api};
 use crate::ApiHandle;
-use crate::access::Granted;
+use crate::access::{Granted, condition};
 use crate::admin::limits_api::ensure_level;
 use crate::amp::ControlError;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
-use crate::http::respond;
+use crate::http::{etag, respond};
 use crate::routes::RulerEndpoint;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Request, StatusCode};
 use axum::response::Response;
 use cluster::identity::random_hex;
-use cluster::meta_client::{newest, propose};
+use cluster::meta_client::newest;
 use cluster::view::Workspace;
+use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_RULER, MetaCommand, MetaResponse};
 use query::federation::Federation;
@@ -36,7 +38,8 @@ use std::sync::Arc;
 /// Answers a request about rules. Only the status API takes several workspaces.
 ///
 /// # Errors
-/// 400 for bad parameters and invalid rules, 404 for what does not exist, 503 if the meta group or the control group is unavailable.
+/// 400 for bad parameters and invalid rules, 404 for what does not exist, 412 if a precondition does not hold,
+/// 503 if the meta group or the control group is unavailable.
 pub async fn answer(
     node: &ApiHandle,
     endpoint: RulerEndpoint,
@@ -53,17 +56,26 @@ pub async fn answer(
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let (id, namespace, group) = (first.id(), path.get("name").cloned(), path.get("group").cloned());
+    let precondition = etag::precondition(&head.headers);
     match endpoint {
         E::Rules => rules_api::rules(node, workspaces, granted, &params).await,
         E::Alerts => alerts_api::alerts(node, workspaces, granted).await,
         E::Alertmanagers => settings::alertmanagers(node, workspaces).await,
         E::GetGroups => namespaces::get(node, id, granted, namespace, group).await,
-        E::PutGroup => namespaces::put_group(node, id, granted, &namespace.unwrap_or_default(), body).await,
-        E::PutNamespace => namespaces::put_file(node, id, granted, &namespace.unwrap_or_default(), body).await,
-        E::DeleteGroups => namespaces::delete(node, id, &namespace.unwrap_or_default(), group).await,
+        E::PutGroup => namespaces::put_group(node, id, granted, &namespace.unwrap_or_default(), body, precondition).await,
+        E::PutNamespace => namespaces::put_file(node, id, granted, &namespace.unwrap_or_default(), body, precondition).await,
+        E::DeleteGroups => namespaces::delete(node, id, &namespace.unwrap_or_default(), group, precondition).await,
+        E::MoveGroup => {
+            let source = namespace.unwrap_or_default();
+            let target = Some(params.get("to")).filter(|to| !to.is_empty()).unwrap_or(&source).to_owned();
+            let asked = relocate::Move { source, name: group.unwrap_or_default(), target, precondition };
+            Box::pin(relocate::answer(node, id, granted, asked, body)).await
+        }
         E::Backfill => backfill::answer(node, id, granted, (&namespace.unwrap_or_default(), &group.unwrap_or_default()), &params).await,
         E::GetSettings => settings::get(node, id).await,
-        E::PutSettings => settings::put(node, id, body).await,
+        E::PutSettings => {
+            settings::put(node, id, body, condition::expect(node, granted, precondition, Part::RuleSettings(id.to_owned()))).await
+        }
     }
 }
 
@@ -91,12 +103,13 @@ pub(super) async fn statuses(
 }
 
 /// Commits a change. Returns `false` if it lost against a concurrent one.
-async fn change(node: &ApiHandle, id: &str, command: ServiceCommand) -> Result<bool, ApiError> {
+async fn change(node: &ApiHandle, id: &str, command: ServiceCommand, expectation: Option<Expectation>) -> Result<bool, ApiError> {
     ensure_level(node, LEVEL_RULER)?;
     let now_ms = node.time().now().map_err(unavailable)?;
     // The token keeps a repeated proposal from conflicting with its own first attempt.
     let command = MetaCommand::Serve { id: id.to_owned(), command, token: Some(format!("ruler/{}", random_hex())), now_ms };
-    match propose(node, command).await.map_err(unavailable)? {
+    match condition::propose(node, expectation, command).await.map_err(unavailable)? {
+        MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
         MetaResponse::Workspace { .. } => Ok(true),
         MetaResponse::Conflict { .. } => Ok(false),
         MetaResponse::NotFound { .. } => Err(no_workspace(id)),
@@ -150,6 +163,7 @@ fn control_error(error: ControlError) -> ApiError {
             ApiError::bad_data(message.strip_prefix("data: ").unwrap_or(&message))
         }
         ControlError::NotFound { id, .. } => no_workspace(&id),
+        ControlError::PreconditionFailed(reason) => ApiError::new(ErrorType::PreconditionFailed, reason),
         ControlError::Unavailable(reason) => unavailable(reason),
     }
 }

@@ -233,6 +233,8 @@ pub enum RulerEndpoint {
     PutNamespace,
     /// Deletes a namespace or one group.
     DeleteGroups,
+    /// Replaces a group with one of another name or namespace.
+    MoveGroup,
     /// Evaluates past slots of one group, and imports the results.
     Backfill,
     /// Returns the rule settings.
@@ -256,6 +258,10 @@ pub enum UiEndpoint {
     Caller,
     /// Decides on an action for another principal.
     CheckAccess,
+    /// Returns one identity policy or trust policy.
+    PolicyDocument,
+    /// Validates an Alertmanager definition without storing it.
+    CheckAlertmanager,
     /// Validates a rule group without storing it.
     CheckRules,
 }

@@ -8,9 +8,17 @@ const fn row(methods: MethodFilter, path: &'static str, action: Action, workspac
     Route { methods, path, action: Some(action), workspace, endpoint: Endpoint::Ui(endpoint), before_ready: false }
 }
 
-pub(super) static ROUTES: [Route; 3] = [
+pub(super) static ROUTES: [Route; 5] = [
     row(MethodFilter::GET, "/access/caller", Action::GetCallerIdentity, WorkspaceSource::None, UiEndpoint::Caller),
     row(MethodFilter::GET, "/access/check", Action::ReadIdentities, WorkspaceSource::None, UiEndpoint::CheckAccess),
+    row(MethodFilter::GET, "/access/document", Action::ReadIdentities, WorkspaceSource::None, UiEndpoint::PolicyDocument),
+    row(
+        MethodFilter::POST,
+        "/workspaces/{workspace}/api/v1/check_alertmanager",
+        Action::DescribeAlertManagerDefinition,
+        WorkspaceSource::Path,
+        UiEndpoint::CheckAlertmanager,
+    ),
     row(
         MethodFilter::POST,
         "/workspaces/{workspace}/api/v1/check_rules",

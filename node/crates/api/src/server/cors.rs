@@ -50,9 +50,15 @@ pub(super) fn apply(origins: &CorsOrigin, is_read_api: bool, origin: Option<&Hea
     } else {
         origin.to_str().is_ok_and(|o| origins.allows(o)).then(|| origin.clone())
     };
-    headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static("Accept, Authorization, Content-Type, Origin"));
+    // The read API has no conditional requests, and keeps the headers of Prometheus.
+    let (allowed_headers, exposed_headers) = if is_read_api {
+        ("Accept, Authorization, Content-Type, Origin", "Date")
+    } else {
+        ("Accept, Authorization, Content-Type, If-Match, If-None-Match, Origin", "Date, ETag")
+    };
+    headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(allowed_headers));
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, OPTIONS"));
-    headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("Date"));
+    headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed_headers));
     if let Some(allowed) = allowed {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
     }

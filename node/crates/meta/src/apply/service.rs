@@ -4,7 +4,7 @@ use crate::apply::tokens;
 use crate::content::Content;
 use crate::service::{DOCUMENT_BYTES_MAX, Definition, DefinitionVersion, LoggingRecord, NO_POLICY, PolicyRecord, ServiceCommand, TAGS_MAX};
 use crate::state::{TokenRecord, WorkspaceRecord};
-use crate::{LEVEL_SMALL_STATE, MetaResponse, MetaState, retention};
+use crate::{LEVEL_CONDITIONAL, LEVEL_SMALL_STATE, MetaResponse, MetaState, retention};
 use std::collections::BTreeMap;
 
 /// Why nothing changed.
@@ -35,6 +35,9 @@ impl MetaState {
         let mut changed = known.clone();
         if let Err(refusal) = change(&mut changed, command, now_ms, self.revision + 1) {
             return answer(id, &refusal);
+        }
+        if self.level >= LEVEL_CONDITIONAL && changed.service.rule_settings != known.service.rule_settings {
+            changed.service.rule_settings_revision = if changed.service.rule_settings.is_some() { self.revision + 1 } else { 0 };
         }
         if let Some(reason) = self.ceilings_of(&id).refuses(known.limits, changed.limits) {
             return MetaResponse::Full { id, reason };
@@ -112,6 +115,7 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             put_definition(workspace, namespace, (data, tags), is_new, now_ms)?
         }
         ServiceCommand::SwapNamespace { name, expected, data } => swap_namespace(workspace, name, expected, data, now_ms)?,
+        ServiceCommand::Batch { commands } => commands.into_iter().try_for_each(|one| change(workspace, one, now_ms, revision))?,
         ServiceCommand::PutRuleSettings { text } => workspace.service.rule_settings = text,
         ServiceCommand::DeleteDefinition { namespace: Some(name) } => {
             workspace.service.rules.remove(&name).ok_or(Refusal::NotFound(NAMESPACE))?;

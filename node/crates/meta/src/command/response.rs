@@ -78,6 +78,11 @@ pub enum MetaResponse {
         /// What it has not.
         what: String,
     },
+    /// Nothing changed: the precondition of the command does not hold.
+    PreconditionFailed {
+        /// The message for the client.
+        reason: String,
+    },
     /// Nothing changed: there is no room.
     Full {
         /// What was named.

@@ -49,6 +49,7 @@ pub fn post_alerts<'a>(
 }
 
 /// Creates a silence with the ID `new_id`, or edits the silence `id`. Returns the ID of the result, which is committed on return.
+/// With `expected`, the silence `id` must have one of those versions.
 ///
 /// # Errors
 /// See [`CallError`].
@@ -57,13 +58,17 @@ pub async fn put_silence(
     workspace: &str,
     (id, new_id): (Option<String>, String),
     silence: Silence,
+    expected: Option<Vec<u64>>,
 ) -> Result<Result<String, SilenceError>, CallError> {
     let silence = match node.compute(move || silence.validate().map(|()| silence)).await.map_err(CallError::unavailable)? {
         Ok(silence) => silence,
         Err(error) => return Ok(Err(error)),
     };
+    if expected.is_some() && node.meta().get().level < meta::LEVEL_CONDITIONAL {
+        return Err(CallError::unavailable("If-Match is available once every node is upgraded"));
+    }
     ensure_control_group(node, workspace).await?;
-    change_silence(node, workspace, Request::PutSilence { new_id, id, silence }).await
+    change_silence(node, workspace, Request::PutSilence { new_id, id, silence, expected }).await
 }
 
 /// Ends a silence.

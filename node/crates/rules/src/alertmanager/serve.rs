@@ -17,7 +17,7 @@ pub(crate) async fn serve(node: &Arc<RulesHandle>, leader: &Arc<Leader>, request
     let command = match request {
         Request::PostAlerts(alerts) => return post_alerts(node, leader, alerts).await.map(Response::Posted),
         Request::Read(query) => return read(node, leader, query).await,
-        Request::PutSilence { new_id, id, silence } => return put_silence(node, leader, new_id, id, silence).await,
+        Request::PutSilence { new_id, id, silence, expected } => return put_silence(node, leader, new_id, id, silence, expected).await,
         Request::ExpireSilence(id) => Command::ExpireSilence(id),
         Request::Record(attempts) => Command::Record(attempts),
     };
@@ -30,14 +30,16 @@ async fn put_silence(
     new_id: String,
     id: Option<String>,
     silence: Silence,
+    expected: Option<Vec<u64>>,
 ) -> Result<Response, CallError> {
     let (memory, silence) = task::blocking(move || (silence.memory_if_large(), silence)).await.map_err(CallError::unavailable)?;
-    let Some(memory) = memory else { return propose(leader, Command::PutSilence { new_id, id, silence }).await };
+    let (replaced, command) = (id.clone(), Command::PutSilence { new_id, id, silence, expected });
+    let Some(memory) = memory else { return propose(leader, command).await };
     let _turn = leader.alertmanager().large_silence.lock().await;
-    let (loaded, (state, now_ms), replaced) = (definition::current(node, leader).await?, snapshot(leader)?, id.clone());
+    let (loaded, (state, now_ms)) = (definition::current(node, leader).await?, snapshot(leader)?);
     let check = move || loaded.muter(&state, now_ms).silencer.check_room(state.silences(), replaced.as_deref(), memory, now_ms);
     match task::blocking(check).await.map_err(CallError::unavailable)? {
-        Ok(()) => propose(leader, Command::PutSilence { new_id, id, silence }).await,
+        Ok(()) => propose(leader, command).await,
         Err(error) => Ok(Response::SilenceId(Err(error))),
     }
 }

@@ -229,7 +229,11 @@ pub async fn of(node: &RulesHandle, workspace: &Workspace) -> Result<Arc<Setting
     of_record(node, &workspace.record).await
 }
 
-pub(super) async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
+/// As [`of`], for the record of a workspace.
+///
+/// # Errors
+/// The query threads are overloaded.
+pub async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
     let (id, text) = (&workspace.id, workspace.service.rule_settings.as_deref().unwrap_or_default());
     let cached = node.rule_cache().with(id, |cache| cache.settings.as_ref().filter(|(known, _)| known == text).map(|(_, s)| Arc::clone(s)));
     if let Some(settings) = cached {

@@ -22,6 +22,13 @@ struct Count {
     rules: u64,
 }
 
+impl Count {
+    fn add(&mut self, other: Self) {
+        self.groups += other.groups;
+        self.rules += other.rules;
+    }
+}
+
 /// Why a rule file cannot be stored.
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
@@ -82,37 +89,55 @@ pub fn check_size(bytes: usize) -> Result<(), UploadError> {
 /// # Errors
 /// See [`UploadError`].
 pub async fn check(node: &RulesHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, UploadError> {
-    check_size(data.trim_end_matches('=').len() * 3 / 4)?;
-    let (file, options) = (data.to_owned(), node.config().query.parser_options());
-    let file = node.compute(move || definition::parse(&file, options)).await.map_err(LoadError::from)??;
-    check_quotas(node, id, name, data).await?;
+    let file = parse(node, data).await?;
+    check_quotas(node, id, BTreeMap::from([(name.to_owned(), Some(data.to_owned()))])).await?;
     Ok(file)
 }
 
+/// Validates the files of namespaces that change in one step, and returns their warnings. `None` removes a namespace.
+///
+/// # Errors
+/// See [`UploadError`].
+pub async fn check_together(node: &RulesHandle, id: &str, files: &BTreeMap<String, Option<String>>) -> Result<Vec<String>, UploadError> {
+    let mut warnings = Vec::new();
+    for data in files.values().flatten() {
+        warnings.extend(parse(node, data).await?.warnings);
+    }
+    check_quotas(node, id, files.clone()).await?;
+    Ok(warnings)
+}
+
+async fn parse(node: &RulesHandle, data: &str) -> Result<RuleFile, UploadError> {
+    check_size(data.trim_end_matches('=').len() * 3 / 4)?;
+    let (file, options) = (data.to_owned(), node.config().query.parser_options());
+    Ok(node.compute(move || definition::parse(&file, options)).await.map_err(LoadError::from)??)
+}
+
 /// Refuses a definition that would bring the workspace beyond its limits; one that brings it nearer to them again passes.
-async fn check_quotas(node: &RulesHandle, id: &str, name: &str, data: &str) -> Result<(), UploadError> {
+async fn check_quotas(node: &RulesHandle, id: &str, files: BTreeMap<String, Option<String>>) -> Result<(), UploadError> {
     let Some(workspace) = node.meta().workspace(id) else { return Ok(()) };
     let quotas = workspace.record.quotas.clone();
     if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() {
         return Ok(());
     }
-    let (of_request, mut known) = ((name.to_owned(), data.to_owned()), BTreeMap::new());
+    let mut known = BTreeMap::new();
     for (other, definition) in &workspace.record.service.rules {
         known.insert(other.clone(), contents::fetch(node, definition).await.map_err(LoadError::from)?.data);
     }
-    let counted = node.compute(move || before_and_after(&known, (&of_request.0, &of_request.1)));
+    let counted = node.compute(move || before_and_after(&known, &files));
     let (before, after) = counted.await.map_err(LoadError::from)?;
     exceeded(&quotas, before, after).map_or(Ok(()), Err)
 }
 
-/// What all definitions hold without and with a new one of this name.
-fn before_and_after(known: &BTreeMap<String, String>, (name, data): (&str, &str)) -> (Count, Count) {
-    let (mut before, mut after) = (Count::default(), count(data));
+/// What all definitions hold before and after `files` replace or remove those of their names.
+fn before_and_after(known: &BTreeMap<String, String>, files: &BTreeMap<String, Option<String>>) -> (Count, Count) {
+    let (mut before, mut after) = (Count::default(), Count::default());
+    files.values().flatten().for_each(|data| after.add(count(data)));
     for (other, definition) in known {
         let of = count(definition);
-        for sum in [Some(&mut before), (other != name).then_some(&mut after)].into_iter().flatten() {
-            sum.groups += of.groups;
-            sum.rules += of.rules;
+        before.add(of);
+        if !files.contains_key(other) {
+            after.add(of);
         }
     }
     (before, after)
@@ -149,7 +174,7 @@ mod tests {
     #[test]
     fn rules_of_all_definitions_count_together_and_one_that_shrinks_them_passes() {
         let known = BTreeMap::from([("a".to_owned(), definition(&[3, 2])), ("b".to_owned(), definition(&[1]))]);
-        let (before, after) = before_and_after(&known, ("b", &definition(&[1, 1])));
+        let (before, after) = before_and_after(&known, &BTreeMap::from([("b".to_owned(), Some(definition(&[1, 1])))]));
         assert_eq!((before, after), (Count { groups: 3, rules: 6 }, Count { groups: 4, rules: 7 }));
         let exceeded = |quotas: &Quotas, before, after| exceeded(quotas, before, after).map(|error| error.to_string());
         let limits = |max_rule_groups, max_rules| Quotas { max_rule_groups, max_rules, ..Quotas::default() };

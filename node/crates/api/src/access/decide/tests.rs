@@ -123,7 +123,7 @@ fn namespace_routes() -> [Vec<&'static Route>; 3] {
 /// it is listed here or restricted.
 fn is_without_series(route: &Route) -> bool {
     const READ: &str = "/status/buildinfo /status/config /status/flags /status/runtimeinfo /status/walreplay /status/health /features \
-        /format_query /parse_query /openapi.yaml /openapi.json /check_rules /limits /otlp \
+        /format_query /parse_query /openapi.yaml /openapi.json /check_rules /check_alertmanager /limits /otlp \
         /ingest-rules /retention-rules /config/v1/rules /rules/{name} /rules/{name}/{group} /rule-settings /rulegroupsnamespaces \
         /rulegroupsnamespaces/{name} /workspaces/{workspace} /configuration /policy /alertmanager/definition /mimir/api/v1/alerts \
         /api/v2/status /api/v2/receivers /anomalydetectors /anomalydetectors/{detector}";

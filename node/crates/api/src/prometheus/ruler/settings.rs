@@ -1,15 +1,18 @@
 //! The rule settings of a workspace: external labels and external Alertmanagers.
 
-use super::{accepted, change, newest_workspace, success, unavailable};
+use super::{accepted, change, no_workspace, success, unavailable};
 use crate::ApiHandle;
+use crate::access::condition;
 use crate::admin::limits_api::ensure_level;
 use crate::http::error::ApiError;
 use crate::http::respond;
 use axum::response::Response;
 use bytes::Bytes;
+use cluster::meta_client::newest;
 use cluster::propagation;
 use collector::file::{Section, dropped_alertmanagers, override_warning};
 use meta::LEVEL_RULE_DEFAULTS;
+use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use query::federation::Federation;
 use rules::evaluator::settings::{self, Settings};
@@ -34,13 +37,15 @@ pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> 
 
 /// Returns the settings without their passwords.
 pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
-    let workspace = newest_workspace(node, id).await?;
-    let settings = settings::of(node.rules(), &workspace).await.map_err(unavailable)?;
-    Ok(respond::json(success(settings.redacted())))
+    let meta = newest(node).await.map_err(unavailable)?;
+    let settings =
+        settings::of_record(node.rules(), meta.workspaces.get(id).ok_or_else(|| no_workspace(id))?).await.map_err(unavailable)?;
+    let version = condition::version(&meta, &Part::RuleSettings(id.to_owned()));
+    Ok(condition::tagged(respond::json(success(settings.redacted())), version))
 }
 
 /// Replaces the settings. An empty body removes them.
-pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes) -> Result<Response, ApiError> {
+pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes, expectation: Option<Expectation>) -> Result<Response, ApiError> {
     let validate = move || {
         let text = yaml::decode(&body).map_err(ApiError::bad_data)?.to_string();
         let settings = Settings::parse(&text).map_err(ApiError::bad_data)?;
@@ -50,7 +55,7 @@ pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes) -> Result<Respo
     if has_rule_defaults {
         ensure_level(node, LEVEL_RULE_DEFAULTS)?;
     }
-    change(node, id, ServiceCommand::PutRuleSettings { text }).await?;
+    change(node, id, ServiceCommand::PutRuleSettings { text }, expectation).await?;
     propagation::wait(node).await;
     let warning = node.meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
     Ok(accepted(warning.as_slice()))

@@ -11,9 +11,9 @@ fn any_origin_is_allowed_by_a_star() {
     let headers = answer(&CorsOrigin::parse(".*").unwrap(), Some("http://a.example"));
     assert_eq!(headers[VARY], "Origin");
     assert_eq!(headers[ACCESS_CONTROL_ALLOW_ORIGIN], "*");
-    assert_eq!(headers[ACCESS_CONTROL_ALLOW_HEADERS], "Accept, Authorization, Content-Type, Origin");
+    assert_eq!(headers[ACCESS_CONTROL_ALLOW_HEADERS], "Accept, Authorization, Content-Type, If-Match, If-None-Match, Origin");
     assert_eq!(headers[ACCESS_CONTROL_ALLOW_METHODS], "GET, POST, OPTIONS");
-    assert_eq!(headers[ACCESS_CONTROL_EXPOSE_HEADERS], "Date");
+    assert_eq!(headers[ACCESS_CONTROL_EXPOSE_HEADERS], "Date, ETag");
 }
 
 #[test]

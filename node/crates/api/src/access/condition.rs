@@ -1,0 +1,53 @@
+//! Conditional changes of the meta state: the version that a read reports, and the command that checks it.
+
+use super::Granted;
+use crate::ApiHandle;
+use crate::http::etag;
+use axum::response::Response;
+use cluster::meta_client::{self, MetaError};
+use meta::conditional::{Conditional, Expectation, Part};
+use meta::precondition::{Precondition, Version};
+use meta::{LEVEL_CONDITIONAL, MetaCommand, MetaResponse, MetaState};
+
+/// Why a change has no response. One that was proposed may still take effect.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("If-Match and If-None-Match are available once every node is upgraded")]
+    OldBinaries,
+    #[error("{reason}")]
+    NoTime { reason: String },
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+}
+
+/// Returns what a request expects of `part`, unless it is unconditional.
+pub(crate) fn expect(node: &ApiHandle, granted: &Granted, precondition: Precondition, part: Part) -> Option<Expectation> {
+    let author = granted.principal.as_ref().map(|principal| principal.arn(node.gate().home()).to_string());
+    (!precondition.is_none()).then_some(Expectation { part, precondition, author })
+}
+
+/// Proposes a command, which the meta group applies only if the expectation holds.
+pub(crate) async fn propose(node: &ApiHandle, expectation: Option<Expectation>, command: MetaCommand) -> Result<MetaResponse, Error> {
+    let command = match expectation {
+        None => command,
+        Some(_) if node.meta().get().level < LEVEL_CONDITIONAL => return Err(Error::OldBinaries),
+        Some(expectation) => {
+            let now_ms = node.time().now().map_err(|error| Error::NoTime { reason: error.to_string() })?;
+            MetaCommand::Conditional { change: Box::new(Conditional { expectation, command, now_ms }) }
+        }
+    };
+    Ok(meta_client::propose(node, command).await?)
+}
+
+/// Returns the version of a part for its `ETag`. There is none until the cluster can check it, so clients make unconditional changes.
+pub(crate) fn version(meta: &MetaState, part: &Part) -> Option<Version> {
+    meta.version_of(part).filter(|_| meta.level >= LEVEL_CONDITIONAL)
+}
+
+/// Sets the `ETag` header if there is a version.
+pub(crate) fn tagged(response: Response, version: Option<Version>) -> Response {
+    match version {
+        Some(version) => etag::tagged(response, version),
+        None => response,
+    }
+}

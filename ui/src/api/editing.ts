@@ -1,0 +1,139 @@
+import { useMutation, useQuery, useQueryClient } from "@tanstack/react-query";
+import { useEffect } from "react";
+import { useSession } from "../app/session";
+import { useDraft } from "../lib/draft";
+import { ApiError, send, type Params } from "./client";
+
+/** A version of a resource. The value of one that does not exist is what its editor starts with. */
+export interface Stored<T> {
+  value: T;
+  exists: boolean;
+  /** Null also while the cluster is being upgraded. A change is then unconditional. */
+  etag: string | null;
+}
+
+export const absent = <T>(value: T): Stored<T> => ({ value, exists: false, etag: null });
+
+/** Reads a resource with its ETag. If there is a `blank` value, a missing resource is no error. */
+export async function readStored<T>(
+  route: string,
+  parse: (response: Response) => Promise<T>,
+  { params, blank }: { params?: Params; blank?: T } = {},
+): Promise<Stored<T>> {
+  try {
+    const response = await send(route, { params });
+    return { value: await parse(response), exists: true, etag: response.headers.get("ETag") };
+  } catch (error) {
+    if (blank !== undefined && error instanceof ApiError && error.status === 404) return absent(blank);
+    throw error;
+  }
+}
+
+export interface Resource<T> {
+  /** Names the resource and its draft within the workspace. */
+  key: string;
+  read: () => Promise<Stored<T>>;
+  /** Returns the text by which two versions are compared and shown. */
+  print: (value: T) => string;
+  /** Applies the changes from `base` to `mine` to the stored value. Without it, a draft that is kept replaces all of that value. */
+  merge?: (mine: T, base: T, stored: T) => T;
+}
+
+/** Stores `value`. The headers make the request fail if the resource is no longer `base`. */
+export type Write<T> = (value: T, headers: Record<string, string>, base: Stored<T>) => Promise<unknown>;
+
+interface Draft<T> {
+  value: T;
+  /** The version that was shown when the user began to edit. */
+  base: Stored<T>;
+}
+
+export interface Editing<T> {
+  value: T;
+  stored: Stored<T>;
+  setValue: (value: T) => void;
+  hasDraft: boolean;
+  discard: () => void;
+  /** Set while the draft is based on another version than the stored one. `keep` bases it on the stored one. */
+  conflict?: { mine: string; stored: string | null; keep: () => void };
+  canSave: boolean;
+  isSaving: boolean;
+  /** Why the last attempt to save failed, unless that was the conflict. */
+  error: Error | null;
+  /** `onSaved` gets the `warnings` of the response, and is not called if the editor has been closed. */
+  save: (write: Write<T>, onSaved?: (warnings: string[]) => void) => void;
+}
+
+function conditionOf({ exists, etag }: Stored<unknown>): Record<string, string> {
+  if (!exists) return { "If-None-Match": "*" };
+  return etag ? { "If-Match": etag } : {};
+}
+
+/** Keeps the fields of a form that the user has changed, and takes the others from the stored version. */
+export const mergeFields = <T extends Record<string, string>>(mine: T, base: T, stored: T): T => ({
+  ...stored,
+  ...Object.fromEntries(Object.entries(mine).filter(([name, value]) => value !== base[name])),
+});
+
+/** Edits a resource: keeps a draft, saves it only over the version that it is based on, and reports conflicts. The result is for `Loaded`. */
+export function useEditing<T>({ key, read, print, merge }: Resource<T>) {
+  const { workspace } = useSession();
+  const client = useQueryClient();
+  const queryKey = ["editing", workspace, key];
+  const query = useQuery({ queryKey, queryFn: read, gcTime: 0, refetchOnWindowFocus: true });
+  const [kept, setDraft, discard] = useDraft<Draft<T> | null>(key, null);
+  const saving = useMutation({
+    gcTime: 0,
+    mutationFn: async ({ write, value, base }: Draft<T> & { write: Write<T> }) => {
+      try {
+        const body = (await write(value, conditionOf(base), base)) as { warnings?: string[] } | null | undefined;
+        // The next edit must start from the new version.
+        await client.refetchQueries({ queryKey });
+        discard();
+        void client.invalidateQueries();
+        return body?.warnings ?? [];
+      } catch (error) {
+        if (error instanceof ApiError && error.status === 412) await client.refetchQueries({ queryKey });
+        throw error;
+      }
+    },
+  });
+
+  // A save whose response was lost, or a colleague's equal change, leaves a draft that changes nothing.
+  const isObsolete = kept !== null && query.data?.exists === true && print(kept.value) === print(query.data.value);
+  useEffect(() => {
+    if (isObsolete) discard();
+  }, [isObsolete, discard]);
+
+  const editingOf = (stored: Stored<T>): Editing<T> => {
+    const draft = isObsolete ? null : kept;
+    const { value, base } = draft ?? { value: stored.value, base: stored };
+    const hasConflict = !saving.isPending && (base.etag !== stored.etag || base.exists !== stored.exists);
+    const setValue = (next: T, nextBase = base) => {
+      saving.reset();
+      setDraft({ value: next, base: nextBase });
+    };
+    const keep = () => setValue(merge && stored.exists ? merge(value, base.value, stored.value) : value, stored);
+    return {
+      value,
+      stored,
+      setValue: (next) => !saving.isPending && setValue(next),
+      hasDraft: draft !== null,
+      discard: () => {
+        saving.reset();
+        discard();
+      },
+      conflict: hasConflict ? { mine: print(value), stored: stored.exists ? print(stored.value) : null, keep } : undefined,
+      canSave: !hasConflict && (draft !== null || !stored.exists),
+      isSaving: saving.isPending,
+      error: hasConflict ? null : saving.error,
+      save: (write, onSaved) => {
+        // The draft keeps the base of a value that was not edited, in case there is a conflict.
+        setDraft({ value, base });
+        saving.mutate({ write, value, base }, { onSuccess: (warnings) => onSaved?.(warnings) });
+      },
+    };
+  };
+  const { error, failureReason, errorUpdateCount } = query;
+  return { data: query.data && editingOf(query.data), error, failureReason, errorUpdateCount };
+}
