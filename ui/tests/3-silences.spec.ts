@@ -1,16 +1,10 @@
-import { expect, type Page } from "@playwright/test";
+import { expect } from "@playwright/test";
 import { checkLayout, fill, test } from "./alerting";
 import { confirm, press, signInAsRoot } from "./fixtures";
 
 const HOUR_MS = 3_600_000;
 
-/** Opens a page on which a refused request does not fail the test. */
-async function openUnwatched(page: Page, url: string): Promise<Page> {
-  const other = await page.context().newPage();
-  await signInAsRoot(other);
-  await other.goto(url);
-  return other;
-}
+test.use({ expectedStatuses: /^(400|412)$/ });
 
 test("any label survives the way from an alert to a silence and through an edit", async ({ page, workspace }) => {
   const values = { quotes: 'say "hi", {a="b"}', path: "C:\\new\\table\\", lines: "a\nb\r\n\tc\u0001\u2028", padded: " x ", regex: "a.*(" };
@@ -21,6 +15,7 @@ test("any label survives the way from an alert to a silence and through an edit"
   const odd = page.getByRole("article").filter({ hasNotText: "other" });
   await odd.getByRole("button", { name: "Silence" }).click();
   await expect(page.getByText("Matches 1 firing alert.")).toBeVisible();
+  await expect(page.getByLabel("Comment")).toBeFocused();
   await page.getByLabel("Comment").fill("first\nsecond");
   await confirm(page, "Create silence");
   await expect(odd).toContainText("Silenced by root");
@@ -47,7 +42,8 @@ test("the preview follows the matchers of Alertmanager", async ({ page, workspac
     { labels: { alertname: "DiskSlow", instance: "Ünit 2", note: "a\tb" } },
     { labels: { alertname: "Bare" } },
   );
-  const form = await openUnwatched(page, workspace.url({ tab: "silences", new: "1" }));
+  await signInAsRoot(page);
+  await page.goto(workspace.url({ tab: "silences", new: "1" }));
   const counts = {
     Disk: 2,
     'instance=~"db-\\d"': 1,
@@ -61,14 +57,14 @@ test("the preview follows the matchers of Alertmanager", async ({ page, workspac
     '"instance"="\\xc3\\x9cnit\\0402"': 1,
   };
   for (const [matchers, count] of Object.entries(counts)) {
-    await form.getByLabel("Matchers").fill(matchers);
-    await expect(form.getByRole("region", { name: "Preview" }), matchers).toContainText(`Matches ${count} firing`);
+    await page.getByLabel("Matchers").fill(matchers);
+    await expect(page.getByRole("region", { name: "Preview" }), matchers).toContainText(`Matches ${count} firing`);
   }
-  await form.getByLabel("Matchers").fill('instance=~"(?=db).*"');
-  await expect(form.getByRole("region", { name: "Preview" }).getByRole("alert")).toContainText("regexp");
-  await form.getByLabel("Matchers").fill('instance="db');
-  await expect(form.getByText("These are not valid matchers.")).toBeVisible();
-  await expect(form.getByRole("region", { name: "Preview" })).toBeHidden();
+  await page.getByLabel("Matchers").fill('instance=~"(?=db).*"');
+  await expect(page.getByRole("region", { name: "Preview" }).getByRole("alert")).toContainText("regexp");
+  await page.getByLabel("Matchers").fill('instance="db');
+  await expect(page.getByText("These are not valid matchers.")).toBeVisible();
+  await expect(page.getByRole("region", { name: "Preview" })).toBeHidden();
 });
 
 test("a silence is scheduled, found, extended, expired and recreated", async ({ page, workspace }) => {
@@ -114,38 +110,39 @@ test("the form keeps its draft, and does not overwrite a concurrent edit", async
     await workspace.send("alertmanager/api/v2/silences", { ...first, endsAt });
     return endsAt;
   };
-  const form = await openUnwatched(page, workspace.url({ tab: "silences" }));
-  await press(form, "Edit");
-  await form.getByLabel("Comment").fill("mine");
-  await form.reload();
-  await press(form, "Back");
-  await form.getByRole("tab", { name: "Alerts" }).click();
+  await signInAsRoot(page);
+  await page.goto(workspace.url({ tab: "silences" }));
+  await press(page, "Edit");
+  await page.getByLabel("Comment").fill("mine");
+  await page.reload();
+  await press(page, "Back");
+  await page.getByRole("tab", { name: "Alerts" }).click();
   await extend(5);
-  await form.getByRole("tab", { name: "Silences" }).click();
-  await press(form, "Edit");
-  await expect(form.getByLabel("Comment")).toHaveValue("mine");
-  await expect(form.getByRole("alert")).toContainText(/Someone has changed this silence.*ends in 5h/);
-  await expect(form.getByRole("button", { name: "Save silence" })).toBeDisabled();
-  await checkLayout(form, "conflict");
-  await press(form, "Apply my changes to it");
+  await page.getByRole("tab", { name: "Silences" }).click();
+  await press(page, "Edit");
+  await expect(page.getByLabel("Comment")).toHaveValue("mine");
+  await expect(page.getByRole("alert")).toContainText("It was changed while you were editing");
+  await expect(page.getByRole("button", { name: "Save silence" })).toBeDisabled();
+  await checkLayout(page, "conflict");
+  await press(page, "Keep my draft");
 
   // This change arrives after the form has checked for one, so only the node can detect it.
   let endsAt = "";
-  await form.route("**/api/v2/silences", async (route) => {
+  await page.route("**/api/v2/silences", async (route) => {
     if (route.request().method() === "POST" && !endsAt) endsAt = await extend(9);
     await route.continue();
   });
-  await press(form, "Save silence");
-  await expect(form.getByRole("alert")).toContainText(/Someone has changed this silence.*ends in 9h/);
+  await press(page, "Save silence");
+  await expect(page.getByRole("region", { name: "Stored version" }).locator("mark")).toHaveText([/^end: /, /^comment: known/]);
   expect(await workspace.silences()).toMatchObject([{ comment: "known", endsAt }]);
-  await press(form, "Apply my changes to it");
-  await confirm(form, "Save silence");
+  await press(page, "Keep my draft");
+  await confirm(page, "Save silence");
   expect(await workspace.silences()).toMatchObject([{ id: first?.id, comment: "mine", endsAt, annotations: { ticket: "OPS-1" } }]);
 
-  await press(form, "Edit");
-  await expect(form.getByLabel("Comment")).toHaveValue("mine");
-  await expect(form.getByRole("button", { name: "Discard draft" })).toBeHidden();
-  await form.getByLabel("Comment").fill("a mistake");
-  await press(form, "Discard draft");
-  await expect(form.getByLabel("Comment")).toHaveValue("mine");
+  await press(page, "Edit");
+  await expect(page.getByLabel("Comment")).toHaveValue("mine");
+  await expect(page.getByRole("button", { name: "Discard draft" })).toBeHidden();
+  await page.getByLabel("Comment").fill("a mistake");
+  await press(page, "Discard draft");
+  await expect(page.getByLabel("Comment")).toHaveValue("mine");
 });

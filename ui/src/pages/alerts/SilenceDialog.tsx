@@ -1,13 +1,13 @@
 import { Button, Modal } from "@mantine/core";
-import { useQuery } from "@tanstack/react-query";
+import { absent, useEditing, type Stored } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { Loaded } from "../../components/Loaded";
 import { setParams, useParam } from "../../lib/url";
 import { formatMatchers } from "./matchers";
 import { readSilence } from "./silence";
-import { draftOf, newDraft } from "./silenceDraft";
+import { fieldsOf, mergeDrafts, NEW_TIMES, printDraft, type Draft } from "./silenceDraft";
 import { SilenceForm } from "./SilenceForm";
-import { REFRESH_MS, type Matcher } from "./types";
+import type { Matcher } from "./types";
 
 /** Opens the form for a new silence. */
 export function SilenceButton({ label, matchers }: { label: string; matchers: Matcher[] }) {
@@ -20,51 +20,33 @@ export function SilenceButton({ label, matchers }: { label: string; matchers: Ma
   );
 }
 
-const useAuthor = () => useSession().principal?.split(/[:/]/).at(-1) ?? "";
-
 /**
  * The form of a silence, which the parameter `new`, `edit` or `recreate` opens. It belongs to the page and not to a row, so it stays open
  * when the page is reloaded or the alert resolves.
  */
 export function SilenceDialog() {
-  const { may } = useSession();
+  const { base, may, principal } = useSession();
   const [isNew, edited, recreated] = [useParam("new") !== "", useParam("edit"), useParam("recreate")];
-  const [named, filter, comment, author] = [useParam("matchers"), useParam("filter"), useParam("comment"), useAuthor()];
+  const [named, filter, comment] = [useParam("matchers"), useParam("filter"), useParam("comment")];
   if (!(isNew || edited || recreated) || !may("aps:PutAlertManagerSilences")) return null;
   // A link in a notification has its matchers in `filter`. Next to `matchers`, that parameter belongs to the list of alerts.
-  const matchers = named || filter;
+  const [matchers, author] = [named || filter, principal?.split(/[:/]/).at(-1) ?? ""];
   const close = () => setParams({ new: "", edit: "", recreate: "", matchers: "", comment: "", filter: named && filter }, true);
+  const read = async (): Promise<Stored<Draft>> => {
+    if (!edited && !recreated) return absent({ fields: { matchers, ...NEW_TIMES, author, comment } });
+    const { value: source, ...version } = await readSilence(base, edited || recreated);
+    const fields = fieldsOf(source);
+    return edited ? { ...version, value: { fields, source } } : absent({ fields: { ...fields, ...NEW_TIMES, author }, source });
+  };
+  const key = edited ? `silence ${edited}` : `new silence ${recreated || matchers}`;
   return (
     <Modal opened onClose={close} title={edited ? "Edit silence" : "New silence"} size="lg" closeButtonProps={{ "aria-label": "Close" }}>
-      {edited || recreated ? (
-        <FromStored key={edited || recreated} id={edited || recreated} isEdit={edited !== ""} close={close} />
-      ) : (
-        <SilenceForm draftKey={`new silence ${matchers}`} initial={newDraft({ matchers, comment, author })} close={close} />
-      )}
+      <Editor key={key} id={key} read={read} close={close} />
     </Modal>
   );
 }
 
-function FromStored({ id, isEdit, close }: { id: string; isEdit: boolean; close: () => void }) {
-  const { base } = useSession();
-  const author = useAuthor();
-  const stored = useQuery({
-    queryKey: ["silence", base, id],
-    queryFn: ({ signal }) => readSilence(base, id, signal),
-    refetchInterval: isEdit && REFRESH_MS,
-    gcTime: 0,
-  });
-  return (
-    <Loaded query={stored}>
-      {(silence) => {
-        const draft = draftOf(silence);
-        if (isEdit)
-          return <SilenceForm draftKey={`silence ${id}`} initial={draft} onConflict={() => void stored.refetch()} close={close} />;
-        const { matchers, comment, annotations } = draft;
-        return (
-          <SilenceForm draftKey={`recreated silence ${id}`} initial={newDraft({ matchers, comment, annotations, author })} close={close} />
-        );
-      }}
-    </Loaded>
-  );
+function Editor({ id, read, close }: { id: string; read: () => Promise<Stored<Draft>>; close: () => void }) {
+  const query = useEditing({ key: id, read, print: printDraft, merge: mergeDrafts });
+  return <Loaded query={query}>{(editing) => <SilenceForm editing={editing} close={close} />}</Loaded>;
 }

@@ -1,54 +1,32 @@
-import { Alert, Button, Group, SimpleGrid, Stack, Text, Textarea, TextInput } from "@mantine/core";
-import { ApiError } from "../../api/client";
-import { useChange } from "../../api/hooks";
+import { Button, Group, SimpleGrid, Stack, Text, Textarea, TextInput } from "@mantine/core";
+import { useEffect, useRef } from "react";
+import type { Editing, Write } from "../../api/editing";
 import { useSession } from "../../app/session";
+import { DialogFooter } from "../../components/ActionDialog";
+import { EditStatus } from "../../components/EditStatus";
 import { Form } from "../../components/Form";
-import { Failure } from "../../components/Loaded";
-import { useDraft } from "../../lib/draft";
 import { formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
 import { DURATION_HINT, writeSilence } from "./silence";
-import { localTime, rebase, silenceOf, timesOf, type Draft } from "./silenceDraft";
+import { localTime, silenceOf, timesOf, type Draft, type Fields } from "./silenceDraft";
 import { SilencePreview } from "./SilencePreview";
-import { SilenceSummary } from "./SilenceSummary";
 import { formatRoughly, Relative } from "./time";
 
-const DURATIONS = ["1h", "4h", "12h", "1d", "1w"];
+const DURATIONS = ["1h", "4h", "1d", "1w"];
 
-interface Props {
-  draftKey: string;
-  /** For an edit, this follows the newest version of the silence. */
-  initial: Draft;
-  onConflict?: () => void;
-  close: () => void;
-}
-
-export function SilenceForm({ draftKey, initial, onConflict, close }: Props) {
+export function SilenceForm({ editing, close }: { editing: Editing<Draft>; close: () => void }) {
   const { base } = useSession();
-  const [draft, setDraft, discard] = useDraft(draftKey, initial);
-  const set = (fields: Partial<Draft>) => setDraft({ ...draft, ...fields });
-  const save = useChange(
-    async () => {
-      // Storing the draft fixes the version that it is based on.
-      setDraft(draft);
-      await writeSilence(base, silenceOf(draft), draft.original).catch((error: unknown) => {
-        if (error instanceof ApiError && error.status === 412) onConflict?.();
-        throw error;
-      });
-    },
-    () => {
-      close();
-      discard();
-    },
-  );
-  const [original, current, matchers] = [draft.original, initial.original, parseMatchers(draft.matchers)];
-  const hasConflict = current !== undefined && (current.updatedAt !== original?.updatedAt || current.etag !== original.etag);
-  const replace = (next?: Draft) => {
-    save.reset();
-    if (next) setDraft(next);
-    else discard();
-  };
+  const { value: draft, stored } = editing;
+  const [{ fields }, matchers] = [draft, parseMatchers(draft.fields.matchers)];
+  const edited = stored.exists ? stored.value.source : undefined;
+  const set = (changes: Partial<Fields>) => editing.setValue({ ...draft, fields: { ...fields, ...changes } });
+  const write: Write<Draft> = (value, headers) => writeSilence(base, { ...silenceOf(value), id: edited?.id }, headers);
+  // The dialog places the focus in a timer, and can do so before or after the form has loaded.
+  const firstField = useRef<HTMLTextAreaElement>(null);
+  useEffect(() => firstField.current?.focus(), []);
+  const focused = { ref: firstField, "data-autofocus": true };
+  const hasMatchers = stored.value.fields.matchers !== "";
   return (
-    <Form onSubmit={() => hasConflict || save.mutate()}>
+    <Form onSubmit={() => editing.canSave && editing.save(write, close)}>
       <Stack gap="sm" fz="sm">
         <Textarea
           label="Matchers"
@@ -58,9 +36,9 @@ export function SilenceForm({ draftKey, initial, onConflict, close }: Props) {
           resize="vertical"
           spellCheck={false}
           required
-          data-autofocus={initial.matchers ? undefined : true}
-          value={draft.matchers}
-          error={draft.matchers.trim() !== "" && !matchers && "These are not valid matchers. Separate them with commas."}
+          {...(!hasMatchers && focused)}
+          value={fields.matchers}
+          error={fields.matchers.trim() !== "" && !matchers && "These are not valid matchers. Separate them with commas."}
           onChange={(event) => set({ matchers: event.target.value })}
         />
         <Times draft={draft} set={set} />
@@ -69,47 +47,29 @@ export function SilenceForm({ draftKey, initial, onConflict, close }: Props) {
           rows={2}
           resize="vertical"
           required
-          data-autofocus={initial.matchers ? true : undefined}
-          value={draft.comment}
+          {...(hasMatchers && focused)}
+          value={fields.comment}
           onChange={(event) => set({ comment: event.target.value })}
         />
-        <TextInput label="Author" required value={draft.author} onChange={(event) => set({ author: event.target.value })} />
-        {original && matchers && formatMatchers(matchers) !== formatMatchers(original.matchers) && (
+        <TextInput label="Author" required value={fields.author} onChange={(event) => set({ author: event.target.value })} />
+        {edited && matchers && formatMatchers(matchers) !== formatMatchers(edited.matchers) && (
           <Text size="sm">With other matchers, saving expires this silence and creates a new one.</Text>
         )}
-        {hasConflict ? (
-          <Alert color="orange" title="Someone has changed this silence" styles={{ body: { minWidth: 0 } }}>
-            <Stack gap="xs" align="start">
-              <SilenceSummary silence={current} />
-              <Button size="xs" onClick={() => replace(rebase(draft, current))}>
-                Apply my changes to it
-              </Button>
-            </Stack>
-          </Alert>
-        ) : (
-          <Failure error={save.error} />
-        )}
-        <Group justify="end" gap="xs">
-          {draft !== initial && (
-            <Button variant="subtle" color="red" mr="auto" px="xs" onClick={() => replace()}>
-              Discard draft
-            </Button>
-          )}
-          <Button variant="default" onClick={close}>
-            Back
-          </Button>
-          <Button type="submit" loading={save.isPending} disabled={hasConflict}>
-            {original ? "Save silence" : "Create silence"}
-          </Button>
-        </Group>
+        <EditStatus editing={editing} />
+        <DialogFooter
+          confirm={edited ? "Save silence" : "Create silence"}
+          isDisabled={!editing.canSave}
+          isPending={editing.isSaving}
+          close={close}
+        />
         {matchers && <SilencePreview matchers={matchers} />}
       </Stack>
     </Form>
   );
 }
 
-function Times({ draft, set }: { draft: Draft; set: (fields: Partial<Draft>) => void }) {
-  const { from, endsAt } = timesOf(draft);
+function Times({ draft, set }: { draft: Draft; set: (changes: Partial<Fields>) => void }) {
+  const [{ fields }, { from, endsAt }] = [draft, timesOf(draft)];
   const seconds = endsAt ? (Date.parse(endsAt) - from) / 1000 : 0;
   return (
     <>
@@ -117,15 +77,23 @@ function Times({ draft, set }: { draft: Draft; set: (fields: Partial<Draft>) => 
         <TextInput
           type="datetime-local"
           label="Start"
-          description={from > Date.now() ? <>Scheduled to start {<Relative time={from} />}</> : "Leave it empty to start now."}
-          value={draft.start}
+          description={
+            from > Date.now() ? (
+              <>
+                Scheduled to start <Relative time={from} />
+              </>
+            ) : (
+              "Leave it empty to start now."
+            )
+          }
+          value={fields.start}
           onChange={(event) => set({ start: event.target.value })}
         />
         <TextInput
           type="datetime-local"
           label="End"
           description={`In the time zone ${Intl.DateTimeFormat().resolvedOptions().timeZone}`}
-          value={draft.duration && endsAt ? localTime(endsAt) : draft.end}
+          value={fields.duration && endsAt ? localTime(endsAt) : fields.end}
           onChange={(event) => set({ end: event.target.value, duration: "" })}
         />
       </SimpleGrid>
@@ -134,8 +102,8 @@ function Times({ draft, set }: { draft: Draft; set: (fields: Partial<Draft>) => 
           label="Duration"
           w={130}
           placeholder={seconds > 0 ? formatRoughly(seconds) : undefined}
-          value={draft.duration}
-          error={draft.duration !== "" && !endsAt && DURATION_HINT}
+          value={fields.duration}
+          error={fields.duration !== "" && !endsAt && DURATION_HINT}
           onChange={(event) => set({ duration: event.target.value, end: "" })}
         />
         {DURATIONS.map((duration) => (

@@ -29,7 +29,10 @@ export function SilencePreview({ matchers }: { matchers: Matcher[] }) {
 }
 
 function Matched({ alerts }: { alerts: Alert[] }) {
-  const [shown, more] = usePaged(alerts, ALERTS_SHOWN);
+  const [shown, more] = usePaged(
+    alerts.toSorted((a, b) => (JSON.stringify(a.labels) < JSON.stringify(b.labels) ? -1 : 1)),
+    ALERTS_SHOWN,
+  );
   const shared = common(alerts.map(({ labels }) => labels));
   return (
     <>

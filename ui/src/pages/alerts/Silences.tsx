@@ -49,7 +49,7 @@ export function Silences() {
   useClock();
   return (
     <>
-      <MatcherFilter param="search" label="Search by label, comment, author or ID" placeholder='maintenance instance="db-1"' />
+      <MatcherFilter param="search" label="Search by label, text or ID" placeholder='maintenance instance="db-1"' />
       <Group justify="space-between" gap="xs">
         {silences.data && <StateFilter total={found.length} counts={STATES.map((one) => [one, inState(one).length])} />}
         {may("aps:PutAlertManagerSilences") && (

@@ -1,4 +1,5 @@
 import { path, send } from "../../api/client";
+import { readStored } from "../../api/editing";
 import { useJson } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { parseDuration } from "../../lib/format";
@@ -7,11 +8,8 @@ import { REFRESH_MS, type Silence } from "./types";
 /** RFC 3339 has four digits for the year. */
 const TIME_MAX = Date.UTC(9999, 11, 31);
 
-export interface StoredSilence extends Silence {
-  etag: string | null;
-}
-
-export type PostedSilence = Omit<Silence, "id" | "updatedAt" | "status">;
+/** With an ID, it replaces that silence. */
+export type PostedSilence = Omit<Silence, "id" | "updatedAt" | "status"> & { id?: string };
 
 export function useSilences(enabled = true) {
   const { base, may } = useSession();
@@ -19,17 +17,14 @@ export function useSilences(enabled = true) {
   return useJson<Silence[]>(`${base}/alertmanager/api/v2/silences`, options);
 }
 
-export async function readSilence(base: string, id: string, signal?: AbortSignal): Promise<StoredSilence> {
-  const response = await send(base + path`/alertmanager/api/v2/silence/${id}`, { signal });
-  return { ...((await response.json()) as Silence), etag: response.headers.get("ETag") };
-}
+export const readSilence = (base: string, id: string) =>
+  readStored(base + path`/alertmanager/api/v2/silence/${id}`, (response) => response.json() as Promise<Silence>);
 
-/** Creates a silence, or replaces `previous` unless someone has changed it since it was read. */
-export function writeSilence(base: string, silence: PostedSilence, previous?: StoredSilence): Promise<Response> {
-  const { matchers, startsAt, endsAt, createdBy, comment, annotations } = silence;
+export function writeSilence(base: string, silence: PostedSilence, headers: Record<string, string>): Promise<Response> {
+  const { id, matchers, startsAt, endsAt, createdBy, comment, annotations } = silence;
   return send(`${base}/alertmanager/api/v2/silences`, {
-    json: { id: previous?.id, matchers, startsAt, endsAt, createdBy, comment, annotations },
-    headers: previous?.etag ? { "If-Match": previous.etag } : undefined,
+    json: { id, matchers, startsAt, endsAt, createdBy, comment, annotations },
+    headers,
   });
 }
 
@@ -43,11 +38,11 @@ export const DURATION_HINT = "Write a duration such as 30m, 2h or 1d.";
 
 /** Moves the current end of a silence, and keeps whatever else has been changed since the list was read. */
 export async function extendSilence(base: string, id: string, duration: string): Promise<Response> {
-  const current = await readSilence(base, id);
+  const { value: current, etag } = await readSilence(base, id);
   const endsAt = after(Date.parse(current.endsAt), duration);
   if (!endsAt) throw new Error(DURATION_HINT);
   if (current.status.state === "expired") throw new Error("This silence has expired. Recreate it.");
-  return writeSilence(base, { ...current, endsAt }, current);
+  return writeSilence(base, { ...current, endsAt }, etag ? { "If-Match": etag } : {});
 }
 
 /** The API calls a scheduled silence pending, which means something else for alerts. */

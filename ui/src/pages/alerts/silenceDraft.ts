@@ -1,47 +1,43 @@
-import { formatTime, type Labels } from "../../lib/format";
+import { mergeFields } from "../../api/editing";
+import { formatTime } from "../../lib/format";
 import { formatMatchers, MATCHERS_HINT, parseMatchers } from "./matchers";
-import { after, DURATION_HINT, type PostedSilence, type StoredSilence } from "./silence";
-
-const FIELDS = ["matchers", "start", "duration", "end", "author", "comment"] as const;
+import { after, DURATION_HINT, silenceState, type PostedSilence } from "./silence";
+import type { Silence } from "./types";
 
 /** The fields of the form. Times are local. An empty start means now, and a duration takes the place of the end. */
-export interface Draft extends Record<(typeof FIELDS)[number], string> {
-  annotations: Labels;
-  /** The version that is being edited. */
-  original?: StoredSilence;
+export type Fields = Record<"matchers" | "start" | "duration" | "end" | "author" | "comment", string>;
+
+export interface Draft {
+  fields: Fields;
+  /** The silence that is edited or recreated. */
+  source?: Silence;
 }
 
 /** Formats a time for an input of the type `datetime-local`. */
 export const localTime = (time: string) => formatTime(time).slice(0, -3).replace(" ", "T");
 
-export const newDraft = (fields: Partial<Draft>): Draft => ({
-  matchers: "",
-  start: "",
-  duration: "2h",
-  end: "",
-  author: "",
-  comment: "",
-  annotations: {},
-  ...fields,
-});
+export const NEW_TIMES = { start: "", duration: "2h", end: "" };
 
-export const draftOf = (original: StoredSilence): Draft => ({
-  matchers: formatMatchers(original.matchers),
-  start: localTime(original.startsAt),
+export const fieldsOf = ({ matchers, startsAt, endsAt, createdBy, comment }: Silence): Fields => ({
+  matchers: formatMatchers(matchers),
+  start: localTime(startsAt),
   duration: "",
-  end: localTime(original.endsAt),
-  author: original.createdBy,
-  comment: original.comment,
-  annotations: original.annotations,
-  original,
+  end: localTime(endsAt),
+  author: createdBy,
+  comment,
 });
 
-/** Applies the fields that a draft has changed to a newer version of its silence. */
-export function rebase(draft: Draft, current: StoredSilence): Draft {
-  const [before, merged] = [draftOf(draft.original ?? current), draftOf(current)];
-  for (const field of FIELDS) if (draft[field] !== before[field]) merged[field] = draft[field];
-  return merged;
+export function printDraft({ fields, source }: Draft): string {
+  const shown = { state: source && silenceState(source), ...fields };
+  return Object.entries(shown)
+    .flatMap(([name, value]) => (value ? `${name}: ${value}` : []))
+    .join("\n");
 }
+
+export const mergeDrafts = (mine: Draft, base: Draft, stored: Draft): Draft => ({
+  ...stored,
+  fields: mergeFields(mine.fields, base.fields, stored.fields),
+});
 
 /** The form has no seconds, and a local time can be ambiguous. A time that is not changed therefore keeps its stored value. */
 function timeOf(text: string, stored?: string): string | undefined {
@@ -50,20 +46,21 @@ function timeOf(text: string, stored?: string): string | undefined {
 }
 
 /** Returns the start and end, where they are valid. A duration counts from the start, or from now if that is later. */
-export function timesOf({ start, duration, end, original }: Draft) {
+export function timesOf({ fields: { start, duration, end }, source }: Draft) {
   // The node moves a start in the past to its own time. The browser's time could be ahead and delay the silence.
-  const startsAt = start ? timeOf(start, original?.startsAt) : new Date(0).toISOString();
+  const startsAt = start ? timeOf(start, source?.startsAt) : new Date(0).toISOString();
   const from = Math.max(Date.now(), Date.parse(startsAt ?? ""));
-  return { startsAt, from, endsAt: duration ? after(from, duration) : timeOf(end, original?.endsAt) };
+  return { startsAt, from, endsAt: duration ? after(from, duration) : timeOf(end, source?.endsAt) };
 }
 
 /** Throws an error that names the first invalid field. */
 export function silenceOf(draft: Draft): PostedSilence {
-  const [matchers, { startsAt, from, endsAt }] = [parseMatchers(draft.matchers), timesOf(draft)];
+  const [matchers, createdBy, comment] = [parseMatchers(draft.fields.matchers), draft.fields.author.trim(), draft.fields.comment.trim()];
+  const { startsAt, from, endsAt } = timesOf(draft);
   if (!matchers) throw new Error(MATCHERS_HINT);
   if (!startsAt) throw new Error("The start is not a valid time.");
   if (!endsAt) throw new Error(DURATION_HINT);
   if (Date.parse(endsAt) <= from) throw new Error("The end must be in the future and after the start.");
-  if (!draft.author.trim() || !draft.comment.trim()) throw new Error("A silence needs an author and a comment.");
-  return { matchers, startsAt, endsAt, createdBy: draft.author.trim(), comment: draft.comment.trim(), annotations: draft.annotations };
+  if (!createdBy || !comment) throw new Error("A silence needs an author and a comment.");
+  return { matchers, startsAt, endsAt, createdBy, comment, annotations: draft.source?.annotations ?? {} };
 }
