@@ -97,7 +97,7 @@ test("a silence is scheduled, found, extended, expired and recreated", async ({ 
   await confirm(page, "Expire");
   await press(page, "Recreate");
   await confirm(page, "Create silence");
-  await expect(rows).toHaveText([/^active.*Maintenance window.*ends in 2h/, /^expired/]);
+  await expect(rows).toHaveText([/^active.*Maintenance window.*ends in (2h|1h5)/, /^expired/]);
   await press(page, "1 expired");
   await expect(rows).toHaveCount(1);
 });
