@@ -1,8 +1,10 @@
+import "./alerts.css";
 import { lazy } from "react";
 import { PageTabs, type Tab } from "../../components/PageTabs";
 import { AlertGroups } from "./AlertGroups";
 import { History } from "./History";
 import { Rules } from "./Rules";
+import { SilenceDialog } from "./SilenceDialog";
 import { Silences } from "./Silences";
 import { Why } from "./Why";
 
@@ -12,10 +14,21 @@ const TABS: Tab[] = [
   { id: "editor", title: "Rule editor", action: "aps:GetRulerConfig", Content: lazy(() => import("./RuleEditor")) },
   { id: "silences", title: "Silences", action: "aps:ListAlertManagerSilences", Content: Silences },
   { id: "routing", title: "Routing", action: "aps:GetAlertManagerStatus", Content: lazy(() => import("./Routing")) },
+  {
+    id: "configuration",
+    title: "Configuration",
+    action: "aps:DescribeAlertManagerDefinition",
+    Content: lazy(() => import("./ConfigurationEditor")),
+  },
   { id: "history", title: "History", action: "aps:ListAlertManagerAlerts", Content: History },
   { id: "why", title: "Why was I paged?", action: "aps:ListAlertManagerAlerts", Content: Why },
 ];
 
 export default function AlertsPage() {
-  return <PageTabs tabs={TABS} />;
+  return (
+    <>
+      <PageTabs tabs={TABS} />
+      <SilenceDialog />
+    </>
+  );
 }

@@ -123,7 +123,7 @@ fn namespace_routes() -> [Vec<&'static Route>; 3] {
 /// it is listed here or restricted.
 fn is_without_series(route: &Route) -> bool {
     const READ: &str = "/status/buildinfo /status/config /status/flags /status/runtimeinfo /status/walreplay /status/health /features \
-        /format_query /parse_query /openapi.yaml /openapi.json /check_rules /limits /otlp \
+        /format_query /parse_query /openapi.yaml /openapi.json /check_rules /check_alertmanager /limits /otlp \
         /ingest-rules /retention-rules /config/v1/rules /rules/{name} /rules/{name}/{group} /rule-settings /rulegroupsnamespaces \
         /rulegroupsnamespaces/{name} /workspaces/{workspace} /configuration /policy /alertmanager/definition /mimir/api/v1/alerts \
         /api/v2/status /api/v2/receivers /anomalydetectors /anomalydetectors/{detector}";
@@ -237,7 +237,7 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
         Endpoint::Ruler(_) => route.action == Some(Action::PutRulerConfig) && route.path.contains("{name}"),
         _ => matches!(route.action, Some(Action::CreateRuleGroupsNamespace | Action::PutRuleGroupsNamespace)),
     };
-    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 11);
+    assert_eq!(of_workspaces().filter(|route| stores_rules(route)).count(), 14);
     for action in [Action::QueryMetrics, Action::RemoteWrite] {
         let world = World::new(&[allow(&["aps:*"]), statement("Deny", &[action.as_str()], WORKSPACE)], None);
         for route in of_workspaces().filter(|route| route.action != Some(action)) {
