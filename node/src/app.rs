@@ -170,7 +170,7 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     let limits =
         ServeLimits { connections: connections::HttpBudget::current(config).incoming, drain: HTTP_DRAIN, ..ServeLimits::default() };
     let http = (http, tls.web.clone());
-    let routes = router::build(shared.clone()).merge(api::ui::files::router(crate::UI_ASSETS, config.auth.is_on));
+    let routes = router::build(shared.clone()).merge(api::ui::files::router(crate::UI_ASSETS, &config.auth));
     let http = tokio::spawn(essential("HTTP server", serve(http, routes, limits, http_stop.clone().cancelled_owned())));
     Ok(Door { shared, http, http_stop })
 }

@@ -74,7 +74,7 @@ test("a read-only user signs in and sees only what it may do", async ({ page, cl
   await press(page, "Create token");
   await confirm(page, "Create");
   const token = await page.getByRole("alert").locator("pre").innerText();
-  await press(page, "Sign out");
+  await Promise.all([page.waitForEvent("load"), press(page, "Sign out")]);
 
   await page.getByLabel("API token").fill(token);
   await press(page, "Sign in");

@@ -20,6 +20,10 @@ async function freeAddresses(count: number): Promise<string[]> {
 /** Three nodes with access control. */
 export class Cluster {
   url = "";
+  /** The addresses of all nodes. */
+  urls: string[] = [];
+  /** Further flags of single nodes, by index. */
+  nodeFlags: Record<number, string[]> = {};
   private directory = mkdtempSync(join(tmpdir(), "flotilla-ui-"));
   private nodes: ChildProcess[] = [];
 
@@ -31,6 +35,7 @@ export class Cluster {
     const env = { FLOTILLA_AUTH__ROOT_ACCESS_KEY: ROOT.id, FLOTILLA_AUTH__ROOT_SECRET_KEY: ROOT.secret };
     const backups = mkdtempSync(join(this.directory, "backups-"));
     this.url = `http://${http[0]}`;
+    this.urls = http.map((address) => `http://${address}`);
     this.nodes = http.map((address, index) => {
       const flags = [
         `--node-name=node-${index + 1}`,
@@ -41,6 +46,7 @@ export class Cluster {
         `--backup.url=file://${backups}`,
         `--supervisor-pid=${process.pid}`,
         ...moreFlags,
+        ...(this.nodeFlags[index] ?? []),
       ];
       return spawn(binary, ["serve", "--root-may-write", "--log.level=error", ...flags], { env, stdio: ["ignore", "ignore", "inherit"] });
     });

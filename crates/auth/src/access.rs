@@ -102,6 +102,7 @@ impl View<'_> {
         let authenticated = match credentials {
             Credentials::Bearer(token) => unsigned(self.token(token)?),
             Credentials::Basic { access_key_id, secret } => unsigned(self.basic(access_key_id, secret)?),
+            Credentials::Console(presented) => unsigned(self.console(presented, now_ms)?),
             Credentials::Signed(signed) => self.signed(verifier, request, signed, service, now_ms)?,
         };
         if authenticated.principal.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms) {
@@ -126,14 +127,24 @@ impl View<'_> {
     fn token(&self, token: &ApiToken) -> Result<Principal, AuthError> {
         let record = self.directory.tokens.get(&token.id);
         let is_right = token.hash() == record.map_or(TokenHash::DECOY, |record| record.hash);
-        let record = record.filter(|_| is_right).ok_or(AuthError::Unrecognized)?;
-        let user = self.directory.users.get(&record.user).ok_or(AuthError::Unrecognized)?;
-        Ok(Principal {
+        is_right.then(|| self.owner_of_token(&token.id)).flatten().ok_or(AuthError::Unrecognized)
+    }
+
+    /// Returns the principal of an API token, without verifying a secret.
+    pub(crate) fn owner_of_token(&self, id: &Id) -> Option<Principal> {
+        let record = self.directory.tokens.get(id)?;
+        let user = self.directory.users.get(&record.user)?;
+        Some(Principal {
             identity: Identity::User { name: record.user.clone(), id: user.id.clone() },
-            credential: Credential::Token(token.id.clone()),
+            credential: Credential::Token(id.clone()),
             session_policy: record.policy.clone(),
             expires_ms: record.expires_ms,
         })
+    }
+
+    /// Returns the principal of an active access key, without verifying a secret.
+    pub(crate) fn owner_of_key(&self, access_key_id: &str) -> Option<Principal> {
+        self.candidate(access_key_id, None).principal
     }
 
     fn basic(&self, access_key_id: &str, secret: &Secret) -> Result<Principal, AuthError> {

@@ -1,5 +1,6 @@
 //! What a request brings to tell who asks.
 
+use crate::console::{self, Presented};
 use crate::sigv4::{ALGORITHM, Signed};
 use crate::text;
 use crate::token::ApiToken;
@@ -15,6 +16,8 @@ pub enum Credentials {
     Signed(Box<Signed>),
     /// An API token.
     Bearer(ApiToken),
+    /// A session of the web UI.
+    Console(Presented),
     /// An access key and its secret.
     Basic {
         /// The access key.
@@ -56,6 +59,9 @@ impl Credentials {
             // A token of another issuer is as unknown here as one that was deleted.
             return ApiToken::parse(rest.trim()).map(Self::Bearer).ok_or(AuthError::Unrecognized);
         }
+        if scheme.eq_ignore_ascii_case(console::SCHEME) {
+            return Ok(Self::Console(Presented::read(request, rest.trim())));
+        }
         if scheme.eq_ignore_ascii_case("basic") {
             let pair = text::from_base64(rest.trim()).map(Secret::new).ok_or(AuthError::Malformed { part: "Basic credentials" })?;
             let split = pair.expose().iter().position(|byte| *byte == b':').map(|at| pair.expose().split_at(at));
@@ -73,6 +79,7 @@ impl Credentials {
             Self::Signed(signed) => Some(&signed.access_key_id),
             Self::Basic { access_key_id, .. } => Some(access_key_id),
             Self::Bearer(token) => Some(token.id.as_str()),
+            Self::Console(_) => None,
         }
     }
 }

@@ -17,7 +17,7 @@ mod tests;
 
 pub use command::{Command, Entity, Fact, Holder, Outcome};
 pub use limits::*;
-pub use record::{AccessKey, Attached, Group, Role, SEALED_BYTES_MAX, SealedSecret, TokenRecord, User};
+pub use record::{AccessKey, Attached, EndedSession, Group, Role, SEALED_BYTES_MAX, SealedSecret, TokenRecord, User};
 
 use crate::id::Id;
 use crate::policy::{NamedPolicy, Policy, PolicyDocument, managed};
@@ -43,6 +43,9 @@ pub struct Directory {
     /// Keys of session tokens by number: the highest seals, all open.
     #[serde(deserialize_with = "numbered_keys")]
     pub session_keys: BTreeMap<u32, SealedSecret>,
+    /// Sessions of the web UI that were signed out before they expired. Binaries before feature level 9 cannot read the field.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ended_sessions: BTreeMap<Id, EndedSession>,
 }
 
 /// Inside a tagged enum, such as a command, serde does not convert the keys of a JSON object to numbers.

@@ -58,6 +58,7 @@
 //! | [`credentials`], [`request`] | what a request brings |
 //! | [`sigv4`] | signatures |
 //! | [`token`], [`session`] | API tokens, session tokens |
+//! | [`console`] | sessions of the web UI |
 //! | [`retry`] | which refused writes a sender should repeat |
 //! | [`codec`] | the encoding of what is replicated |
 //! | [`directory`] | principals and policies as replicated data, and the commands that change them |
@@ -73,6 +74,7 @@ pub mod action;
 pub mod arn;
 pub mod audit;
 pub mod codec;
+pub mod console;
 pub mod credentials;
 pub mod directory;
 pub mod error;

@@ -13,6 +13,7 @@ use crate::text;
 use model::Timestamp;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac::{Context, HMAC_SHA256, Key};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,10 +22,20 @@ use zeroize::Zeroizing;
 const VERSION: u8 = 1;
 const SALT_BYTES: usize = 16;
 const HEAD_BYTES: usize = 1 + 4 + SALT_BYTES + NONCE_LEN;
-/// Characters of a token at most: what a head of a request has room for.
-const TOKEN_CHARS_MAX: usize = 8_192;
 /// Random bytes that sealing takes.
 pub const SEAL_ENTROPY_BYTES: usize = SALT_BYTES + NONCE_LEN;
+
+/// A value that is sealed with the session keys. A token of one type does not open as another.
+pub(crate) trait Sealed: Serialize + DeserializeOwned {
+    /// Enters the derivation of the token's key.
+    const PURPOSE: &'static [u8];
+    /// The maximum length of a token. By default it fits into the head of a request.
+    const CHARS_MAX: usize = 8_192;
+}
+
+impl Sealed for Session {
+    const PURPOSE: &'static [u8] = b"flotilla session 1\0";
+}
 
 /// What a token holds.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -115,37 +126,49 @@ impl SessionKeys {
     /// # Errors
     /// [`SealError`].
     pub fn seal(&self, session: &Session, entropy: [u8; SEAL_ENTROPY_BYTES]) -> Result<String, SealError> {
+        self.seal_value(session, entropy)
+    }
+
+    pub(crate) fn seal_value<T: Sealed>(&self, value: &T, entropy: [u8; SEAL_ENTROPY_BYTES]) -> Result<String, SealError> {
         let (number, key) = self.own.last_key_value().ok_or(SealError::NoKey)?;
         let mut out = vec![VERSION];
         out.extend_from_slice(&number.to_le_bytes());
         out.extend_from_slice(&entropy);
         let (salt, nonce) = entropy.split_at(SALT_BYTES);
-        let mut body = Zeroizing::new(serde_json::to_vec(session).map_err(|_| SealError::TooLong)?);
+        let mut body = Zeroizing::new(serde_json::to_vec(value).map_err(|_| SealError::TooLong)?);
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| SealError::TooLong)?;
-        let tag = cipher(key, salt)
+        let tag = cipher(key, T::PURPOSE, salt)
             .and_then(|cipher| cipher.seal_in_place_separate_tag(nonce, Aad::from(&out), &mut body).ok())
             .ok_or(SealError::TooLong)?;
         out.extend_from_slice(&body);
         out.extend_from_slice(tag.as_ref());
         let token = text::base64(&out);
-        if token.len() > TOKEN_CHARS_MAX { Err(SealError::TooLong) } else { Ok(token) }
+        if token.len() > T::CHARS_MAX { Err(SealError::TooLong) } else { Ok(token) }
     }
 
     /// Opens a token; none if it is not one of this cluster's, or its key is gone. Says nothing of whether the session still lasts.
     #[must_use]
     pub fn open(&self, token: &str) -> Option<Session> {
-        let (number, bytes) = decode(token)?;
-        [&self.own, &self.restored].into_iter().find_map(|keys| open_with(keys.get(&number)?, &bytes))
+        let (number, bytes) = decode(token, Session::CHARS_MAX)?;
+        let session: Session = [&self.own, &self.restored].into_iter().find_map(|keys| open_with(keys.get(&number)?, &bytes))?;
+        let is_formed = session.access_key_id.kind() == IdKind::SessionKey && session.role_id.kind() == IdKind::Role;
+        is_formed.then_some(session)
+    }
+
+    /// Opens a token that this cluster has sealed. The keys of a restored backup do not count.
+    pub(crate) fn open_value<T: Sealed>(&self, token: &str) -> Option<T> {
+        let (number, bytes) = decode(token, T::CHARS_MAX)?;
+        open_with(self.own.get(&number)?, &bytes)
     }
 }
 
 /// Returns the number of the key that a token names; `None` if no cluster has issued the token.
 pub(crate) fn key_number(token: &str) -> Option<u32> {
-    decode(token).map(|(number, _)| number)
+    decode(token, Session::CHARS_MAX).map(|(number, _)| number)
 }
 
-fn decode(token: &str) -> Option<(u32, Vec<u8>)> {
-    if token.len() > TOKEN_CHARS_MAX {
+fn decode(token: &str, chars_max: usize) -> Option<(u32, Vec<u8>)> {
+    if token.len() > chars_max {
         return None;
     }
     let bytes = text::from_base64(token)?;
@@ -153,20 +176,18 @@ fn decode(token: &str) -> Option<(u32, Vec<u8>)> {
     Some((u32::from_le_bytes(*rest.first_chunk()?), bytes))
 }
 
-fn open_with(key: &Key, token: &[u8]) -> Option<Session> {
+fn open_with<T: Sealed>(key: &Key, token: &[u8]) -> Option<T> {
     let (head, body) = token.split_at_checked(HEAD_BYTES)?;
     let (salt, nonce) = head[HEAD_BYTES - SEAL_ENTROPY_BYTES..].split_at(SALT_BYTES);
     let mut body = Zeroizing::new(body.to_vec());
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-    let plain = cipher(key, salt)?.open_in_place(nonce, Aad::from(head), &mut body).ok()?;
-    let session: Session = serde_json::from_slice(plain).ok()?;
-    let is_formed = session.access_key_id.kind() == IdKind::SessionKey && session.role_id.kind() == IdKind::Role;
-    is_formed.then_some(session)
+    let plain = cipher(key, T::PURPOSE, salt)?.open_in_place(nonce, Aad::from(head), &mut body).ok()?;
+    serde_json::from_slice(plain).ok()
 }
 
-fn cipher(key: &Key, salt: &[u8]) -> Option<LessSafeKey> {
+fn cipher(key: &Key, purpose: &[u8], salt: &[u8]) -> Option<LessSafeKey> {
     let mut context = Context::with_key(key);
-    context.update(b"flotilla session 1\0");
+    context.update(purpose);
     context.update(salt);
     UnboundKey::new(&AES_256_GCM, context.sign().as_ref()).ok().map(LessSafeKey::new)
 }

@@ -14,7 +14,7 @@ mod tests;
 
 pub use form::{AssumeRole, AssumeRoleWithWebIdentity, FORM_BYTES_MAX, StsRequest};
 pub use grant::{GRANT_ENTROPY_BYTES, Granted};
-pub use jwt::{DEFAULT_AUDIENCE, Issuer, Issuers, TokenError, VerifiedToken};
+pub use jwt::{DEFAULT_AUDIENCE, DEFAULT_GROUPS_CLAIM, Issuer, Issuers, TokenError, VerifiedToken};
 pub use keys::{KeysError, PublicKeys};
 pub use reply::{Reply, error_xml};
 

@@ -71,6 +71,7 @@ mod sealed;
 mod senders;
 mod series_memory;
 mod shipped;
+mod sign_in;
 mod signed_bodies;
 mod single;
 mod status;

@@ -32,7 +32,7 @@ impl Key {
     }
 
     /// The key set that holds it.
-    fn set(&self) -> Value {
+    pub(crate) fn set(&self) -> Value {
         // An uncompressed point: a byte, and two coordinates.
         let point = self.pair.public_key().as_ref();
         let part = |range: std::ops::Range<usize>| BASE64_URL_SAFE_NO_PAD.encode(&point[range]);
@@ -45,9 +45,13 @@ impl Key {
 
     pub(crate) fn token_at(&self, issuer: &str, now_ms: i64) -> String {
         let now = now_ms / 1000;
+        self.sign(json!({"iss": issuer, "sub": "pod", "aud": ["sts.amazonaws.com"], "exp": now + 600, "iat": now}))
+    }
+
+    pub(crate) fn sign(&self, claims: Value) -> String {
         let part = |value: Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
         let header = part(json!({"alg": "ES256", "kid": self.id}));
-        let claims = part(json!({"iss": issuer, "sub": "pod", "aud": ["sts.amazonaws.com"], "exp": now + 600, "iat": now}));
+        let claims = part(claims);
         let message = format!("{header}.{claims}");
         let signature = self.pair.sign(&self.random, message.as_bytes()).unwrap();
         format!("{message}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))

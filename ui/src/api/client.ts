@@ -1,4 +1,6 @@
-const CREDENTIALS = "flotilla.authorization";
+import { getAuthorization, markRefused } from "./credentials";
+
+export { getAuthorization };
 
 /** The address of the HTTP API with a trailing slash. It includes the path prefix of a proxy. */
 export const apiRoot = new URL("../", location.href).href;
@@ -12,14 +14,6 @@ export class ApiError extends Error {
   ) {
     super(message);
   }
-}
-
-export const getAuthorization = () => sessionStorage.getItem(CREDENTIALS);
-
-/** Keeps the credentials for this tab only. */
-export function setAuthorization(value: string | null) {
-  if (value) sessionStorage.setItem(CREDENTIALS, value);
-  else sessionStorage.removeItem(CREDENTIALS);
 }
 
 export type Params = Record<string, string | string[] | number | undefined>;
@@ -72,6 +66,7 @@ export async function send(
     throw new ApiError(`Cannot reach the node at ${url.host}.`, 0);
   });
   if (response.ok) return response;
+  if (credentials && /^(ExpiredToken|UnrecognizedClient)/.test(response.headers.get("x-amzn-errortype") ?? "")) markRefused(credentials);
   const [text, { status }] = [await response.text(), response];
   throw new ApiError(errorMessage(text) || `HTTP status ${status}`, status, status === 503 && !text.includes('"errorType":"timeout"'));
 }

@@ -1,22 +1,61 @@
 import { Container } from "@mantine/core";
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
-import { useEffect } from "react";
-import { ApiError, fetchData, getAuthorization } from "../api/client";
+import { keepPreviousData, useQuery, useQueryClient } from "@tanstack/react-query";
+import { lazy, Suspense, useCallback, useEffect, useState, useSyncExternalStore } from "react";
+import { fetchData } from "../api/client";
+import { getAuthorization, onCredentialsChange } from "../api/credentials";
 import { useJson } from "../api/hooks";
 import { Loaded } from "../components/Loaded";
 import { setParams, useParam } from "../lib/url";
+import { ErrorBoundary } from "./ErrorBoundary";
 import { SessionContext, sessionOf, type Caller } from "./session";
 import { Shell } from "./Shell";
 import { SignIn } from "./SignIn";
 
+const SETTINGS = "ui/settings.json";
+const SsoCallback = lazy(() => import("./SsoCallback"));
+
+/** Returns the current credentials. When they change, it drops what was read with the previous ones. */
+function useAuthorization(): string | null {
+  const client = useQueryClient();
+  useEffect(() => {
+    let previous = getAuthorization();
+    return onCredentialsChange(() => {
+      if (previous !== getAuthorization()) client.removeQueries({ predicate: ({ queryKey }) => queryKey[0] !== SETTINGS });
+      previous = getAuthorization();
+    });
+  }, [client]);
+  return useSyncExternalStore(onCredentialsChange, getAuthorization);
+}
+
 export function App() {
-  const settings = useJson<{ accessControl: boolean }>("ui/settings.json");
-  if (settings.data) return settings.data.accessControl && !getAuthorization() ? <SignIn /> : <SignedIn />;
-  return (
-    <Container p="xl">
-      <Loaded query={settings}>{() => null}</Loaded>
-    </Container>
-  );
+  const settings = useJson<{ accessControl: boolean; singleSignOn: boolean }>(SETTINGS);
+  const authorization = useAuthorization();
+  const [isCallback, setIsCallback] = useState(location.pathname.endsWith("/callback"));
+  const [ssoError, setSsoError] = useState<Error | null>(null);
+  const finishCallback = useCallback((error: Error | null) => {
+    setSsoError(error);
+    setIsCallback(false);
+  }, []);
+  useEffect(() => onCredentialsChange(() => setSsoError(null)), []);
+
+  if (isCallback) {
+    return (
+      <ErrorBoundary>
+        <Suspense>
+          <SsoCallback onDone={finishCallback} />
+        </Suspense>
+      </ErrorBoundary>
+    );
+  }
+  if (!settings.data) {
+    return (
+      <Container p="xl">
+        <Loaded query={settings}>{() => null}</Loaded>
+      </Container>
+    );
+  }
+  if (settings.data.accessControl && !authorization) return <SignIn hasSso={settings.data.singleSignOn} ssoError={ssoError} />;
+  return <SignedIn key={authorization} />;
 }
 
 function SignedIn() {
@@ -34,7 +73,6 @@ function SignedIn() {
     if (substitute) setParams({ workspace: substitute }, true);
   }, [substitute]);
 
-  if (caller.error instanceof ApiError && caller.error.status === 403) return <SignIn reason={caller.error.message} />;
   if (!caller.data || substitute) {
     return (
       <Container p="xl">

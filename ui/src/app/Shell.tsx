@@ -1,8 +1,10 @@
 import { AppShell, Burger, Button, Group, NativeSelect, NavLink, Stack, Text, Title, useMantineColorScheme } from "@mantine/core";
 import { useDisclosure, useDocumentTitle, useMediaQuery } from "@mantine/hooks";
+import { useMutation } from "@tanstack/react-query";
 import { Suspense } from "react";
-import { setAuthorization } from "../api/client";
+import { sessionExpiry } from "../api/credentials";
 import { OutageContext, outageOf, useWorkspaceHealth } from "../api/health";
+import { signOut } from "../api/session";
 import { ClusterVerdict, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
 import { Empty, Loading } from "../components/Loaded";
@@ -11,6 +13,8 @@ import { ErrorBoundary } from "./ErrorBoundary";
 import logo from "./logo.svg";
 import { PAGES } from "./pages";
 import { useSession } from "./session";
+
+const EXPIRY_FORMAT = { weekday: "short", hour: "numeric", minute: "2-digit", timeZoneName: "short" } as const;
 
 export function Shell() {
   const { may, workspace, workspaces } = useSession();
@@ -87,10 +91,10 @@ export function Shell() {
 function Account() {
   const { principal } = useSession();
   const { colorScheme, setColorScheme } = useMantineColorScheme({ keepTransitions: true });
-  const signOut = () => {
-    setAuthorization(null);
-    location.reload();
-  };
+  const leave = useMutation({ mutationFn: signOut });
+  const name = principal?.split(":").at(-1) ?? "Access control is off";
+  const [, role, person] = /^assumed-role\/([^/]+)\/(.+)$/.exec(name) ?? [];
+  const expiry = sessionExpiry();
   return (
     <Stack gap="xs">
       <NativeSelect
@@ -100,11 +104,13 @@ function Account() {
         value={colorScheme}
         onChange={(event) => setColorScheme(event.target.value as typeof colorScheme)}
       />
-      <Text size="xs" c="dimmed" truncate title={principal ?? undefined}>
-        {principal?.split(":").at(-1) ?? "Access control is off"}
+      <Text component="div" size="xs" c="dimmed" title={principal ?? undefined} style={{ overflowWrap: "anywhere" }}>
+        <div>{person ?? name}</div>
+        {role && <div>Role {role}</div>}
+        {principal && <div>{expiry ? `Until ${new Date(expiry).toLocaleString([], EXPIRY_FORMAT)}` : "Signed in for this tab"}</div>}
       </Text>
       {principal && (
-        <Button size="xs" variant="default" onClick={signOut}>
+        <Button size="xs" variant="default" loading={leave.isPending} onClick={() => leave.mutate()}>
           Sign out
         </Button>
       )}

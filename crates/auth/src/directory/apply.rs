@@ -3,9 +3,11 @@
 use super::Directory;
 use super::command::{Command, Entity, Fact, Holder, Outcome};
 use super::limits::{self, check_description, check_name, check_sealed, check_session, check_tags, room};
-use super::record::{AccessKey, Attached, Group, Role, SealedSecret, TokenRecord, User};
+use super::record::{AccessKey, Attached, EndedSession, Group, Role, SealedSecret, TokenRecord, User};
 use crate::id::{Id, IdKind};
 use crate::policy::{MANAGED_PREFIX, PolicyDocument, PolicyKind, managed};
+use crate::retry::GRACE_MS;
+use model::Timestamp;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -63,6 +65,7 @@ impl Directory {
                 let latest = role.not_before_ms.max(not_before_ms);
                 Ok(set(&mut role.not_before_ms, latest))
             }
+            Command::EndSession { id, owner, expires_ms, now_ms } => self.end_session(id, EndedSession { owner, expires_ms }, now_ms),
             Command::DeleteRole { name } => Ok(outcome(self.roles.remove(&name).is_some())),
             Command::SetTags { holder, tags } => self.set_tags(&holder, tags),
             Command::PutPolicy { name, document } => self.put_policy(name, &document),
@@ -150,6 +153,20 @@ impl Directory {
             self.check_text_room(role.trust.text(), 0)?;
         }
         create(&mut self.roles, Entity::Role, limits::ROLES_MAX, name, role, |have, new| have.id == new.id)
+    }
+
+    fn end_session(&mut self, id: Id, ended: EndedSession, now_ms: Timestamp) -> Result<Outcome, Fact> {
+        if self.ended_sessions.contains_key(&id) {
+            return Ok(Outcome::Unchanged);
+        }
+        // A node whose clock is behind accepts a session for longer.
+        let is_needed = |known: &EndedSession| known.expires_ms.saturating_add(GRACE_MS) > now_ms;
+        let needed = || self.ended_sessions.values().filter(|known| is_needed(known));
+        room(Entity::EndedSession, needed().filter(|known| known.owner == ended.owner).count(), limits::ENDED_SESSIONS_OF_OWNER_MAX)?;
+        room(Entity::EndedSession, needed().count(), limits::ENDED_SESSIONS_MAX)?;
+        self.ended_sessions.retain(|_, known| is_needed(known));
+        self.ended_sessions.insert(id, ended);
+        Ok(Outcome::Changed)
     }
 
     fn set_tags(&mut self, holder: &Holder, tags: BTreeMap<String, String>) -> Result<Outcome, Fact> {

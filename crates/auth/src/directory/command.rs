@@ -2,7 +2,7 @@
 
 use super::record::SealedSecret;
 use crate::id::Id;
-use crate::policy::Tags;
+use crate::policy::{Key, PolicyDocument, PolicyKind, Tags};
 use crate::token::TokenHash;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -140,6 +140,17 @@ pub enum Command {
         /// The time; never goes back.
         not_before_ms: Timestamp,
     },
+    /// Ends one session of the web UI.
+    EndSession {
+        /// The ID of the session.
+        id: Id,
+        /// The user ID of its principal.
+        owner: String,
+        /// When it expires.
+        expires_ms: Timestamp,
+        /// Cluster time of the proposer.
+        now_ms: Timestamp,
+    },
     /// Deletes a role, which ends its sessions.
     DeleteRole {
         /// Which.
@@ -203,6 +214,16 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Whether it has a trust policy that tests groups or email addresses, which binaries before feature level 9 reject.
+    #[must_use]
+    pub fn tests_claims(&self) -> bool {
+        let (Self::CreateRole { trust, .. } | Self::UpdateTrust { trust, .. }) = self else { return false };
+        PolicyDocument::parse(PolicyKind::Trust, trust)
+            .is_ok_and(|document| document.policy().keys().any(|key| matches!(key, Key::Groups(_) | Key::Email(_))))
+    }
+}
+
 /// What became of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -229,6 +250,7 @@ pub enum Entity {
     Description,
     Secret,
     SessionDuration,
+    EndedSession,
 }
 
 /// Why a command changed nothing.

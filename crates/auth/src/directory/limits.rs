@@ -28,6 +28,10 @@ pub const ATTACHED_MAX: usize = 20;
 pub const INLINE_MAX: usize = 10;
 /// Keys that open session tokens; the newest seals them.
 pub const SESSION_KEYS_MAX: usize = 3;
+/// The maximum number of sessions that are signed out and have not expired.
+pub const ENDED_SESSIONS_MAX: usize = 2_000;
+/// The maximum number of those per principal.
+pub const ENDED_SESSIONS_OF_OWNER_MAX: usize = 50;
 /// Tags of one holder at most.
 pub const TAGS_MAX: usize = 50;
 /// Seconds that a session lasts at least.

@@ -105,6 +105,16 @@ pub struct Role {
     pub attached: Attached,
 }
 
+/// A session of the web UI that was signed out.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EndedSession {
+    /// The user ID of its principal.
+    pub owner: String,
+    /// When it would have expired. A later sign-out then removes this record.
+    pub expires_ms: Timestamp,
+}
+
 /// An access key of a user.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

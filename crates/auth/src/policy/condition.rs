@@ -130,6 +130,10 @@ pub enum Key {
     Subject(String),
     /// The audience of a web identity, by issuer without scheme.
     Audience(String),
+    /// The groups of a web identity, by issuer without scheme.
+    Groups(String),
+    /// The verified email address of a web identity, by issuer without scheme.
+    Email(String),
     /// What the one who assumes a role must know.
     ExternalId,
     /// Not a fact but a consequence: matchers forced into every selector.
@@ -179,6 +183,8 @@ impl Key {
                 match claim {
                     "sub" if is_issuer => Some(Self::Subject(issuer.to_owned())),
                     "aud" if is_issuer => Some(Self::Audience(issuer.to_owned())),
+                    "groups" if is_issuer => Some(Self::Groups(issuer.to_owned())),
+                    "email" if is_issuer => Some(Self::Email(issuer.to_owned())),
                     _ => None,
                 }
             }
@@ -212,6 +218,8 @@ impl fmt::Display for Key {
             Self::PrincipalTag(tag) => write!(f, "aws:PrincipalTag/{tag}"),
             Self::Subject(issuer) => write!(f, "{issuer}:sub"),
             Self::Audience(issuer) => write!(f, "{issuer}:aud"),
+            Self::Groups(issuer) => write!(f, "{issuer}:groups"),
+            Self::Email(issuer) => write!(f, "{issuer}:email"),
             Self::TagKeys => f.write_str("aws:TagKeys"),
             Self::SourceIp => f.write_str("aws:SourceIp"),
             Self::SecureTransport => f.write_str("aws:SecureTransport"),

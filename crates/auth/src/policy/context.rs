@@ -3,6 +3,7 @@
 use super::condition::Key;
 use crate::action::Action;
 use model::Timestamp;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -10,7 +11,7 @@ use std::net::IpAddr;
 pub type Tags = BTreeMap<String, String>;
 
 /// A web identity, after its token was validated.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebIdentity {
     /// The issuer without its scheme, as policies write it.
     pub issuer: String,
@@ -18,6 +19,10 @@ pub struct WebIdentity {
     pub subject: String,
     /// For whom it was issued.
     pub audiences: Vec<String>,
+    /// Its groups. `None` if they are unknown: the issuer left them out of the token, or the claim is not a list of texts.
+    pub groups: Option<Vec<String>>,
+    /// Its email address, if the issuer has verified it.
+    pub email: Option<String>,
 }
 
 /// Who asks, as policies see it.
@@ -102,6 +107,11 @@ impl Context<'_> {
                 let identity = self.web_identity.filter(|id| id.issuer == *issuer)?;
                 Some(Found::Texts(identity.audiences.iter().map(String::as_str).collect()))
             }
+            Key::Groups(issuer) => {
+                let groups = self.web_identity.filter(|id| id.issuer == *issuer)?.groups.as_ref().filter(|groups| !groups.is_empty())?;
+                Some(Found::Texts(groups.iter().map(String::as_str).collect()))
+            }
+            Key::Email(issuer) => self.web_identity.filter(|id| id.issuer == *issuer)?.email.as_deref().map(Found::Text),
             Key::ExternalId => self.external_id.map(Found::Text),
             Key::LabelMatchers => self.action.takes_label_matchers().then_some(Found::Bool(true)),
             Key::RequiredLabels => self.action.takes_required_labels().then_some(Found::Bool(true)),

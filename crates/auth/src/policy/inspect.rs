@@ -27,6 +27,11 @@ impl Policy {
         texts.any(|text| super::parse::matching(PolicyKind::Identity, text).is_some_and(|set| set.iter().eq([action])))
     }
 
+    /// Returns the keys of all its conditions.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.statements.iter().flat_map(|statement| &statement.conditions).map(|condition| &condition.key)
+    }
+
     /// Returns a resource of a `Deny` that is almost that of a workspace or a namespace, and so denies nothing.
     #[must_use]
     pub fn misspelt_denial(&self) -> Option<&str> {

@@ -317,6 +317,8 @@ fn roles_trust_whom_they_name() {
         issuer: "oidc.example/id".into(),
         subject: "system:serviceaccount:ns:sa".into(),
         audiences: vec!["sts.amazonaws.com".into(), "other".into()],
+        groups: None,
+        email: None,
     };
     let web = |policy: &Policy| {
         let action = Action::AssumeRoleWithWebIdentity;

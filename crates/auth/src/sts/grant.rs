@@ -9,7 +9,7 @@ use crate::action::Action;
 use crate::arn::Resource;
 use crate::directory::Role;
 use crate::id::{ID_ENTROPY_BYTES, Id, IdKind};
-use crate::policy::{Caller, Context, Denial, Environment, PolicyDocument, PolicyKind, Trust, evaluate_trust};
+use crate::policy::{Caller, Context, Denial, Environment, Key, PolicyDocument, PolicyKind, Trust, WebIdentity, evaluate_trust};
 use crate::principal::{Identity, Principal};
 use crate::secret::ACCESS_SECRET_BYTES;
 use crate::session::{SEAL_ENTROPY_BYTES, SealError, Session};
@@ -27,6 +27,17 @@ pub struct Granted {
     pub session: Session,
     /// Its token.
     pub token: Secret,
+}
+
+impl Role {
+    /// Whether the trust policy accepts a web identity. A policy that tests groups accepts nobody whose groups are unknown, because a
+    /// `Deny` could apply.
+    pub(crate) fn trusts(&self, identity: &WebIdentity, environment: &Environment<'_>) -> bool {
+        let (policy, action) = (self.trust.policy(), Action::AssumeRoleWithWebIdentity);
+        let tests_groups = || policy.keys().any(|key| matches!(key, Key::Groups(issuer) if *issuer == identity.issuer));
+        let context = Context { action, environment, caller: None, web_identity: Some(identity), external_id: None };
+        (identity.groups.is_some() || !tests_groups()) && evaluate_trust(policy, &context) == Trust::Granted
+    }
 }
 
 impl View<'_> {
@@ -68,9 +79,7 @@ impl View<'_> {
         let token = std::str::from_utf8(request.token.expose()).map_err(|_| super::TokenError::Malformed)?;
         let verified = issuers.verify(token, environment.now_ms)?;
         let (name, role) = self.role(&request.session).ok_or_else(|| denied.clone())?;
-        let action = Action::AssumeRoleWithWebIdentity;
-        let context = Context { action, environment, caller: None, web_identity: Some(&verified.identity), external_id: None };
-        if evaluate_trust(role.trust.policy(), &context) != Trust::Granted {
+        if !role.trusts(&verified.identity, environment) {
             return Err(denied);
         }
         let (audience, subject) = (verified.audience, verified.identity.subject);

@@ -5,6 +5,7 @@ use crate::policy::WebIdentity;
 use crate::text;
 use model::Timestamp;
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Characters of a token at most.
@@ -14,6 +15,8 @@ const LEEWAY_MS: f64 = 60_000.0;
 const SUBJECT_BYTES_MAX: usize = 1_024;
 /// The audience of tokens that are meant for STS.
 pub const DEFAULT_AUDIENCE: &str = "sts.amazonaws.com";
+/// The usual claim with the groups of a person.
+pub const DEFAULT_GROUPS_CLAIM: &str = "groups";
 
 /// Why a token is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +48,9 @@ pub enum TokenError {
     /// It is for someone else.
     #[error("Incorrect token audience")]
     Audience,
+    /// It answers another sign-in.
+    #[error("Incorrect token nonce")]
+    Nonce,
     /// It has ended.
     #[error("Token expired")]
     Expired,
@@ -58,9 +64,13 @@ impl TokenError {
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Malformed | Self::Algorithm | Self::UnknownIssuer | Self::UnknownKey { .. } | Self::Signature | Self::Audience => {
-                "InvalidIdentityToken"
-            }
+            Self::Malformed
+            | Self::Algorithm
+            | Self::UnknownIssuer
+            | Self::UnknownKey { .. }
+            | Self::Signature
+            | Self::Audience
+            | Self::Nonce => "InvalidIdentityToken",
             Self::NoKeys { .. } => "IDPCommunicationError",
             Self::Expired => "ExpiredTokenException",
             Self::NotYet => "IDPRejectedClaim",
@@ -86,6 +96,8 @@ pub struct Issuer {
     pub url: String,
     /// For whom tokens may be issued.
     pub audiences: Vec<String>,
+    /// The claim with the groups. If there is none of this name, dots separate the names of nested claims.
+    pub groups_claim: String,
     /// Its keys; none until they are read.
     pub keys: Option<PublicKeys>,
 }
@@ -162,17 +174,36 @@ impl Issuers {
     /// # Errors
     /// What is wrong with it. [`TokenError::UnknownKey`] may go away when the issuer's keys are read again.
     pub fn verify(&self, token: &str, now_ms: Timestamp) -> Result<VerifiedToken, TokenError> {
+        let (issuer, identity, _) = self.verify_signed(token, None, now_ms)?;
+        let audience = identity.audiences.iter().find(|audience| issuer.audiences.contains(audience)).cloned();
+        Ok(VerifiedToken { identity, audience: audience.ok_or(TokenError::Audience)? })
+    }
+
+    /// Verifies a token that `issuer` must have issued for `client_id`. The audiences of STS do not count. Also returns all claims.
+    pub(crate) fn verify_for_client(
+        &self,
+        token: &str,
+        issuer: &str,
+        client_id: &str,
+        now_ms: Timestamp,
+    ) -> Result<(WebIdentity, Value), TokenError> {
+        let (_, identity, claims) = self.verify_signed(token, Some(issuer), now_ms)?;
+        if identity.audiences.iter().any(|audience| audience == client_id) { Ok((identity, claims)) } else { Err(TokenError::Audience) }
+    }
+
+    /// Verifies everything but the audience.
+    fn verify_signed(&self, token: &str, only: Option<&str>, now_ms: Timestamp) -> Result<(&Issuer, WebIdentity, Value), TokenError> {
         let token = token.trim();
         if token.len() > TOKEN_CHARS_MAX {
             return Err(TokenError::Malformed);
         }
         let (message, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
-        let (header, claims) = message.split_once('.').filter(|(_, claims)| !claims.contains('.')).ok_or(TokenError::Malformed)?;
+        let (header, payload) = message.split_once('.').filter(|(_, claims)| !claims.contains('.')).ok_or(TokenError::Malformed)?;
         let header: Header = json(header)?;
         let algorithm = Algorithm::parse(&header.alg).filter(|_| header.crit.is_none()).ok_or(TokenError::Algorithm)?;
         let signature = text::from_base64_url(signature).ok_or(TokenError::Malformed)?;
-        let claims: Claims = json(claims)?;
-        let issuer = self.0.get(&claims.iss).ok_or(TokenError::UnknownIssuer)?;
+        let claims: Claims = json(payload)?;
+        let issuer = self.0.get(&claims.iss).filter(|_| only.is_none_or(|url| url == claims.iss)).ok_or(TokenError::UnknownIssuer)?;
         let keys = issuer.keys.as_ref().ok_or_else(|| TokenError::NoKeys { issuer: issuer.url.clone() })?;
         match keys.verify(header.kid.as_deref(), algorithm, message.as_bytes(), &signature) {
             None => return Err(TokenError::UnknownKey { issuer: issuer.url.clone() }),
@@ -180,7 +211,8 @@ impl Issuers {
             Some(true) => {}
         }
         claims.check_times(now_ms)?;
-        claims.accepted(issuer)
+        let all: Value = json(payload).unwrap_or_default();
+        Ok((issuer, claims.identity(issuer, &all)?, all))
     }
 }
 
@@ -196,14 +228,30 @@ impl Claims {
         if has_begun(self.nbf) && has_begun(self.iat) { Ok(()) } else { Err(TokenError::NotYet) }
     }
 
-    fn accepted(self, issuer: &Issuer) -> Result<VerifiedToken, TokenError> {
+    fn identity(self, issuer: &Issuer, all: &Value) -> Result<WebIdentity, TokenError> {
         if self.sub.is_empty() || self.sub.len() > SUBJECT_BYTES_MAX {
             return Err(TokenError::Malformed);
         }
-        let audiences = self.aud.into_vec();
-        let audience = audiences.iter().find(|audience| issuer.audiences.contains(audience)).cloned().ok_or(TokenError::Audience)?;
         let url = issuer.url.as_str();
         let name = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url).to_owned();
-        Ok(VerifiedToken { identity: WebIdentity { issuer: name, subject: self.sub, audiences }, audience })
+        // Amazon Cognito sends the flag as a text.
+        let is_verified = all["email_verified"].as_bool() == Some(true) || all["email_verified"].as_str() == Some("true");
+        let email = all["email"].as_str().filter(|email| is_verified && !email.is_empty()).map(str::to_owned);
+        Ok(WebIdentity {
+            issuer: name,
+            subject: self.sub,
+            audiences: self.aud.into_vec(),
+            groups: groups(all, &issuer.groups_claim),
+            email,
+        })
+    }
+}
+
+/// Returns `None` if the groups are unknown. Entra ID replaces a long list with a reference in `_claim_names`.
+fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
+    match claims.as_object()?.get(name).unwrap_or_else(|| name.split('.').fold(claims, |parent, part| &parent[part])) {
+        Value::Null => claims["_claim_names"].get(name).is_none().then(Vec::new),
+        Value::String(one) => Some(vec![one.clone()]),
+        list => list.as_array()?.iter().map(|group| group.as_str().map(str::to_owned)).collect(),
     }
 }

@@ -33,8 +33,9 @@ fn tokens() -> Tokens {
 fn issuers() -> Issuers {
     let audiences = vec![DEFAULT_AUDIENCE.to_owned(), "other".to_owned()];
     let keys = Some(PublicKeys::parse(&tokens().jwks.to_string()).unwrap());
-    let known = Issuer { url: "https://oidc.example/id".into(), audiences: audiences.clone(), keys };
-    Issuers::new([known, Issuer { url: "https://new.example".into(), audiences, keys: None }])
+    let known =
+        Issuer { url: "https://oidc.example/id".into(), groups_claim: DEFAULT_GROUPS_CLAIM.into(), audiences: audiences.clone(), keys };
+    Issuers::new([known, Issuer { url: "https://new.example".into(), groups_claim: DEFAULT_GROUPS_CLAIM.into(), audiences, keys: None }])
 }
 
 #[test]
@@ -54,7 +55,12 @@ fn tokens_of_a_configured_issuer_are_accepted() {
 fn tokens_with_longer_hashes_are_verified() {
     let tokens: Tokens = serde_json::from_str(include_str!("../../tests/data/jwt_algorithms.json")).unwrap();
     let keys = Some(PublicKeys::parse(&tokens.jwks.to_string()).unwrap());
-    let issuers = Issuers::new([Issuer { url: "https://oidc.example/id".into(), audiences: vec![DEFAULT_AUDIENCE.into()], keys }]);
+    let issuers = Issuers::new([Issuer {
+        url: "https://oidc.example/id".into(),
+        groups_claim: DEFAULT_GROUPS_CLAIM.into(),
+        audiences: vec![DEFAULT_AUDIENCE.into()],
+        keys,
+    }]);
     assert_eq!(tokens.accepted.keys().collect::<Vec<_>>(), ["ES384", "PS384", "PS512", "RS384", "RS512"]);
     for (name, token) in &tokens.accepted {
         for (other_name, other) in &tokens.accepted {
@@ -104,7 +110,12 @@ fn a_token_without_key_id_needs_a_set_of_one_key() {
     let tokens = tokens();
     let only = json!({ "keys": [tokens.jwks["keys"][0]] });
     let keys = Some(PublicKeys::parse(&only.to_string()).unwrap());
-    let issuer = Issuer { url: "https://oidc.example/id".into(), audiences: vec![DEFAULT_AUDIENCE.into()], keys };
+    let issuer = Issuer {
+        url: "https://oidc.example/id".into(),
+        groups_claim: DEFAULT_GROUPS_CLAIM.into(),
+        audiences: vec![DEFAULT_AUDIENCE.into()],
+        keys,
+    };
     assert!(Issuers::new([issuer]).verify(&tokens.refused["no key id"].1, tokens.now_ms).is_ok());
 }
 

@@ -12,6 +12,7 @@
 //! | [`admin`] | users, groups, roles, policies, keys and tokens over HTTP |
 //! | [`trail`], [`recorder`] | what the audit log is told of a request, and how it gets there |
 //! | [`change`], `target`, `journal` | a change between the two writes of its record, what the record names, and its copy on disk |
+//! | `sign_in` | sessions of the web UI, and single sign-on |
 //! | [`sts`], [`issuers`] | temporary credentials, also for web identities; whose are trusted |
 //!
 //! The rules are in the crate `auth`; the directory is part of the meta group's state.
@@ -28,6 +29,7 @@ mod journal;
 pub mod recorder;
 pub mod refusal;
 pub(crate) mod retry;
+pub(crate) mod sign_in;
 pub mod sts;
 pub mod subject;
 mod target;

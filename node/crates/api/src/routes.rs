@@ -12,11 +12,12 @@ mod otlp;
 mod read;
 mod recovery;
 mod ruler;
+mod sign_in;
 mod ui;
 
 pub use endpoint::{
     AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, Endpoint, ImportEndpoint, IngestRulesEndpoint, PrometheusEndpoint, ReadEndpoint,
-    RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, Transport, UiEndpoint,
+    RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, SignInEndpoint, Transport, UiEndpoint,
 };
 pub use operation::Operation;
 
@@ -42,8 +43,8 @@ pub struct Route {
     pub methods: MethodFilter,
     /// The path as the router reads it.
     pub path: &'static str,
-    /// What it does, for access control; none for health and the node's own metrics, which concern no workspace, and for STS, which asks
-    /// by itself who comes.
+    /// What it does, for access control; none for health and the node's own metrics, which concern no workspace, and for STS and single
+    /// sign-on, which authenticate their callers themselves.
     pub action: Option<Action>,
     /// Where it names its workspace.
     pub workspace: WorkspaceSource,
@@ -270,6 +271,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::all())
         .chain(&ui::ROUTES)
+        .chain(&sign_in::ROUTES)
 }
 
 #[cfg(test)]
@@ -283,7 +285,8 @@ mod tests {
         for route in all() {
             assert!(seen.insert((route.path, format!("{:?}", route.methods))), "{} stands twice", route.path);
             assert_eq!(route.workspace == WorkspaceSource::Path, route.path.contains("{workspace}"), "{}", route.path);
-            assert_eq!(route.action.is_none(), route.before_ready || route.endpoint == Endpoint::Sts, "{}", route.path);
+            let authenticates = route.endpoint == Endpoint::Sts || route.path == "/sso";
+            assert_eq!(route.action.is_none(), route.before_ready || authenticates, "{}", route.path);
         }
     }
 

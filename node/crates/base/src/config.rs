@@ -37,7 +37,7 @@ pub use backup::{AzureConfig, AzureCredentials, BackupConfig, BackupLocation, Bu
 pub use egress::{EgressConfig, EmergencyConfig, HostPattern, ProxyConfig};
 pub use error::{ConfigError, Fact, Origin, Problem};
 pub use features::{FeatureError, QueryFeatures};
-pub use issuers::{IssuerConfig, KeySource};
+pub use issuers::{IssuerConfig, KeySource, SsoConfig};
 pub use keys::{KeysConfig, KmsConfig, VaultConfig, VaultToken};
 pub use machine::Machine;
 pub use resolve::Effective;
@@ -127,6 +127,10 @@ pub struct AuthConfig {
     pub may_root_write: bool,
     /// Whose web identities can take on roles.
     pub issuers: Vec<IssuerConfig>,
+    /// Single sign-on to the web UI. Its issuer is among `issuers`.
+    pub sso: Option<SsoConfig>,
+    /// How long a session of the web UI lasts at most.
+    pub session_duration: Duration,
 }
 
 /// The audit log.

@@ -104,6 +104,11 @@ impl MetaState {
     }
 
     fn change_access(&mut self, command: auth::directory::Command) -> MetaResponse {
+        // Older replicas reject such a policy, and an older node can propose one.
+        if self.level < crate::LEVEL_SIGN_IN && command.tests_claims() {
+            let detail = "conditions on groups and email are available once every node is upgraded".to_owned();
+            return MetaResponse::AccessRefused { fact: auth::directory::Fact::Policy { place: "Condition".to_owned(), detail } };
+        }
         let is_rotation = matches!(command, auth::directory::Command::AddSessionKey { id: 2.., .. });
         match self.directory.apply(command) {
             Ok(outcome) => {
@@ -254,6 +259,27 @@ mod tests {
     use super::*;
     use crate::testing;
     use crate::testing::{GROUPS_MAX, created, make_known};
+
+    #[test]
+    fn a_trust_policy_with_groups_waits_for_the_upgrade() {
+        use auth::id::{Id, IdKind};
+        let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRoleWithWebIdentity",
+            "Principal":{"Federated":"id.example"},"Condition":{"StringEquals":{"id.example:groups":"sre"}}}}"#;
+        for (level, roles) in [(crate::LEVEL_SIGN_IN - 1, 0), (crate::LEVEL_SIGN_IN, 1)] {
+            let mut state = testing::founded(&["a"]);
+            state.level = level;
+            let (name, id, tags) = ("r".to_owned(), Id::new(IdKind::Role, [1; 10]), auth::policy::Tags::new());
+            state.change_access(auth::directory::Command::CreateRole {
+                name,
+                id,
+                trust: trust.into(),
+                session_max_s: 900,
+                tags,
+                now_ms: 0,
+            });
+            assert_eq!(state.directory.roles.len(), roles);
+        }
+    }
 
     fn create(state: &mut MetaState, id: &str, token: Option<&str>) -> MetaResponse {
         state.apply(created(id, 3, token))

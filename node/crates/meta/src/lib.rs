@@ -122,6 +122,9 @@ pub const LEVEL_CHOSEN_IDS: u32 = 9;
 /// The level from which rule groups can have the fields of Mimir, and the names of namespaces can have slashes and up to 512 bytes.
 pub const LEVEL_MIMIR_RULES: u32 = 9;
 
+/// The level from which the web UI has sessions, and trust policies can test groups and email addresses.
+pub const LEVEL_SIGN_IN: u32 = 9;
+
 /// The level from which workspaces can have [scrapers](scraper), and policies can name the action for their sources.
 pub const LEVEL_SCRAPERS: u32 = 9;
 

@@ -116,6 +116,7 @@ pub fn show(node: &ApiHandle) -> Response {
             record.as_object_mut().map(|record| record.remove(member));
         }
     }
+    directory.as_object_mut().map(|directory| directory.remove("ended_sessions"));
     directory["session_keys"] = json!(meta.directory.session_keys.keys().collect::<Vec<_>>());
     respond::json(json!({"status": "success", "data": directory}).to_string().into_bytes())
 }
@@ -191,7 +192,7 @@ fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i6
         }
         "rotate-session-key" => plain(secrets::session_key(node)),
         // Ids and secrets are made here alone.
-        "add-session-key" => return Err(ApiError::bad_data("no such command")),
+        "add-session-key" | "end-session" => return Err(ApiError::bad_data("no such command")),
         kind => {
             if kind == "create-group" {
                 fields.insert("now_ms".to_owned(), json!(now_ms));

@@ -2,6 +2,7 @@
 
 use super::decide::{Decider, Verdict};
 use super::retry::Refusals;
+use super::sign_in::Provider;
 use super::subject::{Asked, Subject};
 use super::{Refusal, Trail, TrustedIssuers, body};
 use crate::ApiHandle;
@@ -101,6 +102,8 @@ pub struct Gate {
     home: Home,
     root: Option<Root>,
     issuers: TrustedIssuers,
+    /// The identity provider of single sign-on.
+    pub(super) provider: Option<Provider>,
     verifier: Verifier,
     sessions: Mutex<Sessions>,
     refusals: Refusals,
@@ -113,7 +116,7 @@ impl Gate {
     /// Takes the settings of a node.
     #[must_use]
     pub fn new(config: &Config) -> Self {
-        let AuthConfig { is_on, root, may_root_write, issuers } = config.auth.clone();
+        let AuthConfig { is_on, root, may_root_write, issuers, sso, .. } = config.auth.clone();
         let (region, account) = (config.aws.region.clone(), config.aws.account_id.clone());
         Self {
             is_on,
@@ -124,6 +127,7 @@ impl Gate {
                 may_write: may_root_write,
             }),
             issuers: TrustedIssuers::new(&issuers),
+            provider: sso.map(Provider::new),
             verifier: Verifier::new(Settings::default()),
             sessions: Mutex::default(),
             refusals: Refusals::default(),
@@ -231,8 +235,7 @@ impl Gate {
 
     async fn judge(&self, node: &ApiHandle, asked: &Asked<'_>, body: Body, trail: &mut Trail) -> Result<(Granted, Body), Refusal> {
         let Asked { route, head, .. } = *asked;
-        let credentials =
-            Credentials::parse(&signed_request(head, &headers_of(head), Payload::Whole(b""))).map_err(Refusal::Credentials)?;
+        let credentials = credentials_of(head).map_err(Refusal::Credentials)?;
         let authenticated = self.authenticate_with_body(node, asked, &credentials, body).await;
         let authenticated = authenticated.map_err(|refusal| self.refusals.for_sender(node, route.endpoint, &credentials, refusal));
         let (principal, bytes, body) = authenticated.inspect_err(|_| trail.who = Who::claimed(Some(&credentials)))?;
@@ -397,6 +400,11 @@ async fn payload_hash(node: &ApiHandle, body: &Bytes) -> Result<[u8; 32], Refusa
     let bytes = body.clone();
     let hash = node.ingest().writes().run(move || Payload::Whole(&bytes).hash()).await;
     hash.map_err(|error| Refusal::Busy(error.to_string()))
+}
+
+/// Reads the credentials of a request, without verifying them.
+pub(super) fn credentials_of(head: &Parts) -> Result<Credentials, AuthError> {
+    Credentials::parse(&signed_request(head, &headers_of(head), Payload::Whole(b"")))
 }
 
 fn headers_of(head: &Parts) -> Vec<(&str, &[u8])> {

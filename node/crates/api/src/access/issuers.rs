@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use model::backoff::Backoff;
 use parking_lot::RwLock;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -36,9 +37,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// Why there are no keys.
+/// Why the keys or the description of an issuer cannot be read.
 #[derive(Debug, thiserror::Error)]
-enum KeysUnavailable {
+pub(super) enum KeysUnavailable {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("{url} answers {status}")]
@@ -207,7 +208,7 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
 }
 
 fn issuer(config: &IssuerConfig, keys: Option<PublicKeys>) -> Issuer {
-    Issuer { url: config.url.clone(), audiences: config.audiences.clone(), keys }
+    Issuer { url: config.url.clone(), audiences: config.audiences.clone(), groups_claim: config.groups_claim.clone(), keys }
 }
 
 fn look(path: &Path) -> Look {
@@ -225,30 +226,49 @@ fn text_of(path: &Path) -> Result<String, KeysUnavailable> {
 /// What OpenID Connect's discovery tells; only what is needed of it.
 #[derive(Deserialize)]
 struct Description {
-    issuer: String,
     jwks_uri: String,
+}
+
+#[derive(Deserialize)]
+struct Named {
+    issuer: String,
 }
 
 /// Asks an issuer where its keys are, and for them.
 async fn fetch(issuer: &str, ca_file: Option<PathBuf>, token_file: Option<PathBuf>) -> Result<PublicKeys, KeysUnavailable> {
+    let (client, credentials) = client_of(ca_file, token_file).await?;
+    let described: Description = discover(&client, issuer, &credentials).await?;
+    if issuer.starts_with("https://") && !described.jwks_uri.starts_with("https://") {
+        return Err(KeysUnavailable::InTheClear(described.jwks_uri));
+    }
+    Ok(PublicKeys::parse(&get(&client, &described.jwks_uri, &credentials).await?)?)
+}
+
+/// Returns a client for an issuer, and the credentials for its public documents.
+pub(super) async fn client_of(ca_file: Option<PathBuf>, token_file: Option<PathBuf>) -> Result<(HttpClient, Credentials), KeysUnavailable> {
     // Both files may be replaced at any time.
     let prepared = task::blocking(move || {
         let token = token_file.map(|path| text_of(&path)).transpose()?;
         let client = HttpClient::new(&Trust { ca_file, certificate: None }, TIMEOUT, ANSWER_BYTES_MAX)?;
         Ok::<_, KeysUnavailable>((client, token.map_or(Credentials::None, |token| Credentials::Bearer(token.trim().to_owned()))))
     });
-    let (client, credentials) = prepared.await.map_err(|_| KeysUnavailable::Stopping)??;
+    prepared.await.map_err(|_| KeysUnavailable::Stopping)?
+}
+
+/// Reads the fields `T` of an issuer's discovery document.
+pub(super) async fn discover<T: DeserializeOwned>(
+    client: &HttpClient,
+    issuer: &str,
+    credentials: &Credentials,
+) -> Result<T, KeysUnavailable> {
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-    let text = get(&client, &url, &credentials).await?;
-    let malformed = |reason: String| KeysUnavailable::Malformed { url: url.clone(), reason };
-    let described: Description = serde_json::from_str(&text).map_err(|error| malformed(error.to_string()))?;
-    if described.issuer != issuer {
-        return Err(KeysUnavailable::OtherIssuer { url, issuer: described.issuer });
+    let text = get(client, &url, credentials).await?;
+    let malformed = |error: serde_json::Error| KeysUnavailable::Malformed { url: url.clone(), reason: error.to_string() };
+    let named: Named = serde_json::from_str(&text).map_err(malformed)?;
+    if named.issuer != issuer {
+        return Err(KeysUnavailable::OtherIssuer { url: url.clone(), issuer: named.issuer });
     }
-    if issuer.starts_with("https://") && !described.jwks_uri.starts_with("https://") {
-        return Err(KeysUnavailable::InTheClear(described.jwks_uri));
-    }
-    Ok(PublicKeys::parse(&get(&client, &described.jwks_uri, &credentials).await?)?)
+    serde_json::from_str(&text).map_err(malformed)
 }
 
 async fn get(client: &HttpClient, url: &str, credentials: &Credentials) -> Result<String, KeysUnavailable> {

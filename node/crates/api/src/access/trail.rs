@@ -196,6 +196,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
         endpoint,
         E::Control(_)
             | E::Sts
+            | E::SignIn(_)
             | E::ShowAccess
             | E::Ui(UiEndpoint::CheckAccess)
             | E::ChangeAccess

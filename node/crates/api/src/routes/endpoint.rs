@@ -15,6 +15,7 @@ pub enum Endpoint {
     ShowAccess,
     ChangeAccess,
     Sts,
+    SignIn(SignInEndpoint),
     Alertmanager(AlertmanagerEndpoint),
     AuditRecords,
     ShowLimits,
@@ -88,6 +89,19 @@ pub enum ClusterEndpoint {
     MoveShard,
     LeadShard,
     CancelOperator,
+}
+
+/// The routes of signing in to the web UI.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SignInEndpoint {
+    /// Exchanges an access key or an API token for a session.
+    BeginSession,
+    /// Signs out.
+    EndSession,
+    /// Returns the parameters of an authorization request.
+    DescribeSingleSignOn,
+    /// Exchanges an authorization code, or the choice of a role, for a session.
+    CompleteSingleSignOn,
 }
 
 /// The routes of ingest rules.

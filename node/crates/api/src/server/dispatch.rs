@@ -65,6 +65,7 @@ pub(super) async fn dispatch(
         E::AllQueries => active_api::list(node, None),
         E::CancelAnyQuery => active_api::cancel(node, None, part("id")).into_response(),
         E::Sts => access::sts::answer(node, request, trail).await,
+        E::SignIn(endpoint) => Box::pin(access::sign_in::answer(node, endpoint, request, trail)).await,
         E::AuditRecords => match Params::new(request.uri().query().unwrap_or(""), None) {
             Ok(params) => audit_api::records(node, &params).await.into_response(),
             Err(error) => error.into_response(),

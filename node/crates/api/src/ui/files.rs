@@ -15,6 +15,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
+use base::config::AuthConfig;
 use flate2::read::GzDecoder;
 use rand::RngExt;
 use std::io::Read;
@@ -23,8 +24,8 @@ use std::io::Read;
 pub type Assets = &'static [(&'static str, &'static [u8])];
 
 /// Returns the routes of the files and redirects.
-pub fn router(assets: Assets, has_access_control: bool) -> Router {
-    let settings = serde_json::json!({"accessControl": has_access_control}).to_string().into_bytes();
+pub fn router(assets: Assets, config: &AuthConfig) -> Router {
+    let settings = serde_json::json!({"accessControl": config.is_on, "singleSignOn": config.sso.is_some()}).to_string().into_bytes();
     let to_query = |RawQuery(query): RawQuery| async move { Redirect::temporary(&format!("ui/query?{}", query.unwrap_or_default())) };
     let to_workspace_query = |Path(workspace): Path<String>, RawQuery(query): RawQuery| async move {
         redirect_in("../../ui/query", &workspace, &query.unwrap_or_default())

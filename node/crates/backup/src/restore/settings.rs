@@ -175,7 +175,8 @@ impl Restoration<'_> {
 
 /// Splits a directory into pieces that fit into a log entry. No piece refers to a later one.
 fn pieces(directory: Directory) -> Vec<Directory> {
-    let Directory { users, groups, roles, policies, keys, tokens, session_keys } = directory;
+    // No session of the web UI survives a restore.
+    let Directory { users, groups, roles, policies, keys, tokens, session_keys, ended_sessions: _ } = directory;
     let mut pieces = vec![Directory { session_keys, ..Directory::default() }];
     split(policies, &mut pieces, |piece| &mut piece.policies);
     split(groups, &mut pieces, |piece| &mut piece.groups);

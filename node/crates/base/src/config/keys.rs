@@ -51,8 +51,9 @@ pub enum VaultToken {
 }
 
 /// Settings that must not be shown.
-pub(super) static SECRETS: [&Setting; 8] = [
+pub(super) static SECRETS: [&Setting; 9] = [
     &s::AUTH_ROOT_SECRET_KEY,
+    &s::AUTH_SSO_CLIENT_SECRET,
     &s::AWS_SECRET_KEY,
     &s::BACKUP_SECRET_KEY,
     &s::BACKUP_AZURE_KEY,

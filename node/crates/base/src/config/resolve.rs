@@ -241,8 +241,13 @@ fn read_auth(reader: &mut Reader<'_>) -> AuthConfig {
         let origin = reader.origin(&s::AUTH_ENABLED);
         reader.layers.problem(origin, Fact::NoRoot);
     }
-    let issuers = issuers::read(reader);
-    AuthConfig { is_on: decided.unwrap_or(root.is_some()), root, may_root_write, issuers }
+    let is_on = decided.unwrap_or(root.is_some());
+    let (issuers, sso) = issuers::read(reader);
+    if sso.is_some() && !is_on {
+        reader.needs(&s::AUTH_SSO_ISSUER, "access control");
+    }
+    let session_duration = reader.read(&s::AUTH_SESSION_DURATION, value::positive_duration);
+    AuthConfig { is_on, root, may_root_write, issuers, sso, session_duration }
 }
 
 /// Without a word about access a node serves its own machine only.

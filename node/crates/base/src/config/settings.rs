@@ -85,6 +85,13 @@ settings! {
     AUTH_OIDC_FETCH = "auth.oidc_fetch", "auth.oidc-fetch", "BOOL", "false", "Fetch the public keys of issuers that have no key file.";
     AUTH_OIDC_CA_FILE = "auth.oidc_ca_file", "auth.oidc-ca-file", "A,B,C", "", "PEM file with the CAs that verify an issuer, as PATH or ISSUER=PATH. Default: the system's CAs.";
     AUTH_OIDC_TOKEN_FILE = "auth.oidc_token_file", "auth.oidc-token-file", "A,B,C", "", "File with a bearer token for fetching an issuer's keys, as PATH or ISSUER=PATH.";
+    AUTH_OIDC_GROUPS_CLAIM = "auth.oidc_groups_claim", "auth.oidc-groups-claim", "NAME", "groups", "Token claim that the condition key ISSUER:groups tests. Dots select a nested claim.";
+    AUTH_SSO_ISSUER = "auth.sso_issuer", "auth.sso-issuer", "URL", "", "OpenID Connect issuer for single sign-on to the web UI, exactly as it appears in tokens.";
+    AUTH_SSO_CLIENT_ID = "auth.sso_client_id", "auth.sso-client-id", "ID", "", "Client ID for single sign-on.";
+    AUTH_SSO_CLIENT_SECRET = "auth.sso_client_secret", "auth.sso-client-secret", "SECRET", "", "Client secret for single sign-on, if the provider requires one. Prefer a file or the environment, because other processes can read flags.";
+    AUTH_SSO_CLIENT_SECRET_FILE = "auth.sso_client_secret_file", "auth.sso-client-secret-file", "PATH", "", "File with the client secret for single sign-on.";
+    AUTH_SSO_SCOPES = "auth.sso_scopes", "auth.sso-scopes", "A,B,C", "email,profile", "Comma-separated scopes that single sign-on requests in addition to openid.";
+    AUTH_SESSION_DURATION = "auth.session_duration", "auth.session-duration", "DURATION", "12h", "How long a session of the web UI lasts. The maximum session duration of a role also applies.";
     AWS_REGION = "aws.region", "aws.region", "REGION", "us-east-1", "Region in ARNs. Must be the same on all nodes.";
     AWS_ACCOUNT_ID = "aws.account_id", "aws.account-id", "DIGITS", "000000000000", "Twelve-digit account ID in ARNs. Must be the same on all nodes.";
     AWS_CREDENTIALS = "aws.credentials", "aws.credentials", "SOURCE", "", "Source of the node's own credentials for S3, KMS and SNS: keys, profile, web-identity or pod-identity. No other source is tried. Default: none.";

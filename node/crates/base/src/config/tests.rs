@@ -304,7 +304,10 @@ fn settings_of_access_go_together_and_their_secrets_are_not_shown() {
     assert_eq!(from_file.auth.root.unwrap().secret_key.expose(), "from-a-file");
     let issuer = load(&["--auth.oidc-issuer=https://i.example/", &format!("--auth.oidc-jwks-file={keys}"), "--auth.oidc-audience=a,b"]);
     let (url, audiences) = ("https://i.example/".to_owned(), vec!["a".to_owned(), "b".to_owned()]);
-    assert_eq!(issuer.auth.issuers, [IssuerConfig { url, audiences, keys: KeySource::File(keys.clone().into()) }]);
+    assert_eq!(
+        issuer.auth.issuers,
+        [IssuerConfig { url, audiences, groups_claim: "groups".into(), keys: KeySource::File(keys.clone().into()) }]
+    );
     let two = "--auth.oidc-issuer=https://a.example/id=1,https://b.example";
     let of_a = format!("--auth.oidc-jwks-file=https://a.example/id=1={keys}");
     let several = load(&[two, &of_a, "--auth.oidc-fetch", "--auth.oidc-token-file=https://b.example=/run/token"]).auth.issuers;
@@ -316,6 +319,9 @@ fn settings_of_access_go_together_and_their_secrets_are_not_shown() {
         (&["--root-secret-key=hunter2hunter2"], "set together"),
         (&["--auth.oidc-issuer=https://i.example"], "the keys of https://i.example are not known"),
         (&["--auth.oidc-ca-file=/ca"], "which issuer"),
+        (&["--auth.sso-client-id=c"], "auth.sso_issuer"),
+        (&["--auth.sso-issuer=https://i.example"], "auth.sso_client_id"),
+        (&["--auth.sso-issuer=https://i.example", "--auth.sso-client-id=c"], "access control"),
         (&[two, "--auth.oidc-fetch", "--auth.oidc-ca-file=/ca"], "write ISSUER=PATH"),
         (&["--auth.oidc-issuer=https://i.example", &format!("--auth.oidc-jwks-file={secret}")], "not a JSON Web Key Set"),
         (&["--root-access-key=root-key", "--root-secret-key=short"], "at least 8 characters"),

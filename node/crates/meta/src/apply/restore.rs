@@ -84,7 +84,7 @@ impl MetaState {
     }
 
     pub(super) fn restore_identities(&mut self, directory: Directory, now_ms: i64) {
-        let Directory { users, groups, roles, policies, keys, tokens, session_keys } = directory;
+        let Directory { users, groups, roles, policies, keys, tokens, session_keys, ended_sessions: _ } = directory;
         // The cluster keeps its own session keys, which sessions may already use.
         if self.level >= LEVEL_RESTORED_SESSIONS && !session_keys.is_empty() {
             self.backup.restored_sessions = Some(RestoredSessions { at_ms: now_ms, keys: session_keys });

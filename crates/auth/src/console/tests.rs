@@ -1,0 +1,269 @@
+use super::*;
+use crate::directory::{Directory, ENDED_SESSIONS_OF_OWNER_MAX, Fact, SealedSecret};
+use crate::policy::{Environment, Tags};
+use crate::retry::GRACE_MS;
+use crate::session::SessionKeys;
+use crate::sigv4::{Service, Settings, Verifier};
+use crate::sts::{Issuer, Issuers, PublicKeys, TokenError};
+use crate::token::ApiToken;
+use crate::{Home, Payload};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+use serde_json::{Value, json};
+
+const NOW_MS: Timestamp = 1_800_000_000_000;
+const DAY_MS: Timestamp = 86_400_000;
+const ISSUER: &str = "https://id.example";
+
+struct World {
+    directory: Directory,
+    sessions: SessionKeys,
+    root: Root,
+}
+
+fn token() -> ApiToken {
+    ApiToken::new(Id::new(IdKind::Token, [1; 10]), [1; 32])
+}
+
+fn key_id() -> Id {
+    Id::new(IdKind::AccessKey, [1; 10])
+}
+
+fn basic(access_key_id: &str) -> Credentials {
+    Credentials::Basic { access_key_id: access_key_id.to_owned(), secret: Secret::from("") }
+}
+
+fn entropy(byte: u8) -> Entropy {
+    Entropy([byte; 10], [byte; 32], [byte; 28])
+}
+
+fn shown(secret: &Secret) -> &str {
+    std::str::from_utf8(secret.expose()).unwrap()
+}
+
+fn with_request<T>(token: &str, cookie: &str, ask: impl FnOnce(&Request<'_>, Credentials) -> T) -> T {
+    let (authorization, cookies) = (format!("Session {token}"), format!("a=b; {}=x; {}={cookie}", cookie_name(b"1"), cookie_name(b"2")));
+    let headers = [("authorization", authorization.as_bytes()), ("cookie", cookies.as_bytes())];
+    let request =
+        Request { method: "GET", path: "/", query: "", authority: None, headers: &headers, body: Payload::Whole(b""), is_tls: true };
+    ask(&request, Credentials::parse(&request).unwrap())
+}
+
+fn create_role(name: &str, byte: u8, allow_if: &Value, deny_if: Option<Value>) -> Command {
+    let statement = |effect: &str, condition: &Value| json!({"Effect": effect, "Action": "sts:AssumeRoleWithWebIdentity", "Principal": {"Federated": "id.example"}, "Condition": condition});
+    let mut statements = vec![statement("Allow", allow_if)];
+    statements.extend(deny_if.map(|condition| statement("Deny", &condition)));
+    let trust = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+    Command::CreateRole {
+        name: name.into(),
+        id: Id::new(IdKind::Role, [byte; 10]),
+        trust,
+        session_max_s: 900,
+        tags: Tags::new(),
+        now_ms: 0,
+    }
+}
+
+fn in_group(group: &str) -> Value {
+    json!({"ForAnyValue:StringEquals": {"id.example:groups": group}})
+}
+
+impl World {
+    fn new() -> Self {
+        let (mut directory, user) = (Directory::default(), || "u".to_owned());
+        let (description, expires_ms) = (String::new(), Some(NOW_MS + 5));
+        for command in [
+            Command::CreateUser { name: user(), id: Id::new(IdKind::User, [1; 10]), tags: Tags::new(), now_ms: 0 },
+            Command::CreateAccessKey { user: user(), id: key_id(), sealed: SealedSecret::new(vec![1]), now_ms: 0 },
+            Command::CreateToken { user: user(), id: token().id, hash: token().hash(), description, policy: None, expires_ms, now_ms: 0 },
+            create_role("oncall", 1, &in_group("sre"), None),
+            create_role("staff", 2, &json!({"StringLike": {"id.example:email": "*@example.com"}}), Some(in_group("guests"))),
+        ] {
+            directory.apply(command).unwrap();
+        }
+        let root = Root { access_key_id: "admin".into(), secret: Secret::from("secret"), may_write: false };
+        Self { directory, sessions: SessionKeys::new([(1, &[1; 32])]), root }
+    }
+
+    fn with<T>(&self, ask: impl FnOnce(&View<'_>) -> T) -> T {
+        let (home, unseal) = (Home::default(), |_: &Id, _: &SealedSecret| None);
+        ask(&View { home: &home, directory: &self.directory, root: Some(&self.root), sessions: &self.sessions, unseal: &unseal })
+    }
+
+    fn begin(&self, credentials: &Credentials, byte: u8) -> Begun {
+        self.with(|view| view.begin_session(credentials, (NOW_MS, NOW_MS + DAY_MS), entropy(byte))).unwrap()
+    }
+
+    fn begin_as(&self, person: &Person, role: &str) -> Result<Begun, BeginError> {
+        self.with(|view| view.begin_role_session(person, role, (&Environment::at(NOW_MS, None, true), NOW_MS + DAY_MS), entropy(9)))
+    }
+
+    fn present(&self, token: &str, cookie: &str, now_ms: Timestamp) -> Result<String, AuthError> {
+        let verifier = Verifier::new(Settings::default());
+        let found = with_request(token, cookie, |request, credentials| {
+            self.with(|view| view.authenticate(&verifier, request, &credentials, Service::Aps, now_ms))
+        });
+        Ok(found?.principal.arn(&Home::default()).resource)
+    }
+
+    fn who(&self, begun: &Begun, now_ms: Timestamp) -> Result<String, AuthError> {
+        self.present(shown(&begun.token), shown(&begun.cookie), now_ms)
+    }
+
+    fn sign_out(&mut self, begun: &Begun) -> Result<(), Fact> {
+        let command = with_request(shown(&begun.token), shown(&begun.cookie), |_, credentials| {
+            let Credentials::Console(presented) = credentials else { panic!("{credentials:?}") };
+            self.with(|view| view.end_session(&presented, NOW_MS)).unwrap()
+        });
+        self.directory.apply(command).map(drop)
+    }
+}
+
+/// Signs an ID token with `changes` to its claims, and verifies it.
+fn person(groups_claim: &str, changes: &Value) -> Result<Person, TokenError> {
+    let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
+    let pair = EcdsaKeyPair::from_pkcs8(algorithm, EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap().as_ref(), &random).unwrap();
+    let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
+    let set = json!({"keys": [{"kty": "EC", "crv": "P-256", "x": text::base64_url(x), "y": text::base64_url(y)}]}).to_string();
+    let issuers = Issuers::new([ISSUER, "https://other.example"].map(|url| Issuer {
+        url: url.into(),
+        audiences: vec!["sts".into()],
+        groups_claim: groups_claim.into(),
+        keys: PublicKeys::parse(&set).ok(),
+    }));
+    let mut claims = json!({"iss": ISSUER, "sub": "auth|17", "aud": "ui", "exp": NOW_MS / 1000 + 60, "nonce": text::hash(b"secret")});
+    claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    let message = format!("{}.{}", text::base64_url(br#"{"alg":"ES256"}"#), text::base64_url(claims.to_string().as_bytes()));
+    let token = format!("{message}.{}", text::base64_url(pair.sign(&random, message.as_bytes()).unwrap().as_ref()));
+    Person::verify(&issuers, (ISSUER, "ui"), &token, "secret", NOW_MS)
+}
+
+#[test]
+fn a_session_needs_its_token_and_its_cookie_and_expires() {
+    let world = World::new();
+    let (one, other) = (world.begin(&basic("admin"), 1), world.begin(&basic("admin"), 2));
+    assert_eq!(world.who(&one, NOW_MS + DAY_MS - 1).unwrap(), "root");
+    assert_eq!(world.who(&one, NOW_MS + DAY_MS), Err(AuthError::TokenExpired));
+    for (token, cookie) in [(shown(&one.token), ""), ("", shown(&one.cookie)), (shown(&one.token), shown(&other.cookie))] {
+        assert_eq!(world.present(token, cookie, NOW_MS), Err(AuthError::Unrecognized));
+    }
+    assert_eq!(world.sessions.open(shown(&one.token)), None);
+    let renewed = with_request(shown(&one.token), shown(&one.cookie), |_, credentials| {
+        world.with(|view| view.begin_session(&credentials, (NOW_MS, NOW_MS + DAY_MS), entropy(3)))
+    });
+    assert_eq!(renewed.unwrap_err(), BeginError::Credentials);
+}
+
+#[test]
+fn a_session_ends_with_what_it_depends_on() {
+    let sre = person("groups", &json!({"groups": ["sre"]})).unwrap();
+    let begin_all = |world: &World| {
+        let credentials = [basic("admin"), basic(key_id().as_str()), Credentials::Bearer(token())];
+        let mut all: Vec<Begun> = credentials.iter().map(|credentials| world.begin(credentials, 1)).collect();
+        all.push(world.begin_as(&sre, "oncall").unwrap());
+        all
+    };
+    let all = begin_all(&World::new());
+    let ends: Vec<_> = all.iter().map(|begun| begun.principal.expires_ms.unwrap() - NOW_MS).collect();
+    assert_eq!(ends, [DAY_MS, DAY_MS, 5, 900_000]);
+    let valid = |world: &World| all.iter().map(|begun| world.who(begun, NOW_MS).is_ok()).collect::<Vec<_>>();
+    let delete_role = || Command::DeleteRole { name: "oncall".into() };
+    for (commands, expected) in [
+        (vec![], [true; 4]),
+        (vec![Command::SetAccessKeyActive { id: key_id(), is_active: false }], [true, false, true, true]),
+        (vec![Command::DeleteToken { id: token().id }], [true, true, false, true]),
+        (vec![Command::DeleteUser { name: "u".into() }], [true, false, false, true]),
+        (vec![Command::RevokeSessions { role: "oncall".into(), not_before_ms: NOW_MS + 1 }], [true, true, true, false]),
+        (vec![delete_role()], [true, true, true, false]),
+        (vec![delete_role(), create_role("oncall", 7, &in_group("sre"), None)], [true, true, true, false]),
+    ] {
+        let mut world = World::new();
+        for command in commands.clone() {
+            world.directory.apply(command).unwrap();
+        }
+        assert_eq!(valid(&world), expected, "{commands:?}");
+    }
+    let mut world = World::new();
+    world.root.secret = Secret::from("another");
+    assert_eq!(valid(&world), [false, true, true, true]);
+    world.sessions = SessionKeys::new([(1, &[2; 32])]).with_restored(World::new().sessions);
+    assert_eq!(valid(&world), [false; 4]);
+}
+
+#[test]
+fn signing_out_ends_one_session_and_its_records_are_bounded() {
+    let mut world = World::new();
+    let last = world.begin(&basic("admin"), 255);
+    for byte in 0..u8::try_from(ENDED_SESSIONS_OF_OWNER_MAX).unwrap() {
+        let begun = world.begin(&basic("admin"), byte);
+        world.sign_out(&begun).unwrap();
+        assert_eq!(world.who(&begun, NOW_MS), Err(AuthError::Unrecognized));
+    }
+    assert!(matches!(world.sign_out(&last), Err(Fact::Full { .. })) && world.who(&last, NOW_MS).is_ok());
+    let of_user = world.begin(&basic(key_id().as_str()), 254);
+    world.sign_out(&of_user).unwrap();
+    let now_ms = NOW_MS + DAY_MS + GRACE_MS;
+    world.directory.apply(Command::EndSession { id: last.id, owner: String::new(), expires_ms: now_ms + 1, now_ms }).unwrap();
+    assert_eq!(world.directory.ended_sessions.len(), 1);
+}
+
+#[test]
+fn an_id_token_must_be_for_this_issuer_client_and_sign_in() {
+    for (changes, error) in [
+        (json!({"iss": "https://other.example"}), TokenError::UnknownIssuer),
+        (json!({"aud": "sts"}), TokenError::Audience),
+        (json!({"aud": ["ui", "other"]}), TokenError::Audience),
+        (json!({"azp": "other"}), TokenError::Audience),
+        (json!({"nonce": "secret"}), TokenError::Nonce),
+        (json!({"nonce": null}), TokenError::Nonce),
+        (json!({"exp": NOW_MS / 1000 - 61}), TokenError::Expired),
+    ] {
+        assert_eq!(person("groups", &changes), Err(error), "{changes}");
+    }
+    for (changes, name) in [
+        (json!({"aud": ["ui", "other"], "azp": "ui"}), "auth_17"),
+        (json!({"email": "a@example.com", "preferred_username": "a/b:c"}), "a_b_c"),
+        (json!({"email": "a@example.com", "email_verified": true, "preferred_username": "b"}), "a@example.com"),
+    ] {
+        assert_eq!(person("groups", &changes).unwrap().name, name);
+    }
+}
+
+#[test]
+fn trust_policies_test_groups_and_verified_email_addresses() {
+    let world = World::new();
+    let staff = |mut more: Value| {
+        (more["email"], more["email_verified"]) = (json!("a@example.com"), json!(true));
+        more
+    };
+    for (claim, changes, roles) in [
+        ("groups", json!({}), &[][..]),
+        ("groups", json!({"groups": ["dev", "sre"]}), &["oncall"]),
+        ("groups", json!({"groups": "sre"}), &["oncall"]),
+        ("roles", json!({"groups": ["sre"]}), &[]),
+        ("realm.roles", json!({"realm": {"roles": ["sre"]}}), &["oncall"]),
+        ("https://a.example/roles", json!({"https://a.example/roles": ["sre"]}), &["oncall"]),
+        ("groups", json!({"email": "a@example.com"}), &[]),
+        ("groups", json!({"email": "a@example.com", "email_verified": "false"}), &[]),
+        ("groups", staff(json!({})), &["staff"]),
+        ("groups", staff(json!({"groups": ["sre"]})), &["oncall", "staff"]),
+        ("groups", staff(json!({"groups": ["sre", "guests"]})), &["oncall"]),
+        ("groups", staff(json!({"groups": [{"name": "guests"}]})), &[]),
+        ("groups", staff(json!({"_claim_names": {"groups": "src1"}})), &[]),
+    ] {
+        let person = person(claim, &changes).unwrap();
+        assert_eq!(world.with(|view| view.roles_for(&person, &Environment::at(NOW_MS, None, true))), roles, "{changes}");
+        assert_eq!(world.begin_as(&person, "oncall").is_ok(), roles.contains(&"oncall"), "{changes}");
+    }
+    assert!(create_role("r", 1, &in_group("a"), None).tests_claims());
+    assert!(!create_role("r", 1, &json!({"StringEquals": {"id.example:sub": "a"}}), None).tests_claims());
+}
+
+#[test]
+fn a_ticket_expires_and_is_not_a_session() {
+    let (world, person) = (World::new(), person("groups", &json!({})).unwrap());
+    let ticket = world.with(|view| view.ticket_for(&person, [1; 28])).unwrap();
+    assert_eq!(world.with(|view| view.redeem(&ticket, NOW_MS + 299_999)), Some(person));
+    assert_eq!(world.with(|view| view.redeem(&ticket, NOW_MS + 300_000)), None);
+    assert_eq!(world.present(&ticket, "", NOW_MS), Err(AuthError::Unrecognized));
+}
