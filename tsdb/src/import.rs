@@ -3,10 +3,11 @@
 //! The router encodes a batch once. The log entry, the head and the next checkpoint then copy its pages without decoding them.
 //!
 //! ```text
-//! batch:  day u16 | columns n, column* | series*                       (fixed-size integers are little-endian)
-//! column: samples n | first_ms - start of the day n | last_ms - first_ms n | length n, times
-//! series: fp128 u128 | placement u64 | length n, labels | page* | 0
-//! page:   column number + 1 n | length n, values
+//! batch:   day u16 | columns n, column* | series*                       (fixed-size integers are little-endian)
+//! column:  samples n | first_ms - start of the day n | last_ms - first_ms n | length n, times
+//! series:  fp128 u128 | placement u64 | length n, labels | [replica] | page+ | 0
+//! replica: 0 | 0, or 0 | 1 | cluster u64 | replica u64                 (from feature level 9 on)
+//! page:    column number + 1 n | length n, values
 //! ```
 //!
 //! The pages of a series are in time order and do not overlap. A series may occur more than once.
@@ -36,6 +37,32 @@ const WEIGHT_MAX: usize = 1 << 20;
 const PAGE_HISTOGRAMS_MAX: usize = 120;
 /// Weight at which a page of histograms ends.
 const PAGE_WEIGHT_MAX: usize = 1 << 16;
+
+/// Marks a series as scraped by one replica of an HA pair. Its samples do not interleave with stored ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HaReplica {
+    /// `None` if the client has removed the labels that name it.
+    pub name: Option<ReplicaName>,
+}
+
+/// The hashes of the labels that name an HA replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaName {
+    /// The same for all replicas of a pair.
+    pub cluster: u64,
+    /// Distinguishes them.
+    pub replica: u64,
+}
+
+impl HaReplica {
+    fn write(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[0, u8::from(self.name.is_some())]);
+        if let Some(ReplicaName { cluster, replica }) = self.name {
+            out.extend_from_slice(&cluster.to_le_bytes());
+            out.extend_from_slice(&replica.to_le_bytes());
+        }
+    }
+}
 
 /// Samples of one series with strictly increasing timestamps.
 #[derive(Clone, Copy, Debug)]
@@ -191,6 +218,18 @@ impl BatchWriter {
     /// Adds samples of a series, all within the writer's day, and returns by about how many bytes the batches grew. `labels` are encoded
     /// with [`crate::rows::push_label`].
     pub fn add(&mut self, coder: &mut PageCoder, identity: Identity, labels: &[u8], run: Run<'_>) -> usize {
+        self.add_marked(coder, identity, labels, None, run)
+    }
+
+    /// As [`BatchWriter::add`], for a series that may be of an HA replica. Binaries before feature level 9 cannot read that mark.
+    pub fn add_marked(
+        &mut self,
+        coder: &mut PageCoder,
+        identity: Identity,
+        labels: &[u8],
+        ha_replica: Option<HaReplica>,
+        run: Run<'_>,
+    ) -> usize {
         let (mut column, mut encoded, mut is_begun, mut grown) = (Vec::new(), Vec::new(), false, 0);
         run.for_each_page(|page, weight| {
             if self.open.is_full() || (!is_begun && self.open.series >= SERIES_MAX) {
@@ -203,6 +242,9 @@ impl BatchWriter {
                 open.body.extend_from_slice(&identity.fp128.to_le_bytes());
                 open.body.extend_from_slice(&identity.placement.to_le_bytes());
                 put_bytes(&mut open.body, labels);
+                if let Some(ha_replica) = ha_replica {
+                    ha_replica.write(&mut open.body);
+                }
                 open.series += 1;
             }
             let (first_ms, last_ms) = (page.times[0], page.times[page.times.len() - 1]);

@@ -3,6 +3,7 @@
 mod day_versions;
 mod elections;
 mod exemplars;
+mod import_elections;
 mod lines;
 mod map;
 mod meter;
@@ -16,6 +17,7 @@ pub use day_versions::DayVersion;
 pub(crate) use day_versions::DayVersions;
 pub(crate) use elections::{Elections, Heard, Probe};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
+pub(crate) use import_elections::{IMPORT_FAILOVER_MS, ImportElections};
 pub(crate) use lines::LineReader;
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
 pub(crate) use meter::{Active, Meter};
@@ -87,6 +89,8 @@ pub(crate) struct Replicated {
     pub(crate) ring: BatchRing,
     /// Of several senders of the same series, those that are followed.
     pub(crate) elections: Elections,
+    /// The HA replicas that imports stored last.
+    pub(crate) import_elections: ImportElections,
     /// Copied on the first write after a checkpoint froze it.
     pub(crate) exemplars: Arc<Exemplars>,
     /// Likewise.

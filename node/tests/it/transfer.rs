@@ -6,6 +6,7 @@ mod faults;
 mod files;
 mod mistakes;
 mod peers;
+mod replicas;
 
 use crate::cluster::now_ms;
 use exchange::block::{BlockWriter, ChunkReader, IndexReader, Tombstones, is_ulid, ulid};

@@ -2,6 +2,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
+use super::{HaReplica, ReplicaName};
 use crate::chunk::{PAGE_SAMPLES, PageCoder, Samples};
 use crate::error::Corruption;
 use crate::rows::labels_of;
@@ -27,6 +28,8 @@ pub struct BatchSeries<'a> {
     pub placement: u64,
     /// The encoded labels; see [`labels_of`].
     pub labels: &'a [u8],
+    /// The HA replica that scraped it, if any.
+    pub ha_replica: Option<HaReplica>,
     /// At least one page. Pages are in time order and do not overlap.
     pub pages: Vec<BatchPage<'a>>,
 }
@@ -60,6 +63,11 @@ impl BatchPage<'_> {
 }
 
 impl BatchSeries<'_> {
+    /// Whether the series has only one sample.
+    pub(crate) fn is_single(&self) -> bool {
+        matches!(self.pages.as_slice(), [page] if page.count == 1)
+    }
+
     /// The timestamps of the first and the last sample.
     pub(crate) fn range(&self) -> (Timestamp, Timestamp) {
         (self.pages.first().map_or(0, |page| page.first_ms), self.pages.last().map_or(0, |page| page.last_ms))
@@ -113,6 +121,7 @@ fn read_column<'a>(r: &mut Reader<'a>, day: Day) -> Result<BatchPage<'a>, Corrup
 
 fn read_series<'a>(r: &mut Reader<'a>, columns: &[BatchPage<'a>]) -> Result<BatchSeries<'a>, Corruption> {
     let (fp128, placement, labels) = (u128::from_le_bytes(r.array()?), r.u64_le()?, r.bytes()?);
+    let ha_replica = read_replica(r)?;
     let mut pages: Vec<BatchPage<'a>> = Vec::new();
     while let Some(number) = r.varint_u32()?.checked_sub(1) {
         let column = columns.get(number as usize).ok_or(Corruption::new("time column of an imported page"))?;
@@ -124,5 +133,18 @@ fn read_series<'a>(r: &mut Reader<'a>, columns: &[BatchPage<'a>]) -> Result<Batc
     if pages.is_empty() {
         return Err(Corruption::new("imported series without samples"));
     }
-    Ok(BatchSeries { fp128, placement, labels, pages })
+    Ok(BatchSeries { fp128, placement, labels, ha_replica, pages })
+}
+
+/// Reads the mark of an HA replica, if there is one. It starts with 0, which no page does.
+fn read_replica(r: &mut Reader<'_>) -> Result<Option<HaReplica>, Corruption> {
+    if r.rest().first() != Some(&0) {
+        return Ok(None);
+    }
+    let name = match r.array::<2>()? {
+        [_, 0] => None,
+        [_, 1] => Some(ReplicaName { cluster: r.u64_le()?, replica: r.u64_le()? }),
+        _ => return Err(Corruption::new("HA replica of an imported series")),
+    };
+    Ok(Some(HaReplica { name }))
 }

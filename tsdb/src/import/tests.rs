@@ -38,6 +38,24 @@ fn entry_has_golden_bytes() {
 }
 
 #[test]
+fn marks_of_ha_replicas_have_golden_bytes() {
+    let times = vec![DAY.first_ms()];
+    let plain = batches(&[(times.clone(), vec![1.0])]).remove(0);
+    let labels = [1, b'a', 1, b'b'];
+    let (head, pages) = plain.split_at(plain.windows(4).position(|bytes| bytes == labels).unwrap() + 4);
+    let named = [0, 1, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
+    for (name, mark) in [(None, &[0u8, 0][..]), (Some(ReplicaName { cluster: 3, replica: 4 }), &named[..])] {
+        let (mut writer, ha_replica) = (BatchWriter::new(DAY), Some(HaReplica { name }));
+        writer.add_marked(&mut PageCoder::default(), Identity { fp128: 0, placement: 2 }, &labels, ha_replica, Run::Floats(&times, &[1.0]));
+        let marked = writer.finish().remove(0);
+        assert_eq!(marked.to_vec(), [head, mark, pages].concat());
+        assert_eq!(Batch::read(&marked).unwrap().series[0].ha_replica, ha_replica);
+    }
+    assert_eq!(Batch::read(&plain).unwrap().series[0].ha_replica, None);
+    assert!(Batch::read(&[head, &[0, 2][..], pages].concat()).is_err());
+}
+
+#[test]
 fn series_and_pages_beyond_the_limits_go_into_further_batches() {
     let one = (vec![DAY.first_ms()], vec![1.0]);
     assert_eq!(batches(&vec![one; SERIES_MAX + 1]).len(), 2);

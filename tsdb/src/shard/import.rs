@@ -3,8 +3,10 @@
 //! The sample windows do not apply. Conflicts are resolved here against the logical content, and not at read time by log index: compaction
 //! and repair give pages new log indexes, differently on each replica (`invariants.md` C1).
 
+mod duplicates;
 mod existing;
 mod load;
+mod replica;
 
 pub use load::ImportMemory;
 pub(super) use load::{ImportLoad, Pending};
@@ -21,6 +23,7 @@ use crate::rows::labels_of;
 use crate::state::{Deleted, Replicated, is_on};
 use crate::store::Day;
 use crate::verdict::{Excess, FirstError, PartVerdict, Refusal, SeriesLimit};
+use duplicates::REACH_MS;
 use existing::{Existing, PinnedStore};
 use model::limits::FUTURE_MS_MAX;
 use model::{Labels, Sample, Timestamp};
@@ -57,9 +60,18 @@ impl Shard {
         let mut importer = Importer::new(self, state, log_index, batch.day, quota);
         let store = PinnedStore::open(self, batch.day);
         for section in batch.series.chunks(SECTION_SERIES) {
-            let stored = store.read(section)?;
+            let (stored, mut around) = (store.read(section, 0)?, None);
             for series in section {
-                importer.series(state, series, Existing::of(self, series, &stored))?;
+                let existing = Existing::of(self, series, &stored, 0);
+                let mut duplicates = Vec::new();
+                if replica::may_interleave(series, &existing) {
+                    let around = match &mut around {
+                        Some(around) => around,
+                        unread @ None => unread.insert(store.read(section, REACH_MS)?),
+                    };
+                    duplicates = importer.duplicates(state, series, Existing::of(self, series, around, REACH_MS))?;
+                }
+                importer.series(state, series, existing, &duplicates)?;
             }
         }
         drop(store);
@@ -120,16 +132,27 @@ impl<'a> Importer<'a> {
         }
     }
 
-    fn series(&mut self, state: &mut Replicated, series: &BatchSeries<'_>, mut existing: Existing<'_>) -> Result<(), Fault> {
+    /// Stores a series, without the samples at `duplicates`.
+    fn series(
+        &mut self,
+        state: &mut Replicated,
+        series: &BatchSeries<'_>,
+        mut existing: Existing<'_>,
+        duplicates: &[Timestamp],
+    ) -> Result<(), Fault> {
         let labels = labels_of(series.labels)?;
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
         let mut pages = Vec::with_capacity(series.pages.len());
         for page in &series.pages {
-            let present = existing.within(page, &deleted, &mut self.coder)?;
-            if present.is_empty() && self.admitted_ms.contains(&page.first_ms) && self.admitted_ms.contains(&page.last_ms) {
+            let present = existing.within((page.first_ms, page.last_ms), &deleted, &mut self.coder)?;
+            if present.is_empty()
+                && duplicates.is_empty()
+                && self.admitted_ms.contains(&page.first_ms)
+                && self.admitted_ms.contains(&page.last_ms)
+            {
                 pages.push(EncodedPage::copy_of(page));
             } else {
-                self.keep_absent(page, present, &labels, &mut pages)?;
+                self.keep_absent(page, present, series.ha_replica.map(|_| duplicates), &labels, &mut pages)?;
             }
         }
         self.replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;
@@ -141,11 +164,13 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
-    /// Appends pages of the samples of `page` that are admitted and not `present`, and counts the other samples.
+    /// Appends pages of the samples of `page` that are admitted and not `present`, and counts the other samples. `duplicates` is
+    /// `None` unless the series is of an HA replica.
     fn keep_absent(
         &mut self,
         page: &BatchPage<'_>,
         present: &[(Timestamp, Content)],
+        duplicates: Option<&[Timestamp]>,
         labels: &Labels,
         pages: &mut Vec<EncodedPage>,
     ) -> Result<(), Fault> {
@@ -164,6 +189,10 @@ impl<'a> Importer<'a> {
                 _ if timestamp_ms > *self.admitted_ms.end() => Refusal::TooFarInFuture,
                 Some((_, content)) if content.is_same(record.value.content()) => {
                     self.verdict.unchanged += 1;
+                    continue;
+                }
+                stored if duplicates.is_some_and(|duplicates| stored.is_some() || duplicates.binary_search(&timestamp_ms).is_ok()) => {
+                    self.verdict.deduplicated += 1;
                     continue;
                 }
                 Some(_) => Refusal::Duplicate,
@@ -228,6 +257,7 @@ impl<'a> Importer<'a> {
                 bytes
             }
         };
+        replica::elect(state, series, last_ms, self.log_index);
         self.pending.page_bytes += grown;
         self.verdict.accepted += samples;
         self.written = Some(join(self.written, first_ms, last_ms));

@@ -13,7 +13,7 @@ use crate::metadata::Families;
 use crate::postings::Index;
 use crate::record::Content;
 use crate::select::Source;
-use crate::state::{BatchRing, DayVersion, Elections, Exemplars, Meter, Replicated, Restored, Tombstone, read_page};
+use crate::state::{BatchRing, DayVersion, Elections, Exemplars, ImportElections, Meter, Replicated, Restored, Tombstone, read_page};
 use crate::store::{Day, ShardStore};
 use model::{SeriesId, Timestamp};
 use series::{Decoders, LabelSource};
@@ -86,6 +86,10 @@ impl Restored for State<'_, '_> {
 
     fn elections(&mut self) -> &mut Elections {
         &mut self.replicated.elections
+    }
+
+    fn import_elections(&mut self) -> &mut ImportElections {
+        &mut self.replicated.import_elections
     }
 
     fn exemplars(&mut self) -> &mut Exemplars {

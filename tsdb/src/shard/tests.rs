@@ -12,6 +12,7 @@ mod failover;
 mod forget;
 mod full;
 mod import;
+mod import_replicas;
 mod label_cache;
 mod labels;
 mod large;

@@ -10,6 +10,7 @@
 //!          | 14 version of a day (see `day_versions`)         (only after `EnableVersion`)
 //!          | 16 time of early eviction | 17 day and number of imported series   (only after `EvictBefore` and `LimitedImport`)
 //!          | 20 range of forgotten series IDs                 (only after `ForgetSeries`)
+//!          | 21 HA replica that an import stored last (see `import_elections`)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
@@ -70,6 +71,8 @@ enum Kind {
     ArrivedSeries = 18,
     /// Written only after a `ForgetSeries` entry: from feature level 9 on.
     Forgotten = 20,
+    /// Written only after an import of a named HA replica: from feature level 9 on.
+    ImportElection = 21,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -131,6 +134,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             forgotten,
             ring,
             elections,
+            import_elections,
             exemplars,
             families,
             meter,
@@ -167,6 +171,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         ring.write(|verdict| record(Kind::Verdict, verdict));
         elections.write(|followed| record(Kind::Election, followed));
         elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
+        import_elections.write(|elected| record(Kind::ImportElection, elected));
         exemplars.write(|exemplar| record(Kind::Exemplar, exemplar));
         families.write(|family| record(Kind::Family, family));
         if let Some(meter) = meter {
@@ -284,6 +289,8 @@ pub(crate) trait Restored {
     fn ring(&mut self) -> &mut super::BatchRing;
     /// The state taken so far, to which senders that are followed are added.
     fn elections(&mut self) -> &mut super::Elections;
+    /// The state taken so far, to which the HA replicas of imports are added.
+    fn import_elections(&mut self) -> &mut super::ImportElections;
     /// The state taken so far, to which exemplars are added.
     fn exemplars(&mut self) -> &mut super::Exemplars;
     /// The state taken so far, to which metadata is added.
@@ -315,6 +322,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Verdict as u8 => into.ring().read(&mut r)?,
             k if k == Kind::Election as u8 => into.elections().read(&mut r)?,
             k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
+            k if k == Kind::ImportElection as u8 => into.import_elections().read(&mut r)?,
             k if k == Kind::Rules as u8 => {
                 let found = r.u8()?;
                 let unknown = UnknownFormat { what: "the version of a shard's write rules", found, known: RulesVersion::NEWEST as u8 };
@@ -336,7 +344,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Tombstone as u8 => into.tombstone(Tombstone::read(&mut r)?),
             k if k == Kind::Forgotten as u8 => into.forgotten(read_id_range(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::Forgotten as u8 }.into()),
+            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::ImportElection as u8 }.into()),
         }
     }
     Ok(())

@@ -138,6 +138,9 @@ impl Restored for Sink {
     fn elections(&mut self) -> &mut Elections {
         &mut self.state.elections
     }
+    fn import_elections(&mut self) -> &mut ImportElections {
+        &mut self.state.import_elections
+    }
     fn exemplars(&mut self) -> &mut Exemplars {
         &mut self.exemplars
     }
@@ -166,7 +169,7 @@ impl Restored for Sink {
 proptest! {
     #[test]
     fn any_bytes_are_read_as_a_page_of_a_checkpoint_or_refused(
-        kind in 0u8..17,
+        kind in 0u8..23,
         bytes in vec(prop_oneof![3 => 0u8..4, 1 => any::<u8>()], 0..400),
     ) {
         let page: Vec<u8> = [pages::FORMAT, kind].into_iter().chain(bytes).collect();

@@ -7,7 +7,6 @@ mod encode;
 mod error;
 mod extras;
 mod lines;
-mod replicas;
 mod send;
 mod source;
 mod summary;
@@ -29,9 +28,8 @@ use encode::{Encoded, Encoder, Plan, Routed};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use lines::Lines;
-use meta::LEVEL_IMPORT;
+use meta::{LEVEL_IMPORT, LEVEL_IMPORT_REPLICAS};
 use model::limits::REQUEST_BODY_TIMEOUT;
-use replicas::Replicas;
 use source::{Feed, Frames, Reencoded};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,13 +71,12 @@ pub fn import<'a>(
 pub(crate) struct ImportRoom {
     kibibytes: Arc<Semaphore>,
     total: u32,
-    replicas: Arc<Replicas>,
 }
 
 impl ImportRoom {
     pub(crate) fn new(write_room_bytes: u64) -> Self {
         let total = u32::try_from((write_room_bytes / 2) >> 10).unwrap_or(u32::MAX).max(1);
-        Self { kibibytes: Arc::new(Semaphore::new(total as usize)), total, replicas: Arc::default() }
+        Self { kibibytes: Arc::new(Semaphore::new(total as usize)), total }
     }
 
     /// Waits for `bytes` of this allowance and of the node's pool. A larger request than the allowance takes all of it.
@@ -104,6 +101,8 @@ pub struct Importer<'a> {
     stall_max: Duration,
     /// Whether the samples come from a backup.
     is_restore: bool,
+    /// Whether all series come from an HA replica, whatever their labels.
+    is_ha_replica: bool,
     /// Batches that are encoded and not sent yet.
     pending: Vec<Routed>,
     /// What the shards reported.
@@ -136,11 +135,18 @@ impl<'a> Importer<'a> {
             scope,
             stall_max,
             is_restore: false,
+            is_ha_replica: false,
             pending: Vec::new(),
             applied: Summary::default(),
             filtered: Summary::default(),
             _memory: memory.ok().flatten().ok_or(ImportError::NoRoom)?,
         })
+    }
+
+    /// Declares whether all series come from an HA replica, also those without a label that names it.
+    #[must_use]
+    pub fn with_ha_replica(self, is_ha_replica: bool) -> Self {
+        Self { is_ha_replica, ..self }
     }
 
     /// Imports a source that is in memory.
@@ -228,6 +234,9 @@ impl<'a> Importer<'a> {
         for (reason, samples) in applied.discarded() {
             metrics::count_discarded(workspace, reason, samples);
         }
+        if applied.deduplicated > 0 {
+            metrics::count_deduplicated(workspace, applied.deduplicated);
+        }
         Ok(applied)
     }
 
@@ -253,8 +262,14 @@ impl<'a> Importer<'a> {
             }
         };
         let workspace = self.node.meta().workspace(self.workspace).ok_or(ImportError::NoWorkspace)?;
-        let replicas = Arc::clone(&self.node.import_room().replicas);
-        Ok(Plan { workspace, scope: self.scope.clone(), replicas, now_ms, confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)) })
+        Ok(Plan {
+            workspace,
+            scope: self.scope.clone(),
+            marks_replicas: self.node.meta().get().level >= LEVEL_IMPORT_REPLICAS,
+            is_ha_replica: self.is_ha_replica,
+            now_ms,
+            confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)),
+        })
     }
 
     /// Sends batches until each has a final result, and encodes again those that the shard map or the retention rules have outdated

@@ -16,7 +16,7 @@ pub fn describe() {
     describe_counter!(INGEST_SAMPLES, "Samples accepted, by workspace.");
     describe_counter!(IMPORTED_SAMPLES, "Samples stored by imports, by workspace.");
     describe_counter!(DROPPED_EXEMPLARS, "Exemplars that could not be stored, by workspace.");
-    describe_counter!(DEDUPLICATED_SAMPLES, "Samples discarded because another HA replica is elected, by workspace.");
+    describe_counter!(DEDUPLICATED_SAMPLES, "Samples discarded because another HA replica is elected or covers their time, by workspace.");
     describe_counter!(DISCARDED_SAMPLES, "Samples rejected or dropped by ingest rules, by workspace and reason.");
     describe_counter!(KNOWN_LOOKUPS, "Lookups in the node's series cache, by result: predicted, table or new.");
     describe_gauge!(KNOWN_SERIES, "Series in the node's series cache.");

@@ -171,6 +171,9 @@ pub const LEVEL_BACKUP_CATALOG: u32 = 9;
 /// The level from which shards take `Import` entries and workspaces have retention rules.
 pub const LEVEL_IMPORT: u32 = 8;
 
+/// The level from which imported series are marked with their HA replica, and shards deduplicate them.
+pub const LEVEL_IMPORT_REPLICAS: u32 = 9;
+
 /// The level from which the meta group records since when each store has been unreachable.
 pub const LEVEL_SILENT_SINCE: u32 = 8;
 

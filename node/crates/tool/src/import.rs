@@ -102,6 +102,9 @@ struct Status {
     retention_rules: Vec<RetentionRule>,
     /// `None` from an older server.
     ha_deduplication: Option<bool>,
+    /// Whether the shards keep the samples of an HA replica from interleaving with stored ones.
+    #[serde(default)]
+    merges_replicas: bool,
 }
 
 #[derive(Debug, Deserialize, Hash)]
@@ -242,6 +245,7 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     let settings = sender::Settings {
         labels: &args.labels,
         merges_ha_pairs,
+        merges_replicas: status.merges_replicas,
         tmp_dir: &tmp_dir,
         oldest_ms: status.oldest_ms,
         concurrency: args.concurrency.into(),

@@ -8,7 +8,7 @@ use serde_json::json;
 /// Writes a block from OpenMetrics into a directory, and returns the block's directory.
 type MakeBlock = fn(&Tool, &str, &str) -> PathBuf;
 
-fn own_block(tool: &Tool, directory: &str, text: &str) -> PathBuf {
+pub(super) fn own_block(tool: &Tool, directory: &str, text: &str) -> PathBuf {
     let mut series = BTreeMap::<Labels, Samples>::new();
     for line in text.lines() {
         if let Some(exchange::text::Entry::Sample(found)) = exchange::text::Parser::lenient(None).parse_line(line.as_bytes()).unwrap() {
@@ -40,7 +40,7 @@ fn edit_meta(block: &Path, edit: impl FnOnce(&mut Value)) {
     fs::write(block.join("meta.json"), meta.to_string()).unwrap();
 }
 
-fn thanos(block: PathBuf, labels: Value, resolution: i64) -> PathBuf {
+pub(super) fn thanos(block: PathBuf, labels: Value, resolution: i64) -> PathBuf {
     edit_meta(&block, |meta| meta["thanos"] = json!({"labels": labels, "downsample": {"resolution": resolution}}));
     block
 }
@@ -83,10 +83,12 @@ async fn the_replicas_of_an_ha_pair_are_never_interleaved() {
         let metric = json!({"__name__": "posted", "cluster": "c", "__replica__": replica});
         format!("{}\n", json!({"metric": metric, "values": [1, 2], "timestamps": [start_ms, start_ms + MINUTE_MS]}))
     };
-    for (body, status) in [([line("a", t), line("b", t + 9000)].concat(), 400), (line("b", t + 9000), 400), (line("a", t), 204)] {
+    for (body, deduplicated) in [([line("a", t), line("b", t + 9000)].concat(), "2"), (line("b", t + 9000), "2"), (line("a", t), "0")] {
         let response = crate::http::client().post(format!("{}/api/v1/import", node.url)).body(body).send().await.unwrap();
-        let (found, text) = (response.status().as_u16(), response.text().await.unwrap());
-        assert!(found == status && (status == 204 || text.contains("another replica of its cluster")), "{found} {text}");
+        assert_eq!(
+            (response.status().as_u16(), response.headers()["x-flotilla-samples-deduplicated"].to_str().unwrap()),
+            (204, deduplicated)
+        );
     }
     for metric in ["file", "block", "external", "posted"] {
         assert_eq!(stored(&tool, metric), ["{cluster=c} 2"], "{metric}");

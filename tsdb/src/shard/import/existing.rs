@@ -35,15 +35,17 @@ impl<'a> PinnedStore<'a> {
         Self { shard, flips, view, indexed }
     }
 
-    /// Copies the stored pages that overlap the time ranges of `section`. Its series that the shard knows must be in the head.
-    pub(super) fn read(&self, section: &[BatchSeries<'_>]) -> Result<StoredPages, StoreError> {
+    /// Copies the stored pages that overlap the time ranges of `section`, each extended by `reach_ms` on both sides. Its series that the
+    /// shard knows must be in the head.
+    pub(super) fn read(&self, section: &[BatchSeries<'_>], reach_ms: i64) -> Result<StoredPages, StoreError> {
         let (mut by_metric, mut ranges) = (BTreeMap::<u32, RoaringBitmap>::new(), BTreeMap::new());
         let head = self.shard.head.read();
         for series in section {
             let Some(known) = head.slot_of_fp(series.fp128).and_then(|slot| head.series(slot)) else { continue };
-            if self.indexed.as_ref().is_none_or(|indexed| indexed.contains(known.sid)) {
+            // An extended range can reach into other days.
+            if reach_ms > 0 || self.indexed.as_ref().is_none_or(|indexed| indexed.contains(known.sid)) {
                 by_metric.entry(known.metric).or_default().insert(known.sid);
-                let (first_ms, last_ms) = series.range();
+                let (first_ms, last_ms) = extended(series, reach_ms);
                 ranges.insert(known.sid, join(ranges.get(&known.sid).copied(), first_ms, last_ms));
             }
         }
@@ -68,6 +70,12 @@ impl Drop for PinnedStore<'_> {
     }
 }
 
+/// The time range of a series' pages with `reach_ms` more on both sides.
+pub(super) fn extended(series: &BatchSeries<'_>, reach_ms: i64) -> (Timestamp, Timestamp) {
+    let (first_ms, last_ms) = series.range();
+    (first_ms - reach_ms, last_ms + reach_ms)
+}
+
 /// What one series has within the time range of its imported pages.
 #[derive(Default)]
 pub(super) struct Existing<'a> {
@@ -83,15 +91,15 @@ pub(super) struct Existing<'a> {
 }
 
 impl<'a> Existing<'a> {
-    /// Reads the head as it is now, which includes the earlier series of the same batch.
-    pub(super) fn of(shard: &Shard, series: &BatchSeries<'_>, stored: &'a StoredPages) -> Self {
+    /// Reads the head as it is now, which includes the earlier series of the same batch. `stored` was read with `reach_ms`.
+    pub(super) fn of(shard: &Shard, series: &BatchSeries<'_>, stored: &'a StoredPages, reach_ms: i64) -> Self {
         let head = shard.head.read();
         let slot = head.slot_of_fp(series.fp128);
         let Some((known, line)) = slot.and_then(|slot| head.series(slot).zip(head.line(slot))) else { return Self::default() };
         let out_of_order = line.out_of_order().cloned().map(OutOfOrder::into_chunks).unwrap_or_default();
         let sealed = line.sealed().iter().map(|sealed| &**sealed).chain(&out_of_order);
         let all = sealed.map(|sealed| (&sealed.chunk, sealed.min_index)).chain(line.open());
-        let (first_ms, last_ms) = series.range();
+        let (first_ms, last_ms) = extended(series, reach_ms);
         let overlapping = all.filter(|(chunk, _)| chunk.first_ms() <= last_ms && first_ms <= chunk.last_ms());
         Self {
             slot,
@@ -106,17 +114,17 @@ impl<'a> Existing<'a> {
         self.chunks.is_empty() && self.stored.is_empty()
     }
 
-    /// Returns the samples in the time range of `page` that are not deleted, sorted by time. A sample that is both in the head and in a
+    /// Returns the samples from `from_ms` to `to_ms` that are not deleted, sorted by time. A sample that is both in the head and in a
     /// part comes twice.
     pub(super) fn within(
         &mut self,
-        page: &BatchPage<'_>,
+        (from_ms, to_ms): (Timestamp, Timestamp),
         deleted: &Deleted,
         coder: &mut PageCoder,
     ) -> Result<&[(Timestamp, Content)], Corruption> {
         let Self { chunks, stored, samples, found, .. } = self;
         found.clear();
-        let overlaps = |first_ms: Timestamp, last_ms: Timestamp| first_ms <= page.last_ms && page.first_ms <= last_ms;
+        let overlaps = |first_ms: Timestamp, last_ms: Timestamp| first_ms <= to_ms && from_ms <= last_ms;
         let mut collect = |samples: &mut Samples, log_index: u64| {
             let is_visible = |t: Timestamp| overlaps(t, t) && deleted.before(t) <= log_index;
             let floats = samples.ts.iter().zip(&samples.values).filter(|(t, _)| is_visible(**t));

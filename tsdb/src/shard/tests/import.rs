@@ -4,7 +4,7 @@ use super::life::delete;
 use super::*;
 use crate::chunk::PageCoder;
 use crate::entry::{Budget, Budgets};
-use crate::import::{BatchWriter, Run};
+use crate::import::{BatchWriter, HaReplica, Run};
 use crate::record::{Record, Value};
 use crate::store::{Day, PartKind};
 use crate::verdict::Refusal;
@@ -15,6 +15,11 @@ static RUNNING: AtomicBool = AtomicBool::new(false);
 
 /// Encodes the entries that import `runs`, day by day.
 pub(super) fn imports(time_ms: i64, batch_id: u128, runs: &[(Labels, Vec<Record>)]) -> Vec<Bytes> {
+    marked_imports(time_ms, batch_id, None, runs)
+}
+
+/// As [`imports`], of series that may be of an HA replica.
+pub(super) fn marked_imports(time_ms: i64, batch_id: u128, mark: Option<HaReplica>, runs: &[(Labels, Vec<Record>)]) -> Vec<Bytes> {
     let (mut writers, mut coder) = (BTreeMap::new(), PageCoder::default());
     for (labels, records) in runs {
         let mut encoded = Vec::new();
@@ -22,7 +27,13 @@ pub(super) fn imports(time_ms: i64, batch_id: u128, runs: &[(Labels, Vec<Record>
         let identity = hash::Identity { fp128: hash::fp128(labels, KEY), placement: hash::placement_hash(labels, KEY) };
         for of_day in records.chunk_by(|a, b| Day::of(a.timestamp_ms) == Day::of(b.timestamp_ms)) {
             let day = Day::of(of_day[0].timestamp_ms).unwrap();
-            writers.entry(day).or_insert_with(|| BatchWriter::new(day)).add(&mut coder, identity, &encoded, Run::Records(of_day));
+            writers.entry(day).or_insert_with(|| BatchWriter::new(day)).add_marked(
+                &mut coder,
+                identity,
+                &encoded,
+                mark,
+                Run::Records(of_day),
+            );
         }
     }
     writers.into_values().flat_map(BatchWriter::finish).map(|batch| entry::import(time_ms, batch_id, 1, &batch)).collect()

@@ -145,7 +145,7 @@ async fn change_job(node: &ApiHandle, endpoint: BackupEndpoint, params: &Params)
     let failed = meta.backup.jobs.iter().rfind(|job| matches!(job.task, Task::Restore(_)) && job.state == JobState::Failed);
     let (job, command, what) = match endpoint {
         BackupEndpoint::Cancel => (meta.backup.running().or(failed), BackupCommand::Cancel, "running job and no failed restore"),
-        _ => (failed, BackupCommand::Resume { skips_damaged: restore_api::flag(params, "skipDamaged")? }, "failed restore"),
+        _ => (failed, BackupCommand::Resume { skips_damaged: params.flag("skipDamaged")? }, "failed restore"),
     };
     let job = job.ok_or_else(|| BackupError::NotFound { what: what.to_owned() })?;
     jobs::change(node, &job.id, command).await?;

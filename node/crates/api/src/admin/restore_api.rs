@@ -26,7 +26,7 @@ pub(super) fn parameters(node: &ApiHandle, workspace: Option<String>, params: &P
     if range.0 > range.1 {
         return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
     }
-    let (retention_ms, skips_expired) = (params.duration_ms("retention")?, flag(params, "skipExpired")?);
+    let (retention_ms, skips_expired) = (params.duration_ms("retention")?, params.flag("skipExpired")?);
     if retention_ms.is_some_and(|ms| ms % DAY_MS != 0 || !(1..=RETENTION_DAYS_MAX).contains(&(ms / DAY_MS))) {
         return Err(ApiError::invalid_parameter("retention", format_args!("expected whole days from 1d to {RETENTION_DAYS_MAX}d")));
     }
@@ -34,16 +34,8 @@ pub(super) fn parameters(node: &ApiHandle, workspace: Option<String>, params: &P
         ensure_level(node, LEVEL_GAPS)?;
     }
     let rename = alias.map(|alias| (format!("ws-{}", uuid::Uuid::new_v4()), alias));
-    let (shards, skips_damaged) = (node.config().cluster.initial_shards, flag(params, "skipDamaged")?);
+    let (shards, skips_damaged) = (node.config().cluster.initial_shards, params.flag("skipDamaged")?);
     Ok(Restore { backup: String::new(), workspace, rename, range, shards, skips_damaged, retention_ms, skips_expired })
-}
-
-pub(super) fn flag(params: &Params, name: &str) -> Result<bool, ApiError> {
-    match params.get(name) {
-        "" | "false" => Ok(false),
-        "true" => Ok(true),
-        _ => Err(ApiError::invalid_parameter(name, "expected true or false")),
-    }
 }
 
 /// Stops reporting the gaps of a workspace, and returns them.

@@ -97,6 +97,18 @@ impl Params {
         self.pairs.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
+    /// A parameter that is `true` or `false`, and false if it is absent.
+    ///
+    /// # Errors
+    /// It has another value.
+    pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
+        match self.get(name) {
+            "" | "false" => Ok(false),
+            "true" => Ok(true),
+            _ => Err(ApiError::invalid_parameter(name, "expected true or false")),
+        }
+    }
+
     /// A time that must be there, as `start` and `end` of a range query.
     ///
     /// # Errors

@@ -18,10 +18,14 @@ use cluster::view::Workspace;
 use ingest::import::{
     BODY_BYTES_MAX, ImportError, Importer, LineOptions, STALL_MAX, STREAM_BUFFER_BYTES, STREAM_STALL_MAX, Source, Summary,
 };
+use meta::LEVEL_IMPORT_REPLICAS;
 use model::labels::quote;
 use model::limits::LABELS_PER_SERIES_MAX;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+
+/// The parameter that declares all series of a request to come from an HA replica.
+const HA_REPLICA: &str = "ha_replica";
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +105,8 @@ async fn chunks(
     if announced > BODY_BYTES_MAX {
         return Err(BodyError::TooLarge { limit: BODY_BYTES_MAX }.into());
     }
-    let importer = Importer::begin(node.ingest(), workspace, scope, announced, STALL_MAX).await?;
+    let is_ha_replica = Params::new(head.uri.query().unwrap_or(""), None)?.flag(HA_REPLICA)?;
+    let importer = Importer::begin(node.ingest(), workspace, scope, announced, STALL_MAX).await?.with_ha_replica(is_ha_replica);
     let frames = read_frames::<Failure>(&head.headers, body, ReadLimits::IMPORT, |_| Ok(())).await?;
     Ok(success(&json!(importer.run(Source::Frames(frames)).await?)))
 }
@@ -118,8 +123,10 @@ async fn lines(
         Some(encoding) if encoding != "gzip" => return Err(Failure::Encoding(encoding)),
         encoding => encoding.is_some(),
     };
-    let extra_labels = extra_labels(&Params::new(head.uri.query().unwrap_or(""), None)?)?;
-    let importer = Importer::begin(node.ingest(), workspace, scope, STREAM_BUFFER_BYTES, STREAM_STALL_MAX).await?;
+    let params = Params::new(head.uri.query().unwrap_or(""), None)?;
+    let (extra_labels, is_ha_replica) = (extra_labels(&params)?, params.flag(HA_REPLICA)?);
+    let importer =
+        Importer::begin(node.ingest(), workspace, scope, STREAM_BUFFER_BYTES, STREAM_STALL_MAX).await?.with_ha_replica(is_ha_replica);
     let summary = importer.run_lines(body, LineOptions { is_gzip, extra_labels }).await?;
     let mut response = match summary.refused_within_retention() {
         Some((samples, example)) => {
@@ -127,11 +134,12 @@ async fn lines(
         }
         None => StatusCode::NO_CONTENT.into_response(),
     };
-    let Summary { stored, present, conflicting, dropped, refused, .. } = summary;
+    let Summary { stored, present, conflicting, deduplicated, dropped, refused, .. } = summary;
     for (name, samples) in [
         ("x-flotilla-samples-stored", stored),
         ("x-flotilla-samples-present", present),
         ("x-flotilla-samples-conflicting", conflicting),
+        ("x-flotilla-samples-deduplicated", deduplicated),
         ("x-flotilla-samples-dropped", dropped),
         ("x-flotilla-samples-refused", refused.values().sum()),
     ] {
@@ -150,6 +158,7 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
         "retentionMs": retention_ms,
         "oldestMs": now_ms.saturating_sub(retention_ms).max(first_ms),
         "haDeduplication": workspace.record.service.ingest.ha_deduplication,
+        "mergesReplicas": node.meta().get().level >= LEVEL_IMPORT_REPLICAS,
         "bodyBytesMax": BODY_BYTES_MAX,
         "retentionRules": rules.map(|record| json!({"selector": record.rule.selector, "days": record.rule.days})).collect::<Vec<_>>(),
     })))

@@ -1,7 +1,6 @@
 //! Turns decoded series into batches: relabels and validates them, applies retention, and places them by day and generation.
 
 use super::ImportError;
-use super::replicas::Replicas;
 use super::summary::{RETENTION_RULE, Summary, TOO_OLD, message};
 use crate::admit::{AdmitLimits, admit_labels};
 use crate::decode::{BUCKETS_MAX, BadHistogram};
@@ -16,19 +15,18 @@ use meta::retention::RetentionRule;
 use model::generation::GenerationList;
 use model::hash::{Identifier, Identity};
 use model::histogram::CounterResetHint;
-use model::labels::quote;
 use model::limits::FUTURE_MS_MAX;
 use model::sample::is_stale;
 use model::{FloatHistogram, Labels, Matcher, Sample, ShardId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use storage::shard::twin::Twin;
 use tsdb::chunk::{PageCoder, Samples};
-use tsdb::import::{BatchWriter, Run};
+use tsdb::import::{BatchWriter, HaReplica, ReplicaName, Run};
 use tsdb::record::{Record, Value};
 use tsdb::rows::push_label;
 use tsdb::store::Day;
 use tsdb::verdict::Refusal;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Bytes of batches after which a step ends.
 const STEP_BYTES: usize = 2 << 20;
@@ -44,7 +42,10 @@ const FUTURE_MARGIN_MS: i64 = 3_600_000;
 pub(super) struct Plan {
     pub(super) workspace: Arc<Workspace>,
     pub(super) scope: Scope,
-    pub(super) replicas: Arc<Replicas>,
+    /// Whether all shards can read the mark of an HA replica.
+    pub(super) marks_replicas: bool,
+    /// Whether all series come from an HA replica.
+    pub(super) is_ha_replica: bool,
     pub(super) now_ms: Timestamp,
     /// The time that a majority has reached. Only this expires samples under the workspace's retention (`invariants.md` C5).
     pub(super) confirmed_ms: Option<Timestamp>,
@@ -71,8 +72,8 @@ pub(super) struct Encoded {
 /// What becomes of the samples of a series.
 #[derive(Debug)]
 pub(super) enum Fate {
-    /// With the HA replica that the series named, if any.
-    Kept(Labels, Option<Twin>),
+    /// With the HA replica that scraped it, if any.
+    Kept(Labels, Option<HaReplica>),
     Dropped,
     Refused {
         reason: &'static str,
@@ -152,14 +153,16 @@ impl<'a> Encoder<'a> {
         }
         let follows_twins = !is_internal && self.plan.workspace.record.service.ingest.ha_deduplication;
         let twin = if follows_twins { twins::take_from(&mut stored) } else { None };
-        let twin = twin.map(|(cluster, replica)| Twin { cluster: cluster.into(), replica: replica.into() });
+        let hash = |value: &str| xxh3_64_with_seed(value.as_bytes(), self.plan.workspace.record.placement_key);
+        let name = twin.map(|(cluster, replica)| ReplicaName { cluster: hash(cluster), replica: hash(replica) });
+        let is_marked = self.plan.marks_replicas && (name.is_some() || self.plan.is_ha_replica);
         let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
         let labels = Labels::from_sorted(stored.iter().map(|(name, value)| (text(name), text(value))));
         let scope = &self.plan.scope;
         if !is_internal && !scope.is_all() && !scope.sets().iter().any(|set| matches_all(set, &labels)) {
             return Err(ImportError::Forbidden { series: crate::admit::series_text(&stored), scope: scope.to_string() });
         }
-        Ok(Fate::Kept(labels, twin))
+        Ok(Fate::Kept(labels, is_marked.then_some(HaReplica { name })))
     }
 
     /// Takes samples of a series in any order, and leaves `samples` empty.
@@ -169,17 +172,17 @@ impl<'a> Encoder<'a> {
         match fate {
             Fate::Dropped => self.summary.dropped += count as u64,
             Fate::Refused { reason, text } => self.summary.refuse(reason, count, || text.clone()),
-            Fate::Kept(labels, twin) if samples.records.is_empty() && samples.ts.is_sorted_by(|a, b| a < b) => {
+            Fate::Kept(labels, replica) if samples.records.is_empty() && samples.ts.is_sorted_by(|a, b| a < b) => {
                 let run = self.retained(labels, Run::Floats(&samples.ts, &samples.values));
-                self.place(labels, twin.as_ref(), run);
+                self.place(labels, *replica, run);
             }
-            Fate::Kept(labels, twin) => self.add_records(labels, twin.as_ref(), samples),
+            Fate::Kept(labels, replica) => self.add_records(labels, *replica, samples),
         }
         samples.clear();
     }
 
     /// The general case of [`Encoder::add`]. The first sample of a timestamp wins.
-    fn add_records(&mut self, labels: &Labels, twin: Option<&Twin>, samples: &mut Samples) {
+    fn add_records(&mut self, labels: &Labels, replica: Option<HaReplica>, samples: &mut Samples) {
         let floats = samples.ts.iter().zip(&samples.values).map(|(t, value)| Record::float(Sample { timestamp_ms: *t, value: *value }));
         let mut records: Vec<Record> = floats.collect();
         for record in samples.records.drain(..) {
@@ -201,7 +204,7 @@ impl<'a> Encoder<'a> {
                 Some(_) => self.summary.conflict(1, || message(Refusal::Duplicate, labels, record.timestamp_ms)),
             }
         }
-        self.place(labels, twin, Run::Records(&unique));
+        self.place(labels, replica, Run::Records(&unique));
     }
 
     /// Refuses the samples that are too old or too far in the future, and returns the others.
@@ -231,7 +234,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// Cuts a run where a day or a generation ends, and adds each piece to the batch of its shard.
-    fn place(&mut self, labels: &Labels, twin: Option<&Twin>, mut run: Run<'_>) {
+    fn place(&mut self, labels: &Labels, replica: Option<HaReplica>, mut run: Run<'_>) {
         let (identity, mut encoded): (Identity, _) = (self.identifier.identify(labels), Vec::new());
         labels.iter().for_each(|(name, value)| push_label(&mut encoded, name.as_bytes(), value.as_bytes()));
         while let Some(first_ms) = run.first_ms() {
@@ -242,19 +245,8 @@ impl<'a> Encoder<'a> {
             let next_generation_ms = self.generations.as_slice().get(place.index + 1).map_or(Timestamp::MAX, |next| next.from_ms);
             let (piece, rest) = run.split(next_generation_ms.min(day.last_ms() + 1));
             run = rest;
-            let plan = self.plan;
-            if let Some(twin) = twin.filter(|twin| !plan.replicas.choose(&plan.workspace.record.id, twin, day, plan.now_ms)) {
-                self.summary.refuse("other_ha_replica", piece.len(), || {
-                    format!(
-                        "timestamp {first_ms} of series {labels} is from the HA replica {}, and another replica of its cluster was just \
-                         imported for that day: import only one, or let `flotilla tool import --replica-label` merge them",
-                        quote(&twin.replica)
-                    )
-                });
-                continue;
-            }
             let writer = self.writers.entry((day, place.generation, place.shard)).or_insert_with(|| BatchWriter::new(day));
-            self.bytes += writer.add(&mut self.coder, identity, &encoded, piece);
+            self.bytes += writer.add_marked(&mut self.coder, identity, &encoded, replica, piece);
         }
     }
 

@@ -168,7 +168,7 @@ impl Feed for Reencoded {
             for series in Batch::read(&routed.batch).map_err(ImportError::unavailable)?.series {
                 let labels = labels_of(series.labels).map_err(ImportError::unavailable)?;
                 series.pages.iter().try_for_each(|page| page.decode(&mut coder, &mut samples)).map_err(ImportError::unavailable)?;
-                encoder.add(&Fate::Kept(labels, None), &mut samples);
+                encoder.add(&Fate::Kept(labels, series.ha_replica), &mut samples);
             }
         }
         Ok(false)

@@ -21,6 +21,8 @@ pub struct Summary {
     pub present: u64,
     /// Samples whose timestamp has another value, which stays.
     pub conflicting: u64,
+    /// Samples of an HA replica for a time that another replica covers.
+    pub deduplicated: u64,
     /// Samples of series that relabel rules drop.
     pub dropped: u64,
     /// Refused samples by reason.
@@ -32,10 +34,11 @@ pub struct Summary {
 impl Summary {
     /// Adds the counts of `other`, and its examples where there is none yet.
     pub fn add(&mut self, other: Self) {
-        let Self { stored, present, conflicting, dropped, refused, examples } = other;
+        let Self { stored, present, conflicting, deduplicated, dropped, refused, examples } = other;
         self.stored += stored;
         self.present += present;
         self.conflicting += conflicting;
+        self.deduplicated += deduplicated;
         self.dropped += dropped;
         for (reason, samples) in refused {
             *self.refused.entry(reason).or_default() += samples;
@@ -74,6 +77,7 @@ impl Summary {
     pub(super) fn add_verdict(&mut self, verdict: &PartVerdict) {
         self.stored += u64::from(verdict.accepted);
         self.present += u64::from(verdict.unchanged);
+        self.deduplicated += u64::from(verdict.deduplicated);
         for (kind, samples) in Refusal::ALL.into_iter().zip(verdict.rejected).filter(|(_, samples)| *samples > 0) {
             let first = verdict.first_error.as_ref().filter(|error| error.kind == kind);
             let example = || first.map_or_else(|| kind.reason().to_owned(), |error| message(kind, &error.labels, error.timestamp_ms));

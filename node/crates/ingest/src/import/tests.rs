@@ -25,7 +25,7 @@ fn plan(change: impl FnOnce(&mut WorkspaceRecord)) -> Plan {
     change(&mut record);
     let relabel = Arc::new(LazyRelabel::new(record.service.ingest.write_relabel_configs.clone()));
     let workspace = Arc::new(Workspace { generations: record.generation_list(), record, relabel });
-    Plan { workspace, scope: Scope::default(), replicas: Arc::default(), now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
+    Plan { workspace, scope: Scope::default(), marks_replicas: true, is_ha_replica: false, now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
 }
 
 #[derive(Debug, Default)]
@@ -155,21 +155,22 @@ fn every_sample_is_encoded_or_counted_with_its_reason() {
 }
 
 #[test]
-fn one_ha_replica_is_stored_for_each_cluster_and_day() {
-    let mut plan = plan(|_| {});
-    let import = |plan: &Plan, cluster: &str, replica: &str, times: &[i64]| -> Vec<i64> {
-        let body = frames_of(&[(&[("__name__", "m"), ("__replica__", replica), ("cluster", cluster)], times)]);
-        let output = Output::of(plan, Frames::new(body.into()));
-        let stored: Vec<i64> = output.times().into_iter().flat_map(|(.., times)| times).collect();
-        assert_eq!(output.summary.refused.get("other_ha_replica").copied().unwrap_or(0), (times.len() - stored.len()) as u64);
-        stored
+fn series_of_ha_replicas_are_marked_once_all_shards_can_read_the_mark() {
+    let of = |cluster, replica| [("__name__", "m"), ("__replica__", replica), ("cluster", cluster)];
+    let times: &[i64] = &[NOW_MS];
+    let body = frames_of(&[(&of("c", "a"), times), (&of("c", "b"), times), (&of("d", "a"), times), (M, times)]);
+    let marks = |plan: &Plan| -> Vec<_> {
+        let output = Output::of(plan, Reencoded(Output::of(plan, Frames::new(body.clone().into())).batches));
+        Batch::read(&output.batches[0].batch).unwrap().series.iter().map(|series| series.ha_replica.map(|mark| mark.name)).collect()
     };
-    assert_eq!(import(&plan, "c", "a", &[NOW_MS - 60, NOW_MS]), [NOW_MS - 60, NOW_MS]);
-    assert_eq!(import(&plan, "c", "b", &[NOW_MS - DAY_MS, NOW_MS - 9]), [NOW_MS - DAY_MS]);
-    assert_eq!(import(&plan, "c", "a", &[NOW_MS - 120]), [NOW_MS - 120]);
-    assert_eq!(import(&plan, "d", "b", &[NOW_MS]), [NOW_MS]);
-    plan.now_ms += 3_600_000;
-    assert_eq!(import(&plan, "c", "b", &[NOW_MS - 9]), [NOW_MS - 9]);
+    let mut current = plan(|_| {});
+    let [Some(Some(a)), Some(Some(b)), Some(Some(other)), None] = marks(&current)[..] else { panic!("{:?}", marks(&current)) };
+    assert!(a.cluster == b.cluster && a.replica != b.replica && a.cluster != other.cluster);
+    current.is_ha_replica = true;
+    assert_eq!(marks(&current), [Some(Some(a)), Some(Some(b)), Some(Some(other)), Some(None)]);
+    current.marks_replicas = false;
+    assert_eq!(marks(&current), [None; 4]);
+    assert_eq!(marks(&plan(|record| record.service.ingest.ha_deduplication = false)), [None; 4]);
 }
 
 #[test]

@@ -34,7 +34,7 @@ struct Block {
     /// The selected part of the block's time range.
     range: TimeRange,
     samples_per_ms: f64,
-    /// The external labels that distinguish HA replicas.
+    /// The external labels that distinguish HA replicas. With `--ha-replica`, its directory stands in for them.
     replica: Labels,
     /// Thanos requires external labels on its blocks. Prometheus writes none, and Mimir only internal ones.
     is_thanos: bool,
@@ -114,9 +114,13 @@ impl Blocks {
         if meta.max_time <= survey.status.oldest_ms && survey.selection.includes_all(&(meta.min_time..=meta.max_time - 1)) {
             return survey.summary.refuse(EXPIRED, meta.stats.num_samples.max(1), || format!("the block {}", path.display()));
         }
-        let (external, replica) = split_labels(meta, survey.labels);
+        let (external, mut replica) = split_labels(meta, survey.labels);
         let samples_per_ms = meta.stats.num_samples as f64 / (meta.max_time - meta.min_time) as f64;
         let is_thanos = !replica.is_empty() || all.iter().any(|(name, _)| !name.starts_with("__"));
+        if survey.labels.ha_replica && replica.is_empty() {
+            let directory = path.parent().unwrap_or(path).display().to_string();
+            replica = Labels::from_pairs([("directory", directory.as_str())]);
+        }
         let block = Block { path: path.to_owned(), range, samples_per_ms, replica, is_thanos };
         self.groups.entry(external).or_default().push(block);
     }
@@ -207,7 +211,8 @@ impl Blocks {
                 let labels = self.with_external(&own, external, sender);
                 if selected.matches(&labels) && sender.start_series([external.clone(), own.clone()]) {
                     let series = read_series(labels, &entries, &mut readers, &range, sender)?;
-                    sender.push(series, Some(BlockSeries { own: &own, external, is_thanos }))?;
+                    let has_replica = entries.iter().any(|(position, _)| !readers[*position].replica.is_empty());
+                    sender.push(series, Some(BlockSeries { own: &own, external, is_thanos, has_replica }))?;
                 }
             }
         }
@@ -238,7 +243,7 @@ fn warn_overlapping_directories(group: &[Block], survey: &Survey<'_>) {
     if let Some([first, second]) = group.windows(2).find(overlaps) {
         survey.progress.warn(format_args!(
             "{} and {} cover the same time, and their series with equal labels become one; if they come from different servers or \
-             tenants, import each with its own --label or --workspace, and only one server of an HA pair",
+             tenants, import each with its own --label or --workspace, and pass --ha-replica for the servers of an HA pair",
             first.path.display(),
             second.path.display()
         ));

@@ -29,6 +29,8 @@ pub(super) struct Settings<'a> {
     pub(super) labels: &'a LabelArgs,
     /// Whether the workspace removes the replica label of HA pairs, so that their series must be merged first.
     pub(super) merges_ha_pairs: bool,
+    /// Whether the server merges an HA replica with the samples that it has.
+    pub(super) merges_replicas: bool,
     pub(super) tmp_dir: &'a Path,
     /// Chunks that end before this time are refused without being sent.
     pub(super) oldest_ms: i64,
@@ -43,6 +45,8 @@ pub(super) struct BlockSeries<'a> {
     pub(super) own: &'a Labels,
     pub(super) external: &'a Labels,
     pub(super) is_thanos: bool,
+    /// Whether an external label of one of its blocks names an HA replica.
+    pub(super) has_replica: bool,
 }
 
 /// A request in flight.
@@ -72,7 +76,8 @@ pub(super) struct Sender<'a> {
     regrouper: Option<Regrouper>,
     /// The subjects of the messages that are shown only once.
     noted: BTreeSet<String>,
-    body: Vec<u8>,
+    /// The frames of other series, and those of HA replicas. Each becomes a request.
+    bodies: [Vec<u8>; 2],
     body_samples: u64,
     /// What was left out since the last request.
     pub(super) left_out: Summary,
@@ -103,7 +108,7 @@ impl<'a> Sender<'a> {
             resume_after: None,
             regrouper: None,
             noted: BTreeSet::new(),
-            body: Vec::new(),
+            bodies: Default::default(),
             body_samples: 0,
             left_out: Summary::default(),
             in_flight: VecDeque::new(),
@@ -144,10 +149,10 @@ impl<'a> Sender<'a> {
             self.left_out.deduplicated += part.deduplicated;
             match held.as_mut().filter(|first| first.series.labels == part.series.labels) {
                 Some(first) => self.join(first, part),
-                None => held.replace(part).map_or(Ok(()), |done| self.send(done.series)),
+                None => held.replace(part).map_or(Ok(()), |done| self.send(done.series, done.is_ha_replica)),
             }
         })?;
-        held.map_or(Ok(()), |done| self.send(done.series))?;
+        held.map_or(Ok(()), |done| self.send(done.series, done.is_ha_replica))?;
         self.submit(Some(Position { source: 0, day: self.position.day + 1, after: None }))
     }
 
@@ -158,6 +163,7 @@ impl<'a> Sender<'a> {
             self.note_once("=joined", || {
                 format!("warning: {both}; series that do not differ at any time are joined, and only these are named")
             });
+            first.is_ha_replica |= other.is_ha_replica;
             first.series.chunks.append(&mut other.series.chunks);
         } else {
             let message =
@@ -199,10 +205,7 @@ impl<'a> Sender<'a> {
         for (name, _) in labels.iter() {
             if is_replica(name) {
                 self.note_once("=merged", || {
-                    format!(
-                        "Removing the replica label {name} from series such as {labels}, and merging their replicas. Replicas that \
-                         another command imports are not merged with these."
-                    )
+                    format!("Removing the replica label {name} from series such as {labels}, and merging their replicas.")
                 });
             } else if is_usual_replica(name) && !args.removes(name, is_thanos) {
                 self.note_once("=kept", || {
@@ -225,19 +228,28 @@ impl<'a> Sender<'a> {
         if is_of_ha_pair && self.regrouper.is_none() {
             self.regroup_day()?;
         }
+        let is_ha_replica =
+            args.ha_replica || block.is_some_and(|block| block.has_replica) || labels.iter().any(|(name, _)| is_replica(name));
         let Some(regrouper) = self.regrouper.as_mut().filter(|_| !chunks.is_empty()) else {
-            return self.send(Series { labels: args.apply(labels), chunks });
+            return self.send(Series { labels: args.apply(labels), chunks }, is_ha_replica);
         };
         let own = block.map_or(&labels, |block| block.own).filtered(|name| !is_replica(name));
         let external = block.map(|block| block.external).filter(|external| !external.is_empty());
         let origin = external.map_or_else(|| own.to_string(), |external| format!("{own} of the blocks {external}"));
         let series = Series { labels: args.apply(labels.filtered(|name| !is_replica(name))), chunks };
-        regrouper.add(series, &origin, &labels.filtered(is_replica))
+        regrouper.add(series, &origin, is_ha_replica.then(|| labels.filtered(is_replica)).as_ref())
     }
 
-    fn send(&mut self, Series { labels, mut chunks }: Series) -> Result<(), TransferError> {
+    fn send(&mut self, Series { labels, mut chunks }: Series, is_ha_replica: bool) -> Result<(), TransferError> {
         if chunks.is_empty() {
             return Ok(());
+        }
+        if is_ha_replica && !self.settings.merges_replicas {
+            self.note_once("=unmerged", || {
+                "warning: until all nodes are upgraded, HA replicas are merged only within one command, and interleave with samples that \
+                 the workspace has from another replica"
+                    .to_owned()
+            });
         }
         for chunk in chunks.extract_if(.., |chunk| chunk.max_time_ms < self.settings.oldest_ms) {
             self.left_out.refuse(EXPIRED, chunk.sample_count() as u64, || format!("{labels} at {}", format_time(chunk.min_time_ms)));
@@ -248,13 +260,13 @@ impl<'a> Sender<'a> {
             self.body_samples += chunk.sample_count() as u64;
             // A series is divided between requests only if it fills one by itself.
             if bytes >= REQUEST_BYTES_TARGET && index + 1 < chunks.len() {
-                frame::write_series(&mut self.body, 0, &labels, &chunks[start..=index]);
+                frame::write_series(&mut self.bodies[usize::from(is_ha_replica)], 0, &labels, &chunks[start..=index]);
                 (start, bytes) = (index + 1, 0);
                 self.submit(None)?;
             }
         }
-        frame::write_series(&mut self.body, 0, &labels, &chunks[start..]);
-        if self.body.len() >= REQUEST_BYTES_TARGET || self.body_samples >= REQUEST_SAMPLES_TARGET {
+        frame::write_series(&mut self.bodies[usize::from(is_ha_replica)], 0, &labels, &chunks[start..]);
+        if self.bodies.iter().map(Vec::len).sum::<usize>() >= REQUEST_BYTES_TARGET || self.body_samples >= REQUEST_SAMPLES_TARGET {
             let after = self.current.take();
             self.submit(after.is_some().then_some(Position { after, ..self.position }))?;
         }
@@ -262,15 +274,25 @@ impl<'a> Sender<'a> {
     }
 
     fn submit(&mut self, position: Option<Position>) -> Result<(), TransferError> {
+        let [plain, replicas] = std::mem::take(&mut self.bodies);
+        if replicas.is_empty() {
+            return self.post(plain, &[], position);
+        }
+        if !plain.is_empty() {
+            self.post(plain, &[], None)?;
+        }
+        self.post(replicas, &[("ha_replica", "true")], position)
+    }
+
+    fn post(&mut self, body: Vec<u8>, query: &'static [(&str, &str)], position: Option<Position>) -> Result<(), TransferError> {
         let is_answered = |request: &Request| request.response.as_ref().is_none_or(JoinHandle::is_finished);
         while self.in_flight.len() >= self.settings.concurrency || self.in_flight.front().is_some_and(is_answered) {
             self.await_oldest()?;
         }
-        let response = (!self.body.is_empty()).then(|| {
-            let (server, body) = (self.server.clone(), Bytes::copy_from_slice(&self.body));
-            self.runtime.spawn(async move { server.post_frames("import/chunks", body).await })
+        let response = (!body.is_empty()).then(|| {
+            let (server, body) = (self.server.clone(), Bytes::from(body));
+            self.runtime.spawn(async move { server.post_frames("import/chunks", query, body).await })
         });
-        self.body.clear();
         let left_out = std::mem::take(&mut self.left_out);
         self.submitted += std::mem::take(&mut self.body_samples) + left_out.samples();
         self.in_flight.push_back(Request { response, left_out, position });

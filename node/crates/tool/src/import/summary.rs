@@ -24,7 +24,7 @@ pub(super) const COLLISION: &str = "label_collision";
 /// Damaged parts that are named. Further ones are only counted.
 const DAMAGE_WARNINGS_MAX: u64 = 100;
 
-/// Counts of samples. The first six fields are also the server's response.
+/// Counts of samples. The first six fields and `deduplicated` are also the server's response.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Summary {

@@ -124,8 +124,14 @@ impl Server {
     }
 
     /// Posts frames. The server must tolerate that they arrive more than once.
-    pub(crate) async fn post_frames<T: DeserializeOwned>(&self, path: &str, body: Bytes) -> Result<T, TransferError> {
-        self.retry(path, || self.json(self.http.post(self.url(path)).header(CONTENT_TYPE, frame::CONTENT_TYPE).body(body.clone()))).await
+    pub(crate) async fn post_frames<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<T, TransferError> {
+        let request = || self.http.post(self.url(path)).query(query).header(CONTENT_TYPE, frame::CONTENT_TYPE).body(body.clone());
+        self.retry(path, || self.json(request())).await
     }
 
     /// Starts a streamed remote read. This and the iterator block, so they must not be used on the runtime.

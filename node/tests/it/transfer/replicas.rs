@@ -1,0 +1,93 @@
+//! The replicas of an HA pair do not interleave, whichever commands and nodes import them.
+
+use super::completeness::{own_block, thanos};
+use super::*;
+use crate::cluster::{Caller, series};
+use crate::local::Up;
+use serde_json::json;
+
+fn minutes(start_ms: i64, minutes: impl IntoIterator<Item = i64>) -> Vec<i64> {
+    minutes.into_iter().map(|minute| start_ms + minute * MINUTE_MS).collect()
+}
+
+fn text(series: &str, times: &[i64]) -> String {
+    times.iter().map(|time_ms| format!("{series} 1 {}\n", time_ms / 1000)).collect()
+}
+
+fn stored_times(tool: &Tool, metric: &str) -> Vec<i64> {
+    tool.stored(metric).into_keys().map(|(_, time_ms)| time_ms).collect()
+}
+
+/// Runs an import that must succeed, and returns the numbers of stored, present and deduplicated samples.
+fn import(tool: &Tool, args: &[&str]) -> [u64; 3] {
+    let run = tool.import(args).expect(0, &[]);
+    assert!(!run.stderr.contains("warning"), "{run:#?}");
+    ["stored", "present", "deduplicated"].map(|name| run.summary()[name].as_u64().unwrap())
+}
+
+/// Posts one JSON line of a replica, and returns the same numbers.
+async fn post(caller: &Caller, node: usize, (metric, replica): (&str, &str), times: &[i64]) -> [u64; 3] {
+    let metric = json!({"__name__": metric, "cluster": "c", "__replica__": replica});
+    let line = json!({"metric": metric, "values": vec![1; times.len()], "timestamps": times});
+    let response = caller.client.post(format!("{}/api/v1/import", caller.urls[node])).body(line.to_string()).send().await.unwrap();
+    assert_eq!(response.status(), 204);
+    let count = |name: &str| response.headers()[format!("x-flotilla-samples-{name}")].to_str().unwrap().parse::<u64>().unwrap();
+    ["stored", "present", "deduplicated"].map(count)
+}
+
+#[tokio::test]
+async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(3, &dir, &["--self-metrics.interval=0s"]);
+    up.wait_ready();
+    let (caller, t) = (Caller::new(&up), midnight(3));
+    let tools: Vec<Tool> = caller.urls.iter().map(|url| Tool::new(url)).collect();
+    // Both cross midnight, and the first is down for ten minutes.
+    let (first, second) = (minutes(t, (-10..5).chain(15..20)), minutes(t + 20_000, -10..20));
+    let merged = [&first[..15], &second[15..24], &first[15..]].concat();
+
+    assert_eq!(post(&caller, 0, ("posted", "a"), &first[12..]).await, [8, 0, 0]);
+    assert_eq!(post(&caller, 1, ("posted", "a"), &first).await, [12, 8, 0]);
+    for (node, replica, times, counts) in [(0, "0", &first, [20, 0, 0]), (1, "1", &second, [9, 0, 21]), (2, "1", &second, [0, 9, 21])] {
+        let tool = &tools[node];
+        thanos(own_block(tool, "bucket", &text("external", times)), json!({"replica": replica}), 0);
+        assert_eq!(import(tool, &["bucket"]), counts, "{node}");
+        own_block(tool, "labeled", &text(&format!("labeled{{ha=\"{replica}\"}}"), times));
+        assert_eq!(import(tool, &["labeled", "--replica-label=ha"]), counts, "{node}");
+    }
+    own_block(&tools[0], "a", &text("snapshots", &first));
+    own_block(&tools[0], "b", &text("snapshots", &second));
+    assert_eq!(import(&tools[0], &["a", "b", "--ha-replica"]), [29, 0, 21]);
+    // A series without a replica label is stored whole, also beside one that has such a label.
+    for (node, times) in [(0, &first), (1, &second)] {
+        fs::write(tools[node].path("mixed"), text("plain", times) + &text("mixed{ha=\"x\"}", times) + "# EOF\n").unwrap();
+        import(&tools[node], &["mixed", "--replica-label=ha"]);
+    }
+    assert_eq!(stored_times(&tools[2], "plain").len(), 50);
+
+    // The samples arrive one at a time, and the replicas take turns.
+    for (step, (a, b)) in first.iter().zip(&second).take(4).enumerate() {
+        assert_eq!(post(&caller, step % 3, ("single", "a"), &[*a]).await, [1, 0, 0]);
+        assert_eq!(post(&caller, (step + 1) % 3, ("single", "b"), &[*b]).await, [0, 0, 1]);
+    }
+
+    let live = minutes(now_ms() / 1000 * 1000, -10..0);
+    let samples: Vec<(i64, f64)> = live.iter().map(|time_ms| (*time_ms, 1.0)).collect();
+    let written = series(&[("__name__", "live"), ("__replica__", "a"), ("cluster", "c")], &samples);
+    assert_eq!(caller.write(0, "/api/v1/write", vec![written]).await.0, 204);
+    let snapshot = minutes(live[0] + 20_000, -10..9);
+    own_block(&tools[1], "snapshot", &text("live", &snapshot));
+    let [stored, _, deduplicated] = import(&tools[1], &["snapshot", "--label=cluster=c", "--ha-replica"]);
+    // Midnight may cut the snapshot just before the live samples. Then its last sample before them is stored too.
+    assert!(matches!((stored, deduplicated), (9, 10) | (10, 9)), "{stored} {deduplicated}");
+    assert_eq!(stored_times(&tools[2], "live"), [&snapshot[..stored as usize], &live[..]].concat());
+
+    up.kill(1..=3);
+    let caller = Caller::new(&up);
+    assert_eq!(post(&caller, 2, ("posted", "b"), &second).await, [9, 0, 21]);
+    for (node, metric) in ["posted", "external", "labeled", "snapshots", "mixed"].into_iter().enumerate() {
+        assert_eq!(stored_times(&tools[node % 3], metric), merged, "{metric}");
+    }
+    let response = caller.client.post(format!("{}/api/v1/import/chunks?ha_replica=yes", caller.urls[0])).send().await.unwrap();
+    assert!(response.status() == 400 && response.text().await.unwrap().contains("expected true or false"));
+}
