@@ -23,7 +23,7 @@ test("a typed query is completed, drawn, zoomed and explained", async ({ page, c
   await page.mouse.up();
   await expect(page).toHaveURL(/g0.end_input=/);
   await press(page, "Now");
-  await press(page, 'temperature_celsius{room="a"}');
+  await press(page, '{room="a"}');
   await expect(page.getByRole("img", { name: "Graph of 1 series" })).toBeVisible();
 
   await page.getByRole("main").getByRole("link", { name: "Explain" }).click();

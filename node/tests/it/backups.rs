@@ -4,6 +4,7 @@ mod bucket;
 mod clouds;
 mod disaster;
 mod faults;
+mod pages;
 mod restores;
 mod s3;
 mod store;

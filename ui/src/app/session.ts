@@ -1,9 +1,12 @@
 import { createContext, useContext } from "react";
 import { path } from "../api/client";
+import { sorted } from "../lib/sort";
 
 export interface Caller {
   principal: string | null;
   actions: string[];
+  /** Those of `actions` that are allowed for some series only. Older nodes do not return it. */
+  restrictedActions?: string[];
   knownActions: string[];
   workspaces: { id: string; alias: string | null }[];
 }
@@ -12,6 +15,7 @@ export function sessionOf(caller: Caller, workspace: string) {
   return {
     ...caller,
     workspace,
+    workspaces: sorted(caller.workspaces, ({ id, alias }) => alias || id),
     /** The route prefix of the workspace. */
     base: path`workspaces/${workspace}`,
     may: (action: string) => caller.actions.includes(action),

@@ -1,14 +1,16 @@
-import { Stack, Text, UnstyledButton } from "@mantine/core";
-import { useMemo, useState, type MouseEvent } from "react";
+import { Stack, Text } from "@mantine/core";
+import { useMemo, useState } from "react";
 import type { Exemplar, Range, Series } from "../api/prometheus";
+import type { Sorting } from "../components/DataTable";
 import { plural } from "../lib/format";
-import { drawLines, linesOf } from "./lines";
+import { drawLines, type Style } from "./drawLines";
+import { Legend } from "./Legend";
+import { linesOf, type Group } from "./lines";
 import { Plot, type OnZoom } from "./Plot";
 
 const NO_EXEMPLARS: Exemplar[] = [];
 
-interface Props {
-  series: Series[];
+interface Props extends Style, Sorting {
   range: Range;
   exemplars?: Exemplar[];
   height?: number;
@@ -16,39 +18,37 @@ interface Props {
   onZoom?: OnZoom;
 }
 
-export function Graph({ series, range, exemplars = NO_EXEMPLARS, height, hasLegend = true, onZoom }: Props) {
+/** The graph of one query. */
+export function Graph({ series, unit = "", ...props }: Props & { series: Series[]; unit?: string }) {
+  const groups = useMemo(() => [{ letter: "", unit, series }], [series, unit]);
+  return <GroupsGraph groups={groups} {...props} />;
+}
+
+/** The graph of several queries. Its axis has a unit if all lines that are shown have the same. */
+export function GroupsGraph(props: Props & { groups: Group[] }) {
+  const { groups, range, exemplars = NO_EXEMPLARS, height, hasLegend = true, isStacked, isLog, sort, onSort, onZoom } = props;
   const [selected, setSelected] = useState<string[]>([]);
-  const lines = useMemo(() => linesOf(series, range), [series, range]);
-  const shown = useMemo(() => {
-    const chosen = lines.filter(({ name }) => selected.includes(name));
-    return chosen.length > 0 ? chosen : lines;
-  }, [lines, selected]);
-  const drawing = useMemo(() => drawLines(shown, range, exemplars), [shown, range, exemplars]);
+  const lines = useMemo(() => linesOf(groups, range), [groups, range]);
+  const chosen = useMemo(() => lines.filter(({ name }) => selected.includes(name)), [lines, selected]);
+  const shown = chosen.length > 0 ? chosen : lines;
+  const drawing = useMemo(() => {
+    const [unit = "", ...others] = new Set(shown.map((line) => line.unit));
+    return drawLines(shown, range, exemplars, others.length === 0 ? unit : "", { isStacked, isLog });
+  }, [shown, range, exemplars, isStacked, isLog]);
   const label = `Graph of ${shown.length} series${exemplars.length > 0 ? ` and ${plural(exemplars.length, "exemplar")}` : ""}`;
-  const select = (name: string, event: MouseEvent) => {
-    const others = selected.filter((other) => other !== name);
-    if (event.ctrlKey || event.metaKey) setSelected(selected.includes(name) ? others : [...others, name]);
-    else setSelected(selected.includes(name) && others.length === 0 ? [] : [name]);
-  };
   return (
     <Stack gap="xs">
       <Plot drawing={drawing} range={range} label={label} height={height} onZoom={onZoom} />
       {hasLegend && (
         <>
-          <Stack role="group" aria-label="Legend" gap={2} mah={200} style={{ overflowY: "auto" }}>
-            {lines.map((line, index) => (
-              <UnstyledButton
-                key={index}
-                aria-pressed={selected.includes(line.name)}
-                opacity={shown === lines || shown.includes(line) ? 1 : 0.45}
-                lh={1.2}
-                onClick={(event) => select(line.name, event)}
-              >
-                <span className="swatch" style={{ background: line.color }} />
-                <span className="mono">{line.name}</span>
-              </UnstyledButton>
-            ))}
-          </Stack>
+          <Legend
+            groups={groups}
+            lines={lines}
+            selected={chosen.map(({ name }) => name)}
+            onSelect={setSelected}
+            sort={sort}
+            onSort={onSort}
+          />
           <Text size="xs" c="dimmed">
             {onZoom && "Drag over the graph to zoom. "}Click a series to show it alone, Ctrl+click to add another.
           </Text>

@@ -74,6 +74,7 @@ export function Plot({ drawing, range, label, height = 320, onZoom }: Props) {
     return () => {
       observer.disconnect();
       plot.destroy();
+      tip.hidden = true;
     };
   }, [drawing, range, height, isDark]);
   return (

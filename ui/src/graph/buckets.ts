@@ -1,5 +1,5 @@
 import type { Range, Series } from "../api/prometheus";
-import { formatValue } from "../lib/format";
+import { formatValue, parseValue } from "../lib/format";
 import { indexOf, timesOf } from "./lines";
 
 export interface Row {
@@ -7,15 +7,13 @@ export interface Row {
   counts: number[];
 }
 
-const parseBound = (text: string) => Number(text.replace(/inf$/i, "Infinity"));
-
 /** Returns a row for each bucket of classic or native histograms, lowest first. Several histograms are added up. */
 export function bucketRows(series: Series[], range: Range): Row[] {
   const length = timesOf(range).length;
   const native = new Map<number, number[]>();
   const classic = new Map<number, number[]>();
   const add = (rows: Map<number, number[]>, bound: string, time: number, count: string) => {
-    const upper = parseBound(bound);
+    const upper = parseValue(bound);
     if (Number.isNaN(upper)) return;
     const counts = rows.get(upper) ?? new Array<number>(length).fill(0);
     const index = indexOf(time, range);
@@ -29,7 +27,7 @@ export function bucketRows(series: Series[], range: Range): Row[] {
   const isCumulative = native.size === 0;
   const rows = [...(isCumulative ? classic : native)].sort(([a], [b]) => a - b);
   return rows.map(([upper, counts], row) => ({
-    label: upper === Infinity ? "+Inf" : formatValue(upper),
+    label: formatValue(upper),
     counts: isCumulative ? counts.map((count, index) => Math.max(0, count - (rows[row - 1]?.[1][index] ?? 0))) : counts,
   }));
 }

@@ -7,8 +7,11 @@ export const formatCount = (value: number) => value.toLocaleString("en", { maxim
 
 export const plural = (count: number, one: string, many = `${one}s`) => `${formatCount(count)} ${count === 1 ? one : many}`;
 
+/** Reads a sample value of the API, which writes infinity as `+Inf` and `-Inf`. */
+export const parseValue = (text: string) => Number(text.replace(/inf$/i, "Infinity"));
+
 export function formatValue(value: number): string {
-  if (!Number.isFinite(value)) return String(value);
+  if (!Number.isFinite(value)) return value === Infinity ? "+Inf" : value === -Infinity ? "-Inf" : "NaN";
   const size = Math.abs(value);
   return size !== 0 && (size < 1e-4 || size >= 1e15) ? value.toExponential(2) : compact.format(value).replace("B", "G");
 }

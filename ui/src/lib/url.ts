@@ -1,6 +1,6 @@
 import { useMemo, useSyncExternalStore } from "react";
 
-export type Changes = Record<string, string | null>;
+export type Changes = Record<string, string | string[] | null>;
 
 function subscribe(listener: () => void) {
   window.addEventListener("popstate", listener);
@@ -23,12 +23,13 @@ export function useParams(): URLSearchParams {
   return useMemo(() => new URLSearchParams(search), [search]);
 }
 
-/** Changes parameters of the current page. An empty value removes the parameter. */
+/** Changes parameters of the current page. An empty value removes the parameter, and an array repeats it. */
 export function setParams(changes: Changes, replace = false) {
   const url = new URL(location.href);
   for (const [name, value] of Object.entries(changes)) {
-    if (value) url.searchParams.set(name, value);
+    if (value && typeof value === "string") url.searchParams.set(name, value);
     else url.searchParams.delete(name);
+    if (Array.isArray(value)) for (const one of value) url.searchParams.append(name, one);
   }
   navigate(url.href, replace);
 }

@@ -9,6 +9,7 @@ mod ceilings;
 mod endpoint;
 mod operation;
 mod otlp;
+mod pages;
 mod read;
 mod recovery;
 mod ruler;
@@ -19,6 +20,7 @@ pub use endpoint::{
     RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, Transport, UiEndpoint,
 };
 pub use operation::Operation;
+pub use pages::PageEndpoint;
 
 use auth::Action;
 use axum::routing::MethodFilter;
@@ -269,6 +271,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
         .chain(&backup::ROUTES)
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::all())
+        .chain(&pages::ROUTES)
         .chain(&ui::ROUTES)
 }
 

@@ -3,10 +3,12 @@
 //! | module | holds |
 //! |---|---|
 //! | [`files`] | the embedded files below `/ui/`, and the redirects to them |
+//! | `pages` | saved pages of queries |
 //! | `permissions` | what the caller or another principal may do |
 //! | `rule_check` | validation of a rule group |
 
 pub mod files;
+pub(crate) mod pages;
 mod permissions;
 mod rule_check;
 

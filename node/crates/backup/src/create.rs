@@ -4,11 +4,11 @@ mod shards;
 
 use crate::archive::key_purpose;
 use crate::error::{BackupError, Result};
-use crate::format::documents::{Identities, Listing, Manifest, Settings, WorkspaceEntry};
+use crate::format::documents::{Identities, Listing, Manifest, Settings, Texts, WorkspaceEntry};
 use crate::format::names;
 use crate::jobs::{Attempt, ROUND};
 use crate::store::Store;
-use crate::{gaps, silences};
+use crate::{documents, gaps, silences};
 use alerting::alertmanager::silence::Silence;
 use cluster::meta_client::propose;
 use meta::audit::{Entry, Filter, PAGE_MAX};
@@ -82,12 +82,13 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
             manifest.bytes += listing.bytes();
             samples += listing.days.iter().map(|day| day.samples).sum::<u64>();
         }
-        let silences = read_silences(attempt, record, &mut failed_groups).await?.unwrap_or_else(|reason| {
+        let (silences, documents) = read_control_group(attempt, record, &mut failed_groups).await?.unwrap_or_else(|reason| {
             manifest.without_silences.push(LeftOut { workspace: record.id.clone(), reason });
-            BTreeMap::new()
+            Default::default()
         });
         let settings = names::of_backup(&job.id, &format!("settings-{}", record.id));
-        let document = Settings { record: cluster::contents::inline(node, record).await.map_err(BackupError::unavailable)?, silences };
+        let inlined = cluster::contents::inline(node, record).await.map_err(BackupError::unavailable)?;
+        let document = Settings { record: inlined, silences, documents };
         let bytes = store.put_document(&keys, &settings, document).await?;
         (manifest.bytes, manifest.samples, uploaded) = (manifest.bytes + bytes, manifest.samples + samples, uploaded + bytes);
         let (id, alias) = (record.id.clone(), record.alias.clone());
@@ -116,25 +117,25 @@ async fn publish(attempt: &Attempt, store: &Store, manifest: Manifest) -> Result
     completeness
 }
 
-/// Returns the silences of a workspace, or why the backup continues without them. `failed_groups` has that reason for each control
-/// group that is not asked again.
-async fn read_silences(
+/// Returns the silences and documents of a workspace, or why the backup continues without them. `failed_groups` has that reason for each
+/// control group that is not asked again.
+async fn read_control_group(
     attempt: &Attempt,
     record: &WorkspaceRecord,
     failed_groups: &mut BTreeMap<Option<u64>, String>,
-) -> Result<std::result::Result<BTreeMap<String, Silence>, String>> {
+) -> Result<std::result::Result<(BTreeMap<String, Silence>, Texts), String>> {
     let began = Instant::now();
     loop {
         if let Some(reason) = failed_groups.get(&record.control_group) {
             return Ok(Err(reason.clone()));
         }
-        match silences::read(&attempt.node, record).await {
-            Ok(silences) => return Ok(Ok(silences)),
+        match futures::future::try_join(silences::read(&attempt.node, record), documents::read(&attempt.node, record)).await {
+            Ok(both) => return Ok(Ok(both)),
             // The next attempt does not include a workspace that was deleted.
             Err(error) if !attempt.has_catalog() || attempt.node.meta().workspace(&record.id).is_none() => return Err(error),
             Err(error) if began.elapsed() >= unavailable_timeout(attempt) => {
-                tracing::error!(job = attempt.job.id, workspace = record.id, %error, "the backup leaves out silences");
-                failed_groups.insert(record.control_group, format!("cannot read its silences: {error}"));
+                tracing::error!(job = attempt.job.id, workspace = record.id, %error, "the backup leaves out silences and documents");
+                failed_groups.insert(record.control_group, format!("cannot read its silences and documents: {error}"));
             }
             Err(_) => tokio::time::sleep(ROUND).await,
         }

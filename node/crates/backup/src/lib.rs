@@ -16,6 +16,7 @@
 
 pub mod archive;
 mod create;
+mod documents;
 mod error;
 pub mod expiry;
 mod forget;

@@ -60,6 +60,7 @@ async fn fill(operator: &Operator) -> (Before, i64) {
     operator.write(&workspace, &WriteRequest { timeseries: vec![traced], metadata: vec![metadata] }).await;
     operator.send(Method::PUT, &path("config/v1/rules/ns"), RULES).await;
     operator.send(Method::POST, &path("mimir/api/v1/alerts"), ALERTMANAGER).await;
+    operator.send(Method::PUT, &path("pages/overview"), r#"{"panels": [{"expr": ["quixotic_metric"]}]}"#).await;
     let matchers = json!([{"name": "a", "value": "b", "isRegex": false}]);
     let silence =
         json!({"matchers": matchers, "startsAt": format_time(t), "endsAt": format_time(t + DAY_MS), "createdBy": "me", "comment": "c"});
@@ -136,6 +137,7 @@ async fn check(operator: &Operator, before: &Before) {
     let exemplars = operator.get(&path("/api/v1/query_exemplars?query=traced")).await;
     assert_eq!(exemplars["data"][0]["exemplars"][0]["labels"]["trace_id"], "abc", "{exemplars}");
     assert_eq!(operator.get(&path("/alertmanager/api/v2/silences")).await[0]["id"], before.silence);
+    assert_eq!(operator.get(&path("/pages/overview")).await["data"]["panels"][0]["expr"][0], "quixotic_metric");
     assert!(operator.get(&path("/alertmanager/definition")).await["alertManagerDefinition"]["data"].is_string());
     assert_eq!(operator.get("/cluster/ceilings").await["data"]["ceilings"]["max_series"], 1000);
     assert_eq!(operator.get(&path("/limits")).await["data"]["max_series"], 2000);

@@ -45,7 +45,7 @@ const FAULTS_MAX = 5;
 
 const faultsOf = ({ leftOut = [], withoutSilences = [], gaps = [] }: Omissions) => [
   ...leftOut.map(({ workspace, reason }) => `Left out ${workspace}: ${reason}`),
-  ...withoutSilences.map(({ workspace, reason }) => `Left out the silences of ${workspace}: ${reason}`),
+  ...withoutSilences.map(({ workspace, reason }) => `Left out the silences and saved pages of ${workspace}: ${reason}`),
   ...gaps.map(({ message }) => message),
 ];
 

@@ -1,22 +1,52 @@
-import { Button, Checkbox, Group, SegmentedControl, TextInput } from "@mantine/core";
+import { Button, Checkbox, Group, Menu, NativeSelect, SegmentedControl, TextInput } from "@mantine/core";
 import { useSession } from "../../app/session";
 import { CommitInput } from "../../components/Form";
+import { UNIT_LABELS } from "../../graph/units";
 import { formatDuration, formatTime, parseDuration } from "../../lib/format";
 import { formatEnd, timesOfPanel, viewOf, type Panel } from "./panels";
 
 const VIEWS = ["Graph", "Heatmap", "Table"].map((label) => ({ label, value: label.toLowerCase() }));
+const RANGES = ["5m", "15m", "1h", "3h", "6h", "12h", "1d", "7d", "30d"];
+const UNITS = [{ value: "", label: "auto" }, ...Object.entries(UNIT_LABELS).map(([value, label]) => ({ value, label }))];
 
 export function Controls({ panel, onChange }: { panel: Panel; onChange: (changes: Partial<Panel>) => void }) {
   const { may } = useSession();
   const [view, { seconds, end, step }] = [viewOf(panel), timesOfPanel(panel)];
   const setEnd = (local: string) => onChange({ end_input: Number.isNaN(Date.parse(local)) ? "" : formatEnd(Date.parse(local) / 1000) });
+  const toggle = (label: string, option: "stacked" | "log" | "show_exemplars") => (
+    <Checkbox
+      size="xs"
+      mb={7}
+      label={label}
+      styles={{ label: { paddingLeft: 6 } }}
+      checked={panel[option] === "1"}
+      onChange={(event) => onChange({ [option]: event.target.checked ? "1" : "" })}
+    />
+  );
+  const presets = (
+    <Menu position="bottom-end">
+      <Menu.Target>
+        <Button size="compact-xs" variant="subtle" color="gray" aria-label="Presets">
+          ▾
+        </Button>
+      </Menu.Target>
+      <Menu.Dropdown>
+        {RANGES.map((range_input) => (
+          <Menu.Item key={range_input} onClick={() => onChange({ range_input, end_input: "" })}>
+            Last {range_input}
+          </Menu.Item>
+        ))}
+      </Menu.Dropdown>
+    </Menu>
+  );
   return (
     <Group gap="xs" align="end">
       <SegmentedControl size="xs" aria-label="View" data={VIEWS} value={view} onChange={(tab) => onChange({ tab })} />
       {view !== "table" && (
         <CommitInput
           size="xs"
-          w={84}
+          w={96}
+          rightSection={presets}
           label="Range"
           value={panel.range_input || "1h"}
           error={panel.range_input && !parseDuration(panel.range_input) && "Use 5m, 2h, 7d"}
@@ -52,14 +82,15 @@ export function Controls({ panel, onChange }: { panel: Panel; onChange: (changes
           Now
         </Button>
       )}
-      {view === "graph" && may("aps:QueryExemplars") && (
-        <Checkbox
-          size="xs"
-          mb={7}
-          label="Exemplars"
-          checked={panel.show_exemplars === "1"}
-          onChange={(event) => onChange({ show_exemplars: event.target.checked ? "1" : "" })}
-        />
+      {view !== "heatmap" && (
+        <NativeSelect size="xs" label="Unit" data={UNITS} value={panel.unit} onChange={(event) => onChange({ unit: event.target.value })} />
+      )}
+      {view === "graph" && (
+        <>
+          {toggle("Stacked", "stacked")}
+          {toggle("Log scale", "log")}
+          {may("aps:QueryExemplars") && toggle("Exemplars", "show_exemplars")}
+        </>
       )}
     </Group>
   );

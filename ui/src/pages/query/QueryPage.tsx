@@ -1,26 +1,47 @@
 import { Button, Group } from "@mantine/core";
-import { useParams } from "../../lib/url";
-import { EMPTY_PANEL, PANELS_MAX, readPanels, writePanels } from "./panels";
+import { Loaded } from "../../components/Loaded";
+import { setParams, useParams } from "../../lib/url";
+import { PageBar } from "./PageBar";
+import { EMPTY_PANEL, isPageParam, pageChanges, PANELS_MAX, readPage, refreshSeconds, type Page, type Panel } from "./panels";
 import { QueryPanel } from "./QueryPanel";
+import { useSavedPage } from "./savedPages";
 
+/**
+ * The address has either the panels or only the name of a saved page. The first change of a saved page copies it into the address, with
+ * its entity tag, so that saving detects a concurrent change even after a reload.
+ */
 export default function QueryPage() {
-  const panels = readPanels(useParams());
+  const params = useParams();
+  const name = params.get("page") ?? "";
+  const isEdited = !name || params.has("etag") || [...params.keys()].some(isPageParam);
+  const saved = useSavedPage(name, !isEdited);
+  const page = isEdited ? readPage(params) : saved.data?.page;
+  const etag = (isEdited ? params.get("etag") : saved.data?.etag) ?? "";
+  const write = (changed: Page) => setParams({ ...pageChanges(changed), etag });
+  return (
+    <>
+      <PageBar page={page} name={name} etag={etag} isEdited={isEdited} onChange={write} />
+      {!isEdited && <Loaded query={saved}>{() => null}</Loaded>}
+      {page && <Panels page={page} onChange={(panels) => write({ ...page, panels })} />}
+    </>
+  );
+}
+
+function Panels({ page, onChange }: { page: Page; onChange: (panels: Panel[]) => void }) {
+  const { panels } = page;
   return (
     <>
       {panels.map((panel, index) => (
         <QueryPanel
           key={index}
           panel={panel}
-          onChange={(changes) => writePanels(panels.with(index, { ...panel, ...changes }))}
-          onRemove={panels.length > 1 ? () => writePanels(panels.toSpliced(index, 1)) : undefined}
+          refreshSeconds={refreshSeconds(page)}
+          onChange={(changes) => onChange(panels.with(index, { ...panel, ...changes }))}
+          onRemove={panels.length > 1 ? () => onChange(panels.toSpliced(index, 1)) : undefined}
         />
       ))}
       <Group>
-        <Button
-          variant="default"
-          disabled={panels.length >= PANELS_MAX}
-          onClick={() => writePanels([...panels, { ...EMPTY_PANEL, tab: "graph" }])}
-        >
+        <Button variant="default" disabled={panels.length >= PANELS_MAX} onClick={() => onChange([...panels, EMPTY_PANEL])}>
           Add panel
         </Button>
       </Group>

@@ -1,5 +1,6 @@
-import { Button, Group, Menu, Paper, Stack, Text } from "@mantine/core";
+import { Button, CloseButton, Group, Menu, Paper, Stack, Text } from "@mantine/core";
 import { useSessionStorage } from "@mantine/hooks";
+import { useState } from "react";
 import { useSession } from "../../app/session";
 import { Editor } from "../../components/Editor";
 import { followLink } from "../../components/Link";
@@ -9,35 +10,80 @@ import { formatCount, formatSeconds, plural } from "../../lib/format";
 import { pageHref } from "../../lib/url";
 import { Controls } from "./Controls";
 import { MetricsBrowser } from "./MetricsBrowser";
-import { viewOf, type Panel } from "./panels";
-import { csvRows, ResultView } from "./ResultView";
-import { usePanelResult } from "./usePanelResult";
+import { letterOf, QUERIES_MAX, viewOf, type Panel } from "./panels";
+import { csvRows } from "./ResultTable";
+import { ResultView } from "./ResultView";
+import { usePanelResult, type PanelResult } from "./usePanelResult";
 
 const HISTORY_MAX = 30;
 const TOOL = { size: "compact-sm", variant: "subtle" } as const;
 
 interface Props {
   panel: Panel;
+  refreshSeconds?: number;
   onChange: (changes: Partial<Panel>) => void;
   onRemove?: () => void;
 }
 
-export function QueryPanel({ panel, onChange, onRemove }: Props) {
+function describe({ results }: PanelResult): string {
+  const series = results.reduce((sum, result) => sum + result.series.length, 0);
+  const samples = results.reduce((sum, result) => sum + (result.samples ?? 0), 0);
+  const seconds = Math.max(...results.map((result) => result.seconds ?? 0));
+  return `${formatCount(series)} series, ${plural(samples, "sample")} read in ${formatSeconds(seconds)}`;
+}
+
+export function QueryPanel({ panel, refreshSeconds, onChange, onRemove }: Props) {
   const { may } = useSession();
-  const result = usePanelResult(panel);
+  const result = usePanelResult(panel, refreshSeconds);
+  // Metrics, History and Explain concern the query that had the focus last.
+  const [focused, setFocused] = useState(0);
+  const current = Math.min(focused, panel.expr.length - 1);
   const [history, setHistory] = useSessionStorage<string[]>({ key: "flotilla.history", defaultValue: [] });
-  const run = (expr: string) => {
+  const run = (expr: string, index = current) => {
     if (expr.trim()) setHistory([expr, ...history.filter((other) => other !== expr)].slice(0, HISTORY_MAX));
-    if (expr !== panel.expr) onChange({ expr });
+    if (expr !== panel.expr[index]) onChange({ expr: panel.expr.with(index, expr) });
     else if (expr.trim()) void result.refetch();
   };
+  const addQuery = () => {
+    setFocused(panel.expr.length);
+    onChange({ expr: [...panel.expr, ""] });
+  };
   const { data } = result;
-  const explain = pageHref("explain", { query: panel.expr, range: viewOf(panel) === "table" ? "" : panel.range_input || "1h" });
+  const explain = pageHref("explain", {
+    query: panel.expr[current] ?? "",
+    range: viewOf(panel) === "table" ? "" : panel.range_input || "1h",
+  });
   return (
     <Paper component="section" aria-label="Query panel" withBorder p="md">
       <Stack gap="xs">
-        <Editor value={panel.expr} onRun={run} />
+        {panel.expr.map((expr, index) => {
+          const letter = letterOf(panel, index);
+          return (
+            <Group key={index} gap="xs" wrap="nowrap" align="start" onFocus={() => setFocused(index)}>
+              {letter && (
+                <Text w={14} mt={6} fw={600} c={index === current ? undefined : "dimmed"}>
+                  {letter}
+                </Text>
+              )}
+              <div style={{ flex: 1, minWidth: 0 }}>
+                <Editor value={expr} onRun={(text) => run(text, index)} />
+              </div>
+              {letter && (
+                <CloseButton
+                  mt={4}
+                  aria-label={`Remove query ${letter}`}
+                  onClick={() => onChange({ expr: panel.expr.toSpliced(index, 1) })}
+                />
+              )}
+            </Group>
+          );
+        })}
         <Group gap={4}>
+          {panel.expr.length < QUERIES_MAX && (
+            <Button {...TOOL} onClick={addQuery}>
+              Add query
+            </Button>
+          )}
           {may("aps:GetLabels") && <MetricsBrowser onSelect={run} />}
           <Menu position="bottom-start">
             <Menu.Target>
@@ -56,7 +102,7 @@ export function QueryPanel({ panel, onChange, onRemove }: Props) {
             Explain
           </Button>
           {data && (
-            <Button {...TOOL} onClick={() => downloadCsv("query.csv", csvRows(data.series))}>
+            <Button {...TOOL} onClick={() => downloadCsv("query.csv", csvRows(data.results))}>
               Download CSV
             </Button>
           )}
@@ -66,14 +112,11 @@ export function QueryPanel({ panel, onChange, onRemove }: Props) {
             </Button>
           )}
           <Text size="xs" c="dimmed" ml="auto" role="status">
-            {data && result.isFetching && "Running…"}
-            {data &&
-              !result.isFetching &&
-              `${formatCount(data.series.length)} series, ${plural(data.samples ?? 0, "sample")} read in ${formatSeconds(data.seconds ?? 0)}`}
+            {data && (result.isFetching ? "Running…" : describe(data))}
           </Text>
         </Group>
         <Controls panel={panel} onChange={onChange} />
-        {panel.expr.trim() ? (
+        {panel.expr.some((expr) => expr.trim()) ? (
           <Loaded query={result}>{(loaded) => <ResultView result={loaded} panel={panel} onChange={onChange} />}</Loaded>
         ) : (
           <Empty>Type an expression and press Enter, or choose one of the metrics.</Empty>

@@ -1,80 +1,87 @@
-import { Alert } from "@mantine/core";
-import type { Series } from "../../api/prometheus";
-import { DataTable } from "../../components/DataTable";
-import { Empty } from "../../components/Loaded";
-import { Graph } from "../../graph/Graph";
+import { Alert, Button, Group } from "@mantine/core";
+import { useMemo } from "react";
+import { Empty, Failure } from "../../components/Loaded";
+import { GroupsGraph } from "../../graph/Graph";
 import { Heatmap } from "../../graph/Heatmap";
-import { formatCount, formatDuration, formatSeries, formatTime } from "../../lib/format";
-import { formatEnd, viewOf, type Panel } from "./panels";
-import type { PanelResult } from "./usePanelResult";
-
-const CELL_SAMPLES_MAX = 50;
-
-function samplesOf({ values = [], histograms = [] }: Series): [number, string][] {
-  return [...values, ...histograms.map(([time, { count, sum }]): [number, string] => [time, `count ${count}, sum ${sum}`])];
-}
-
-/** A row for each sample, and a column for each label. */
-export function csvRows(series: Series[]): string[][] {
-  const names = [...new Set(series.flatMap(({ metric }) => Object.keys(metric)))].sort();
-  const rows = series.flatMap((one) => {
-    const labels = new Map(Object.entries(one.metric));
-    const cells = names.map((name) => labels.get(name) ?? "");
-    return samplesOf(one).map(([time, value]) => [...cells, new Date(time * 1000).toISOString(), value]);
-  });
-  return [[...names, "time", "value"], ...rows];
-}
-
-function Value({ series }: { series: Series }) {
-  const samples = samplesOf(series);
-  const lines = samples
-    .slice(-CELL_SAMPLES_MAX)
-    .map(([time, value]) => (samples.length > 1 ? `${value} at ${formatTime(time * 1000)}` : value));
-  if (samples.length > lines.length) lines.unshift(`${formatCount(samples.length - lines.length)} earlier samples`);
-  return (
-    <span className="mono" style={{ whiteSpace: "pre" }}>
-      {lines.join("\n")}
-    </span>
-  );
-}
+import { withLetter } from "../../graph/lines";
+import { formatCount, formatDuration } from "../../lib/format";
+import { formatEnd, limitsOf, viewOf, type Panel } from "./panels";
+import { ResultTable } from "./ResultTable";
+import { useGroups } from "./useGroups";
+import type { PanelResult, QueryResult } from "./usePanelResult";
 
 interface Props {
-  result: PanelResult;
   panel: Panel;
   onChange: (changes: Partial<Panel>) => void;
 }
 
-export function ResultView({ result, panel, onChange }: Props) {
-  const { series, range, exemplars } = result;
+function CutNote({ result: { query, letter, series }, panel, onChange }: Props & { result: QueryResult }) {
+  const { next } = limitsOf(panel);
+  // The line break ends a comment.
+  const top = `topk(20, ${query.trim()}${query.includes("#") ? "\n" : ""})`;
+  return (
+    <Alert color="orange" p="xs">
+      <Group gap="xs">
+        {withLetter(letter, `The result has more than ${formatCount(series.length)} series. Only these are shown and downloaded.`)}
+        {next && (
+          <Button size="compact-xs" variant="default" onClick={() => onChange({ limit: String(next) })}>
+            Load up to {formatCount(next)}
+          </Button>
+        )}
+        {viewOf(panel) !== "heatmap" && (
+          <Button
+            size="compact-xs"
+            variant="default"
+            onClick={() => onChange({ expr: panel.expr.map((one) => (one === query ? top : one)) })}
+          >
+            Show the top 20
+          </Button>
+        )}
+      </Group>
+    </Alert>
+  );
+}
+
+export function ResultView({ result, panel, onChange }: Props & { result: PanelResult }) {
+  const { results, range, exemplars } = result;
+  const groups = useGroups(results, panel.unit);
+  const series = useMemo(() => results.flatMap((one) => one.series), [results]);
   const view = series.length > 0 && viewOf(panel);
-  const cut = `The result has more than ${formatCount(series.length)} series. Only these are shown and downloaded. Aggregate or add a filter.`;
+  const notes = (kind: "warnings" | "infos") => results.flatMap((one) => one[kind].map((text) => withLetter(one.letter, text)));
+  const empty = view ? results.filter((one) => one.series.length === 0).map(({ letter }) => withLetter(letter, "No series match.")) : [];
+  const sorting = { sort: panel.sort, onSort: (sort: string) => onChange({ sort }) };
   const zoom = (start: number, end: number) =>
     onChange({ range_input: formatDuration(Math.max(5, end - start)), end_input: formatEnd(end) });
   return (
     <>
-      {[...(result.isCut ? [cut] : []), ...result.warnings].map((text, index) => (
+      {result.errors.map((error, index) => (
+        <Failure key={index} error={error} />
+      ))}
+      {results.map((one) => one.isCut && <CutNote key={one.letter} result={one} panel={panel} onChange={onChange} />)}
+      {notes("warnings").map((text, index) => (
         <Alert key={index} color="orange" p="xs">
           {text}
         </Alert>
       ))}
-      {result.infos.map((text, index) => (
+      {[...notes("infos"), ...result.infos, ...empty].map((text, index) => (
         <Alert key={index} p="xs">
           {text}
         </Alert>
       ))}
       {!view && <Empty>No series match this query at this time.</Empty>}
-      {view === "graph" && <Graph series={series} range={range} exemplars={exemplars} onZoom={zoom} />}
-      {view === "heatmap" && <Heatmap series={series} range={range} onZoom={zoom} />}
-      {view === "table" && (
-        <DataTable
-          rows={series}
-          empty=""
-          columns={[
-            { title: "Series", cell: ({ metric }) => <span className="mono">{formatSeries(metric)}</span> },
-            { title: "Value", isNumeric: true, cell: (row) => <Value series={row} /> },
-          ]}
+      {view === "graph" && (
+        <GroupsGraph
+          {...sorting}
+          groups={groups}
+          range={range}
+          exemplars={exemplars}
+          isStacked={panel.stacked === "1"}
+          isLog={panel.log === "1"}
+          onZoom={zoom}
         />
       )}
+      {view === "heatmap" && <Heatmap series={series} range={range} onZoom={zoom} />}
+      {view === "table" && <ResultTable {...sorting} groups={groups} />}
     </>
   );
 }

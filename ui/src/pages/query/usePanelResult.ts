@@ -1,38 +1,66 @@
 import { useQuery } from "@tanstack/react-query";
-import { fetchData } from "../../api/client";
+import { ApiError, fetchData } from "../../api/client";
 import { rangeOf, runQuery, type Exemplar, type Range, type Result } from "../../api/prometheus";
 import { useSession } from "../../app/session";
-import { timesOfPanel, viewOf, type Panel } from "./panels";
+import { withLetter } from "../../graph/lines";
+import { letterOf, limitsOf, timesOfPanel, viewOf, type Panel } from "./panels";
 
-const GRAPH_SERIES_MAX = 500;
-const TABLE_SERIES_MAX = 10_000;
 const EXEMPLARS_MAX = 2000;
 
-export interface PanelResult extends Result {
-  range: Range;
-  exemplars: Exemplar[];
+export interface QueryResult extends Result {
+  query: string;
+  letter: string;
 }
 
-export function usePanelResult(panel: Panel) {
+export interface PanelResult {
+  /** The queries that succeeded. */
+  results: QueryResult[];
+  /** The errors of the others. */
+  errors: Error[];
+  range: Range;
+  exemplars: Exemplar[];
+  infos: string[];
+}
+
+/**
+ * Runs the queries of a panel over one range. A refresh is skipped while the page is hidden or the last one still runs, and if the range
+ * has a fixed end.
+ */
+export function usePanelResult(panel: Panel, refreshSeconds?: number) {
   const { workspace, base, may } = useSession();
-  const [query, isTable, times] = [panel.expr, viewOf(panel) === "table", timesOfPanel(panel)];
+  const [isTable, times, { limit }] = [viewOf(panel) === "table", timesOfPanel(panel), limitsOf(panel)];
+  const queries = panel.expr.map((query, index) => ({ query, letter: letterOf(panel, index) })).filter(({ query }) => query.trim());
   const hasExemplars = !isTable && panel.show_exemplars === "1" && may("aps:QueryExemplars");
+  const refreshMs = refreshSeconds !== undefined && times.end === undefined && refreshSeconds * 1000;
   return useQuery({
-    queryKey: ["panel", workspace, query, isTable, times, hasExemplars],
-    enabled: query.trim() !== "",
+    queryKey: ["panel", workspace, queries, isTable, times, limit, hasExemplars],
+    enabled: queries.length > 0,
     gcTime: 0,
+    structuralSharing: false,
+    refetchInterval: refreshMs,
+    refetchOnWindowFocus: refreshMs !== false,
     queryFn: async ({ signal }): Promise<PanelResult> => {
       const range = rangeOf(times.seconds, times.end, times.step);
-      if (isTable) return { ...(await runQuery(workspace, { query, time: times.end }, TABLE_SERIES_MAX, signal)), range, exemplars: [] };
-      const result = await runQuery(workspace, { query, ...range }, GRAPH_SERIES_MAX, signal);
-      const form = { query, start: range.start, end: range.end };
-      const found = hasExemplars
-        ? await fetchData<{ exemplars: Exemplar[] }[] | null>(`${base}/api/v1/query_exemplars`, { form, signal })
-        : [];
-      const exemplars = (found ?? []).flatMap((series) => series.exemplars);
-      if (exemplars.length > EXEMPLARS_MAX) result.infos.push(`Only the first ${EXEMPLARS_MAX} exemplars are shown.`);
-      if (hasExemplars && exemplars.length === 0) result.infos.push("These series have no exemplars in this range.");
-      return { ...result, range, exemplars: exemplars.slice(0, EXEMPLARS_MAX) };
+      const run = async ({ query, letter }: (typeof queries)[number]) => {
+        const result = await runQuery(workspace, isTable ? { query, time: times.end } : { query, ...range }, limit, signal);
+        const form = { query, start: range.start, end: range.end };
+        const found = hasExemplars
+          ? await fetchData<{ exemplars: Exemplar[] }[] | null>(`${base}/api/v1/query_exemplars`, { form, signal })
+          : [];
+        return { ...result, query, letter, exemplars: (found ?? []).flatMap((series) => series.exemplars) };
+      };
+      const named = (letter: string) => (error: Error & Partial<ApiError>) =>
+        new ApiError(withLetter(letter, error.message), error.status ?? 0, error.isTemporary);
+      const outcomes = await Promise.all(queries.map((query) => run(query).catch(named(query.letter))));
+      const errors = outcomes.filter((outcome) => outcome instanceof ApiError);
+      const results = outcomes.flatMap((outcome) => (outcome instanceof ApiError ? [] : [outcome]));
+      const fatal = results.length === 0 ? errors[0] : errors.find((error) => error.isTemporary);
+      if (fatal) throw fatal;
+      const exemplars = results.flatMap((result) => result.exemplars);
+      const infos = [];
+      if (exemplars.length > EXEMPLARS_MAX) infos.push(`Only the first ${EXEMPLARS_MAX} exemplars are shown.`);
+      if (hasExemplars && exemplars.length === 0) infos.push("These series have no exemplars in this range.");
+      return { results, errors, range, exemplars: exemplars.slice(0, EXEMPLARS_MAX), infos };
     },
   });
 }

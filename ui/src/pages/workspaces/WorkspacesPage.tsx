@@ -1,15 +1,14 @@
-import { Badge, SimpleGrid, TextInput, Title } from "@mantine/core";
+import { SimpleGrid, TextInput, Title } from "@mantine/core";
 import { apiRoot, fetchJson, path, send } from "../../api/client";
 import { useSession } from "../../app/session";
 import { ActionDialog, type Fields } from "../../components/ActionDialog";
-import { DataTable } from "../../components/DataTable";
-import { Link } from "../../components/Link";
 import { Section } from "../../components/Section";
 import { Snippet } from "../../components/Snippet";
-import { pageHref, setParams } from "../../lib/url";
+import { setParams } from "../../lib/url";
 import { LimitsSection } from "./LimitsSection";
 import { Settings } from "./Settings";
 import { UsageStats } from "./UsageStats";
+import { WorkspaceList } from "./WorkspaceList";
 
 const BUILT_IN = ["default", "system"];
 
@@ -40,16 +39,7 @@ export default function WorkspacesPage() {
   return (
     <>
       <Section title="All workspaces" actions={actions}>
-        <DataTable
-          rows={workspaces}
-          pageSize={10}
-          empty="There is no workspace that you may see."
-          columns={[
-            { title: "ID", cell: ({ id }) => <Link href={pageHref("workspaces", { workspace: id })}>{id}</Link> },
-            { title: "Alias", cell: ({ alias }) => <span style={{ overflowWrap: "anywhere" }}>{alias}</span> },
-            { title: "", isNumeric: true, cell: ({ id }) => id === workspace && <Badge>selected</Badge> },
-          ]}
-        />
+        <WorkspaceList />
       </Section>
       {current && <Details name={current.alias ?? current.id} />}
     </>
@@ -65,7 +55,7 @@ function Details({ name }: { name: string }) {
   };
   const deletion = may("aps:DeleteWorkspace") && !BUILT_IN.includes(workspace) && (
     <ActionDialog isDangerous label="Delete workspace" title="Delete this workspace?" confirm="Delete" action={remove}>
-      All samples, rules and silences of the workspace are deleted. This cannot be undone.
+      All samples, rules, silences and saved pages of the workspace are deleted. This cannot be undone.
       <TextInput data-autofocus name="name" label={`Type ${name} to confirm`} required />
     </ActionDialog>
   );

@@ -30,6 +30,9 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::ShowUsage | E::IngestRules(IngestRulesEndpoint::TryIngestRules) | E::Retention(RetentionEndpoint::DryRun) => Effect::ReadsAll,
         E::PutLimits | E::IngestRules(IngestRulesEndpoint::PutIngestRules) | E::Retention(RetentionEndpoint::Put) => Effect::ChangesAll,
         E::OtlpSettings if !action.is_read() => Effect::ChangesAll,
+        // The name and the queries of a page can have the labels of any series.
+        E::Page(_) if action.is_read() => Effect::ReadsAll,
+        E::Page(_) => Effect::ChangesAll,
         E::Prometheus(endpoint) => of_prometheus(endpoint),
         E::Read(endpoint) => of_read(endpoint),
         E::Ruler(endpoint) => of_ruler(endpoint),

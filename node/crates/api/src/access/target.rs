@@ -41,6 +41,7 @@ pub(super) fn add_path(details: &mut Details, route: &Route, path: &HashMap<Stri
         ("/silence/{id}", "id", "silence"),
         ("/{name}", "name", "namespace"),
         ("/{group}", "group", "group"),
+        ("/{page}", "page", "page"),
         ("/{scraper}", "scraper", "scraper"),
         ("/{node}", "node", "node"),
         ("/{shard}", "shard", "shard"),

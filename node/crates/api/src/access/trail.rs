@@ -198,6 +198,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::Sts
             | E::ShowAccess
             | E::Ui(UiEndpoint::CheckAccess)
+            | E::Page(_)
             | E::ChangeAccess
             | E::AuditRecords
             | E::ShowLimits

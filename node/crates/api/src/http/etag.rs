@@ -27,10 +27,16 @@ pub fn precondition(headers: &HeaderMap) -> Precondition {
     }
 }
 
+/// Returns the entity tag of a version, with its quotes.
+#[must_use]
+pub fn tag(version: Version) -> String {
+    format!("\"{:016x}\"", version.0)
+}
+
 /// Sets the `ETag` header of a response.
 #[must_use]
 pub fn tagged(mut response: Response, version: Version) -> Response {
-    if let Ok(tag) = HeaderValue::from_str(&format!("\"{:016x}\"", version.0)) {
+    if let Ok(tag) = HeaderValue::from_str(&tag(version)) {
         response.headers_mut().insert(ETAG, tag);
     }
     response

@@ -1,6 +1,7 @@
 //! What answers a route. Endpoints that share a handler have an enum of their own, which that handler matches exhaustively.
 
 use super::operation::Operation;
+use super::pages::PageEndpoint;
 
 /// What answers a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +41,7 @@ pub enum Endpoint {
     Ready,
     Healthy,
     Metrics,
+    Page(PageEndpoint),
     Ui(UiEndpoint),
 }
 

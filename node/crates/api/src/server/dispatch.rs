@@ -71,6 +71,10 @@ pub(super) async fn dispatch(
         },
         E::ShowAccess => access::admin::show(node),
         E::ChangeAccess => access::admin::change(node, part("command"), request).await.into_response(),
+        E::Page(endpoint) => match data_plane::workspace_of(node, part("workspace")).await {
+            Ok(_) => Box::pin(ui::pages::answer(node, endpoint, part("workspace"), part("page"), request)).await.into_response(),
+            Err(missing) => missing,
+        },
         E::Ui(endpoint) => ui::answer(node, endpoint, granted, request).await.into_response(),
         E::Ready => ready(node, part("id"), request.into_parts().0).await,
         E::Healthy => health::healthy(),

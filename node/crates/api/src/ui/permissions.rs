@@ -57,8 +57,19 @@ pub(super) async fn caller(node: &Arc<ApiHandle>, principal: Option<Principal>, 
             }),
             None => permitted(&meta, &workspace, |_, _| true),
         };
+        let restricted = principal.as_ref().map_or_else(Vec::new, |principal| {
+            gate.with_decider(&handle, principal, environment(&handle, &head), |decider| {
+                actions.iter().copied().filter(|action| decide(decider, *action, &workspace, "").is_restricted()).collect()
+            })
+        });
         let arn = principal.as_ref().map(|principal| principal.arn(gate.home()).to_string());
-        success(&json!({"principal": arn, "actions": actions, "knownActions": Action::ALL, "workspaces": workspaces}))
+        success(&json!({
+            "principal": arn,
+            "actions": actions,
+            "restrictedActions": restricted,
+            "knownActions": Action::ALL,
+            "workspaces": workspaces,
+        }))
     };
     node.compute(describe).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
 }

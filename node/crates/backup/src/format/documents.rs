@@ -10,6 +10,7 @@ use meta::gap::Gap;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use objects::format::day::DayEntry;
+use rules::documents::Kind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -39,7 +40,7 @@ pub struct Manifest {
     /// The workspaces that it should have, but that could not be backed up. None of them is in `workspaces`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<LeftOut>,
-    /// Those of `workspaces` whose silences could not be read.
+    /// Those of `workspaces` whose silences and documents could not be read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without_silences: Vec<LeftOut>,
 }
@@ -96,7 +97,12 @@ impl Identities {
 pub(crate) struct Settings {
     pub(crate) record: WorkspaceRecord,
     pub(crate) silences: BTreeMap<String, Silence>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) documents: Texts,
 }
+
+/// The texts of a workspace's [documents](rules::documents), by kind and name.
+pub(crate) type Texts = BTreeMap<Kind, BTreeMap<String, String>>;
 
 /// The objects of one shard. It is not encrypted, so removing unused objects needs no key.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use meta::backup::LeftOut;
 use objects::format::day::DayDirectory;
 use objects::format::document;
 use objects::format::envelope::Keys;
+use rules::documents::Kind;
 use tsdb::shard::DayVersion;
 use tsdb::store::Day;
 
@@ -34,7 +35,13 @@ fn the_documents_of_version_1_are_read() {
     let settings = r#"{"record":{"id":"w","alias":null,"created_ms":1,"placement_key":2,"wrapped_key":null,"pending":null,"decided_rev":1,
         "generations":[{"generation":1,"rev":1,"from_ms":0,"shards":[3]}],"tags":{},
         "limits":{"version":1,"out_of_order_window_ms":1,"late_window_ms":1,"retention_ms":8,"exemplars_max":0}},"silences":{}}"#;
-    assert_eq!(serde_json::from_str::<Settings>(settings).unwrap().record.limits.retention_ms, 8);
+    let mut settings: Settings = serde_json::from_str(settings).unwrap();
+    assert_eq!(settings.record.limits.retention_ms, 8);
+    assert!(serde_json::to_string(&settings).unwrap().ends_with(r#""silences":{}}"#));
+    settings.documents = Kind::ALL.map(|kind| (kind, [("n".to_owned(), "t".to_owned())].into())).into();
+    let json = serde_json::to_string(&settings).unwrap();
+    assert!(json.ends_with(r#""documents":{"page":{"n":"t"},"dashboard":{"n":"t"},"cost":{"n":"t"}}}"#), "{json}");
+    assert_eq!(serde_json::from_str::<Settings>(&json).unwrap().documents, settings.documents);
 }
 
 #[test]

@@ -110,7 +110,10 @@ impl Restoration<'_> {
         let is_wanted = |id: &&str| self.parameters.workspace.as_deref().is_none_or(|only| only == *id);
         let without_silences: Vec<&str> =
             self.archive.manifest.without_silences.iter().map(|one| one.workspace.as_str()).filter(is_wanted).collect();
-        problems.extend(names(&without_silences).map(|names| format!("the backup lacks the silences of {names}")));
+        problems.extend(
+            names(&without_silences)
+                .map(|names| format!("the backup lacks the silences of {names}, and any saved pages and other documents")),
+        );
         problems.truncate(NAMED_MAX);
         if problems.is_empty() {
             Ok(())

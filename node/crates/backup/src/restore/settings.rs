@@ -1,10 +1,11 @@
-//! Restores everything but samples: workspaces with their definitions and silences, identities, and the audit log. Each step can be repeated.
+//! Restores everything but samples: workspaces with their definitions, silences and documents, identities, and the audit log.
+//! Each step can be repeated.
 
 use super::Restoration;
 use super::plan::Target;
 use crate::error::{BackupError, Result};
 use crate::format::documents::Identities;
-use crate::silences;
+use crate::{documents, silences};
 use auth::Directory;
 use auth::audit::{Details, Record};
 use cluster::meta_client::propose;
@@ -52,6 +53,7 @@ impl Restoration<'_> {
             // A workspace that was deleted meanwhile stays deleted.
             let Some(workspace) = self.attempt.node.meta().workspace(&target.id) else { continue };
             silences::write(&self.attempt.node, &target.id, target.settings.silences.clone()).await?;
+            documents::write(&self.attempt.node, &target.id, &target.settings.documents).await?;
             self.scale(&workspace.record, &target.settings.record).await?;
         }
         Ok(())

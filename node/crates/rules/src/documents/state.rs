@@ -23,6 +23,11 @@ pub enum Kind {
     Cost,
 }
 
+impl Kind {
+    /// All kinds. A backup has the documents of these.
+    pub const ALL: [Self; 3] = [Self::Page, Self::Dashboard, Self::Cost];
+}
+
 /// A stored text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
