@@ -37,9 +37,9 @@ test("two queries share a graph whose options survive a reload", async ({ page, 
   await page.getByRole("textbox", { name: "PromQL expression" }).last().fill("max(used_bytes) / 0");
   await page.getByRole("button", { name: "Run" }).last().click();
   await expect(page.getByRole("img", { name: "Graph of 3 series" })).toBeVisible();
-  for (const label of ["Stacked", "Log scale"]) {
+  for (const label of ["Stacked", "Log"]) {
     const before = await picture(page);
-    await page.getByLabel(label).check();
+    await page.getByRole("checkbox", { name: label }).check();
     await expect.poll(() => picture(page)).not.toBe(before);
   }
   await press(page, "Presets");
@@ -49,7 +49,7 @@ test("two queries share a graph whose options survive a reload", async ({ page, 
   await page.reload();
   await expect(legendRows(page)).toHaveText([/^B: \{\}\+Inf/, /^A: \{device="b"\}3.146M/, /^A: \{device="a"\}2.048K/]);
   await expect(page.getByLabel("Range")).toHaveValue("15m");
-  for (const label of ["Stacked", "Log scale"]) await expect(page.getByLabel(label)).toBeChecked();
+  for (const label of ["Stacked", "Log"]) await expect(page.getByRole("checkbox", { name: label })).toBeChecked();
   await press(page, "Remove query A");
   await expect(page.getByRole("textbox", { name: "PromQL expression" })).toHaveText("max(used_bytes) / 0");
 });
@@ -136,7 +136,7 @@ test("a page is saved, opened by link, protected from a concurrent change, and d
   await expect(page.getByLabel("Stacked")).toBeChecked();
   await expect(page.getByLabel("Refresh")).toHaveValue("1m");
 
-  await page.getByLabel("Log scale").check();
+  await page.getByRole("checkbox", { name: "Log" }).check();
   await put(cluster, route, { panels: [{ expr: ["vector(3)"] }] });
   await page.reload();
   await expect(page.getByText("not saved")).toBeVisible();

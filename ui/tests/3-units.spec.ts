@@ -65,8 +65,10 @@ test("values are written with their units", () => {
 test("a logarithmic axis has a place for zero and negative values", () => {
   const ticks = (...values: (number | null)[]) => [...logScale([values]).ticks.values()];
   expect(ticks(3, null, 4000)).toEqual([1, 10, 100, 1000, 10_000]);
-  expect(ticks(-500, 0, 20)).toEqual([-1000, -100, -10, 0, 10, 100]);
+  expect(ticks(-900, 0, 30)).toEqual([-1000, -100, -10, 0, 10, 100]);
   expect(ticks(-30, -300)).toEqual([-500, -200, -100, -50, -20]);
+  const binary = [...logScale([[200, 900_000]], true).ticks.values()].map((tick) => formatWithUnit(tick, "bytes"));
+  expect(binary).toEqual(["100 B", "1 KiB", "10 KiB", "100 KiB", "1 MiB"]);
   expect(ticks(10, 10)).toEqual([10, 20]);
   expect(ticks(0, 0)).toEqual([0, 1]);
   for (const values of [[], [-Number.MAX_VALUE, Number.MIN_VALUE, Number.MAX_VALUE], [1e-300, 1e300]]) {

@@ -98,7 +98,7 @@ export function drawLines(lines: Line[], range: Range, exemplars: Exemplar[], un
   const finite = exemplars.filter(({ value }) => Number.isFinite(Number(value)));
   const extra = finite.map(({ value }) => Number(value));
   let bands = isStacked ? stack(lines) : lines.map((line): Band => ({ line, tops: line.values }));
-  const log = isLog ? logScale([extra, ...bands.map(({ tops }) => tops)]) : undefined;
+  const log = isLog ? logScale([extra, ...bands.map(({ tops }) => tops)], unit.startsWith("bytes")) : undefined;
   if (log) {
     const place = (values: Values) => values.map((value) => (value === null ? null : log.position(value)));
     bands = bands.map(({ line, tops, bottoms }) => ({ line, tops: place(tops), bottoms: bottoms && place(bottoms) }));

@@ -7,8 +7,11 @@ export interface LogScale {
 
 const TICKS_MAX = 9;
 
-/** Positive values lie above zero and negative ones below it. Each side begins one step from zero, at the power of ten of the smallest. */
-export function logScale(rows: (number | null)[][]): LogScale {
+/**
+ * Positive values lie above zero and negative ones below it. Each side begins one step from zero, at the power of ten of the smallest.
+ * With `isBinary`, the ticks count 1024 as a thousand.
+ */
+export function logScale(rows: (number | null)[][], isBinary = false): LogScale {
   let [min, max, smallest] = [Infinity, -Infinity, Infinity];
   for (const row of rows) {
     for (const value of row) {
@@ -25,7 +28,8 @@ export function logScale(rows: (number | null)[][]): LogScale {
   const position = (value: number) => (value === 0 ? 0 : Math.sign(value) * (stride + Math.log10(Math.abs(value)) - lowest));
   const sizes: number[] = [];
   for (let power = lowest; (sizes.at(-1) ?? 0) <= Math.min(Math.max(-min, max), 1e308); power += stride) {
-    for (const digit of decades <= 2 ? [1, 2, 5] : [1]) sizes.push(Math.min(Number(`${digit}e${power}`), Number.MAX_VALUE));
+    const factor = isBinary && power > 0 ? 1.024 ** Math.floor(power / 3) : 1;
+    for (const digit of decades <= 2 ? [1, 2, 5] : [1]) sizes.push(Math.min(Number(`${digit}e${power}`) * factor, Number.MAX_VALUE));
   }
   const all = [...sizes.map((size) => -size).reverse(), 0, ...sizes];
   const first = all.findLastIndex((value) => value <= min);

@@ -18,7 +18,7 @@ const digits = (value: number) => (Math.abs(value) >= 1000 && Math.abs(value) < 
 
 /** Formats with the largest of the units, given by ascending size, that the value reaches. Zero takes the unit of size 1. */
 const scaled = (units: [number, string][]) => (value: number) => {
-  const [size, symbol] = units.findLast(([size]) => (Math.abs(value) || 1) >= size) ?? units[0] ?? [1, ""];
+  const [size, symbol] = units.findLast(([size]) => (Math.abs(value) || 1) >= size * (1 - 1e-9)) ?? units[0] ?? [1, ""];
   return `${digits(value / size)} ${symbol}`;
 };
 

@@ -45,7 +45,7 @@ export function Controls({ panel, onChange }: { panel: Panel; onChange: (changes
       {view !== "table" && (
         <CommitInput
           size="xs"
-          w={96}
+          w={88}
           rightSection={presets}
           label="Range"
           value={panel.range_input || "1h"}
@@ -83,12 +83,19 @@ export function Controls({ panel, onChange }: { panel: Panel; onChange: (changes
         </Button>
       )}
       {view !== "heatmap" && (
-        <NativeSelect size="xs" label="Unit" data={UNITS} value={panel.unit} onChange={(event) => onChange({ unit: event.target.value })} />
+        <NativeSelect
+          size="xs"
+          w={96}
+          label="Unit"
+          data={UNITS}
+          value={panel.unit}
+          onChange={(event) => onChange({ unit: event.target.value })}
+        />
       )}
       {view === "graph" && (
         <>
           {toggle("Stacked", "stacked")}
-          {toggle("Log scale", "log")}
+          {toggle("Log", "log")}
           {may("aps:QueryExemplars") && toggle("Exemplars", "show_exemplars")}
         </>
       )}
