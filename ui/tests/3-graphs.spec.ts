@@ -5,6 +5,8 @@ import { confirm, press, test } from "./fixtures";
 const workspace = "graphs";
 const BASE = `workspaces/${workspace}`;
 
+test.use({ expectedStatuses: /412/ });
+
 async function put(cluster: Cluster, route: string, body: object) {
   const headers = { Authorization: ROOT_AUTHORIZATION, "Content-Type": "application/json" };
   const send = () => fetch(`${cluster.url}/${route}`, { method: "PUT", headers, body: JSON.stringify(body) });
@@ -140,18 +142,6 @@ test("a page is saved, opened by link, protected from a concurrent change, and d
   await put(cluster, route, { panels: [{ expr: ["vector(3)"] }] });
   await page.reload();
   await expect(page.getByText("not saved")).toBeVisible();
-  // The browser would log the status 412 as an error.
-  await page.evaluate(() => {
-    const original = window.fetch;
-    window.fetch = async (...args) => {
-      const response = await original(...args);
-      return response.status === 299 ? new Response(response.body, { status: 412 }) : response;
-    };
-  });
-  await page.route("**/pages/*", async (route) => {
-    const response = await route.fetch();
-    await route.fulfill({ response, status: response.status() === 412 ? 299 : response.status() });
-  });
   await press(page, "Save page");
   await press(page, "Save");
   await expect(page.getByText("Someone has changed or deleted this page")).toBeVisible();

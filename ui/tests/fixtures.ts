@@ -2,6 +2,8 @@ import { test as base, expect, type Page } from "@playwright/test";
 import { Cluster, ROOT_AUTHORIZATION } from "./cluster";
 
 interface Fixtures {
+  /** The HTTP statuses that the tests of a file provoke, which the browser logs as errors. */
+  expectedStatuses: RegExp | null;
   /** Opens a page of the UI as root. */
   open: (page: string, params?: Record<string, string>) => Promise<void>;
 }
@@ -18,7 +20,7 @@ export const test = base.extend<Fixtures, { cluster: Cluster }>({
     async ({}, provide) => {
       const cluster = new Cluster();
       try {
-        await cluster.start();
+        await cluster.start("--egress.allow=127.0.0.2/32");
         await provide(cluster);
       } finally {
         await cluster.stop();
@@ -26,12 +28,14 @@ export const test = base.extend<Fixtures, { cluster: Cluster }>({
     },
     { scope: "worker" },
   ],
-  page: async ({ page }, provide) => {
+  expectedStatuses: [null, { option: true }],
+  page: async ({ page, expectedStatuses }, provide) => {
     const problems: string[] = [];
+    const isExpected = (message: string) => isElection(message) || expectedStatuses?.test(/a status of (\d+)/.exec(message)?.[1] ?? "");
     page.on(
       "console",
       (message) =>
-        message.type() === "error" && !isElection(message.text()) && problems.push(`${message.text()} ${message.location().url}`),
+        message.type() === "error" && !isExpected(message.text()) && problems.push(`${message.text()} ${message.location().url}`),
     );
     page.on("pageerror", (error) => problems.push(error.message));
     page.on("request", (request) => /^https?:\/\/(?!127\.0\.0\.1:)/.test(request.url()) && problems.push(`request to ${request.url()}`));
