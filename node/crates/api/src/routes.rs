@@ -9,6 +9,7 @@ mod ceilings;
 mod endpoint;
 mod operation;
 mod otlp;
+mod pages;
 mod read;
 mod recovery;
 mod ruler;
@@ -20,6 +21,7 @@ pub use endpoint::{
     RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, SignInEndpoint, Transport, UiEndpoint,
 };
 pub use operation::Operation;
+pub use pages::PageEndpoint;
 
 use auth::Action;
 use axum::routing::MethodFilter;
@@ -270,6 +272,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
         .chain(&backup::ROUTES)
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::all())
+        .chain(&pages::ROUTES)
         .chain(&ui::ROUTES)
         .chain(&sign_in::ROUTES)
 }

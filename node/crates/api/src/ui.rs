@@ -3,12 +3,14 @@
 //! | module | holds |
 //! |---|---|
 //! | [`files`] | the embedded files below `/ui/`, and the redirects to them |
+//! | `pages` | saved pages of queries |
 //! | `permissions` | what the caller or another principal may do |
 //! | `policy_document` | one policy with its version |
 //! | `rule_check`, `alertmanager_check` | validation of a rule group and of an Alertmanager definition |
 
 mod alertmanager_check;
 pub mod files;
+pub(crate) mod pages;
 mod permissions;
 mod policy_document;
 mod rule_check;

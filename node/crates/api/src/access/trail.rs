@@ -199,6 +199,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::SignIn(_)
             | E::ShowAccess
             | E::Ui(UiEndpoint::CheckAccess | UiEndpoint::PolicyDocument)
+            | E::Page(_)
             | E::ChangeAccess
             | E::AuditRecords
             | E::ShowLimits
