@@ -26,8 +26,12 @@ export function EditStatus<T>({ editing }: { editing: Editing<T> }) {
 
 function Conflict({ mine, stored, keep, discard }: NonNullable<Editing<unknown>["conflict"]> & { discard: () => void }) {
   const title = `It was ${stored === null ? "deleted" : "changed"} while you were editing`;
+  const alert = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    alert.current?.scrollIntoView({ block: "nearest" });
+  }, []);
   return (
-    <Alert color="orange" title={title} styles={{ body: { minWidth: 0 } }}>
+    <Alert ref={alert} color="orange" title={title} styles={{ body: { minWidth: 0 } }}>
       <Stack gap="xs">
         Your draft is not saved. If you keep it, you can edit it further and then save it over the stored version.
         <SimpleGrid cols={{ base: 1, sm: stored === null ? 1 : 2 }}>
