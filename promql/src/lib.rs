@@ -20,6 +20,7 @@
 //! | [`ast`], [`functions`] | the tree, the table of functions |
 //! | [`mod@translate`] | the tree as JSON |
 //! | [`plan`] | operators, their evaluation times, the reads they need; where the plan is cut; fragments as bytes |
+//! | [`usage`] | the metrics, labels and samples that a plan asks for |
 //! | `eval` | operators over tiles of series, one family of functions a file; a shard's share; what enters the root from shards |
 //! | [`merge`] | exact sums; the shares of all shards become one |
 //! | `frame` | what shards send, as bytes |
@@ -52,6 +53,7 @@ pub mod script;
 pub mod source;
 pub mod stats;
 pub mod translate;
+pub mod usage;
 pub mod value;
 mod workers;
 

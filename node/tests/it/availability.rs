@@ -16,7 +16,8 @@ use std::path::Path;
 use tsdb::db::{Db, DbOptions, ShardIdentity};
 use tsdb::store::FaultPlan;
 
-const FLAGS: [&str; 2] = ["--web.enable-admin-api=true", "--self-metrics.interval=0s"];
+/// The tests count groups, and recorded queries would add one.
+const FLAGS: [&str; 3] = ["--web.enable-admin-api=true", "--self-metrics.interval=0s", "--query.usage-tracking=false"];
 const SERIES: i64 = 30;
 
 fn is_default(identity: &ShardIdentity) -> bool {
@@ -135,7 +136,7 @@ async fn an_unreachable_node_is_reported_with_one_start_time_across_meta_leaders
 #[tokio::test]
 async fn replicas_of_a_wiped_disk_are_replaced_without_waiting_for_the_timeout() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &[FLAGS[0], FLAGS[1], "--cluster.replace-after=24h"]);
+    let mut up = Up::start_with(3, &dir, &[FLAGS[0], FLAGS[1], FLAGS[2], "--cluster.replace-after=24h"]);
     up.wait_ready();
     let (urls, last) = (up.urls(), write_around_a_checkpoint(&Caller::new(&up)).await);
     let mut stores = ["node-1", "node-2", "node-3"].map(|name| id_of(&urls[0], name));

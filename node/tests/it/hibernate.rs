@@ -44,8 +44,8 @@ async fn write(caller: &Caller, node: usize, t: i64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c17_shards_sleep_unless_they_are_used_and_a_leader_that_dies_asleep_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    // Without their own metrics, the nodes use no shard.
-    let mut up = Up::start_with(3, &dir, &["--cluster.hibernate-after=1s", "--self-metrics.interval=0"]);
+    // Without their own metrics and the record of queries, the nodes use no group.
+    let mut up = Up::start_with(3, &dir, &["--cluster.hibernate-after=1s", "--self-metrics.interval=0", "--query.usage-tracking=false"]);
     up.wait_ready();
     let (caller, t) = (Caller::new(&up), now_ms());
     write(&caller, 0, t).await;

@@ -79,6 +79,7 @@ mod tls;
 mod transfer;
 mod tsdb_status;
 mod up;
+mod usage;
 mod user_files;
 #[path = "../../crates/ingest/src/tests/wire.rs"]
 mod wire;

@@ -21,3 +21,4 @@ mod semantics_time;
 mod short_lived;
 mod stats;
 mod thinned;
+mod usage;

@@ -200,6 +200,8 @@ fn config(directory: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> 
         "--storage.scrub-period=0".to_owned(),
         "--self-metrics.interval=0".to_owned(),
         "--query.max-concurrency=20".to_owned(),
+        // The steps of a scripted case are those of a fixed set of groups.
+        format!("--query.usage-tracking={}", plan.case.is_none()),
         "--web.enable-admin-api=true".to_owned(),
     ];
     let scraping = plan.has_scrapes.then(|| format!("--scrape.config-file={}", scrapes::file(directory).display()));

@@ -10,6 +10,7 @@ pub mod digest_api;
 pub mod health;
 pub mod ingest_api;
 pub mod limits_api;
+pub(crate) mod readers_api;
 pub mod recovery_api;
 pub(crate) mod reload_api;
 mod restore_api;

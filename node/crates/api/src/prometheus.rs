@@ -11,6 +11,7 @@ mod federate;
 mod gaps;
 pub mod import;
 pub mod metadata_api;
+pub(crate) mod name_stats;
 pub mod query_api;
 pub mod read_routes;
 mod remote_read;

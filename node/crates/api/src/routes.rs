@@ -10,13 +10,14 @@ mod endpoint;
 mod operation;
 mod otlp;
 mod read;
+mod readers;
 mod recovery;
 mod ruler;
 mod ui;
 
 pub use endpoint::{
     AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, Endpoint, ImportEndpoint, IngestRulesEndpoint, PrometheusEndpoint, ReadEndpoint,
-    RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, Transport, UiEndpoint,
+    ReadersEndpoint, RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, Transport, UiEndpoint,
 };
 pub use operation::Operation;
 
@@ -157,11 +158,12 @@ static RETENTION_RULES: [Route; 3] = [
     retention(MethodFilter::POST, "/workspaces/{workspace}/retention-rules/dry-run", Action::GetRetentionRules, RetentionEndpoint::DryRun),
 ];
 
-/// Mimir's API of what makes so many series. Whoever may count names and values may not read whole series by that.
-static CARDINALITY: [[Route; 3]; 3] = [
+/// Mimir's and VictoriaMetrics's APIs of what makes so many series. Whoever may count names and values may not read whole series by that.
+static CARDINALITY: [[Route; 3]; 4] = [
     prometheus!(READ, "cardinality/label_names", GetTsdbStatus, LabelNamesCardinality),
     prometheus!(READ, "cardinality/label_values", GetTsdbStatus, LabelValuesCardinality),
     prometheus!(READ, "cardinality/active_series", GetSeries, ActiveSeries),
+    prometheus!(MethodFilter::GET, "status/metric_names_stats", GetTsdbStatus, MetricNamesStats),
 ];
 
 /// The health, the usage and the limits of a workspace, beside AMP's operations on it.
@@ -258,7 +260,7 @@ static CONTROL_PLANE: LazyLock<Vec<Route>> = LazyLock::new(|| {
 /// All routes.
 pub fn all() -> impl Iterator<Item = &'static Route> {
     let of_workspaces = DATA_PLANE.iter().chain(&CARDINALITY).flatten().chain(&QUOTAS).chain(&INGEST_RULES);
-    let of_workspaces = of_workspaces.chain(read::ROUTES.iter().flatten()).chain(&otlp::ROUTES);
+    let of_workspaces = of_workspaces.chain(read::ROUTES.iter().flatten()).chain(&otlp::ROUTES).chain(&readers::ROUTES);
     let of_workspaces = of_workspaces.chain(ruler::ROUTES.iter().flatten());
     let of_workspaces = of_workspaces.chain(IMPORT.iter().copied().flatten()).chain(&RETENTION_RULES);
     of_workspaces

@@ -305,6 +305,10 @@ pub struct QueryConfig {
     pub cache_bytes: u64,
     /// Results of queries whose evaluation took less than this are not kept.
     pub cache_min_time: Duration,
+    /// Whether this node records which metrics are queried.
+    pub tracks_usage: bool,
+    /// How long queries must be recorded before a metric without readers counts as unused; more than 0.
+    pub usage_observation: Duration,
     /// Experimental parts of the language that are turned on.
     pub features: QueryFeatures,
 }

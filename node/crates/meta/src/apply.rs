@@ -55,6 +55,7 @@ impl MetaState {
             MetaCommand::SetClock { from, to } => self.set_clock(from, to),
             MetaCommand::ReportDisk { store_id, disk, now_ms } => self.report_disk(store_id, disk, now_ms),
             MetaCommand::ReportSilent { stores, now_ms } => self.report_silent(stores, now_ms),
+            MetaCommand::ReportTracking { store_id, is_tracking, now_ms } => self.report_tracking(store_id, is_tracking, now_ms),
             MetaCommand::CreateWorkspace {
                 id,
                 alias,

@@ -249,6 +249,15 @@ pub enum MetaCommand {
         /// How.
         command: KeyCommand,
     },
+    /// Reports whether a store records queries, from the level [`LEVEL_QUERY_USAGE`](super::LEVEL_QUERY_USAGE) on.
+    ReportTracking {
+        /// The store.
+        store_id: u64,
+        /// Whether it does. A removed store is reported with `true`.
+        is_tracking: bool,
+        /// Cluster time.
+        now_ms: i64,
+    },
     /// Gives a workspace a control group unless it has one. Requires [`LEVEL_CONTROL_GROUPS`](super::LEVEL_CONTROL_GROUPS).
     AssignControlGroup {
         /// The workspace.

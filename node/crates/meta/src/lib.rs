@@ -19,6 +19,7 @@
 //! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
 //! | [`gap`] | time ranges in which a workspace lacks samples |
+//! | [`observation`] | the time from which all queries are recorded |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
 
 pub mod apply;
@@ -34,6 +35,7 @@ pub mod disk;
 pub mod gap;
 pub mod ingest;
 pub mod keys;
+pub mod observation;
 pub mod otlp;
 pub mod placement;
 pub mod precondition;
@@ -127,6 +129,9 @@ pub const LEVEL_SCRAPERS: u32 = 9;
 
 /// The level from which control groups store documents.
 pub const LEVEL_DOCUMENTS: u32 = 9;
+
+/// The level from which control groups record which metrics are queried.
+pub const LEVEL_QUERY_USAGE: u32 = 9;
 
 /// The level from which the operator can set [ceilings].
 pub const LEVEL_CEILINGS: u32 = 9;

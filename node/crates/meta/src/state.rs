@@ -15,6 +15,7 @@ use super::backup::BackupState;
 use super::clock::ClockState;
 use super::disk::DiskRecord;
 use super::keys::Shredding;
+use super::observation::Observation;
 use super::recovery::Restart;
 use auth::Directory;
 use model::{ReplicaId, ShardId, StoreId};
@@ -50,6 +51,9 @@ pub struct MetaState {
     /// The last reading of cluster time. `None` before the cluster's level is [`LEVEL_CLOCK`](super::LEVEL_CLOCK).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockState>,
+    /// The time from which all queries are recorded.
+    #[serde(default, skip_serializing_if = "Observation::is_empty")]
+    pub observation: Observation,
     /// Workspaces by id.
     pub workspaces: SharedMap<String, WorkspaceRecord>,
     /// The ceilings of the cluster and of workspaces, by ID. Empty before the cluster's level is [`LEVEL_CEILINGS`](super::LEVEL_CEILINGS).

@@ -118,6 +118,9 @@ async fn run_charged(
     class: Class,
 ) -> Result<Answer, QueryError> {
     let plan = Plan::new(expr, request.params)?;
+    if class != Class::Rule {
+        crate::usage::note_query(node, workspaces, &request.text, &plan);
+    }
     check_length(workspaces, &plan)?;
     let ranges = plan.spans().map(|(after_ms, to_ms)| (after_ms.saturating_add(1), to_ms));
     let gaps = crate::gaps::Gaps::find(workspaces, ranges).check(request.partial_response)?;

@@ -6,6 +6,7 @@ use crate::blocked;
 use crate::cache::ResultCache;
 use crate::log::QueryLog;
 use crate::pace::Pace;
+use crate::usage::Tracker;
 use limits::LimitsHandle;
 use model::lru::ByteLru;
 use model::regex::RegexCache;
@@ -22,6 +23,7 @@ pub struct QueryHandle {
     pace: Pace,
     active: ActiveQueries,
     query_log: QueryLog,
+    usage: Tracker,
     results: ResultCache,
     patterns: RegexCache,
     blocked_patterns: blocked::Cache,
@@ -39,6 +41,7 @@ impl QueryHandle {
             pace: Pace::default(),
             active: ActiveQueries::default(),
             query_log: QueryLog::default(),
+            usage: Tracker::default(),
             results: ResultCache::new(limits.shares().results, config.cache_min_time),
             patterns: RegexCache::default(),
             blocked_patterns: blocked::Cache::new(ByteLru::new(blocked::CACHE_BYTES)),
@@ -90,6 +93,12 @@ impl QueryHandle {
     #[must_use]
     pub fn query_log(&self) -> &QueryLog {
         &self.query_log
+    }
+
+    /// The metrics that reads have asked for.
+    #[must_use]
+    pub fn usage(&self) -> &Tracker {
+        &self.usage
     }
 
     /// Results of range queries.

@@ -13,7 +13,7 @@ use crate::engine::QueryError;
 use crate::federation::Federation;
 use crate::frontend::{self, QueryRequest, Timings};
 use crate::log::{self, Agent};
-use crate::{QueryHandle, blocked};
+use crate::{QueryHandle, blocked, usage};
 use model::{Matcher, Timestamp};
 use promql::{Budget, EvalError, QueryParams};
 use std::sync::Arc;
@@ -84,6 +84,7 @@ impl Session {
         let began = Instant::now();
         frontend::charge(node, workspaces).await?;
         blocked::check(node, workspaces, || selector_texts(selections))?;
+        selections.iter().for_each(|one| usage::note_selectors(node, workspaces, &one.matcher_sets, one.start_ms, None));
         let request = describe(purpose, selections, client, node.config().query.timeout);
         let deadline = began + request.timeout;
         let active = node.active().enter(frontend::info(node, workspaces, &request));

@@ -9,7 +9,7 @@ mod state;
 
 pub use control_groups::{CallError, ensure_control_group};
 pub use leader::{Leader, run_leaders};
-pub use requests::{call_alertmanager, call_documents, call_evaluator, execute_on, serve_remote};
+pub use requests::{call_alertmanager, call_documents, call_evaluator, call_usage, execute_on, serve_remote};
 pub use state::{Command, WorkspaceState};
 
 use crate::RulesHandle;

@@ -21,8 +21,9 @@ struct Five {
 
 impl Five {
     async fn start(dir: &tempfile::TempDir, workspaces: usize, flags: &[&str]) -> Self {
-        // Without their own metrics all shards have the same load, so nothing moves by itself.
-        let mut up = Up::start_with(5, dir, &[flags, &["--self-metrics.interval=0", "--cluster.initial-shards=1"]].concat());
+        // Without their own metrics all shards have the same load, so nothing moves by itself. Recorded queries would add groups.
+        let own = ["--self-metrics.interval=0", "--cluster.initial-shards=1", "--query.usage-tracking=false"];
+        let mut up = Up::start_with(5, dir, &[flags, &own].concat());
         up.wait_ready();
         let (all, written_ms, mut ids) = (Caller::new(&up), now_ms(), Vec::new());
         for _ in 0..workspaces {

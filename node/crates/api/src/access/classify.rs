@@ -30,6 +30,8 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::ShowUsage | E::IngestRules(IngestRulesEndpoint::TryIngestRules) | E::Retention(RetentionEndpoint::DryRun) => Effect::ReadsAll,
         E::PutLimits | E::IngestRules(IngestRulesEndpoint::PutIngestRules) | E::Retention(RetentionEndpoint::Put) => Effect::ChangesAll,
         E::OtlpSettings if !action.is_read() => Effect::ChangesAll,
+        E::Readers(_) if action.is_read() => Effect::ReadsAll,
+        E::Readers(_) => Effect::ChangesAll,
         E::Prometheus(endpoint) => of_prometheus(endpoint),
         E::Read(endpoint) => of_read(endpoint),
         E::Ruler(endpoint) => of_ruler(endpoint),
@@ -49,7 +51,7 @@ fn of_prometheus(endpoint: PrometheusEndpoint) -> Effect {
     match endpoint {
         E::Query | E::QueryRange | E::Series | E::Labels | E::LabelValues | E::QueryExemplars => Effect::ReadsInScope,
         E::Metadata | E::TsdbStatus | E::LabelNamesCardinality | E::LabelValuesCardinality | E::ActiveSeries => Effect::ReadsAll,
-        E::ActiveQueries => Effect::ReadsAll,
+        E::ActiveQueries | E::MetricNamesStats => Effect::ReadsAll,
         E::DeleteSeries | E::CleanTombstones | E::CancelQuery => Effect::ChangesAll,
         E::BuildInfo | E::FormatQuery | E::ParseQuery | E::Features => Effect::None,
     }

@@ -42,6 +42,7 @@ pub(super) fn add_path(details: &mut Details, route: &Route, path: &HashMap<Stri
         ("/{name}", "name", "namespace"),
         ("/{group}", "group", "group"),
         ("/{scraper}", "scraper", "scraper"),
+        ("/{dashboard}", "dashboard", "dashboard"),
         ("/{node}", "node", "node"),
         ("/{shard}", "shard", "shard"),
     ];

@@ -206,6 +206,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::ShowUsage
             | E::Retention(_)
             | E::IngestRules(_)
+            | E::Readers(_)
             | E::CreateChosenWorkspace
             | E::ReloadConfiguration
             | E::PutBlockedQueries

@@ -61,6 +61,10 @@ const SELECTORS: &[Parameter] = &[required("match[]", "Series selectors.")];
 const FILTERS: &[Parameter] = &[optional("match[]", "Series selectors.")];
 const LIMIT: &[Parameter] = &[optional("limit", "Maximum number of results.")];
 const METRIC: &[Parameter] = &[optional("metric", "Metric name. Default: all metrics.")];
+const NAME_FILTERS: &[Parameter] = &[
+    optional("le", "Maximum number of queries of a metric."),
+    optional("match_pattern", "Regular expression that a part of the metric name must match."),
+];
 const TARGETS: &[Parameter] = &[
     optional("state", "`active`, `dropped` or `any`. Default: any."),
     optional("scrapePool", "Name of a scrape pool. Default: all pools."),
@@ -86,6 +90,9 @@ pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
         Endpoint::Prometheus(P::FormatQuery) => api("Format a query", &[QUERY]),
         Endpoint::Prometheus(P::ParseQuery) => api("Parse a query into a syntax tree", &[QUERY]),
         Endpoint::Prometheus(P::TsdbStatus) => api("Show cardinality statistics", &[LIMIT]),
+        Endpoint::Prometheus(P::MetricNamesStats) => {
+            Details { returns: Returns::Media(&["application/json"]), ..api("Count the queries of each metric", &[NAME_FILTERS, LIMIT]) }
+        }
         Endpoint::Prometheus(P::BuildInfo) => api("Show the version", &[]),
         Endpoint::Prometheus(P::Features) => api("List the supported features", &[]),
         Endpoint::Prometheus(P::DeleteSeries) => Details { returns: Returns::Nothing, ..api("Delete samples", &[SELECTORS, INTERVAL]) },

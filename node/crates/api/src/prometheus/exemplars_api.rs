@@ -39,6 +39,7 @@ async fn read_exemplars(node: &ApiHandle, workspaces: &Federation, params: &Para
     if matcher_sets.is_empty() {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
+    query::usage::note_selectors(node.query(), workspaces, &matcher_sets, start_ms, None);
     let spec = ReadSpec { matcher_sets, memory: Some(memory), ..ReadSpec::new(ReadKind::Exemplars, start_ms, end_ms) };
     let warnings = gaps::of_extras(node, workspaces, (start_ms, end_ms));
     let cancel = CancelOnDrop::default();

@@ -92,6 +92,12 @@ async fn read_label_values(
     Ok(texts(&texts_of(found), limit, &gaps(workspaces, params)))
 }
 
+/// Returns all metric names that the workspaces store. The read is not recorded as a use of them.
+pub(super) async fn metric_names(node: &ApiHandle, workspaces: &Federation, memory: Claim) -> Result<BTreeSet<String>, ApiError> {
+    let kind = ReadKind::LabelValues { label: model::labels::METRIC_NAME.to_owned() };
+    Ok(texts_of(read(node, workspaces, &Params::default(), kind, None, memory).await?))
+}
+
 /// What was found in each workspace.
 type Parts<'a> = Vec<(&'a Member, Vec<Found>)>;
 
@@ -121,6 +127,8 @@ async fn read<'w>(
 ) -> Result<Parts<'w>, ApiError> {
     let (start_ms, end_ms) = params.interval()?;
     let matcher_sets = super::query_api::matcher_sets(node, &params.all("match[]").collect::<Vec<_>>()).await?;
+    let shown = if let ReadKind::LabelValues { label } = &kind { Some(label) } else { None };
+    query::usage::note_selectors(node.query(), workspaces, &matcher_sets, start_ms, shown);
     // One more than asked for tells that there is more.
     let limit = limit.map(|l| l.saturating_add(1));
     let spec = ReadSpec { matcher_sets, limit, memory: Some(memory), ..ReadSpec::new(kind, start_ms, end_ms) };

@@ -106,7 +106,7 @@ async fn change(node: &ApiHandle, id: &str, command: ServiceCommand) -> Result<b
 }
 
 /// Returns the body of a successful response.
-pub(super) fn success(data: impl Serialize) -> Vec<u8> {
+pub(crate) fn success(data: impl Serialize) -> Vec<u8> {
     success_with(data, &[])
 }
 
@@ -140,7 +140,7 @@ fn no_workspace(id: &str) -> ApiError {
     ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}"))
 }
 
-pub(super) fn unavailable(reason: impl Display) -> ApiError {
+pub(crate) fn unavailable(reason: impl Display) -> ApiError {
     ApiError::new(ErrorType::Unavailable, reason)
 }
 

@@ -37,6 +37,7 @@ pub enum Endpoint {
     PutBlockedQueries,
     Recovery(RecoveryEndpoint),
     IngestRules(IngestRulesEndpoint),
+    Readers(ReadersEndpoint),
     Ready,
     Healthy,
     Metrics,
@@ -61,6 +62,7 @@ pub enum PrometheusEndpoint {
     ActiveQueries,
     CancelQuery,
     TsdbStatus,
+    MetricNamesStats,
     LabelNamesCardinality,
     LabelValuesCardinality,
     ActiveSeries,
@@ -97,6 +99,17 @@ pub enum IngestRulesEndpoint {
     GetIngestRules,
     PutIngestRules,
     TryIngestRules,
+}
+
+/// The routes of the readers of metrics that users declare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum ReadersEndpoint {
+    ListDashboards,
+    PutDashboard,
+    DeleteDashboard,
+    GetKeepList,
+    PutKeepList,
 }
 
 /// The routes of retention rules.

@@ -155,6 +155,7 @@ async fn dispatch_prometheus(
         E::ActiveQueries => Ok(active_api::list(node, Some(&workspaces.name()))),
         E::CancelQuery => active_api::cancel(node, Some(&workspaces.name()), part("id")),
         E::TsdbStatus => tsdb_api::status(node, only()?, params).await,
+        E::MetricNamesStats => Box::pin(prometheus::name_stats::answer(node, workspaces, &only()?.id, params)).await,
         E::LabelNamesCardinality => cardinality_api::label_names(node, only()?, params).await,
         E::LabelValuesCardinality => cardinality_api::label_values(node, only()?, params).await,
         E::ActiveSeries => cardinality_api::active_series(node, only()?, params).await,

@@ -46,6 +46,9 @@ pub(super) async fn dispatch(
         E::OtlpSettings => otlp::settings(node, part("workspace"), request).await.into_response(),
         E::Retention(endpoint) => retention_api::answer(node, endpoint, part("workspace"), request).await.into_response(),
         E::IngestRules(endpoint) => ingest_api::answer(node, endpoint, part("workspace"), request).await.into_response(),
+        E::Readers(endpoint) => {
+            Box::pin(admin::readers_api::answer(node, endpoint, part("workspace"), part("dashboard"), request)).await.into_response()
+        }
         E::Cluster(endpoint) => match Params::new(request.uri().query().unwrap_or(""), None) {
             Ok(params) => cluster_api::answer(node, endpoint, path, &params).await.into_response(),
             Err(error) => error.into_response(),

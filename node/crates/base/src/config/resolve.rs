@@ -206,6 +206,8 @@ fn read_query(reader: &mut Reader<'_>) -> QueryConfig {
         },
         cache_bytes: reader.read(&s::QUERY_CACHE, value::bytes),
         cache_min_time: reader.read(&s::QUERY_CACHE_MIN_TIME, value::duration),
+        tracks_usage: reader.read(&s::QUERY_USAGE_TRACKING, value::boolean),
+        usage_observation: reader.read(&s::QUERY_USAGE_OBSERVATION, value::positive_duration),
         features: reader.read(&s::QUERY_ENABLE_FEATURE, |text| QueryFeatures::parse(text).map_err(ValueError::Feature)),
     }
 }

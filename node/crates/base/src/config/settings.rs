@@ -163,6 +163,8 @@ settings! {
     QUERY_MAX_REGEX_LENGTH = "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Maximum length of a regular expression in a query, a `match[]` selector or a relabel rule, at most 1MiB.";
     QUERY_CACHE = "query.cache", "query.cache", "BYTES", "128MiB", "Size of the result cache. It is part of storage.memory and at most 1/16 of it. 0 disables the cache.";
     QUERY_CACHE_MIN_TIME = "query.cache_min_time", "query.cache-min-time", "DURATION", "1ms", "Minimum evaluation time for a range query's result to be cached.";
+    QUERY_USAGE_TRACKING = "query.usage_tracking", "query.usage-tracking", "BOOL", "true", "Record which metrics are queried. While this is off on any node, no metric is reported as unused.";
+    QUERY_USAGE_OBSERVATION = "query.usage_observation", "query.usage-observation", "DURATION", "30d", "How long queries must be recorded before a metric without readers counts as unused. Should be the same on all nodes.";
     QUERY_ENABLE_FEATURE = "query.enable_feature", "enable-feature", "A,B,C", "", "Comma-separated experimental PromQL features: promql-experimental-functions, promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal, promql-per-step-stats, use-start-timestamps, type-and-unit-labels.";
     RULES_EVALUATION_INTERVAL = "rules.evaluation_interval", "rules.evaluation-interval", "DURATION", "1m", "Evaluation interval of rule groups that set none. Should be the same on all nodes.";
     RULES_RESEND_DELAY = "rules.resend_delay", "rules.alert.resend-delay", "DURATION", "1m", "Interval at which an unchanged alert is sent to external Alertmanagers again.";

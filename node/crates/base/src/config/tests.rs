@@ -113,6 +113,8 @@ fn defaults_are_a_whole_configuration() {
         lengths: promql::Limits::DEFAULT,
         cache_bytes: 128 << 20,
         cache_min_time: Duration::from_millis(1),
+        tracks_usage: true,
+        usage_observation: minutes(30 * 24 * 60),
         features: QueryFeatures::default(),
     };
     assert_eq!(config.query, query);

@@ -127,7 +127,7 @@ impl MetaState {
                     workspace.service.missing_range = range;
                 }
             }
-            BackupCommand::PutWorkspace { record, shards } => self.restore_workspace(job, *record, shards)?,
+            BackupCommand::PutWorkspace { record, shards } => self.restore_workspace(job, *record, shards, now_ms)?,
             BackupCommand::PutDefinition { workspace, namespace, definition } => {
                 self.restore_definition(&workspace, namespace, definition)?
             }

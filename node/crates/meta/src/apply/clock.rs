@@ -12,6 +12,9 @@ impl MetaState {
                 return MetaResponse::Conflict { id: "clock".to_owned(), reason: "cluster time was recorded again meanwhile".to_owned() };
             }
             self.clock = Some(to);
+            if from.is_some_and(|from| from.jump_ms() != 0 || to.jump_ms() != 0 || is_ahead(from.now_ms, to.now_ms)) {
+                self.observation.restart(to.now_ms);
+            }
             if to.jump_ms() >= 0 {
                 self.step_back(to.now_ms);
             }

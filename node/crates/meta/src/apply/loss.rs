@@ -50,6 +50,7 @@ impl MetaState {
             group.conf_ver += 1;
         }
         empty.iter().for_each(|shard| self.start_empty(*shard, &[survivor]));
+        self.observation.restart(now_ms);
         self.recoveries.push(Recovery { survivor, lost_stores: lost, empty_shards: empty, at_ms: now_ms });
         self.revision += 1;
         if without_log.is_some() {
@@ -90,6 +91,7 @@ impl MetaState {
         self.restarts.retain(|shard, _| self.shards.contains_key(shard));
         let survivor = groups.iter().find(|group| group.shard == ShardId::META.0).and_then(|group| group.restart).map_or(0, |r| r.store);
         let empty_shards = groups.iter().filter(|group| group.restart.is_none()).map(|group| group.shard).collect();
+        self.observation.restart(now_ms);
         self.recoveries.push(Recovery { survivor, lost_stores, empty_shards, at_ms: now_ms });
         self.revision += 1;
         self.raise_to_recovery_level();

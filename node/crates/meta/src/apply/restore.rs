@@ -27,7 +27,7 @@ impl MetaState {
         }
     }
 
-    pub(super) fn restore_workspace(&mut self, job: &mut Job, record: WorkspaceRecord, shards: u32) -> Applied {
+    pub(super) fn restore_workspace(&mut self, job: &mut Job, record: WorkspaceRecord, shards: u32, now_ms: i64) -> Applied {
         let Task::Restore(restore) = &job.task else { return Err("the job is not a restore".to_owned()) };
         let id = record.id.clone();
         if job.workspaces.contains(&id) {
@@ -62,6 +62,7 @@ impl MetaState {
                 return Err(format!("cannot create workspace {id}: {reason}"));
             }
         }
+        self.observe_restored(&id, now_ms);
         job.workspaces.insert(id);
         Ok(())
     }

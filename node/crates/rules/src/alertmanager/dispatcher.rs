@@ -13,7 +13,7 @@ use alerting::alertmanager::limits::batches;
 use alerting::alertmanager::state::{Begin, Note};
 use base::task;
 use cluster::meta_client;
-use meta::LEVEL_CLOCK;
+use meta::{LEVEL_CLOCK, MetaState};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -52,6 +52,14 @@ struct Loop {
 pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
     let (mut changes, mut meta_changes) = (leader.watch(), node.meta().watch());
     let inherited = leader.read(|state| state.alertmanager.clone());
+    while is_unused(&meta_changes.newest(), &leader) {
+        tokio::select! {
+            biased;
+            Ok(()) = changes.changed() => {}
+            true = meta_changes.changed() => {}
+            else => return,
+        }
+    }
     let _ = timeout(META_TIMEOUT, meta_client::newest(&node)).await;
     let mut this = loop {
         match Loop::start(&node, &leader, &inherited).await {
@@ -81,6 +89,15 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
             () = sleep(wait) => {}
         }
     }
+}
+
+/// Whether the workspace has its control group only for something else, such as the record of its queries. It then needs no timer.
+fn is_unused(meta: &MetaState, leader: &Leader) -> bool {
+    let is_empty = |state: &State| {
+        state.alerts().is_empty() && state.silences().is_empty() && state.groups().is_empty() && state.history().events().is_empty()
+    };
+    meta.workspaces.get(leader.workspace()).is_some_and(|workspace| workspace.service.definitions().next().is_none())
+        && leader.read(|state| is_empty(&state.alertmanager))
 }
 
 impl Loop {

@@ -69,7 +69,7 @@ pub struct Settings {
     /// The interval of the groups that set none, in place of the node's setting.
     pub(super) evaluation_interval_ms: Option<i64>,
     /// The query offset of the groups that set none, in place of the workspace's configuration.
-    pub(super) query_offset_ms: Option<i64>,
+    pub(crate) query_offset_ms: Option<i64>,
     redacted: File,
 }
 
@@ -229,7 +229,7 @@ pub async fn of(node: &RulesHandle, workspace: &Workspace) -> Result<Arc<Setting
     of_record(node, &workspace.record).await
 }
 
-pub(super) async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
+pub(crate) async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
     let (id, text) = (&workspace.id, workspace.service.rule_settings.as_deref().unwrap_or_default());
     let cached = node.rule_cache().with(id, |cache| cache.settings.as_ref().filter(|(known, _)| known == text).map(|(_, s)| Arc::clone(s)));
     if let Some(settings) = cached {

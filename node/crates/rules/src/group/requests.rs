@@ -1,6 +1,6 @@
 //! The requests to the leader of a workspace, and the tasks for any node.
 
-use crate::{RulesHandle, alertmanager, documents, evaluator};
+use crate::{RulesHandle, alertmanager, documents, evaluator, usage};
 use bytes::Bytes;
 use control_groups::{CallError, Service, decode, encode, send};
 use futures::future::BoxFuture;
@@ -10,12 +10,16 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long a node may take to send its usage of one workspace.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
+
 #[derive(Debug, Serialize, Deserialize)]
 enum Message {
     Evaluator(evaluator::Request),
     Alertmanager(alertmanager::Request),
     Task(evaluator::Task),
     Documents(documents::Request),
+    Usage(usage::Request),
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -52,6 +56,24 @@ pub fn call_documents<'a>(
     request: documents::Request,
 ) -> BoxFuture<'a, Result<documents::Response, CallError>> {
     Box::pin(async move { call(node, workspace, &Message::Documents(request)).await })
+}
+
+/// Sends a request about the queries of a workspace once to `store`, or else to the leader for as long as its outcome is unknown.
+///
+/// # Errors
+/// See [`CallError`].
+pub fn call_usage<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
+    store: Option<StoreId>,
+    request: usage::Request,
+) -> BoxFuture<'a, Result<Option<usage::State>, CallError>> {
+    Box::pin(async move {
+        let message = Message::Usage(request);
+        let Some(store) = store else { return call(node, workspace, &message).await };
+        let payload = encode(&message).map_err(CallError::malformed)?;
+        send(node, store, workspace, (Service::Rules, payload), FLUSH_TIMEOUT, |payload| serve_local(node, workspace, payload)).await
+    })
 }
 
 /// Runs a task on `store`, which may be this node. Makes one attempt.
@@ -99,6 +121,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
         Message::Evaluator(request) => reply(evaluator::serve(node, &leader()?, request).await?),
         Message::Alertmanager(request) => reply(alertmanager::serve(node, &leader()?, request).await?),
         Message::Documents(request) => reply(documents::serve(&*leader()?, request).await?),
+        Message::Usage(request) => reply(usage::serve(node, workspace, leader(), request).await?),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }

@@ -1,6 +1,6 @@
 //! What a control group replicates for each workspace, and the commands that change it.
 
-use crate::{alertmanager, documents, evaluator};
+use crate::{alertmanager, documents, evaluator, usage};
 use bytes::Bytes;
 use control_groups::{Entry, GroupState, State, encode};
 use model::Timestamp;
@@ -20,6 +20,9 @@ pub struct WorkspaceState {
     /// Its documents. Written from feature level 9 on.
     #[serde(default, skip_serializing_if = "documents::State::is_empty")]
     pub documents: documents::State,
+    /// The metrics that its queries have asked for. Written from feature level 9 on.
+    #[serde(default, skip_serializing_if = "usage::State::is_empty")]
+    pub usage: usage::State,
 }
 
 /// The change in a log entry.
@@ -36,6 +39,8 @@ pub enum Command {
     StepBack,
     /// Stores or removes a document. Written from feature level 9 on.
     Document(documents::Change),
+    /// Records queries. Written from feature level 9 on.
+    Usage(usage::Merge),
 }
 
 impl State for WorkspaceState {
@@ -63,9 +68,11 @@ impl State for WorkspaceState {
             Command::Document(command) => {
                 change(group, workspace, time_ms, safe_ms, |state, now_ms| state.documents.apply(now_ms, command))
             }
+            Command::Usage(merge) => change(group, workspace, time_ms, safe_ms, |state, now_ms| state.usage.apply(now_ms, merge)),
             Command::StepBack => {
                 if let Some(state) = group.workspaces.get_mut(&workspace).filter(|state| state.time_ms > time_ms) {
                     state.evaluator.step_back(time_ms);
+                    state.usage.step_back(time_ms);
                     state.alertmanager.step_back(state.time_ms, time_ms);
                     state.time_ms = time_ms;
                 }

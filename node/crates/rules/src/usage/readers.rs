@@ -1,12 +1,18 @@
 //! The readers of a workspace's metrics, from all sources.
 
-use crate::RulesHandle;
-use crate::group::CallError;
-use futures::future::BoxFuture;
-use model::Timestamp;
+use super::State;
+use super::analysis::{Analysis, pattern_matchers};
+use super::sender::DAY_MS;
+use model::regex::Regex;
+use model::{MatchOp, Matcher, Timestamp};
+use query::usage::{Demand, Names};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The patterns that each name is compared with, and the memory of their compiled forms.
+const PATTERNS_MAX: usize = 2000;
+const PATTERNS_COST_MAX: usize = 64 << 20;
 
 /// What kind of thing reads a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,7 +34,7 @@ pub enum Source {
 pub struct Reader {
     /// Its kind.
     pub source: Source,
-    /// A rule as `NAMESPACE/GROUP/NAME`, the name of a dashboard, a pattern of the keep list, or the selector of broad queries.
+    /// A rule as `NAMESPACE/GROUP/NAME`, the name of a dashboard, a pattern of the keep list, or the selector of queries unless they name the metric.
     pub name: String,
     /// The labels that it needs, or `None` if it needs all.
     pub labels: Option<BTreeSet<String>>,
@@ -67,20 +73,153 @@ pub struct Usage {
     pub broad: Vec<Reader>,
     /// The expressions that could not be analyzed.
     pub unparsed: Vec<Unparsed>,
+    /// The bytes that the record of queries takes in the control group.
+    pub recorded_bytes: usize,
+    /// The names of the recording rules, each with the metric that it writes.
+    pub(super) recording_rules: Vec<(String, String)>,
+    /// The readers that are not broad, each with the exact time of its last query. The indexes hold positions in this list.
+    entries: Vec<(Reader, Option<Timestamp>)>,
+    by_name: BTreeMap<String, Vec<usize>>,
+    by_pattern: BTreeMap<String, (Vec<Matcher>, Vec<usize>)>,
+    patterns_cost: usize,
+}
+
+impl Reader {
+    fn new(source: Source, name: &str, Demand { labels, age_ms }: Demand) -> Self {
+        Self { source, name: name.to_owned(), labels, age_ms, last_read_ms: None, count: 0, aggregates: Vec::new() }
+    }
+
+    fn merge(&mut self, other: &Self) {
+        let mut demand = Demand { labels: self.labels.take(), age_ms: self.age_ms };
+        demand.widen(Demand { labels: other.labels.clone(), age_ms: other.age_ms });
+        (self.labels, self.age_ms) = (demand.labels, demand.age_ms);
+        self.last_read_ms = self.last_read_ms.max(other.last_read_ms);
+        self.count = self.count.saturating_add(other.count);
+        self.aggregates.extend_from_slice(&other.aggregates);
+        self.aggregates.sort_by_key(|(_, count)| Reverse(*count));
+    }
+}
+
+/// Sorts readers, and merges those of the same source and name.
+fn merged<'a>(readers: impl Iterator<Item = &'a Reader>) -> Vec<Reader> {
+    let mut all: BTreeMap<(Source, &str), Reader> = BTreeMap::new();
+    for reader in readers {
+        all.entry((reader.source, &reader.name)).and_modify(|known| known.merge(reader)).or_insert_with(|| reader.clone());
+    }
+    all.into_values().collect()
 }
 
 impl Usage {
     /// Returns the readers whose selectors match the metric `name`, without the broad ones.
     #[must_use]
-    pub fn readers(&self, _name: &str) -> Vec<Reader> {
-        Vec::new()
+    pub fn readers(&self, name: &str) -> Vec<Reader> {
+        merged(self.entries_of(name).map(|(reader, _)| reader))
+    }
+
+    /// Returns the number of queries of the metric `name`, in which each rule counts once, and the time at which the last was recorded.
+    #[must_use]
+    pub fn requests(&self, name: &str) -> (u64, Option<Timestamp>) {
+        self.entries_of(name).fold((0, None), |(count, last_ms), (reader, read_ms)| {
+            (count.saturating_add(reader.count).saturating_add(u64::from(reader.source == Source::Rule)), last_ms.max(*read_ms))
+        })
+    }
+
+    /// Returns the recording rules whose output nothing else reads. Returns none unless the observation is long enough at `now_ms`.
+    #[must_use]
+    pub fn unread_rules(&self, now_ms: Timestamp) -> Vec<String> {
+        let is_observed = self.observed_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= self.observation_ms);
+        let unread = self.recording_rules.iter().filter(|(rule, metric)| {
+            is_observed && self.entries_of(metric).all(|(reader, _)| reader.source == Source::Rule && reader.name == *rule)
+        });
+        Vec::from_iter(unread.map(|(rule, _)| rule.clone()).collect::<BTreeSet<_>>())
+    }
+
+    fn entries_of(&self, name: &str) -> impl Iterator<Item = &(Reader, Option<Timestamp>)> {
+        let patterns = self.by_pattern.values().filter(move |(matchers, _)| matchers.iter().all(|matcher| matcher.matches(name)));
+        self.by_name.get(name).into_iter().chain(patterns.map(|(_, positions)| positions)).flatten().map(|at| &self.entries[*at])
+    }
+
+    /// Adds a reader other than queries.
+    pub(super) fn add(&mut self, source: Source, name: &str, analysis: Analysis) {
+        for (names, demand) in analysis.demands {
+            self.insert(names, Reader::new(source, name, demand), None);
+        }
+        let entry = |(expression, error)| Unparsed { source, name: name.to_owned(), expression, error };
+        self.unparsed.extend(analysis.unparsed.into_iter().map(entry));
+    }
+
+    /// Adds the recorded queries. It must be called last.
+    pub(super) fn add_queries(&mut self, state: State, expired_before_ms: Timestamp, now_ms: Timestamp) {
+        self.recorded_bytes = state.bytes;
+        let observed_ms = self.observed_since_ms.map_or(i64::MAX, |since_ms| now_ms.saturating_sub(since_ms));
+        for (fact, seen) in state.facts.into_iter().filter(|(_, seen)| seen.last_ms >= expired_before_ms) {
+            // A count that is older than the observation is scaled to it, so that the two give a rate.
+            let counted_ms = now_ms.saturating_sub(seen.first_ms).max(1);
+            let count = u128::from(seen.count) * u128::from(observed_ms.clamp(0, counted_ms).unsigned_abs());
+            let count = u64::try_from(count.div_ceil(counted_ms.unsigned_abs().into())).unwrap_or(u64::MAX).max(1);
+            let last_read_ms = Some(seen.last_ms - seen.last_ms.rem_euclid(DAY_MS));
+            let reader = match &fact.names {
+                Names::Exact(_) => Reader { count, last_read_ms, ..Reader::new(Source::Query, "", fact.demand) },
+                Names::Pattern(text) | Names::Broad(text) => {
+                    Reader { count, last_read_ms, ..Reader::new(Source::Query, text, fact.demand) }
+                }
+                Names::Aggregate { metric, expr } => {
+                    // Exact facts sort first, so the reader exists unless it was removed.
+                    let mut positions = self.by_name.get(metric).into_iter().flatten().rev();
+                    if let Some(at) =
+                        positions.find(|at| self.entries[**at].0.source == Source::Query && self.entries[**at].0.name.is_empty())
+                    {
+                        let aggregates = &mut self.entries[*at].0.aggregates;
+                        aggregates.insert(aggregates.partition_point(|(_, other)| *other >= count), (expr.clone(), count));
+                    }
+                    continue;
+                }
+            };
+            self.insert(fact.names, reader, Some(seen.last_ms));
+        }
+        self.broad = merged(self.broad.iter());
+    }
+
+    fn insert(&mut self, names: Names, reader: Reader, last_ms: Option<Timestamp>) {
+        let position = self.entries.len();
+        match names {
+            Names::Broad(_) => return self.broad.push(reader),
+            Names::Exact(name) | Names::Aggregate { metric: name, .. } => self.by_name.entry(name).or_default().push(position),
+            Names::Pattern(text) => {
+                if let Err(error) = self.index_pattern(text, position) {
+                    // Any metric could have this reader.
+                    if self.observed_since_ms.take().is_some() {
+                        self.unparsed.push(Unparsed { source: reader.source, name: reader.name.clone(), expression: String::new(), error });
+                    }
+                    return self.broad.push(reader);
+                }
+            }
+        }
+        self.entries.push((reader, last_ms));
+    }
+
+    fn index_pattern(&mut self, text: String, position: usize) -> Result<(), String> {
+        if let Some((_, positions)) = self.by_pattern.get_mut(&text) {
+            positions.push(position);
+            return Ok(());
+        }
+        if self.by_pattern.len() >= PATTERNS_MAX || self.patterns_cost > PATTERNS_COST_MAX {
+            return Err("the readers of the workspace have too many patterns of metric names".to_owned());
+        }
+        let matchers = pattern_matchers(&text)?;
+        let listed = matchers.iter().filter(|matcher| matcher.op == MatchOp::Regex).find_map(|matcher| matcher.regex()?.set_matches());
+        if let Some(names) = listed {
+            for name in BTreeSet::from_iter(names).into_iter().filter(|name| matchers.iter().all(|matcher| matcher.matches(name))) {
+                self.patterns_cost += name.len() + size_of::<(String, Vec<usize>)>();
+                self.by_name.entry(name.clone()).or_default().push(position);
+            }
+        } else {
+            self.patterns_cost += matchers.iter().filter_map(Matcher::regex).map(Regex::cost).sum::<usize>();
+            self.by_pattern.insert(text, (matchers, vec![position]));
+        }
+        Ok(())
     }
 }
 
-/// Collects the readers of a workspace.
-///
-/// # Errors
-/// A source could not be read.
-pub fn read<'a>(_node: &'a Arc<RulesHandle>, _workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
-    Box::pin(async { Ok(Usage::default()) })
-}
+#[cfg(test)]
+mod tests;

@@ -52,6 +52,8 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("query.max_regex_length", "100"),
     ("query.cache", "0"),
     ("query.cache_min_time", "1s"),
+    ("query.usage_tracking", "false"),
+    ("query.usage_observation", "7d"),
     ("query.enable_feature", "promql-per-step-stats"),
     ("rules.evaluation_interval", "15s"),
     ("rules.resend_delay", "30s"),

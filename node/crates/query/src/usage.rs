@@ -1,0 +1,98 @@
+//! Notes which metrics the reads of this node ask for. `rules::usage` sends the notes to the control groups.
+//!
+//! A query that was seen before costs one hash of its text and a few increments.
+
+mod fact;
+mod tally;
+
+pub use fact::{BROAD_MAX, Demand, Fact, Names, age_class_ms};
+pub use tally::{BYTES_MAX, Batch, Tracker};
+
+use crate::QueryHandle;
+use crate::federation::{Federation, Member, WORKSPACE_LABEL};
+use model::{Matcher, Timestamp};
+use promql::Plan;
+use promql::usage::{exact_name, needed_labels, selectors};
+use std::collections::BTreeMap;
+use std::slice;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The longest text of an aggregation that is counted.
+const AGGREGATE_BYTES_MAX: usize = 512;
+
+/// Notes a PromQL query.
+pub(crate) fn note_query(node: &QueryHandle, workspaces: &Federation, text: &str, plan: &Plan) {
+    let Some(now_ms) = now_ms(node) else { return };
+    let age_ms = |after_ms| age_class_ms(now_ms.saturating_sub(after_ms));
+    let is_alone = workspaces.only().is_some();
+    let mix = |seed: u64, (after_ms, _)| xxh3_64_with_seed(&age_ms(after_ms).unwrap_or(0).to_le_bytes(), seed);
+    let key = xxh3_64_with_seed(text.as_bytes(), plan.spans().fold(u64::from(is_alone), mix));
+    for member in workspaces.members() {
+        if node.usage().count_again(member.id(), key) {
+            continue;
+        }
+        let mut facts = Facts::of(workspaces, member);
+        for selector in selectors(plan) {
+            facts.add(selector.matchers, Demand { labels: selector.labels(), age_ms: age_ms(selector.after_ms) });
+            if let Some(metric) = exact_name(selector.matchers).filter(|_| is_alone)
+                && let Some(expr) = selector.aggregate().filter(|expr| expr.len() <= AGGREGATE_BYTES_MAX)
+            {
+                facts.demands.insert(Names::Aggregate { metric: metric.to_owned(), expr }, Demand::ALL);
+            }
+        }
+        facts.count(node, Some(key));
+    }
+}
+
+/// Notes a read of the series that any of `matcher_sets` selects, from `start_ms` on. `shown` is the only label that it shows, if any.
+pub fn note_selectors(
+    node: &QueryHandle,
+    workspaces: &Federation,
+    matcher_sets: &[Vec<Matcher>],
+    start_ms: Timestamp,
+    shown: Option<&String>,
+) {
+    let Some(now_ms) = now_ms(node).filter(|_| !matcher_sets.is_empty()) else { return };
+    let age_ms = age_class_ms(now_ms.saturating_sub(start_ms));
+    for member in workspaces.members() {
+        let mut facts = Facts::of(workspaces, member);
+        for matchers in matcher_sets {
+            facts.add(matchers, Demand { labels: shown.map(|label| needed_labels(matchers, slice::from_ref(label))), age_ms });
+        }
+        facts.count(node, None);
+    }
+}
+
+/// Returns the cluster time, or `None` if this node does not record queries.
+fn now_ms(node: &QueryHandle) -> Option<Timestamp> {
+    node.config().query.tracks_usage.then(|| node.clock().now_ms().saturating_add(node.usage().clock_offset_ms()))
+}
+
+/// What one request asks of one workspace.
+struct Facts<'a> {
+    member: &'a Member,
+    is_federated: bool,
+    demands: BTreeMap<Names, Demand>,
+}
+
+impl<'a> Facts<'a> {
+    fn of(workspaces: &Federation, member: &'a Member) -> Self {
+        Self { member, is_federated: workspaces.only().is_none(), demands: BTreeMap::new() }
+    }
+
+    fn add(&mut self, matchers: &[Matcher], mut demand: Demand) {
+        let names = if self.is_federated {
+            // A workspace must not learn what was asked of the others.
+            let Some(own) = Matcher::given(matchers, WORKSPACE_LABEL, self.member.id()) else { return };
+            demand.labels.iter_mut().for_each(|labels| labels.retain(|label| label != WORKSPACE_LABEL));
+            Names::of(&own)
+        } else {
+            Names::of(matchers)
+        };
+        demand.add_to(&mut self.demands, names);
+    }
+
+    fn count(self, node: &QueryHandle, key: Option<u64>) {
+        node.usage().count(self.member.id(), key, self.demands.into_iter().map(|(names, demand)| Fact { names, demand }));
+    }
+}

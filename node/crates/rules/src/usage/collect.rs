@@ -1,0 +1,148 @@
+//! Gathers the readers of a workspace from its control group and from the stored rules.
+
+use super::analysis::{Analysis, matching};
+use super::dashboards::Dashboard;
+use super::keep::{self, KeepList};
+use super::sender::{expired_before_ms, observation_ms};
+use super::{Request, Source, State, Usage, rules};
+use crate::RulesHandle;
+use crate::documents::{self, Document, Kind};
+use crate::evaluator::definition::{self, Namespace};
+use crate::evaluator::settings;
+use crate::group::{CallError, call_usage};
+use alerting::rules::RuleKind;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::{contents, meta_client};
+use futures::future::{BoxFuture, try_join_all};
+use meta::LEVEL_QUERY_USAGE;
+use meta::state::WorkspaceRecord;
+use query::usage::Demand;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The name of the one reader that stands for the rules of other workspaces, whose names and texts are not shown.
+const FOREIGN_RULES: &str = "rules of another workspace";
+
+/// A stored namespace.
+struct Stored {
+    name: String,
+    /// The rules, or the text and the error if they are not valid.
+    content: Result<Arc<Namespace>, (String, String)>,
+    /// The query offset of groups that set none.
+    offset_ms: i64,
+    is_own: bool,
+}
+
+/// Collects the readers of a workspace, with every query that a reachable node has answered before the call.
+///
+/// # Errors
+/// A source could not be read.
+pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
+    Box::pin(async move {
+        let meta = meta_client::newest(node).await.map_err(CallError::unavailable)?;
+        let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
+        let state = if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace).await? } else { State::default() };
+        let dashboards = documents::list(node, workspace, Kind::Dashboard).await.map_err(call_error)?;
+        let keep = documents::get(node, workspace, Kind::Cost, keep::DOCUMENT).await.map_err(call_error)?;
+        let mut stored = Vec::new();
+        for owner in meta.workspaces.values().filter(|owner| owner.id == workspace || owner.service.rule_sources.contains(workspace)) {
+            stored.extend(Box::pin(namespaces(node, owner, owner.id == workspace)).await?);
+        }
+
+        let (config, now_ms) = (&node.config().query, node.time().latest());
+        let is_observed = config.tracks_usage && node.meta().trusts(now_ms);
+        let since_ms = meta.observation.since_ms_of(record).filter(|_| is_observed);
+        let mut usage = Usage::default();
+        usage.observed_since_ms = since_ms.map(|since_ms| since_ms.max(state.complete_after_ms).min(now_ms));
+        usage.observation_ms = observation_ms(node);
+        let (id, expired_before_ms) = (workspace.to_owned(), expired_before_ms(node));
+        let lookback_ms = i64::try_from(config.lookback_delta.as_millis()).unwrap_or(i64::MAX);
+        let build = move || {
+            add_declared(&mut usage, &dashboards, keep.as_ref())?;
+            add_rules(&mut usage, &id, stored, lookback_ms);
+            usage.add_queries(state, expired_before_ms, now_ms);
+            Ok(usage)
+        };
+        node.compute(build).await.map_err(CallError::unavailable)?
+    })
+}
+
+fn call_error(error: documents::Error) -> CallError {
+    if let documents::Error::Call(error) = error { error } else { CallError::unavailable(error) }
+}
+
+/// Asks the nodes to send what they have noted, and then reads the state.
+async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<State, CallError> {
+    let stores = node.others().into_keys().filter(|store| !node.is_silent(store.0)).chain([node.store_id()]);
+    try_join_all(stores.map(|store| call_usage(node, workspace, Some(store), Request::Flush))).await?;
+    match call_usage(node, workspace, None, Request::Read).await {
+        Err(CallError::NotAssigned) => Ok(State::default()),
+        state => Ok(state?.unwrap_or_default()),
+    }
+}
+
+/// Loads all namespaces of a workspace, whether or not its rules are paused.
+async fn namespaces(node: &RulesHandle, owner: &WorkspaceRecord, is_own: bool) -> Result<Vec<Stored>, CallError> {
+    let settings = settings::of_record(node, owner).await.map_err(CallError::unavailable)?;
+    let offset_ms = settings.query_offset_ms.unwrap_or(i64::from(owner.service.rule_query_offset_s.unwrap_or(0)) * 1000);
+    let mut namespaces = Vec::new();
+    for (name, stored) in &owner.service.rules {
+        let content = match definition::load(node, &owner.id, name, stored).await.map_err(CallError::unavailable)? {
+            Ok(namespace) => Ok(namespace),
+            Err(error) => {
+                let data = contents::fetch(node, stored).await.map_err(CallError::unavailable)?.data;
+                Err((String::from_utf8_lossy(&STANDARD.decode(data).unwrap_or_default()).into_owned(), error.to_string()))
+            }
+        };
+        namespaces.push(Stored { name: name.clone(), content, offset_ms, is_own });
+    }
+    Ok(namespaces)
+}
+
+fn add_declared(usage: &mut Usage, dashboards: &BTreeMap<String, Document>, keep: Option<&Document>) -> Result<(), CallError> {
+    for pattern in KeepList::of(keep).map_err(CallError::malformed)?.patterns {
+        usage.add(Source::Keep, &pattern, Analysis { demands: [(matching(&pattern), Demand::ALL)].into(), unparsed: Vec::new() });
+    }
+    for (name, document) in dashboards {
+        let dashboard: Dashboard = serde_json::from_str(&document.text).map_err(CallError::malformed)?;
+        usage.add(Source::Dashboard, name, dashboard.into_analysis());
+    }
+    Ok(())
+}
+
+fn add_rules(usage: &mut Usage, workspace: &str, stored: Vec<Stored>, lookback_ms: i64) {
+    let mut foreign = Analysis::default();
+    for Stored { name: namespace, content, offset_ms, is_own } in stored {
+        let loaded = match content {
+            Ok(loaded) => loaded,
+            Err((text, error)) if is_own => {
+                let mut analysis = Analysis::default();
+                analysis.add_unparsed(&text, &error);
+                usage.add(Source::Rule, &format!("{namespace}/"), analysis);
+                continue;
+            }
+            Err(_) => continue,
+        };
+        for group in loaded.groups.values().map(|group| &group.definition) {
+            let sources = &group.mimir.source_tenants;
+            let reads_workspace = if sources.is_empty() { is_own } else { sources.iter().any(|source| source == workspace) };
+            for rule in &group.rules {
+                let name = format!("{namespace}/{}/{}", group.name, rule.name);
+                if is_own && rule.kind == RuleKind::Recording {
+                    usage.recording_rules.push((name.clone(), rule.name.clone()));
+                }
+                if !reads_workspace {
+                    continue;
+                }
+                let analysis = rules::analyze(rule, lookback_ms, group.query_offset_ms.unwrap_or(offset_ms));
+                if is_own {
+                    usage.add(Source::Rule, &name, analysis);
+                } else {
+                    analysis.demands.into_iter().for_each(|(names, demand)| demand.add_to(&mut foreign.demands, names));
+                }
+            }
+        }
+    }
+    usage.add(Source::Rule, FOREIGN_RULES, foreign);
+}

@@ -1,0 +1,181 @@
+//! The selectors of uploaded Grafana dashboards. A dashboard that is opened only during incidents leaves no queries to observe.
+
+use super::analysis::Analysis;
+use super::{Source, Unparsed};
+use query::usage::Fact;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::collections::BTreeSet;
+
+/// The members of which a dashboard has at least one, in any version of Grafana's schema.
+const SECTIONS: [&str; 3] = ["panels", "rows", "elements"];
+/// The members that can hold the query of a variable.
+const VARIABLE_QUERIES: [&str; 2] = ["query", "__legacyStringValue"];
+
+/// The JSON is not a dashboard.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected the JSON of a Grafana dashboard, with \"panels\", \"rows\" or \"elements\"")]
+pub struct NotADashboard;
+
+/// What is stored of a dashboard, as the JSON of a [document](crate::documents::Kind::Dashboard).
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Dashboard {
+    /// One for each metric name or pattern.
+    pub selectors: Vec<Fact>,
+    /// Expressions with the errors of the parser.
+    unparsed: Vec<(String, String)>,
+}
+
+impl Dashboard {
+    /// Analyzes the JSON model of a dashboard, which may be the member `dashboard` or `spec` of an object. Too slow for the reactor.
+    ///
+    /// # Errors
+    /// See [`NotADashboard`].
+    pub fn analyze(json: &Value) -> Result<Self, NotADashboard> {
+        let has_sections = |root: &&Value| SECTIONS.iter().any(|name| root[name].is_array() || root[name].is_object());
+        let root = [json, &json["dashboard"], &json["spec"]].into_iter().find(has_sections).ok_or(NotADashboard)?;
+        let objects = objects(root);
+        let numbers = objects.iter().copied().filter_map(numeric_variable).collect();
+        let mut analysis = Analysis::default();
+        for object in objects {
+            if let Some(expr) = text(object, "expr").filter(|_| !datasource_type(object).contains("loki")) {
+                analysis.add_with_variables(expr, &numbers);
+            }
+            for query in VARIABLE_QUERIES.iter().filter_map(|name| text(object, name)) {
+                add_variable_query(&mut analysis, query, &numbers);
+            }
+            if let Some(selector) = series_query(object) {
+                analysis.add_with_variables(selector, &numbers);
+            }
+            if let Some(panel) = object.get("libraryPanel").filter(|_| !object.contains_key("targets"))
+                && root["__elements"][panel["uid"].as_str().unwrap_or_default()].is_null()
+            {
+                let error = "the queries of this library panel are not in the file; export the dashboard for another instance";
+                analysis.list_unparsed(&panel.to_string(), error);
+            }
+        }
+        let selectors = analysis.demands.into_iter().map(|(names, demand)| Fact { names, demand }).collect();
+        Ok(Self { selectors, unparsed: analysis.unparsed })
+    }
+
+    /// Returns the expressions that could not be analyzed, for a dashboard of this name.
+    #[must_use]
+    pub fn unparsed(&self, name: &str) -> Vec<Unparsed> {
+        let entry = |(expression, error)| Unparsed { source: Source::Dashboard, name: name.to_owned(), expression, error };
+        self.unparsed.iter().cloned().map(entry).collect()
+    }
+
+    pub(super) fn into_analysis(self) -> Analysis {
+        Analysis { demands: self.selectors.into_iter().map(|fact| (fact.names, fact.demand)).collect(), unparsed: self.unparsed }
+    }
+}
+
+type Object = Map<String, Value>;
+
+/// Returns all objects at any depth, so that rows, annotations and every version of the schema are covered.
+fn objects(root: &Value) -> Vec<&Object> {
+    let (mut found, mut open) = (Vec::new(), vec![root]);
+    while let Some(value) = open.pop() {
+        match value {
+            Value::Array(items) => open.extend(items.iter().rev()),
+            Value::Object(object) => {
+                found.push(object);
+                open.extend(object.values());
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+fn text<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
+    object.get(name)?.as_str().map(str::trim).filter(|text| !text.is_empty())
+}
+
+fn datasource_type(object: &Object) -> &str {
+    object.get("datasource").and_then(|datasource| datasource["type"].as_str()).unwrap_or_default()
+}
+
+/// Returns the name of a variable whose values are listed and are all numbers.
+fn numeric_variable(object: &Object) -> Option<String> {
+    let is_listed = matches!(text(object, "type")?, "custom" | "constant" | "textbox");
+    let is_numeric =
+        text(object, "query")?.split(',').all(|option| option.rsplit(" : ").next().is_some_and(|v| v.trim().parse::<f64>().is_ok()));
+    text(object, "name").filter(|_| is_listed && is_numeric).map(str::to_owned)
+}
+
+/// Returns the selector of a variable that lists series.
+fn series_query(object: &Object) -> Option<&str> {
+    let query = object.get("query").filter(|_| text(object, "type") == Some("query") && datasource_type(object).contains("prometheus"))?;
+    let query = query.as_str().or_else(|| query["query"].as_str())?.trim();
+    let is_function = ["label_values", "label_names", "query_result", "metrics"].iter().any(|name| argument(query, name).is_some());
+    Some(query).filter(|_| !is_function && !query.is_empty())
+}
+
+fn argument<'a>(query: &'a str, function: &str) -> Option<&'a str> {
+    Some(query.strip_prefix(function)?.trim_start().strip_prefix('(')?.strip_suffix(')')?.trim())
+}
+
+/// Adds a function of Grafana's Prometheus data source. One without a selector lists only names, and reads no metric.
+fn add_variable_query(analysis: &mut Analysis, query: &str, numbers: &BTreeSet<String>) {
+    if let Some((selector, label)) = argument(query, "label_values").and_then(|arguments| arguments.rsplit_once(',')) {
+        analysis.add_label_values(selector, label.trim());
+    } else if let Some(expr) = argument(query, "query_result").or_else(|| argument(query, "label_names")).filter(|expr| !expr.is_empty()) {
+        analysis.add_with_variables(expr, numbers);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::usage::analysis::tests::shown;
+    use query::usage::Names;
+    use serde_json::json;
+
+    #[test]
+    fn rows_annotations_and_variables_are_read() {
+        let prometheus = json!({"type": "prometheus"});
+        let dashboard = json!({
+            "panels": [
+                {"type": "row", "panels": [{"targets": [{"expr": "sum(nested) > $limit"}, {"expr": " "}]}]},
+                {"targets": [{"expr": "{app=\"a\"} |= \"b\"", "datasource": {"type": "loki"}}, {"expr": "broken +"}]},
+                {"libraryPanel": {"uid": "absent"}},
+            ],
+            "annotations": {"list": [{"expr": "deploys"}]},
+            "templating": {"list": [
+                {"type": "custom", "name": "limit", "query": "1, high : 2.5"},
+                {"type": "query", "datasource": prometheus, "query": {"query": "label_values(listed{a=\"$a\",b=\"\"}, c)"}},
+                {"type": "query", "query": "query_result(topk(5, ranked))"},
+                {"type": "query", "datasource": prometheus, "query": "series{a=\"b\"}"},
+                {"type": "query", "datasource": prometheus, "query": "label_values(job)"},
+            ]},
+        });
+        for json in [json!({"dashboard": dashboard}), dashboard] {
+            let analysis = Dashboard::analyze(&json).unwrap().into_analysis();
+            assert_eq!(shown(&analysis.demands), "broken deploys listed(a,b,c,le) nested(le) ranked series");
+            assert_eq!(analysis.unparsed.iter().map(|(text, _)| text).collect::<Vec<_>>(), ["broken +", r#"{"uid":"absent"}"#]);
+        }
+        for json in [json!([]), json!({"dashboard": "a"}), json!({"groups": []})] {
+            assert_eq!(Dashboard::analyze(&json).unwrap_err(), NotADashboard);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs FLOTILLA_CONFORMANCE"]
+    #[expect(clippy::disallowed_methods, reason = "tests find their data through the environment")]
+    fn the_conformance_dashboards_parse() {
+        let folder = std::env::var("FLOTILLA_CONFORMANCE").unwrap();
+        for (name, metric) in [
+            ("k8s-views-global", "machine_cpu_cores"),
+            ("k8s-views-namespaces", "kube_pod_info"),
+            ("k8s-views-pods", "kube_node_info"),
+            ("node-exporter-full", "node_vmstat_pgfault"),
+        ] {
+            let json = serde_json::from_slice(&std::fs::read(format!("{folder}/dashboards/{name}.json")).unwrap()).unwrap();
+            let Analysis { demands, unparsed } = Dashboard::analyze(&json).unwrap().into_analysis();
+            assert_eq!(unparsed, [], "{name}");
+            assert!(demands.contains_key(&Names::Exact(metric.to_owned())), "{name}");
+            assert!(!demands.keys().any(|names| matches!(names, Names::Broad(_))), "{name}");
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Sends the facts of this node to the control groups. A workspace gets its control group with its first fact.
+
+use super::{Merge, State};
+use crate::RulesHandle;
+use crate::group::{CallError, Command, Leader, call_usage, ensure_control_group};
+use base::task;
+use cluster::meta_client;
+use futures::future::{BoxFuture, join};
+use futures::{StreamExt, stream};
+use meta::{LEVEL_QUERY_USAGE, MetaCommand, MetaState};
+use model::Timestamp;
+use parking_lot::Mutex;
+use query::usage::Batch;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The interval at which new facts are sent.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Counts are sent every ten minutes. Every six hours all facts count as new again, which bounds what a crash can leave outdated.
+const ROUNDS_PER_COUNT: u64 = 120;
+const ROUNDS_PER_RENEWAL: u64 = 36 * ROUNDS_PER_COUNT;
+const REPORT_PAUSE: Duration = Duration::from_millis(500);
+const CONCURRENT_SENDS: usize = 16;
+/// How long each of the two flushes may delay a stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The file in the data directory that lists the workspaces whose new facts the last stop could not send.
+const UNSENT_FILE: &str = "USAGE_UNSENT";
+pub(super) const DAY_MS: i64 = 86_400_000;
+
+/// A request about the queries of a workspace. Sent from feature level 9 on.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// Asks any node to send what it has noted.
+    Flush,
+    /// Asks the leader to commit a batch.
+    Merge(Merge),
+    /// Asks the leader for the state.
+    Read,
+}
+
+/// The batches that were taken from the tracker and are not known to be committed, at most one for each workspace.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    /// A slot is locked while its batch is sent.
+    slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    /// The workspaces whose batch has new facts, as opposed to counts only.
+    with_news: Mutex<BTreeSet<String>>,
+    sequence: AtomicU64,
+}
+
+type Slot = tokio::sync::Mutex<Option<(u64, Batch)>>;
+
+/// What a round sends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Round {
+    News,
+    Counts,
+    Renewal,
+}
+
+/// Returns the configured observation period.
+pub(super) fn observation_ms(node: &RulesHandle) -> i64 {
+    i64::try_from(node.config().query.usage_observation.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Returns the time before which a query no longer counts as a reader.
+pub(super) fn expired_before_ms(node: &RulesHandle) -> Timestamp {
+    node.meta().safe_ms(node.time().latest()).saturating_sub(observation_ms(node)).saturating_sub(DAY_MS)
+}
+
+/// Reports whether this node records queries, and sends its facts. Runs until dropped.
+pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        tokio::join!(follow_meta(&node), async {
+            let path = node.config().node.data.join(UNSENT_FILE);
+            let unsent = task::blocking(move || std::fs::read_to_string(path).unwrap_or_default()).await.unwrap_or_default();
+            unsent.lines().for_each(|workspace| node.query().usage().note_loss(workspace));
+            let mut has_file = !unsent.is_empty();
+            for number in 1_u64.. {
+                node.query().usage().set_clock_offset(node.time().latest().saturating_sub(node.clock().now_ms()));
+                sleep(INTERVAL).await;
+                let round = match (number % ROUNDS_PER_RENEWAL, number % ROUNDS_PER_COUNT) {
+                    (0, _) => Round::Renewal,
+                    (_, 0) => Round::Counts,
+                    _ => Round::News,
+                };
+                send_all(&node, round).await;
+                if has_file && node.usage_outbox().with_news.lock().is_empty() {
+                    store_unsent(&node, BTreeSet::new()).await;
+                    has_file = false;
+                }
+            }
+        });
+    })
+}
+
+async fn follow_meta(node: &RulesHandle) {
+    let mut changes = node.meta().watch();
+    loop {
+        if report_tracking(node, &changes.newest()).await {
+            sleep(REPORT_PAUSE).await;
+        } else if !changes.changed().await {
+            return;
+        }
+    }
+}
+
+/// Tells the meta group whether this node records queries, or withdraws the report of a removed node. Returns whether that was needed.
+async fn report_tracking(node: &RulesHandle, meta: &MetaState) -> bool {
+    let (store_id, is_tracking) = (node.store_id().0, node.config().query.tracks_usage);
+    let is_unknown = meta.stores.contains_key(&store_id) && !meta.observation.knows(store_id, is_tracking);
+    let removed = meta.observation.untracked.iter().find(|store| meta.removed_stores.contains_key(*store)).map(|store| (*store, true));
+    let report = is_unknown.then_some((store_id, is_tracking)).or(removed).filter(|_| meta.level >= LEVEL_QUERY_USAGE);
+    if let Some((store_id, is_tracking)) = report
+        && let Ok(now_ms) = node.time().now()
+        && let Err(error) = meta_client::propose(node, MetaCommand::ReportTracking { store_id, is_tracking, now_ms }).await
+    {
+        tracing::debug!(%error, "cannot report whether this node records queries");
+    }
+    report.is_some()
+}
+
+/// Sends all facts and counts, for a short time at most. A node calls this when it begins to stop, while other nodes that stop still run.
+pub fn flush(node: &Arc<RulesHandle>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let meta = node.meta().get();
+        let _ = timeout(STOP_TIMEOUT, join(report_tracking(node, &meta), send_all(node, Round::Counts))).await;
+    })
+}
+
+/// Sends the facts of the last requests. If some remain, the next start of this node restarts the observation of their workspaces.
+pub fn flush_at_stop(node: &Arc<RulesHandle>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        if !unsent(node).is_empty() {
+            flush(node).await;
+        }
+        store_unsent(node, unsent(node)).await;
+    })
+}
+
+/// Returns the workspaces that have new facts which are not known to be committed.
+fn unsent(node: &RulesHandle) -> BTreeSet<String> {
+    if node.meta().get().level < LEVEL_QUERY_USAGE {
+        return BTreeSet::new();
+    }
+    let noted = node.query().usage().workspaces().into_iter().filter_map(|(id, has_news)| has_news.then_some(id));
+    noted.chain(node.usage_outbox().with_news.lock().clone()).collect()
+}
+
+async fn store_unsent(node: &RulesHandle, workspaces: BTreeSet<String>) {
+    let path = node.config().node.data.join(UNSENT_FILE);
+    let store = move || {
+        if workspaces.is_empty() {
+            return if path.exists() { std::fs::remove_file(path) } else { Ok(()) };
+        }
+        let mut file = std::fs::File::create(path)?;
+        file.write_all(Vec::from_iter(workspaces).join("\n").as_bytes())?;
+        file.sync_all()
+    };
+    if let Ok(Err(error)) = task::blocking(store).await {
+        tracing::warn!(%error, file = UNSENT_FILE, "cannot update the list of workspaces with unsent usage");
+    }
+}
+
+async fn send_all(node: &Arc<RulesHandle>, round: Round) {
+    if node.meta().get().level < LEVEL_QUERY_USAGE {
+        return;
+    }
+    let noted = node.query().usage().workspaces().into_iter().filter_map(|(id, has_news)| (has_news || round != Round::News).then_some(id));
+    let workspaces: BTreeSet<String> = noted.chain(node.usage_outbox().slots.lock().keys().cloned()).collect();
+    let send_one = |workspace: String| async move {
+        if let Err(error) = send(node, &workspace, round == Round::Renewal).await {
+            tracing::debug!(workspace, %error, "cannot send the usage of metrics yet");
+        }
+    };
+    stream::iter(workspaces).for_each_concurrent(CONCURRENT_SENDS, send_one).await;
+    node.usage_outbox().slots.lock().retain(|_, slot| Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|batch| batch.is_some()));
+}
+
+/// Commits everything that was noted for a workspace before the call. After an error or a cancellation, the batch stays in the outbox.
+async fn send(node: &Arc<RulesHandle>, workspace: &str, forgets: bool) -> Result<(), CallError> {
+    let outbox = node.usage_outbox();
+    let slot = Arc::clone(outbox.slots.lock().entry(workspace.to_owned()).or_default());
+    let mut slot = slot.lock().await;
+    commit(node, workspace, &mut slot).await?;
+    let Some((batch, has_news)) = node.query().usage().take(workspace, forgets) else { return Ok(()) };
+    if has_news {
+        outbox.with_news.lock().insert(workspace.to_owned());
+    }
+    *slot = Some((node.started().wrapping_add(outbox.sequence.fetch_add(1, Ordering::Relaxed)), batch));
+    commit(node, workspace, &mut slot).await
+}
+
+async fn commit(node: &Arc<RulesHandle>, workspace: &str, slot: &mut Option<(u64, Batch)>) -> Result<(), CallError> {
+    let Some((id, batch)) = slot.clone() else { return Ok(()) };
+    let merge = Merge { store: node.store_id().0, id, batch, expired_before_ms: expired_before_ms(node) };
+    let committed = async {
+        ensure_control_group(node, workspace).await?;
+        call_usage(node, workspace, None, Request::Merge(merge)).await
+    };
+    match Box::pin(committed).await {
+        Ok(_) | Err(CallError::NoWorkspace { .. }) => {
+            *slot = None;
+            node.usage_outbox().with_news.lock().remove(workspace);
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Serves a request. Only [`Request::Read`] returns a state.
+pub(crate) fn serve<'a>(
+    node: &'a Arc<RulesHandle>,
+    workspace: &'a str,
+    leader: Result<Arc<Leader>, CallError>,
+    request: Request,
+) -> BoxFuture<'a, Result<Option<State>, CallError>> {
+    Box::pin(async move {
+        match request {
+            Request::Flush => send(node, workspace, false).await.map(|()| None),
+            Request::Merge(merge) => leader?.propose::<()>(Command::Usage(merge)).await.map(|()| None),
+            Request::Read => {
+                let leader = leader?;
+                leader.confirm().await?;
+                Ok(Some(leader.read(|state| state.usage.clone())))
+            }
+        }
+    })
+}

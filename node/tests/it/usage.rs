@@ -1,0 +1,222 @@
+//! The record of which metrics are read, uploaded dashboards, and the keep list.
+
+use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::local::Up;
+use crate::members::ctl;
+use prost::Message;
+use proto::remote_read;
+use reqwest::{Method, StatusCode};
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use tempfile::TempDir;
+
+const STATS: &str = "/api/v1/status/metric_names_stats";
+
+fn start(nodes: u16, dir: &TempDir, flags: &[&str]) -> (Up, Caller) {
+    let mut up = Up::start_with(nodes, dir, &[&["--self-metrics.interval=0", "--query.cache-min-time=0s"], flags].concat());
+    up.wait_ready();
+    let caller = Caller::new(&up);
+    (up, caller)
+}
+
+async fn write(caller: &Caller, workspace: &str, names: &[&str]) {
+    let rows = names.iter().map(|name| series(&[("__name__", name), ("job", "j")], &[(now_ms(), 1.0)])).collect();
+    assert_eq!(caller.write(0, &format!("/workspaces/{workspace}/api/v1/write"), rows).await.0, StatusCode::NO_CONTENT);
+}
+
+/// Returns the statistics of a workspace, once it is observed.
+async fn stats(caller: &Caller, workspace: &str, params: &[(&str, &str)]) -> Value {
+    eventually_async("the workspace is observed", || async {
+        let (status, body) = caller.get(0, &format!("/workspaces/{workspace}{STATS}"), params).await;
+        Some(body).filter(|body| status == StatusCode::OK && body["statsCollectedSince"] != 0)
+    })
+    .await
+}
+
+async fn counts(caller: &Caller, workspace: &str, params: &[(&str, &str)]) -> Value {
+    let stats = stats(caller, workspace, params).await;
+    let count = |record: &Value| (record["metricName"].as_str().unwrap().to_owned(), record["queryRequestsCount"].clone());
+    json!(stats["records"].as_array().unwrap().iter().map(count).collect::<BTreeMap<_, _>>())
+}
+
+/// Sends a request, again for as long as the node is unavailable. Returns the status, the ETag and the body.
+async fn send(caller: &Caller, method: Method, path: &str, if_match: Option<&str>, body: &str) -> (u16, String, Value) {
+    eventually_async(path, || async {
+        let request = caller.client.request(method.clone(), format!("{}{path}", caller.urls[0])).body(body.to_owned());
+        let response = if_match.into_iter().fold(request, |request, tag| request.header("if-match", tag)).send().await.ok()?;
+        let (status, tag) = (response.status().as_u16(), response.headers().get("etag").map(|tag| tag.to_str().unwrap().to_owned()));
+        Some((status, tag.unwrap_or_default(), response.json().await.unwrap_or_default())).filter(|_| status != 503)
+    })
+    .await
+}
+
+async fn read(caller: &Caller, node: usize, path: &str, params: &[(&str, &str)]) {
+    let (status, body) = caller.get(node, path, params).await;
+    assert_eq!(status, StatusCode::OK, "{path}: {body}");
+}
+
+fn control_groups(caller: &Caller) -> Vec<Value> {
+    let shards = ctl(&caller.urls[0], &["shards"]).unwrap_or_default();
+    shards.as_array().into_iter().flatten().filter(|shard| shard["workspace"] == "(control)").cloned().collect()
+}
+
+#[tokio::test]
+async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_up, caller) = start(1, &dir, &["--enable-feature=promql-experimental-functions"]);
+    let other = send(&caller, Method::POST, "/workspaces", None, "{}").await.2["workspaceId"].as_str().unwrap().to_owned();
+    write(&caller, "default", &["both", "cached", "exemplars", "federate", "never", "p_1", "remote", "series", "target_info", "values"])
+        .await;
+    write(&caller, &other, &["both", "cached", "never"]).await;
+    assert_eq!(counts(&caller, &other, &[]).await, json!({"both": 0, "cached": 0, "never": 0}));
+    assert_eq!(control_groups(&caller), [] as [Value; 0], "a workspace that nobody queries is observed without one");
+
+    let end_s = now_ms() / 60_000 * 60;
+    let (start, end) = ((end_s - 600).to_string(), end_s.to_string());
+    for _ in 0..3 {
+        read(&caller, 0, "/api/v1/query_range", &[("query", "sum(cached) + cached"), ("start", &start), ("end", &end), ("step", "60")])
+            .await;
+    }
+    read(&caller, 0, "/api/v1/query", &[("query", "info(later) or {__name__=~'p_.*'} or count({job='j'})")]).await;
+    read(&caller, 0, "/api/v1/query_exemplars", &[("query", "exemplars")]).await;
+    read(&caller, 0, "/federate", &[("match[]", "federate")]).await;
+    read(&caller, 0, "/api/v1/series", &[("match[]", "series")]).await;
+    read(&caller, 0, "/api/v1/label/job/values", &[("match[]", "values")]).await;
+    read(&caller, 0, "/api/v1/label/__name__/values", &[]).await;
+    let both = format!("/workspaces/default|{other}/api/v1/query");
+    read(&caller, 0, &both, &[("query", &format!("both or never{{__workspace__='{other}'}}"))]).await;
+    let matchers = vec![remote_read::LabelMatcher { name: "__name__".to_owned(), value: "remote".to_owned(), ..Default::default() }];
+    let query = remote_read::Query { end_timestamp_ms: now_ms(), matchers, ..Default::default() };
+    let request = remote_read::ReadRequest { queries: vec![query], ..Default::default() };
+    let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).unwrap();
+    assert_eq!(caller.client.post(format!("{}/api/v1/read", caller.urls[0])).body(body).send().await.unwrap().status(), StatusCode::OK);
+    write(&caller, "default", &["later"]).await;
+
+    let expected = json!({
+        "both": 1, "cached": 3, "exemplars": 1, "federate": 1, "later": 1, "never": 0, "p_1": 1, "remote": 1, "series": 1, "target_info": 1,
+        "values": 1,
+    });
+    assert_eq!(counts(&caller, "default", &[]).await, expected);
+    assert_eq!(counts(&caller, &other, &[]).await, json!({"both": 1, "cached": 0, "never": 1}));
+    assert_eq!(counts(&caller, "default", &[("le", "0")]).await, json!({"never": 0}));
+    assert_eq!(counts(&caller, "default", &[("match_pattern", "ch|ev")]).await, json!({"cached": 3, "never": 0}));
+    assert_eq!(counts(&caller, "default", &[("limit", "2")]).await, json!({"both": 1, "never": 0}));
+    for bad in [("le", "x"), ("limit", "-1"), ("match_pattern", "(")] {
+        assert_eq!(caller.get(0, STATS, &[bad]).await.0, StatusCode::BAD_REQUEST, "{bad:?}");
+    }
+
+    // A rule counts once, however often it is evaluated, and also for the workspace that it names as its source.
+    let group = |more: &str| format!("groups: [{{name: g, interval: 1s, {more} rules: [{{record: out, expr: cached}}]}}]");
+    for (namespace, file) in [("own", group("")), ("foreign", group(&format!("source_tenants: [{other}],")))] {
+        assert_eq!(send(&caller, Method::PUT, &format!("/config/v1/rules/{namespace}"), None, &file).await.0, 202);
+    }
+    let evaluated =
+        || async { Some(counts(&caller, "default", &[("match_pattern", "^(out|cached)$")]).await).filter(|counts| counts["out"] == 0) };
+    assert_eq!(eventually_async("the rule was evaluated", evaluated).await["cached"], 4);
+    assert_eq!(counts(&caller, &other, &[]).await["cached"], 1);
+}
+
+#[tokio::test]
+async fn c17_facts_outlast_a_change_of_the_leader_a_lost_quorum_and_a_stop() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut up, caller) = start(3, &dir, &["--cluster.initial-shards=1"]);
+    write(&caller, "default", &["first", "second", "third"]).await;
+    let since = stats(&caller, "default", &[]).await["statsCollectedSince"].clone();
+    read(&caller, 1, "/api/v1/query", &[("query", "first")]).await;
+    let leader =
+        eventually_async("the node sends its fact unasked", || async { control_groups(&caller).first()?["leader"].as_u64() }).await;
+    assert_eq!(counts(&caller, "default", &[]).await["first"], 1);
+
+    let leader = u16::try_from(leader).unwrap();
+    let (survivor, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let paused = [leader, third].map(|node| up.node_pid(node));
+    paused.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
+    caller.get(usize::from(survivor - 1), "/api/v1/query", &[("query", "second"), ("timeout", "1s")]).await;
+    // Long enough for one request to the control group to fail.
+    tokio::time::sleep(std::time::Duration::from_secs(21)).await;
+    kill_process(paused[1], Signal::CONT).unwrap();
+    up.kill(leader..=leader);
+    assert_eq!(counts(&caller, "default", &[]).await, json!({"first": 1, "second": 1, "third": 0}));
+
+    read(&caller, 2, "/api/v1/query", &[("query", "third")]).await;
+    kill_process(up.pid(), Signal::TERM).unwrap();
+    up.wait_exit();
+    let (_up, caller) = start(3, &dir, &[]);
+    let after = stats(&caller, "default", &[("match_pattern", "third")]).await;
+    let is_sent = after["records"][0]["queryRequestsCount"] == 1;
+    assert!(is_sent || after["statsCollectedSince"].as_i64() > since.as_i64(), "an unsent fact restarts the observation: {after}");
+}
+
+#[tokio::test]
+async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
+    let dir = tempfile::tempdir().unwrap();
+    let restart = |mut up: Up, flags: &[&str]| {
+        kill_process(up.pid(), Signal::TERM).unwrap();
+        up.wait_exit();
+        start(1, &dir, flags)
+    };
+    let since = async |caller: &Caller| {
+        let since_s = stats(caller, "default", &[]).await["statsCollectedSince"].as_i64().unwrap();
+        eventually_async("a second has passed", || async { (now_ms() / 1000 > since_s).then_some(since_s) }).await
+    };
+    let (up, caller) = start(1, &dir, &[]);
+    write(&caller, "default", &["a", "b"]).await;
+    read(&caller, 0, "/api/v1/query", &[("query", "a")]).await;
+    let first = since(&caller).await;
+    read(&caller, 0, "/api/v1/query", &[("query", "b")]).await;
+    let (up, caller) = restart(up, &[]);
+    assert_eq!((counts(&caller, "default", &[]).await, since(&caller).await), (json!({"a": 1, "b": 1}), first));
+
+    let (up, caller) = restart(up, &["--query.usage-tracking=false"]);
+    let off = send(&caller, Method::GET, STATS, None, "").await.2;
+    assert_eq!((&off["statsCollectedSince"], &off["records"]), (&json!(0), &json!([])));
+    let (mut up, caller) = restart(up, &[]);
+    let second = since(&caller).await;
+    assert!(second > first);
+
+    let unsent = up.data.join("node-1/USAGE_UNSENT");
+    up.kill_and(1, || std::fs::write(&unsent, "default").unwrap());
+    up.wait_back(1..=1);
+    let third = since(&caller).await;
+    assert!(third > second);
+    eventually_async("the file is removed", || async { (!unsent.exists()).then_some(()) }).await;
+
+    let flood: Vec<_> = (0..300).map(|number| ("match[]", format!("m{number}_{}", "x".repeat(4000)))).collect();
+    let response = caller.client.post(format!("{}/api/v1/series", caller.urls[0])).form(&flood).send().await.unwrap();
+    assert_eq!(response.status(), StatusCode::OK);
+    assert!(since(&caller).await > third);
+}
+
+#[tokio::test]
+async fn dashboards_and_the_keep_list_are_stored_and_validated() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_up, caller) = start(1, &dir, &[]);
+    let (list, one, keep) =
+        ("/workspaces/default/cost/dashboards", "/workspaces/default/cost/dashboards/a%20b", "/workspaces/default/cost/keep");
+    assert_eq!(send(&caller, Method::GET, list, None, "").await.2["data"], json!([]));
+    let dashboard = json!({"dashboard": {"panels": [{"targets": [{"expr": "rate(x[$__rate_interval])"}, {"expr": "y +"}]}]}});
+    let stored = send(&caller, Method::PUT, one, None, &dashboard.to_string()).await.2["data"].take();
+    assert_eq!(json!([stored["selectors"], stored["unparsed"][0]["name"], stored["unparsed"][0]["expression"]]), json!([2, "a b", "y +"]));
+    for body in ["", "{", "{}", "[1]"] {
+        assert_eq!(send(&caller, Method::PUT, one, None, body).await.0, 400, "{body}");
+    }
+    let listed = send(&caller, Method::GET, list, None, "").await.2["data"].take();
+    assert_eq!(json!([listed[0]["name"], listed[0]["selectors"], listed[0]["modifiedMs"].is_i64()]), json!(["a b", 2, true]));
+    for status in [200, 404] {
+        assert_eq!(send(&caller, Method::DELETE, one, None, "").await.0, status);
+    }
+
+    let (_, tag, default) = send(&caller, Method::GET, keep, None, "").await;
+    assert_eq!(default["data"], json!({"patterns": ["up", "ALERTS.*", "target_info"]}));
+    let (status, new_tag, _) = send(&caller, Method::PUT, keep, Some(&tag), r#"{"patterns": ["a.*"]}"#).await;
+    assert_eq!((status, send(&caller, Method::PUT, keep, Some(&tag), r#"{"patterns": []}"#).await.0), (200, 412));
+    for body in [r#"{"patterns": ["("]}"#, r#"{"patterns": [""]}"#, r#"{"pattern": []}"#, "{}"] {
+        assert_eq!(send(&caller, Method::PUT, keep, None, body).await.0, 400, "{body}");
+    }
+    assert_eq!(
+        send(&caller, Method::GET, keep, None, "").await,
+        (200, new_tag, json!({"status": "success", "data": {"patterns": ["a.*"]}}))
+    );
+    assert_eq!(send(&caller, Method::GET, "/workspaces/absent/cost/keep", None, "").await.0, 404);
+}
