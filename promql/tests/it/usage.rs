@@ -75,8 +75,11 @@ fn aggregates_of_the_present_have_a_canonical_text() {
     }
 }
 
+fn pick(options: &'static [&'static str]) -> prop::sample::Select<&'static str> {
+    prop::sample::select(options)
+}
+
 fn query() -> impl Strategy<Value = String> {
-    let pick = |options: &'static [&'static str]| prop::sample::select(options);
     let selector = pick(&["a", "b", "a{code='1'}", "b{job!='0',instance=~'0|1'}", "{__name__=~'a|b'}"]);
     let shape = pick(&["$", "$", "rate($[3m])", "increase($[2m] offset 1m)", "delta($[3m])", "$ @ 120", "rate($[3m:1m])", "timestamp($)"]);
     let op = || pick(&["sum", "sum", "min", "max", "count", "avg", "group", "stddev"]);

@@ -59,7 +59,7 @@ impl Analysis {
     pub(super) fn add_unparsed(&mut self, text: &str, error: &str) {
         self.list_unparsed(text, error);
         let replaced = variables::replace(text, |_| true);
-        let words = replaced.split(|c| !is_name_char(c)).filter(|word| word.starts_with(|c: char| !c.is_ascii_digit()));
+        let words = replaced.split(|c| !is_name_char(c)).filter(|word| *word != ":" && word.starts_with(|c: char| !c.is_ascii_digit()));
         let quoted =
             replaced.split(['"', '\'', '`']).filter(|part| part.contains('.') && part.chars().all(|c| is_name_char(c) || c == '.'));
         for name in words.chain(quoted).filter(|name| ![MARK, METRIC_NAME].contains(name)) {

@@ -6,6 +6,7 @@ use alerting::rules::Rule;
 use std::collections::BTreeSet;
 
 const FUNCTION: &str = "query";
+const KEYWORDS: [&str; 4] = ["with", "range", "if", "else"];
 
 /// Analyzes a rule whose queries lie `offset_ms` before its evaluations.
 pub(super) fn analyze(rule: &Rule, lookback_ms: i64, offset_ms: i64) -> Analysis {
@@ -26,19 +27,21 @@ enum Token<'a> {
     Text(String),
     /// The start of an action or of a pipeline in parentheses.
     Open,
+    Close,
     Pipe,
 }
 
 /// Adds the queries that are string literals or formats of `printf`. A template that builds one in another way counts as unparsed.
 fn add_template(analysis: &mut Analysis, template: &str) {
-    use Token::{Open, Pipe, Text, Word};
+    use Token::{Close, Open, Pipe, Text, Word};
     let tokens = tokens(template);
     let mut is_known = true;
     for at in (0..tokens.len()).filter(|at| matches!(tokens[*at], Word(FUNCTION))) {
         let (before, after) = (&tokens[..at], &tokens[at + 1..]);
         let piped = before.split_last().filter(|(last, _)| matches!(last, Pipe)).map(|(_, before)| {
-            let command = &before[before.iter().rposition(|token| matches!(token, Open | Pipe)).map_or(0, |at| at + 1)..];
-            &command[command.iter().position(|token| matches!(token, Text(_) | Word("printf" | "print"))).unwrap_or(0)..]
+            let command = &before[before.iter().rposition(|token| matches!(token, Open | Close | Pipe)).map_or(0, |at| at + 1)..];
+            let is_prefix = |token: &&Token<'_>| matches!(token, Word(word) if word.starts_with('$') || KEYWORDS.contains(word));
+            &command[command.iter().take_while(is_prefix).count()..]
         });
         match (piped, after) {
             (Some([Text(text)]), _) | (None, [Text(text), ..]) => analysis.add_with_variables(text, &BTreeSet::new()),
@@ -66,6 +69,7 @@ fn tokens(template: &str) -> Vec<Token<'_>> {
             let mut length = c.len_utf8();
             match c {
                 '(' => tokens.push(Token::Open),
+                ')' => tokens.push(Token::Close),
                 '|' => tokens.push(Token::Pipe),
                 '"' | '`' => {
                     let (text, bytes) = literal(rest, c);
@@ -115,14 +119,11 @@ mod tests {
             (r#"{{ printf "%.2f" (query (printf "x_%s" $labels.a) | first | value) }} {{ "y" | query }}"#, r#"y {__name__=~"x_.*"}"#, true),
             (r#"{{ $q := "x" }}{{ query $q }}"#, "query x", false),
             (r#"{{ print "x" "y" | query }}"#, "print query x y", false),
+            (r#"{{ printf "x{a='%s'}" (toUpper "b") | query }}"#, "a b printf query s toUpper x", false),
         ] {
             let mut analysis = Analysis::default();
             add_template(&mut analysis, template);
-            assert_eq!(
-                (shown(&analysis.demands).replace(": ", "").as_str(), analysis.unparsed.is_empty()),
-                (expected, is_parsed),
-                "{template}"
-            );
+            assert_eq!((shown(&analysis.demands).as_str(), analysis.unparsed.is_empty()), (expected, is_parsed), "{template}");
         }
     }
 
