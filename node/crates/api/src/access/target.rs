@@ -43,6 +43,7 @@ pub(super) fn add_path(details: &mut Details, route: &Route, path: &HashMap<Stri
         ("/{group}", "group", "group"),
         ("/{page}", "page", "page"),
         ("/{scraper}", "scraper", "scraper"),
+        ("/{dashboard}", "dashboard", "dashboard"),
         ("/{node}", "node", "node"),
         ("/{shard}", "shard", "shard"),
     ];

@@ -39,6 +39,7 @@ pub enum Endpoint {
     PutBlockedQueries,
     Recovery(RecoveryEndpoint),
     IngestRules(IngestRulesEndpoint),
+    Readers(ReadersEndpoint),
     Ready,
     Healthy,
     Metrics,
@@ -64,6 +65,7 @@ pub enum PrometheusEndpoint {
     ActiveQueries,
     CancelQuery,
     TsdbStatus,
+    MetricNamesStats,
     LabelNamesCardinality,
     LabelValuesCardinality,
     ActiveSeries,
@@ -113,6 +115,17 @@ pub enum IngestRulesEndpoint {
     GetIngestRules,
     PutIngestRules,
     TryIngestRules,
+}
+
+/// The routes of the readers of metrics that users declare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum ReadersEndpoint {
+    ListDashboards,
+    PutDashboard,
+    DeleteDashboard,
+    GetKeepList,
+    PutKeepList,
 }
 
 /// The routes of retention rules.
