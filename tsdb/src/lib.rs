@@ -22,7 +22,7 @@
 //! | [`verdict`] | what the sender is told |
 //! | `head`, `postings`, `state` | the shard in memory |
 //! | `select` | matchers over any postings |
-//! | [`view`], [`stats`], [`cardinality`] | reading |
+//! | [`view`], [`stats`], [`cardinality`], [`volume`] | reading |
 //! | [`chunk`] | codecs of samples |
 //! | [`db`], [`store`], [`keys`] | the chunk database |
 //!
@@ -56,6 +56,7 @@ pub mod stats;
 pub mod store;
 pub mod verdict;
 pub mod view;
+pub mod volume;
 pub mod wire;
 
 pub use config::ShardConfig;

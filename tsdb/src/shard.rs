@@ -33,6 +33,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 mod told;
+mod volume;
 mod write;
 
 pub use crate::state::DayVersion;
@@ -91,6 +92,8 @@ pub struct Shard {
     /// Chunks that parts list by now, waiting for readers with older views. Taken before `head`.
     listed: Mutex<Vec<checkpoint::Listed>>,
     checkpointing: Mutex<()>,
+    /// Held for writing while the manifest and the head disagree on which chunks parts hold. Taken after `checkpointing`, before the others.
+    listing: RwLock<()>,
     /// Held for reading by whoever walks the slots of the head in several sections, so that no series changes its slot meanwhile.
     pub(crate) slots_pinned: RwLock<()>,
     /// What the log says of days that are over; follows the log, but is no part of the state.
@@ -176,6 +179,7 @@ impl Shard {
             since_checkpoint: Mutex::default(),
             listed: Mutex::default(),
             checkpointing: Mutex::default(),
+            listing: RwLock::default(),
             slots_pinned: RwLock::default(),
             digests: Mutex::default(),
             imports: Mutex::default(),
@@ -196,6 +200,7 @@ impl Shard {
     pub fn reload(&self, store: ShardStore) -> Result<(), StoreError> {
         let _alone = self.checkpointing.lock();
         let (replicated, head, index) = stored::restore(&store)?;
+        let _listing = self.listing.write();
         let mut state = self.replicated.lock();
         self.listed.lock().clear();
         let (mut live_head, mut live_index) = (self.head.write(), self.index.write());

@@ -13,7 +13,7 @@
 //! | [`manifest`] | days, parts, what a flip makes true |
 //! | [`checkpoint`], [`part`] | writing: pages, parts, the flip |
 //! | [`rewrite`] | making one part of several, without what was deleted |
-//! | [`view`], `scan`, `newest` | reading |
+//! | [`view`], `scan`, `newest`, `volume` | reading |
 //! | `segment` | the index of a day |
 //! | [`snapshot`] | sending a shard's data to another replica and installing it there |
 //! | [`faults`] | where tests stop |
@@ -37,6 +37,7 @@ mod segment;
 mod series;
 pub mod snapshot;
 pub mod view;
+mod volume;
 
 pub use checkpoint::{CheckpointWriter, PAGE_BYTES_MAX};
 pub(crate) use dataset::Dataset;
@@ -50,6 +51,7 @@ pub(crate) use segment::MatcherCache;
 pub use series::SeriesRecord;
 pub use snapshot::{ExportMeta, ShardExport, Staged, Staging};
 pub use view::StoreView;
+pub(crate) use volume::volume_in_part;
 
 use crate::db::ShardIdentity;
 use crate::error::StoreError;

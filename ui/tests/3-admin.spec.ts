@@ -86,6 +86,7 @@ test("a read-only user signs in and sees only what it may do", async ({ page, cl
     "Alerts",
     "Targets",
     "Cardinality",
+    "Cost",
     "Workspaces",
   ]);
   expect(await page.evaluate(() => JSON.stringify(localStorage) + document.cookie)).not.toContain(token);

@@ -76,7 +76,7 @@ test("without two of three nodes, no page shows a leader or keeps loading", asyn
   await expect(shards.getByText(/^(leader|follower)$/)).toHaveCount(0);
 
   const alertTabs = ["rules", "editor", "silences", "routing", "history", "alerts"].map((tab) => ["alerts", { tab }] as const);
-  const others = ["", "explain", "targets", "cardinality", "workspaces", "access"].map((name) => [name, {}] as const);
+  const others = ["", "explain", "targets", "cardinality", "cost", "workspaces", "access"].map((name) => [name, {}] as const);
   for (const [name, params] of [...others, ["query", { "g0.expr": "up" }] as const, ...alertTabs]) {
     await open(name, params);
     await expect(page.getByRole("status").filter({ hasText: /(cluster|workspace) is down/ })).toContainText("majority of");

@@ -61,6 +61,14 @@ impl Directory {
         self.policies.get(name).or_else(|| managed(name))
     }
 
+    /// Returns the stored policies that grant or narrow access: named ones, inline ones, and those of tokens.
+    pub fn documents(&self) -> impl Iterator<Item = &PolicyDocument> {
+        let (users, groups) = (self.users.values().map(|user| &user.attached), self.groups.values().map(|group| &group.attached));
+        let inline =
+            users.chain(groups).chain(self.roles.values().map(|role| &role.attached)).flat_map(|attached| attached.inline.values());
+        self.policies.values().chain(inline).chain(self.tokens.values().filter_map(|token| token.policy.as_ref()))
+    }
+
     /// The access keys of a user. Costs a walk over all keys.
     pub fn keys_of<'a>(&'a self, user: &'a str) -> impl Iterator<Item = (&'a Id, &'a AccessKey)> {
         self.keys.iter().filter(move |(_, key)| key.user == user)

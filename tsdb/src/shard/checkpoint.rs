@@ -166,6 +166,7 @@ impl Shard {
         let (writer, flushed) = written.inspect_err(|_| self.unfreeze(since))?;
         let extra = frozen.state.replicated.extra.clone();
         drop(frozen);
+        let listing = self.listing.write();
         if let Err(error) = writer.commit(point, &extra) {
             self.halted.store(true, Ordering::SeqCst);
             return Err(error);
@@ -176,6 +177,7 @@ impl Shard {
             views.flips
         };
         self.mark_listed(&flushed);
+        drop(listing);
         self.listed.lock().push(Listed { flip, slots: flushed });
         self.release_listed();
         self.imports.lock().checkpointed(imported);

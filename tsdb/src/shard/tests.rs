@@ -27,6 +27,7 @@ mod thinned;
 mod twins;
 mod values;
 mod version;
+mod volume;
 
 use super::*;
 use crate::db::{Allowance, Db, DbOptions, ShardIdentity};

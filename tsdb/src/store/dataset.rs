@@ -2,6 +2,7 @@
 
 use super::file::FileWriter;
 use super::segment::SegmentCache;
+use super::volume::VolumeCache;
 use crate::db::{DbInner, Engine, Owner, ShardIdentity, corrupt};
 use crate::error::{StoreError, Unreadable};
 use crate::keys::Family;
@@ -19,6 +20,7 @@ pub(crate) struct Dataset {
     pub(crate) local: u32,
     pub(crate) identity: ShardIdentity,
     pub(crate) segments: SegmentCache,
+    pub(super) volumes: VolumeCache,
 }
 
 impl Drop for Dataset {
@@ -29,7 +31,7 @@ impl Drop for Dataset {
 
 impl Dataset {
     pub(crate) fn new(db: Arc<DbInner>, local: u32, identity: ShardIdentity) -> Self {
-        Self { db, local, identity, segments: SegmentCache::default() }
+        Self { db, local, identity, segments: SegmentCache::default(), volumes: VolumeCache::default() }
     }
 
     /// Lets go of what is kept in memory of an index segment.

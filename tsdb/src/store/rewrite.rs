@@ -29,7 +29,7 @@ use rocksdb::WriteBatch;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Samples of a page: four hours at one in 15 s. Twice as many would save 0.3 % more, and whoever needs one sample has to decode all.
-const PAGE_SAMPLES: usize = 960;
+pub(crate) const PAGE_SAMPLES: usize = 960;
 /// Records of series that are in memory together.
 pub(crate) const RECORDS_AT_ONCE: usize = 8192;
 

@@ -19,6 +19,7 @@ export const PAGES = [
     actions: ["aps:GetTsdbStatus"],
     Page: lazy(() => import("../pages/cardinality/CardinalityPage")),
   },
+  { id: "cost", title: "Cost", actions: ["aps:GetTsdbStatus"], Page: lazy(() => import("../pages/cost/CostPage")) },
   {
     id: "workspaces",
     title: "Workspaces",

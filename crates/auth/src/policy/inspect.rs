@@ -5,7 +5,7 @@
 
 use super::context::Context;
 use super::evaluate::{Decision, Denial, NamedPolicy, PolicySet};
-use super::labels::LabelScope;
+use super::labels::{LabelScope, MatcherSet};
 use super::principal::Match;
 use super::{Effect, Key, Policy, PolicyKind, Statement};
 use crate::action::Action;
@@ -25,6 +25,14 @@ impl Policy {
     pub fn depends_on(&self, action: Action) -> bool {
         let mut texts = self.statements.iter().flat_map(|statement| &statement.actions.texts);
         texts.any(|text| super::parse::matching(PolicyKind::Identity, text).is_some_and(|set| set.iter().eq([action])))
+    }
+
+    /// Returns the labels by which its statements restrict access to `resource`.
+    pub fn label_names<'a>(&'a self, resource: &'a str) -> impl Iterator<Item = &'a str> {
+        let applies = move |statement: &&Statement| statement.resources.as_ref().is_none_or(|resources| resources.contain(resource));
+        let conditions = self.statements.iter().filter(applies).flat_map(|statement| &statement.conditions);
+        let sets = conditions.filter_map(|condition| if let LabelScope::AnyOf(sets) = condition.scope()? { Some(sets) } else { None });
+        sets.flatten().flat_map(MatcherSet::matchers).map(|matcher| matcher.name.as_str())
     }
 
     /// Returns a resource of a `Deny` that is almost that of a workspace or a namespace, and so denies nothing.

@@ -164,8 +164,8 @@ static CARDINALITY: [[Route; 3]; 3] = [
     prometheus!(READ, "cardinality/active_series", GetSeries, ActiveSeries),
 ];
 
-/// The health, the usage and the limits of a workspace, beside AMP's operations on it.
-static QUOTAS: [Route; 4] = [
+/// The health, the usage, the cost and the limits of a workspace, beside AMP's operations on it.
+static QUOTAS: [Route; 5] = [
     row(
         MethodFilter::GET,
         "/workspaces/{workspace}/api/v1/status/health",
@@ -173,6 +173,7 @@ static QUOTAS: [Route; 4] = [
         WorkspaceSource::Path,
         Endpoint::WorkspaceHealth,
     ),
+    row(MethodFilter::GET, "/workspaces/{workspace}/cost", Action::GetTsdbStatus, WorkspaceSource::Path, Endpoint::ShowCostReport),
     row(MethodFilter::GET, "/workspaces/{workspace}/usage", Action::GetUsage, WorkspaceSource::Path, Endpoint::ShowUsage),
     row(MethodFilter::GET, "/workspaces/{workspace}/limits", Action::GetWorkspaceLimits, WorkspaceSource::Path, Endpoint::ShowLimits),
     row(MethodFilter::PUT, "/workspaces/{workspace}/limits", Action::PutWorkspaceLimits, WorkspaceSource::Path, Endpoint::PutLimits),

@@ -88,6 +88,9 @@ pub const LEVEL_REPLACE_SHARDS: u32 = 9;
 /// The level from which a group can have two voters, so that draining one of three nodes keeps both remaining replicas.
 pub const LEVEL_TWO_VOTERS: u32 = 9;
 
+/// The level from which shards measure the samples and bytes of each metric, which the cost report needs.
+pub const LEVEL_COST: u32 = 9;
+
 /// The level from which `FinishChange` names the change that it finishes.
 pub const LEVEL_FINISH_VERSION: u32 = 9;
 

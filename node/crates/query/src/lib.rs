@@ -28,6 +28,7 @@ pub mod parse;
 pub mod remote_read;
 pub mod result;
 pub mod scan;
+pub mod statistics;
 
 pub use handle::QueryHandle;
 

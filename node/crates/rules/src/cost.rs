@@ -1,5 +1,20 @@
 //! What each metric of a workspace costs, and which rules would lower that cost.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `report` | The types of the report |
+//! | `collect` | Reads all inputs, and assembles the report |
+//! | `measure` | Series, samples and bytes from all shards |
+//! | `existing` | What the rules and limits of the workspace already do |
+//! | `assess` | Whether a metric is used, and which of its labels are needed |
+//! | `recommend` | The recommendations |
 
+mod assess;
+mod collect;
+mod existing;
+mod measure;
+mod recommend;
 mod report;
 
+pub use collect::{ReportError, ReportRequest, collect};
 pub use report::{MetricCost, MetricState, Recommendation, Remedy, Report, Savings};

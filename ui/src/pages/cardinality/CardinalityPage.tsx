@@ -1,4 +1,4 @@
-import { Group, SimpleGrid } from "@mantine/core";
+import { Group, SimpleGrid, Text } from "@mantine/core";
 import { useData } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { Link } from "../../components/Link";
@@ -50,6 +50,9 @@ function Overview() {
             <Stat label="Series in memory" value={formatCount(headStats.numSeries)} />
             <Stat label="Label pairs" value={formatCount(headStats.numLabelPairs)} />
           </SimpleGrid>
+          <Text size="sm">
+            <Link href={pageHref("cost")}>See which metrics are read, and how much disk space they take</Link>
+          </Text>
           <SimpleGrid cols={{ base: 1, md: 2 }}>
             <TopList
               title="Metrics"

@@ -26,6 +26,7 @@ pub(crate) enum Effect {
 pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
     use Endpoint as E;
     match endpoint {
+        E::ShowCostReport => Effect::ReadsAll,
         E::RemoteWrite | E::Otlp(_) | E::Import(_) => Effect::WritesInScope,
         E::ShowUsage | E::IngestRules(IngestRulesEndpoint::TryIngestRules) | E::Retention(RetentionEndpoint::DryRun) => Effect::ReadsAll,
         E::PutLimits | E::IngestRules(IngestRulesEndpoint::PutIngestRules) | E::Retention(RetentionEndpoint::Put) => Effect::ChangesAll,

@@ -61,6 +61,11 @@ const SELECTORS: &[Parameter] = &[required("match[]", "Series selectors.")];
 const FILTERS: &[Parameter] = &[optional("match[]", "Series selectors.")];
 const LIMIT: &[Parameter] = &[optional("limit", "Maximum number of results.")];
 const METRIC: &[Parameter] = &[optional("metric", "Metric name. Default: all metrics.")];
+const COST: &[Parameter] = &[
+    optional("limit", "Maximum number of metrics. `0` lists all. Default: 100."),
+    optional("match", "Regular expression for the whole metric name."),
+    optional("state", "`used`, `unused` or `unknown`."),
+];
 const TARGETS: &[Parameter] = &[
     optional("state", "`active`, `dropped` or `any`. Default: any."),
     optional("scrapePool", "Name of a scrape pool. Default: all pools."),
@@ -86,6 +91,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
         Endpoint::Prometheus(P::FormatQuery) => api("Format a query", &[QUERY]),
         Endpoint::Prometheus(P::ParseQuery) => api("Parse a query into a syntax tree", &[QUERY]),
         Endpoint::Prometheus(P::TsdbStatus) => api("Show cardinality statistics", &[LIMIT]),
+        Endpoint::ShowCostReport => api("Show the cost and the readers of each metric, with recommendations", &[COST]),
         Endpoint::Prometheus(P::BuildInfo) => api("Show the version", &[]),
         Endpoint::Prometheus(P::Features) => api("List the supported features", &[]),
         Endpoint::Prometheus(P::DeleteSeries) => Details { returns: Returns::Nothing, ..api("Delete samples", &[SELECTORS, INTERVAL]) },

@@ -21,6 +21,7 @@ pub enum Endpoint {
     PutLimits,
     ShowCeilings,
     PutCeilings,
+    ShowCostReport,
     WorkspaceHealth,
     ShowUsage,
     Read(ReadEndpoint),

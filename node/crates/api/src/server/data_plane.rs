@@ -11,8 +11,8 @@ use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::{Params, has_form};
 use crate::prometheus::{
-    self, admin_api, cardinality_api, exemplars_api, family_api, features_api, metadata_api, query_api, read_routes, remote_write,
-    text_api, tsdb_api,
+    self, admin_api, cardinality_api, cost_report, exemplars_api, family_api, features_api, metadata_api, query_api, read_routes,
+    remote_write, text_api, tsdb_api,
 };
 use crate::routes::{AlertmanagerEndpoint, ImportEndpoint, PrometheusEndpoint, ReadEndpoint, RulerEndpoint, Transport};
 use crate::{ApiHandle, alertmanager, amp, health, otlp};
@@ -127,6 +127,15 @@ pub(super) async fn prometheus(
     let asker = Asker::of(&head);
     let params = read_params(&head, body).await?;
     Ok(dispatch_prometheus(node, endpoint, &workspaces, path, &params, &asker).await.into_response())
+}
+
+pub(super) async fn cost_report(node: &ApiHandle, granted: &Granted, request: Request<Body>) -> Result<Response, Response> {
+    let workspaces = federation_of(node, granted).await?;
+    let Some(only) = workspaces.only() else { return Err(refuse_several(node, &workspaces, request).await) };
+    let _serving = begin_serving(node, &workspaces);
+    let (head, body) = request.into_parts();
+    let (client, params) = (Asker::of(&head).client, read_params(&head, body).await?);
+    Ok(cost_report::answer(node, (&workspaces, &only.workspace.record), granted, &params, &client).await.into_response())
 }
 
 async fn dispatch_prometheus(

@@ -37,6 +37,7 @@ pub(super) async fn dispatch(
         E::Read(endpoint) => data_plane::read(node, endpoint, &granted, request).await.into_response(),
         E::Ruler(endpoint) => data_plane::ruler(node, endpoint, path, &granted, request).await.into_response(),
         E::Alertmanager(endpoint) => data_plane::alertmanager(node, endpoint, path, &granted, request).await.into_response(),
+        E::ShowCostReport => Box::pin(data_plane::cost_report(node, &granted, request)).await.into_response(),
         E::Control(operation) => amp::answer(node, operation, path, &granted, request).await,
         E::CreateChosenWorkspace => Box::pin(amp::create_chosen(node, path, request)).await,
         E::WorkspaceHealth => admin::health::of_workspace(node, part("workspace")),

@@ -13,6 +13,9 @@ pub struct Report {
     pub observed_since_ms: Option<Timestamp>,
     /// How long queries must be recorded before a metric without readers counts as unused.
     pub observation_ms: i64,
+    /// Whether they have been recorded for that long. Until then there are no unused metrics and no recommendations.
+    #[serde(default)]
+    pub is_observed: bool,
     /// The start of the day whose samples and bytes were measured, or `None` if no day is stored yet.
     pub measured_day_ms: Option<Timestamp>,
     /// Whether that day is incomplete, so that its figures are scaled to a whole day.
@@ -55,7 +58,8 @@ pub struct MetricCost {
     pub state: MetricState,
     /// Its active series.
     pub series: u64,
-    /// The series of the measured day that the day before did not have, or `None` without two stored days.
+    /// The series of the measured day that the day before did not have, or `None` without two stored days, or if the workspace was
+    /// resharded during them.
     pub new_series_per_day: Option<u64>,
     /// Its samples on the measured day, or `None` if that day does not have it.
     pub samples_per_day: Option<u64>,
@@ -65,6 +69,31 @@ pub struct MetricCost {
     pub readers: Vec<Reader>,
     /// The labels that readers, access policies and limits need, or `None` if they need all.
     pub needed_labels: Option<BTreeSet<String>>,
+    /// Whether a rule of the workspace writes it. Ingest rules do not apply to such metrics.
+    #[serde(default)]
+    pub is_recorded: bool,
+    /// Whether an ingest rule already drops its new samples.
+    #[serde(default)]
+    pub is_dropped: bool,
+}
+
+impl MetricCost {
+    /// Returns a metric about which nothing is known.
+    #[must_use]
+    pub fn new(name: String) -> Self {
+        Self {
+            name,
+            state: MetricState::Unknown,
+            series: 0,
+            new_series_per_day: None,
+            samples_per_day: None,
+            bytes_per_day: None,
+            readers: Vec::new(),
+            needed_labels: None,
+            is_recorded: false,
+            is_dropped: false,
+        }
+    }
 }
 
 /// A rule that would lower the cost of a metric, or of all parts of a histogram or summary.

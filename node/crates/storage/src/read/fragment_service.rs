@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::Instant;
 use tsdb::record::{Record, Value};
+use tsdb::store::Day;
 use tsdb::view::{ReadError as StorageError, ReadView, SelectedSeries, TimeRange};
 
 /// What a typical label set takes in memory.
@@ -151,6 +152,12 @@ fn read(local: &LocalShard, spec: &ReadSpec, cancelled: &AtomicBool) -> Result<F
             }))
         }
         ReadKind::MovedSeries => Ok(Found::Cardinality(local.shard.moved_series(spec.start_ms))),
+        ReadKind::DayVolume => {
+            spec.memory.as_ref().map_or(Ok(()), |claim| claim.anticipate(local.shard.day_volume_bytes()))?;
+            let volume = Day::of(spec.start_ms).map_or(Ok(None), |day| local.shard.day_volume(day, cancelled));
+            // A measurement that was canceled has no result, and fails below.
+            volume.map(|volume| Found::Cardinality(volume.unwrap_or_default().encode())).map_err(StorageError::from)
+        }
         ReadKind::Changes => unreachable!("it is answered without a view"),
     };
     let found = found.map_err(|e| storage_error(suspicion, &e))?;

@@ -205,7 +205,7 @@ pub(crate) async fn read_from(
 fn gather(kind: &ReadKind, frames: &[bytes::Bytes]) -> Result<Found, tsdb::rows::RowError> {
     let mut found = match kind {
         ReadKind::Changes => return ShardChanges::read(&frames.concat()).map(Found::Changes),
-        ReadKind::Cardinality { .. } | ReadKind::MovedSeries => return Ok(Found::Cardinality(frames.concat())),
+        ReadKind::Cardinality { .. } | ReadKind::MovedSeries | ReadKind::DayVolume => return Ok(Found::Cardinality(frames.concat())),
         ReadKind::SeriesSample => return series_sample(&frames.concat()),
         ReadKind::Samples { .. } => Found::Samples(Vec::new()),
         ReadKind::Series => Found::Series(Vec::new()),
@@ -314,6 +314,7 @@ fn to_wire(node: &StorageHandle, workspace: &str, shard: ShardId, spec: &ReadSpe
             read_request::Kind::Cardinality
         }
         ReadKind::MovedSeries => read_request::Kind::MovedSeries,
+        ReadKind::DayVolume => read_request::Kind::DayVolume,
     };
     message.set_kind(kind);
     message
@@ -369,6 +370,7 @@ pub fn from_wire(request: &ReadRequest) -> Result<ReadSpec, tonic::Status> {
         read_request::Kind::Exemplars => ReadKind::Exemplars,
         read_request::Kind::Metadata => ReadKind::Metadata { family: Some(request.label.clone()).filter(|family| !family.is_empty()) },
         read_request::Kind::MovedSeries => ReadKind::MovedSeries,
+        read_request::Kind::DayVolume => ReadKind::DayVolume,
         read_request::Kind::Cardinality => ReadKind::Cardinality {
             shards: usize::try_from(request.shards).unwrap_or(usize::MAX),
             label: Some(request.label.clone()).filter(|label| !label.is_empty()),

@@ -50,6 +50,8 @@ pub enum ReadKind {
     },
     /// The series in the head with a sample at `start_ms` or later that other shards may have too.
     MovedSeries,
+    /// The series, samples and bytes of each metric on the day of `start_ms`.
+    DayVolume,
 }
 
 /// An exemplar as stored.
@@ -147,7 +149,7 @@ pub enum Found {
     /// Of [`ReadKind::Metadata`].
     Metadata(Vec<(String, Known)>),
     /// Of [`ReadKind::Cardinality`]: something for [`tsdb::cardinality::Cardinality::merge`]. Of [`ReadKind::MovedSeries`]: a list for
-    /// [`Duplicates::find`].
+    /// [`Duplicates::find`]. Of [`ReadKind::DayVolume`]: an encoded [`tsdb::volume::DayVolume`].
     Cardinality(Vec<u8>),
 }
 

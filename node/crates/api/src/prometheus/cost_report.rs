@@ -1,0 +1,127 @@
+//! `GET /workspaces/ID/cost`: the cost and the readers of each metric, and recommendations.
+
+use super::delivery::charged;
+use super::gaps::marked;
+use super::query_api::api_error;
+use crate::ApiHandle;
+use crate::access::Granted;
+use crate::access::subject::Subject;
+use crate::admin::limits_api::ensure_level;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::json::{Annotations, Success};
+use crate::http::params::Params;
+use crate::http::respond;
+use crate::routes::{Endpoint, RulerEndpoint};
+use auth::Action;
+use auth::policy::{PolicyDocument, PolicyKind};
+use axum::response::Response;
+use meta::LEVEL_COST;
+use meta::retention::DAY_MS;
+use meta::state::WorkspaceRecord;
+use model::Timestamp;
+use model::regex::{Regex, check_length};
+use query::federation::Federation;
+use query::gaps::Gaps;
+use rules::cost::{self, MetricState, Report, ReportError, ReportRequest};
+use rules::group::CallError;
+use rules::usage::Source;
+use std::collections::BTreeSet;
+
+const LIMIT_DEFAULT: usize = 100;
+const PATTERN_BYTES_MAX: usize = 4 << 10;
+/// Replaces the name of a rule that the caller may not list.
+const HIDDEN: &str = "(hidden)";
+
+/// Which metrics the response lists.
+struct Filter {
+    limit: usize,
+    pattern: Option<Regex>,
+    state: Option<MetricState>,
+}
+
+impl Filter {
+    fn read(params: &Params) -> Result<Self, ApiError> {
+        let limit = if params.get("limit").is_empty() { LIMIT_DEFAULT } else { params.limit("limit")?.unwrap_or(usize::MAX) };
+        let compile = |text: &str| check_length(text.as_bytes(), PATTERN_BYTES_MAX).and_then(|()| Regex::anchored(text));
+        let pattern = Some(params.get("match")).filter(|text| !text.is_empty()).map(compile).transpose();
+        let state = match params.get("state") {
+            "" => None,
+            "used" => Some(MetricState::Used),
+            "unused" => Some(MetricState::Unused),
+            "unknown" => Some(MetricState::Unknown),
+            other => return Err(ApiError::invalid_parameter("state", format_args!("{other:?} is not used, unused or unknown"))),
+        };
+        Ok(Self { limit, pattern: pattern.map_err(|error| ApiError::invalid_parameter("match", error))?, state })
+    }
+
+    fn apply(&self, report: &mut Report) {
+        report.metrics.retain(|metric| {
+            self.state.is_none_or(|state| state == metric.state)
+                && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&metric.name))
+        });
+        report.metrics.truncate(self.limit);
+    }
+}
+
+/// Answers with the report of `workspace`, which is the only one of `workspaces`.
+///
+/// # Errors
+/// 400 for a malformed parameter; 429 beyond the limits of queries; 503 if a shard or the control group is unavailable, or while some
+/// nodes have an older binary.
+pub(crate) async fn answer(
+    node: &ApiHandle,
+    (workspaces, workspace): (&Federation, &WorkspaceRecord),
+    granted: &Granted,
+    params: &Params,
+    client: &str,
+) -> Result<Response, ApiError> {
+    let filter = Filter::read(params)?;
+    ensure_level(node, LEVEL_COST)?;
+    let request = ReportRequest { workspaces, workspace, client, policy_labels: policy_labels(node, workspace) };
+    let (mut report, memory) = cost::collect(node.rules(), request).await.map_err(|error| match error {
+        ReportError::Query(error) => api_error(error),
+        ReportError::Usage(error @ CallError::NoWorkspace { .. }) => ApiError::new(ErrorType::NotFound, error),
+        ReportError::Usage(_) | ReportError::Rules(_) => ApiError::new(ErrorType::Unavailable, error),
+    })?;
+    let since_ms = report.measured_day_ms.unwrap_or_else(|| node.time().latest()).saturating_sub(DAY_MS);
+    let warnings = Gaps::of([workspace], [(since_ms, Timestamp::MAX)]).warnings();
+    let (hidden, noted) = (hidden_prefixes(node, granted, workspace), warnings.clone());
+    let body = node.compute(move || {
+        filter.apply(&mut report);
+        hide_rules(&mut report, &hidden);
+        let mut success = Success::begin();
+        serde_json::to_writer(&mut success.out, &report).map(|()| success.finish(Annotations { warnings: &noted, infos: &[] }))
+    });
+    let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
+    let body = body.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
+    Ok(charged(marked(respond::json(body), &warnings), memory, node.config().query.timeout))
+}
+
+/// Returns the labels by which any policy restricts access to the workspace.
+fn policy_labels(node: &ApiHandle, workspace: &WorkspaceRecord) -> BTreeSet<String> {
+    let (meta, arn) = (node.meta().get(), node.gate().home().workspace(&workspace.id).to_string());
+    let own = workspace.service.policy.as_ref().and_then(|policy| PolicyDocument::parse(PolicyKind::Resource, &policy.document).ok());
+    meta.directory.documents().chain(&own).flat_map(|document| document.policy().label_names(&arn)).map(str::to_owned).collect()
+}
+
+/// Returns how the names of the rules begin that the caller may not list.
+fn hidden_prefixes(node: &ApiHandle, granted: &Granted, workspace: &WorkspaceRecord) -> Vec<String> {
+    let hidden = granted.ask(node, |decider, subject| {
+        let (endpoint, subject) = (Endpoint::Ruler(RulerEndpoint::Rules), Subject { action: Action::ListRules, ..subject.clone() });
+        if !decider.decide(Some(endpoint), &subject).is_allowed() {
+            return vec![String::new()];
+        }
+        let namespaces = workspace.service.rules.keys().filter(|name| decider.hides_namespace(endpoint, &subject, name));
+        namespaces.map(|name| format!("{name}/")).collect()
+    });
+    hidden.unwrap_or_default()
+}
+
+fn hide_rules(report: &mut Report, prefixes: &[String]) {
+    let is_hidden = |source: Source, name: &str| source == Source::Rule && prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let readers = report.metrics.iter_mut().flat_map(|metric| &mut metric.readers).chain(&mut report.broad_readers);
+    readers.filter(|reader| is_hidden(reader.source, &reader.name)).for_each(|reader| HIDDEN.clone_into(&mut reader.name));
+    for unparsed in report.unparsed.iter_mut().filter(|unparsed| is_hidden(unparsed.source, &unparsed.name)) {
+        [&mut unparsed.name, &mut unparsed.expression, &mut unparsed.error].into_iter().for_each(|text| HIDDEN.clone_into(text));
+    }
+}

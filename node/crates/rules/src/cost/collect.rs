@@ -1,0 +1,132 @@
+//! Reads the measurements, the readers and the settings of a workspace, and assembles its report.
+
+use super::assess::{Knowledge, Mentions, assess};
+use super::existing::Existing;
+use super::measure::{Measured, Reads};
+use super::recommend::recommend;
+use super::report::{MetricCost, Report};
+use crate::RulesHandle;
+use crate::evaluator::definition::{self, LoadError};
+use crate::group::CallError;
+use crate::usage::{self, Reader, Usage};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use meta::state::WorkspaceRecord;
+use model::Timestamp;
+use query::engine::QueryError;
+use query::federation::Federation;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use storage::read::fragment_service::ReadError;
+use storage::read::memory::Claim;
+
+/// The memory of a metric's figures, its recommendation and their JSON, without texts.
+const METRIC_BYTES: usize = 1024;
+/// The memory of a text in a set, without its characters.
+const TEXT_BYTES: usize = 48;
+/// A text exists this often at the peak.
+const TEXT_COPIES: usize = 4;
+
+/// A request for the report of one workspace.
+#[derive(Debug)]
+pub struct ReportRequest<'a> {
+    /// The workspace, as the limits of queries take it.
+    pub workspaces: &'a Federation,
+    /// Its record.
+    pub workspace: &'a WorkspaceRecord,
+    /// The client, for the list of active queries.
+    pub client: &'a str,
+    /// The labels that access policies for the workspace refer to.
+    pub policy_labels: BTreeSet<String>,
+}
+
+/// Why there is no report.
+#[derive(Debug, thiserror::Error)]
+pub enum ReportError {
+    /// The readers cannot be read.
+    #[error(transparent)]
+    Usage(#[from] CallError),
+    /// The rules cannot be read.
+    #[error(transparent)]
+    Rules(#[from] LoadError),
+    /// The request is not admitted, or a shard does not answer.
+    #[error(transparent)]
+    Query(#[from] QueryError),
+}
+
+/// Returns the report with all metrics, and the claim that holds its memory. The cluster must have the level [`meta::LEVEL_COST`].
+///
+/// # Errors
+/// Any input is missing. A report is never partial.
+pub fn collect<'a>(node: &'a Arc<RulesHandle>, request: ReportRequest<'a>) -> BoxFuture<'a, Result<(Report, Claim), ReportError>> {
+    let ReportRequest { workspaces, workspace, client, policy_labels } = request;
+    Box::pin(async move {
+        let mut namespaces = Vec::new();
+        for (name, stored) in &workspace.service.rules {
+            namespaces.extend(definition::load(node, &workspace.id, name, stored).await?.ok());
+        }
+        let inputs = Arc::new((workspace.clone(), namespaces, policy_labels, usage::read(node, &workspace.id).await?));
+        let attempt = |memory: Claim, deadline| {
+            let inputs = Arc::clone(&inputs);
+            async move {
+                let now_ms = node.time().latest();
+                let measured = Reads { node, workspace, memory: &memory, deadline }.measure(now_ms).await?;
+                let assembled = node.compute(move || {
+                    let (workspace, namespaces, policy_labels, usage) = &*inputs;
+                    assemble(measured, usage, &Existing::new(workspace, namespaces, policy_labels.clone()), now_ms, &memory)
+                });
+                Ok(assembled.await.map_err(|_| QueryError::Aborted)??)
+            }
+            .boxed()
+        };
+        Ok(query::statistics::run(node.query(), workspaces, ("cost report", client), attempt).await?)
+    })
+}
+
+fn assemble(measured: Measured, usage: &Usage, existing: &Existing, now_ms: Timestamp, memory: &Claim) -> Result<Report, ReadError> {
+    let mut metrics = Vec::new();
+    let always_needed_bytes = text_bytes(&existing.labels);
+    for (name, (series, volume)) in measured.metrics {
+        let readers = usage.readers(&name);
+        memory.hold((METRIC_BYTES + text_bytes([&name]) + always_needed_bytes + readers.iter().map(reader_bytes).sum::<usize>()) as u64)?;
+        metrics.push(MetricCost {
+            series,
+            new_series_per_day: measured.has_churn.then(|| volume.map_or(0, |volume| volume.new_series)),
+            samples_per_day: volume.map(|volume| volume.samples),
+            bytes_per_day: volume.map(|volume| volume.bytes),
+            readers,
+            is_recorded: existing.is_recorded(&name),
+            is_dropped: existing.is_dropped(&name),
+            ..MetricCost::new(name)
+        });
+    }
+    metrics.sort_by_key(|metric| Reverse((metric.bytes_per_day, metric.series)));
+    let observed_ms = usage.observed_since_ms.map(|since_ms| now_ms.saturating_sub(since_ms).max(0));
+    let observed_ms = observed_ms.filter(|observed_ms| *observed_ms >= usage.observation_ms);
+    let knowledge = Knowledge { is_observed: observed_ms.is_some(), mentions: Mentions::new(&usage.unparsed) };
+    assess(&mut metrics, &knowledge, &existing.labels);
+    Ok(Report {
+        observed_since_ms: usage.observed_since_ms,
+        observation_ms: usage.observation_ms,
+        is_observed: knowledge.is_observed,
+        measured_day_ms: measured.day_ms,
+        is_extrapolated: measured.is_extrapolated,
+        metrics_total: metrics.len(),
+        series_total: metrics.iter().map(|metric| metric.series).sum(),
+        bytes_per_day_total: metrics.iter().filter_map(|metric| metric.bytes_per_day).sum(),
+        broad_readers: usage.broad.clone(),
+        unparsed: usage.unparsed.clone(),
+        recommendations: observed_ms.map(|observed_ms| recommend(&metrics, existing, &knowledge.mentions, observed_ms)).unwrap_or_default(),
+        metrics,
+    })
+}
+
+fn text_bytes<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
+    texts.into_iter().map(|text| TEXT_BYTES + TEXT_COPIES * text.len()).sum()
+}
+
+fn reader_bytes(reader: &Reader) -> usize {
+    let texts = reader.labels.iter().flatten().chain(reader.aggregates.iter().map(|(text, _)| text)).chain([&reader.name]);
+    2 * size_of::<Reader>() + text_bytes(texts)
+}

@@ -1,0 +1,171 @@
+//! The cost report over HTTP: its figures, its recommendations, and who may read it.
+
+use crate::access::{World, start};
+use crate::access_series::caller;
+use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::local::Up;
+use crate::scale::scale;
+use reqwest::StatusCode;
+use rules::cost::{MetricState, Remedy, Report};
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+const DAY_MS: i64 = 86_400_000;
+const COST: &str = "/workspaces/default/cost";
+
+async fn report(caller: &Caller, node: usize, query: &[(&str, &str)]) -> Report {
+    eventually_async("a report", || async {
+        let (status, mut body) = caller.get(node, COST, query).await;
+        assert!(matches!(status, StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE), "{body}");
+        status.is_success().then(|| serde_json::from_value(body["data"].take()).unwrap())
+    })
+    .await
+}
+
+fn names(report: &Report) -> Vec<&str> {
+    report.metrics.iter().map(|metric| metric.name.as_str()).collect()
+}
+
+/// Writes two samples to `count` series of each metric.
+async fn write(caller: &Caller, metrics: &[(&str, usize)]) {
+    let t = now_ms();
+    let one = |name, i: usize| series(&[("__name__", name), ("i", &i.to_string())], &[(t - 1, 1.0), (t, 2.0)]);
+    let rows = metrics.iter().flat_map(|(name, count)| (0..*count).map(move |i| one(*name, i))).collect();
+    assert_eq!(caller.write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+}
+
+async fn send(request: reqwest::RequestBuilder) {
+    eventually_async("an accepted request", || async {
+        let response = request.try_clone().unwrap().send().await.unwrap();
+        let status = response.status();
+        assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{}", response.text().await.unwrap());
+        status.is_success().then_some(())
+    })
+    .await;
+}
+
+/// Imports 144 samples of a day for the `ids` of a constant and of a metric of noise.
+async fn import_day(caller: &Caller, start_ms: i64, ids: Range<u32>) {
+    let timestamps: Vec<i64> = (0..144).map(|n| start_ms + n * 600_000).collect();
+    let line = |name: &str, id: u32, value: fn(i64) -> f64| {
+        let values: Vec<f64> = timestamps.iter().map(|t| value(t + i64::from(id))).collect();
+        format!("{}\n", json!({"metric": {"__name__": name, "id": id.to_string()}, "timestamps": timestamps, "values": values}))
+    };
+    let body: String = ids.flat_map(|id| [line("constant", id, |_| 1.0), line("noise", id, |t| (t as f64).sin())]).collect();
+    send(caller.client.post(format!("{}/api/v1/import", caller.urls[0])).body(body)).await;
+}
+
+const RULES: &str = "groups: [{name: g, interval: 1s, rules: [{record: unread_output, expr: 'sum by (job) (h_bucket) or vector(1)'}, {alert: A, expr: 'up == 0'}]}]";
+
+async fn put_rules(caller: &Caller, namespace: &str) {
+    let url = format!("{}/prometheus/config/v1/rules/{namespace}", caller.urls[0]);
+    send(caller.client.put(url).header("content-type", "application/yaml").body(RULES)).await;
+}
+
+#[tokio::test]
+async fn every_node_reports_the_last_complete_day_of_all_shards_or_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(3, &dir, &["--cluster.initial-shards=3", "--query.timeout=5s"]);
+    up.wait_ready();
+    let caller = Caller::new(&up);
+    let empty = report(&caller, 0, &[]).await;
+    assert_eq!((empty.measured_day_ms, empty.metrics_total), (None, 0));
+
+    write(&caller, &[("live", 30)]).await;
+    let young = report(&caller, 1, &[]).await;
+    assert_eq!((young.is_extrapolated, young.series_total, young.metrics[0].new_series_per_day), (true, 30, None));
+    assert!(young.bytes_per_day_total > 0 && young.metrics[0].samples_per_day > Some(60), "{young:?}");
+
+    let yesterday_ms = now_ms() / DAY_MS * DAY_MS - DAY_MS;
+    import_day(&caller, yesterday_ms - DAY_MS, 0..20).await;
+    import_day(&caller, yesterday_ms, 5..27).await;
+    for node in 0..3 {
+        let found = report(&caller, node, &[]).await;
+        assert_eq!((found.measured_day_ms, found.is_extrapolated), (Some(yesterday_ms), false));
+        assert_eq!(names(&found), ["noise", "constant", "live"]);
+        let [noise, constant, live] = &found.metrics[..] else { unreachable!() };
+        assert_eq!((noise.samples_per_day, noise.new_series_per_day, live.series), (Some(22 * 144), Some(7), 30));
+        assert!((6 * 22 * 144..9 * 22 * 144).contains(&noise.bytes_per_day.unwrap()), "{noise:?}");
+        assert!(constant.bytes_per_day < Some(22 * 40), "{constant:?}");
+        assert!(found.metrics.iter().all(|metric| metric.state == MetricState::Unknown) && found.recommendations.is_empty());
+    }
+    let filtered = report(&caller, 0, &[("match", "con.*|live|noi"), ("limit", "1")]).await;
+    assert_eq!((names(&filtered), filtered.metrics_total), (vec!["constant"], 3));
+    assert_eq!(report(&caller, 0, &[("state", "unknown"), ("limit", "0")]).await.metrics.len(), 3);
+    assert!(report(&caller, 0, &[("state", "unused")]).await.metrics.is_empty());
+    for (name, value) in [("limit", "-1"), ("match", "("), ("state", "idle")] {
+        let (status, body) = caller.get(0, COST, &[(name, value)]).await;
+        assert!(status == StatusCode::BAD_REQUEST && body["error"].as_str().unwrap().contains(name), "{body}");
+    }
+    assert_eq!(caller.get(0, "/workspaces/missing/cost", &[]).await.0, StatusCode::NOT_FOUND);
+
+    // No shard has a majority.
+    let stopped = &up.node_pids()[1..];
+    stopped.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
+    let (status, body) = caller.get(0, COST, &[]).await;
+    stopped.iter().for_each(|pid| kill_process(*pid, Signal::CONT).unwrap());
+    assert_eq!((status, &body["data"]), (StatusCode::SERVICE_UNAVAILABLE, &Value::Null), "{body}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recommendations_count_each_series_once_after_a_reshard_and_respect_existing_rules() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(1, &dir, &["--cluster.scale-lead=2s", "--cluster.initial-shards=2", "--query.usage-observation=1s"]);
+    up.wait_ready();
+    let caller = Caller::new(&up);
+    let metrics = [("s", 40), ("s_sum", 20), ("s_count", 20), ("h_bucket", 30), ("h_sum", 3), ("dropped", 7)];
+    write(&caller, &metrics).await;
+    scale(&caller.urls[0], 3);
+    write(&caller, &metrics).await;
+    put_rules(&caller, "team").await;
+    let url = |route: &str| format!("{}/workspaces/default/{route}", caller.urls[0]);
+    let drop_rule = json!({"write_relabel_configs": [{"action": "drop", "source_labels": ["__name__"], "regex": "drop.*"}]});
+    send(caller.client.put(url("ingest-rules")).json(&drop_rule)).await;
+    let retention = json!({"rules": [{"selector": "{__name__=~\"h_.*\"}", "days": 5}, {"selector": "{env=\"dev\"}", "days": 5}]});
+    send(caller.client.put(url("retention-rules")).json(&retention)).await;
+
+    let is_complete = |found: &Report| found.is_observed && names(found).contains(&"unread_output");
+    let found = eventually_async("the end of the observation", || async { Some(report(&caller, 0, &[]).await).filter(is_complete) }).await;
+    let metric = |name: &str| found.metrics.iter().find(|metric| metric.name == name).unwrap();
+    assert_eq!(metrics.map(|(name, _)| metric(name).series as usize), metrics.map(|(_, count)| count));
+    assert_eq!((metric("h_sum").state, metric("s").state, metric("dropped").is_dropped), (MetricState::Used, MetricState::Unused, true));
+    assert_eq!(metric("h_bucket").needed_labels, Some(BTreeSet::from(["cluster", "env", "job", "le"].map(str::to_owned))));
+    let mut recommended: Vec<_> =
+        found.recommendations.iter().map(|one| (one.metrics.join(" "), &one.remedy, one.savings.series)).collect();
+    recommended.sort_by(|a, b| a.0.cmp(&b.0));
+    let expected = [("s s_count s_sum".to_owned(), &Remedy::Drop, 80), ("unread_output".to_owned(), &Remedy::Retention { days: 7 }, 0)];
+    assert_eq!(recommended, expected);
+    assert_eq!(report(&caller, 0, &[("match", "h_sum")]).await.recommendations.len(), 2);
+}
+
+#[tokio::test]
+async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_caller_may_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = start(1, &dir);
+    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let allow = |actions: Value| json!({"Effect": "Allow", "Action": actions, "Resource": "*"});
+    let restrict = |workspace: &str, selector: &str| {
+        let (resource, condition) =
+            (format!("arn:aws:aps:*:*:workspace/{workspace}"), json!({"StringEquals": {"aps:LabelMatchers": selector}}));
+        json!({"Effect": "Allow", "Action": "aps:QueryMetrics", "Resource": resource, "Condition": condition})
+    };
+    let deny = json!({"Effect": "Deny", "Action": "aps:*", "Resource": "arn:aws:aps:*:*:rulegroupsnamespace/default/secret"});
+    let owner = caller(&up, &world.user_with("owner", allow(json!("aps:*"))).await);
+    let partial = caller(&up, &world.user_with("partial", json!([allow(json!("aps:*")), deny])).await);
+    let counter = caller(&up, &world.user_with("counter", allow(json!("aps:GetTsdbStatus"))).await);
+    let statements = json!([allow(json!("aps:GetTsdbStatus")), restrict("default", "{team=\"a\"}"), restrict("other", "{zone=\"a\"}")]);
+    let restricted = caller(&up, &world.user_with("restricted", statements).await);
+    write(&owner, &[("h_bucket", 1)]).await;
+    put_rules(&owner, "open").await;
+    put_rules(&owner, "secret").await;
+
+    assert_eq!(restricted.get(0, COST, &[]).await.0, StatusCode::FORBIDDEN);
+    let (open, secret) = ("open/g/unread_output", "secret/g/unread_output");
+    for (caller, expected) in [(&owner, [open, secret]), (&partial, [open, "(hidden)"]), (&counter, ["(hidden)"; 2])] {
+        let found = report(caller, 0, &[("match", "h_bucket")]).await;
+        assert_eq!(found.metrics[0].readers.iter().map(|reader| reader.name.as_str()).collect::<Vec<_>>(), expected);
+        assert_eq!(found.metrics[0].needed_labels, Some(BTreeSet::from(["cluster", "job", "le", "team"].map(str::to_owned))));
+    }
+}
