@@ -137,6 +137,7 @@ async fn recommendations_count_each_series_once_after_a_reshard_and_respect_exis
     recommended.sort_by(|a, b| a.0.cmp(&b.0));
     let expected = [("s s_count s_sum".to_owned(), &Remedy::Drop, 80), ("unread_output".to_owned(), &Remedy::Retention { days: 7 }, 0)];
     assert_eq!(recommended, expected);
+    assert_eq!(found.unread_rules, ["team/g/unread_output"]);
     assert_eq!(report(&caller, 0, &[("match", "h_sum")]).await.recommendations.len(), 2);
 }
 
@@ -162,8 +163,8 @@ async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_
     put_rules(&owner, "secret").await;
 
     assert_eq!(restricted.get(0, COST, &[]).await.0, StatusCode::FORBIDDEN);
-    let (open, secret) = ("open/g/unread_output", "secret/g/unread_output");
-    for (caller, expected) in [(&owner, [open, secret]), (&partial, [open, "(hidden)"]), (&counter, ["(hidden)"; 2])] {
+    let (open, secret, hidden) = ("open/g/unread_output", "secret/g/unread_output", "a rule of a hidden namespace");
+    for (caller, expected) in [(&owner, &[open, secret][..]), (&partial, &[hidden, open]), (&counter, &[hidden])] {
         let found = report(caller, 0, &[("match", "h_bucket")]).await;
         assert_eq!(found.metrics[0].readers.iter().map(|reader| reader.name.as_str()).collect::<Vec<_>>(), expected);
         assert_eq!(found.metrics[0].needed_labels, Some(BTreeSet::from(["cluster", "job", "le", "team"].map(str::to_owned))));

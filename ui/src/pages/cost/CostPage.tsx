@@ -33,11 +33,11 @@ const RecommendationsTab = () => (
 );
 
 const TABS: Tab[] = [
-  { id: "metrics", title: "Metrics", action: "aps:GetTsdbStatus", Content: MetricsTab },
-  { id: "recommendations", title: "Recommendations", action: "aps:GetTsdbStatus", Content: RecommendationsTab },
-  { id: "dashboards", title: "Dashboards", action: "aps:GetIngestRules", Content: Dashboards },
-  { id: "keep", title: "Keep list", action: "aps:GetIngestRules", Content: KeepList },
-];
+  { id: "metrics", title: "Metrics", Content: MetricsTab },
+  { id: "recommendations", title: "Recommendations", Content: RecommendationsTab },
+  { id: "dashboards", title: "Dashboards", Content: Dashboards },
+  { id: "keep", title: "Keep list", Content: KeepList },
+].map((tab) => ({ ...tab, action: "aps:GetTsdbStatus" }));
 
 export default function CostPage() {
   return <PageTabs tabs={TABS} />;

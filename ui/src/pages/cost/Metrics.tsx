@@ -51,7 +51,8 @@ export function Metrics({ metrics }: { metrics: Metric[] }) {
   const [opened, setOpened] = useState<Metric>();
   const rows = useMemo(() => {
     const words = search.toLowerCase().split(/\s+/);
-    const isShown = (metric: Metric) => (!state || metric.state === state) && words.every((word) => metric.name.toLowerCase().includes(word));
+    const isShown = (metric: Metric) =>
+      (!state || metric.state === state) && words.every((word) => metric.name.toLowerCase().includes(word));
     return metrics.filter(isShown).sort(ORDERS.find(({ value }) => value === sort)?.compare ?? (() => 0));
   }, [metrics, search, state, sort]);
   const readers = (metric: Metric) =>

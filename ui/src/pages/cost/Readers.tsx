@@ -42,7 +42,10 @@ export function OtherReaders({ report: { broadReaders, unparsed } }: { report: R
         </Section>
       )}
       {unparsed.length > 0 && (
-        <Section title="Unparsed expressions" note="What they read is not known. A metric whose name occurs in one is never shown as unused.">
+        <Section
+          title="Unparsed expressions"
+          note="What they read is not known. A metric whose name occurs in one counts as used."
+        >
           <DataTable
             rows={unparsed}
             empty=""

@@ -26,7 +26,7 @@ function describeSavings({ savings: { series, bytes, seriesReadPerDay } }: Recom
   return parts.filter(Boolean).join(", ");
 }
 
-export function Recommendations({ report: { recommendations, isObserved } }: { report: Report }) {
+export function Recommendations({ report: { recommendations, unreadRules, isObserved } }: { report: Report }) {
   const { workspace } = useSession();
   const total = (figure: "series" | "bytes") => recommendations.reduce((sum, { savings }) => sum + savings[figure], 0);
   return (
@@ -52,10 +52,15 @@ export function Recommendations({ report: { recommendations, isObserved } }: { r
         {recommendations.length > 0 && (
           <Snippet
             title="Write a plan to review. Nothing changes until you apply it."
-            text={`flotilla ctl --url ${apiRoot.replace(/\/$/, "")} cost plan ${workspace} > plan.yml`}
+            text={`flotilla ctl --url ${apiRoot.replace(/\/$/, "")} cost plan --workspace ${workspace} > plan.yml`}
           />
         )}
       </Section>
+      {unreadRules.length > 0 && (
+        <Section title="Unread recording rules" note="Nothing reads their output. A drop rule does not stop them: delete them to save their series.">
+          <DataTable rows={unreadRules} pageSize={10} empty="" columns={[{ title: "Rule", cell: (name) => <span className="mono">{name}</span> }]} />
+        </Section>
+      )}
     </>
   );
 }

@@ -15,4 +15,3 @@ export function WithReport({ children }: { children: (report: Report) => ReactNo
   });
   return <Loaded query={report}>{children}</Loaded>;
 }
-

@@ -49,5 +49,6 @@ export interface Report {
   metrics: Metric[];
   broadReaders: Reader[];
   unparsed: Unparsed[];
+  unreadRules: string[];
   recommendations: Recommendation[];
 }

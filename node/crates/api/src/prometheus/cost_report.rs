@@ -15,6 +15,7 @@ use crate::routes::{Endpoint, RulerEndpoint};
 use auth::Action;
 use auth::policy::{PolicyDocument, PolicyKind};
 use axum::response::Response;
+use cluster::meta_client::newest;
 use meta::LEVEL_COST;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
@@ -24,13 +25,10 @@ use query::federation::Federation;
 use query::gaps::Gaps;
 use rules::cost::{self, MetricState, Report, ReportError, ReportRequest};
 use rules::group::CallError;
-use rules::usage::Source;
 use std::collections::BTreeSet;
 
 const LIMIT_DEFAULT: usize = 100;
 const PATTERN_BYTES_MAX: usize = 4 << 10;
-/// Replaces the name of a rule that the caller may not list.
-const HIDDEN: &str = "(hidden)";
 
 /// Which metrics the response lists.
 struct Filter {
@@ -63,21 +61,26 @@ impl Filter {
     }
 }
 
-/// Answers with the report of `workspace`, which is the only one of `workspaces`.
+/// Answers with the report of workspace `id`, which is the only one of `workspaces`.
 ///
 /// # Errors
 /// 400 for a malformed parameter; 429 beyond the limits of queries; 503 if a shard or the control group is unavailable, or while some
 /// nodes have an older binary.
 pub(crate) async fn answer(
     node: &ApiHandle,
-    (workspaces, workspace): (&Federation, &WorkspaceRecord),
+    (workspaces, id): (&Federation, &str),
     granted: &Granted,
     params: &Params,
     client: &str,
 ) -> Result<Response, ApiError> {
     let filter = Filter::read(params)?;
     ensure_level(node, LEVEL_COST)?;
-    let request = ReportRequest { workspaces, workspace, client, policy_labels: policy_labels(node, workspace) };
+    // The rules that write or drop a metric may have been changed through another node a moment ago.
+    let meta = newest(node).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
+    let workspace: &WorkspaceRecord =
+        meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}")))?;
+    let hidden_namespaces = hidden_namespaces(node, granted, workspace.service.rules.keys());
+    let request = ReportRequest { workspaces, workspace, client, policy_labels: policy_labels(node, workspace), hidden_namespaces };
     let (mut report, memory) = cost::collect(node.rules(), request).await.map_err(|error| match error {
         ReportError::Query(error) => api_error(error),
         ReportError::Usage(error @ CallError::NoWorkspace { .. }) => ApiError::new(ErrorType::NotFound, error),
@@ -85,10 +88,9 @@ pub(crate) async fn answer(
     })?;
     let since_ms = report.measured_day_ms.unwrap_or_else(|| node.time().latest()).saturating_sub(DAY_MS);
     let warnings = Gaps::of([workspace], [(since_ms, Timestamp::MAX)]).warnings();
-    let (hidden, noted) = (hidden_prefixes(node, granted, workspace), warnings.clone());
+    let noted = warnings.clone();
     let body = node.compute(move || {
         filter.apply(&mut report);
-        hide_rules(&mut report, &hidden);
         let mut success = Success::begin();
         serde_json::to_writer(&mut success.out, &report).map(|()| success.finish(Annotations { warnings: &noted, infos: &[] }))
     });
@@ -104,24 +106,12 @@ fn policy_labels(node: &ApiHandle, workspace: &WorkspaceRecord) -> BTreeSet<Stri
     meta.directory.documents().chain(&own).flat_map(|document| document.policy().label_names(&arn)).map(str::to_owned).collect()
 }
 
-/// Returns how the names of the rules begin that the caller may not list.
-fn hidden_prefixes(node: &ApiHandle, granted: &Granted, workspace: &WorkspaceRecord) -> Vec<String> {
+/// Returns those of `namespaces` whose rules the caller may not list.
+fn hidden_namespaces<'a>(node: &ApiHandle, granted: &Granted, namespaces: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
     let hidden = granted.ask(node, |decider, subject| {
         let (endpoint, subject) = (Endpoint::Ruler(RulerEndpoint::Rules), Subject { action: Action::ListRules, ..subject.clone() });
-        if !decider.decide(Some(endpoint), &subject).is_allowed() {
-            return vec![String::new()];
-        }
-        let namespaces = workspace.service.rules.keys().filter(|name| decider.hides_namespace(endpoint, &subject, name));
-        namespaces.map(|name| format!("{name}/")).collect()
+        let may_list = decider.decide(Some(endpoint), &subject).is_allowed();
+        namespaces.filter(|name| !may_list || decider.hides_namespace(endpoint, &subject, name)).cloned().collect()
     });
     hidden.unwrap_or_default()
-}
-
-fn hide_rules(report: &mut Report, prefixes: &[String]) {
-    let is_hidden = |source: Source, name: &str| source == Source::Rule && prefixes.iter().any(|prefix| name.starts_with(prefix));
-    let readers = report.metrics.iter_mut().flat_map(|metric| &mut metric.readers).chain(&mut report.broad_readers);
-    readers.filter(|reader| is_hidden(reader.source, &reader.name)).for_each(|reader| HIDDEN.clone_into(&mut reader.name));
-    for unparsed in report.unparsed.iter_mut().filter(|unparsed| is_hidden(unparsed.source, &unparsed.name)) {
-        [&mut unparsed.name, &mut unparsed.expression, &mut unparsed.error].into_iter().for_each(|text| HIDDEN.clone_into(text));
-    }
 }

@@ -1,6 +1,6 @@
 //! Reads the measurements, the readers and the settings of a workspace, and assembles its report.
 
-use super::assess::{Knowledge, Mentions, assess};
+use super::assess::assess;
 use super::existing::Existing;
 use super::measure::{Measured, Reads};
 use super::recommend::recommend;
@@ -39,6 +39,8 @@ pub struct ReportRequest<'a> {
     pub client: &'a str,
     /// The labels that access policies for the workspace refer to.
     pub policy_labels: BTreeSet<String>,
+    /// The namespaces whose rules the caller may not see.
+    pub hidden_namespaces: BTreeSet<String>,
 }
 
 /// Why there is no report.
@@ -60,13 +62,15 @@ pub enum ReportError {
 /// # Errors
 /// Any input is missing. A report is never partial.
 pub fn collect<'a>(node: &'a Arc<RulesHandle>, request: ReportRequest<'a>) -> BoxFuture<'a, Result<(Report, Claim), ReportError>> {
-    let ReportRequest { workspaces, workspace, client, policy_labels } = request;
+    let ReportRequest { workspaces, workspace, client, policy_labels, hidden_namespaces } = request;
     Box::pin(async move {
         let mut namespaces = Vec::new();
         for (name, stored) in &workspace.service.rules {
             namespaces.extend(definition::load(node, &workspace.id, name, stored).await?.ok());
         }
-        let inputs = Arc::new((workspace.clone(), namespaces, policy_labels, usage::read(node, &workspace.id).await?));
+        let mut usage = usage::read(node, &workspace.id).await?;
+        usage.hide_namespaces(&hidden_namespaces);
+        let inputs = Arc::new((workspace.clone(), namespaces, policy_labels, usage));
         let attempt = |memory: Claim, deadline| {
             let inputs = Arc::clone(&inputs);
             async move {
@@ -104,12 +108,11 @@ fn assemble(measured: Measured, usage: &Usage, existing: &Existing, now_ms: Time
     metrics.sort_by_key(|metric| Reverse((metric.bytes_per_day, metric.series)));
     let observed_ms = usage.observed_since_ms.map(|since_ms| now_ms.saturating_sub(since_ms).max(0));
     let observed_ms = observed_ms.filter(|observed_ms| *observed_ms >= usage.observation_ms);
-    let knowledge = Knowledge { is_observed: observed_ms.is_some(), mentions: Mentions::new(&usage.unparsed) };
-    assess(&mut metrics, &knowledge, &existing.labels);
+    assess(&mut metrics, observed_ms.is_some(), &existing.labels);
     Ok(Report {
         observed_since_ms: usage.observed_since_ms,
         observation_ms: usage.observation_ms,
-        is_observed: knowledge.is_observed,
+        is_observed: observed_ms.is_some(),
         measured_day_ms: measured.day_ms,
         is_extrapolated: measured.is_extrapolated,
         metrics_total: metrics.len(),
@@ -117,7 +120,8 @@ fn assemble(measured: Measured, usage: &Usage, existing: &Existing, now_ms: Time
         bytes_per_day_total: metrics.iter().filter_map(|metric| metric.bytes_per_day).sum(),
         broad_readers: usage.broad.clone(),
         unparsed: usage.unparsed.clone(),
-        recommendations: observed_ms.map(|observed_ms| recommend(&metrics, existing, &knowledge.mentions, observed_ms)).unwrap_or_default(),
+        unread_rules: usage.unread_rules(now_ms),
+        recommendations: observed_ms.map(|observed_ms| recommend(&metrics, existing, observed_ms)).unwrap_or_default(),
         metrics,
     })
 }

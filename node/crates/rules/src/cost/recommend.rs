@@ -1,6 +1,6 @@
 //! Derives rules from the costs and readers of metrics. It does no I/O.
 
-use super::assess::{Mentions, family};
+use super::assess::family;
 use super::existing::Existing;
 use super::report::{MetricCost, MetricState, Recommendation, Remedy, Savings};
 use crate::usage::Source;
@@ -18,11 +18,11 @@ const RECORD_QUERIES_PER_DAY_MIN: u64 = 100;
 const RECORD_SERIES_MIN: u64 = 1000;
 
 /// Returns the recommendations, the greatest saving first. Queries were recorded for `observed_ms`, which is at least the observation period.
-pub(super) fn recommend(metrics: &[MetricCost], existing: &Existing, mentions: &Mentions<'_>, observed_ms: i64) -> Vec<Recommendation> {
+pub(super) fn recommend(metrics: &[MetricCost], existing: &Existing, observed_ms: i64) -> Vec<Recommendation> {
     let mut families: BTreeMap<&str, Vec<&MetricCost>> = BTreeMap::new();
     metrics.iter().for_each(|metric| families.entry(family(&metric.name)).or_default().push(metric));
     let mut found = recordings(metrics, existing, observed_ms);
-    for parts in families.values().filter(|parts| !parts.iter().any(|part| mentions.contain(&part.name))) {
+    for parts in families.values() {
         let is_droppable = |part: &&MetricCost| part.state == MetricState::Unused && !part.is_recorded && !existing.is_system;
         let (droppable, kept): (Vec<_>, Vec<_>) = parts.iter().copied().filter(|part| !part.is_dropped).partition(is_droppable);
         found.extend(dropping(&droppable, existing));

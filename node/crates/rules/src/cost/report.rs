@@ -32,6 +32,9 @@ pub struct Report {
     pub broad_readers: Vec<Reader>,
     /// The expressions that could not be analyzed.
     pub unparsed: Vec<Unparsed>,
+    /// The recording rules whose output nothing reads.
+    #[serde(default)]
+    pub unread_rules: Vec<String>,
     /// The recommendations for all metrics, the greatest saving first.
     pub recommendations: Vec<Recommendation>,
 }

@@ -1,6 +1,6 @@
 use super::*;
-use crate::cost::assess::tests::{metric, reader, unparsed};
-use crate::cost::assess::{Knowledge, assess};
+use crate::cost::assess::assess;
+use crate::cost::assess::tests::{metric, reader};
 use crate::usage::Reader;
 use model::{MatchOp, Matcher};
 
@@ -18,16 +18,14 @@ fn read_back(days: i64) -> Vec<Reader> {
 
 /// Returns the metrics, the remedy, and the saved series and bytes of each recommendation after 30 days.
 fn recommended(mut metrics: Vec<MetricCost>, existing: &Existing) -> Vec<(String, Remedy, u64, u64)> {
-    let unparsed = unparsed("mentioned_sum{");
-    let knowledge = Knowledge { is_observed: true, mentions: Mentions::new(&unparsed) };
-    assess(&mut metrics, &knowledge, &BTreeSet::new());
-    let found = recommend(&metrics, existing, &knowledge.mentions, 30 * DAY_MS);
+    assess(&mut metrics, true, &BTreeSet::new());
+    let found = recommend(&metrics, existing, 30 * DAY_MS);
     found.into_iter().map(|found| (found.metrics.join(" "), found.remedy, found.savings.series, found.savings.bytes)).collect()
 }
 
 #[test]
 fn unread_families_are_dropped_as_a_whole() {
-    let unread = ["s", "s_sum", "s_count", "short", "h_sum", "mentioned_sum", "mentioned_count"];
+    let unread = ["s", "s_sum", "s_count", "short", "h_sum"];
     let mut metrics: Vec<_> = unread.iter().map(|name| metric(name, Vec::new())).collect();
     metrics.push(metric("h_bucket", vec![reader(None)]));
     metrics.push(MetricCost { series: 0, ..metric("ended", Vec::new()) });
@@ -53,7 +51,6 @@ fn a_retention_is_twice_the_oldest_read_of_the_family_and_shorter_than_the_curre
         metric("old", read_back(46)),
         metric("unbounded", vec![reader(Some(0)), reader(None)]),
         metric("kept", vec![Reader { source: Source::Keep, ..reader(Some(0)) }]),
-        metric("mentioned_sum", read_back(1)),
         metric("short", read_back(1)),
     ];
     let expected = [
@@ -78,7 +75,7 @@ fn only_frequent_aggregations_of_many_series_are_recorded_and_their_names_are_ne
     ];
     let metrics = [queried("http_total", 1000, &aggregates), queried("small", 999, &[("sum(small)", 9000)])];
     let existing = Existing { recorded_exprs: BTreeSet::from(["sum(http_total)".to_owned()]), ..workspace() };
-    let found = recommend(&metrics, &existing, &Mentions::default(), 30 * DAY_MS);
+    let found = recommend(&metrics, &existing, 30 * DAY_MS);
     let record = |name: &str, index: usize| Remedy::Record { record: name.to_owned(), expr: aggregates[index].0.to_owned() };
     let expected = [
         (record("job:http:sum_rate5m", 0), 300_000),
