@@ -14,9 +14,10 @@ test("before the end of the observation no metric is unused, and a reader is off
   await cluster.send("access/create-user", { name: "accountant" });
   await cluster.send("access/put-inline-policy", { holder: { kind: "user", name: "accountant" }, name: "own", document });
   const { data } = await (await cluster.send("access/create-token", { user: "accountant" })).json();
-  await page.addInitScript((token) => sessionStorage.setItem("flotilla.authorization", `Bearer ${token}`), data.token);
 
   await page.goto(`${cluster.url}/ui/cardinality?workspace=${workspace}`);
+  await page.getByLabel("API token").fill(data.token);
+  await press(page, "Sign in");
   await page.getByRole("link", { name: "See which metrics are read" }).click();
   await expect(page.getByRole("note")).toContainText("It is too early to call a metric unused");
   await expect(page.getByRole("row", { name: "unseen" })).toContainText("unknown");

@@ -3,7 +3,8 @@
 use crate::access::{World, start};
 use crate::access_series::caller;
 use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
+use crate::local::{Up, eventually};
+use crate::members::ctl;
 use crate::scale::scale;
 use reqwest::StatusCode;
 use rules::cost::{MetricState, Remedy, Report};
@@ -65,9 +66,9 @@ async fn put_rules(caller: &Caller, namespace: &str) {
 }
 
 #[tokio::test]
-async fn every_node_reports_the_last_complete_day_of_all_shards_or_nothing() {
+async fn every_node_reports_the_last_complete_day_of_all_shards() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--cluster.initial-shards=3", "--query.timeout=5s"]);
+    let mut up = Up::start_with(3, &dir, &["--cluster.initial-shards=3"]);
     up.wait_ready();
     let caller = Caller::new(&up);
     let empty = report(&caller, 0, &[]).await;
@@ -100,13 +101,43 @@ async fn every_node_reports_the_last_complete_day_of_all_shards_or_nothing() {
         assert!(status == StatusCode::BAD_REQUEST && body["error"].as_str().unwrap().contains(name), "{body}");
     }
     assert_eq!(caller.get(0, "/workspaces/missing/cost", &[]).await.0, StatusCode::NOT_FOUND);
+}
 
-    // No shard has a majority.
-    let stopped = &up.node_pids()[1..];
-    stopped.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
-    let (status, body) = caller.get(0, COST, &[]).await;
-    stopped.iter().for_each(|pid| kill_process(*pid, Signal::CONT).unwrap());
-    assert_eq!((status, &body["data"]), (StatusCode::SERVICE_UNAVAILABLE, &Value::Null), "{body}");
+/// Returns two nodes without which a shard of the workspace has no majority, while the meta group and the control groups keep theirs.
+fn majority_of_a_shard(url: &str) -> Option<[u16; 2]> {
+    let (nodes, groups) = (ctl(url, &["nodes"]).ok()?, ctl(url, &["shards"]).ok()?);
+    let store = |number: u16| Some(&nodes.as_array()?.iter().find(|node| node["name"] == format!("node-{number}"))?["id"]);
+    let is_lost = |workspace: &str, pair: &[u16; 2]| {
+        groups.as_array().unwrap().iter().filter(|group| group["workspace"] == workspace).any(|group| {
+            let voters: Vec<_> = group["replicas"].as_array().unwrap().iter().filter(|replica| replica["role"] == "voter").collect();
+            2 * voters.iter().filter(|voter| pair.iter().any(|number| store(*number) == Some(&voter["store"]))).count() >= voters.len()
+        })
+    };
+    let mut pairs = (1..=5).flat_map(|first| (first + 1..=5).map(move |second| [first, second]));
+    pairs.find(|pair| is_lost("default", pair) && !is_lost("(meta)", pair) && !is_lost("(control)", pair))
+}
+
+#[tokio::test]
+async fn a_shard_without_a_majority_fails_the_report() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(5, &dir, &["--cluster.initial-shards=10", "--query.timeout=3s"]);
+    up.wait_ready();
+    let caller = Caller::new(&up);
+    write(&caller, &[("live", 100)]).await;
+    // Some shards are on other nodes.
+    assert_eq!(report(&caller, 0, &[]).await.series_total, 100);
+    let pair = eventually("two nodes that only shards depend on", || majority_of_a_shard(&caller.urls[0]));
+    let asked = (0..5u16).find(|index| !pair.contains(&(index + 1))).unwrap();
+    let signal = |signal| pair.iter().for_each(|number| kill_process(up.node_pid(*number), signal).unwrap());
+    signal(Signal::STOP);
+    let mut answers = Vec::new();
+    let names_shard = |(_, body): &(StatusCode, Value)| body["error"].as_str().is_some_and(|error| error.starts_with("shard "));
+    while answers.len() < 10 && !answers.iter().any(names_shard) {
+        answers.push(caller.get(asked.into(), COST, &[]).await);
+    }
+    signal(Signal::CONT);
+    assert!(answers.iter().all(|(status, _)| *status == StatusCode::SERVICE_UNAVAILABLE) && answers.iter().any(names_shard), "{answers:?}");
+    assert_eq!(report(&caller, asked.into(), &[]).await.series_total, 100);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

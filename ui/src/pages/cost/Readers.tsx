@@ -42,10 +42,7 @@ export function OtherReaders({ report: { broadReaders, unparsed } }: { report: R
         </Section>
       )}
       {unparsed.length > 0 && (
-        <Section
-          title="Unparsed expressions"
-          note="What they read is not known. A metric whose name occurs in one counts as used."
-        >
+        <Section title="Unparsed expressions" note="What they read is not known. A metric whose name occurs in one counts as used.">
           <DataTable
             rows={unparsed}
             empty=""

@@ -57,8 +57,16 @@ export function Recommendations({ report: { recommendations, unreadRules, isObse
         )}
       </Section>
       {unreadRules.length > 0 && (
-        <Section title="Unread recording rules" note="Nothing reads their output. A drop rule does not stop them: delete them to save their series.">
-          <DataTable rows={unreadRules} pageSize={10} empty="" columns={[{ title: "Rule", cell: (name) => <span className="mono">{name}</span> }]} />
+        <Section
+          title="Unread recording rules"
+          note="Nothing reads their output. A drop rule does not stop them: delete them to save their series."
+        >
+          <DataTable
+            rows={unreadRules}
+            pageSize={10}
+            empty=""
+            columns={[{ title: "Rule", cell: (name) => <span className="mono">{name}</span> }]}
+          />
         </Section>
       )}
     </>

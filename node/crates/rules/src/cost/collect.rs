@@ -62,13 +62,18 @@ pub enum ReportError {
 /// # Errors
 /// Any input is missing. A report is never partial.
 pub fn collect<'a>(node: &'a Arc<RulesHandle>, request: ReportRequest<'a>) -> BoxFuture<'a, Result<(Report, Claim), ReportError>> {
-    let ReportRequest { workspaces, workspace, client, policy_labels, hidden_namespaces } = request;
+    let ReportRequest { workspaces, workspace, client, policy_labels, mut hidden_namespaces } = request;
     Box::pin(async move {
         let mut namespaces = Vec::new();
         for (name, stored) in &workspace.service.rules {
             namespaces.extend(definition::load(node, &workspace.id, name, stored).await?.ok());
         }
         let mut usage = usage::read(node, &workspace.id).await?;
+        // No access decision covers a namespace that was created meanwhile.
+        if let Some(newest) = node.meta().workspace(&workspace.id) {
+            hidden_namespaces
+                .extend(newest.record.service.rules.keys().filter(|name| !workspace.service.rules.contains_key(*name)).cloned());
+        }
         usage.hide_namespaces(&hidden_namespaces);
         let inputs = Arc::new((workspace.clone(), namespaces, policy_labels, usage));
         let attempt = |memory: Claim, deadline| {
