@@ -71,6 +71,7 @@ fn the_bytes_of_the_metrics_are_those_of_the_parts_and_churn_compares_two_days()
     import(&mut replica, day(2), 100, 5..6);
     replica.shard.checkpoint().unwrap();
     assert_eq!(bytes(&measure(&replica, day(2))), stored_bytes(&replica, day(2)));
+    replica.apply(entry::evict_idle(T0 + HOUR));
     let mut rewrites = 0;
     while replica.shard.rewrite_due(true, &AtomicBool::new(false)).unwrap().is_some() {
         rewrites += 1;
