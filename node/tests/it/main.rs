@@ -80,6 +80,7 @@ mod tls;
 mod transfer;
 mod tsdb_status;
 mod up;
+mod usage;
 mod user_files;
 #[path = "../../crates/ingest/src/tests/wire.rs"]
 mod wire;

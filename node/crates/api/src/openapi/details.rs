@@ -66,6 +66,10 @@ const COST: &[Parameter] = &[
     optional("match", "Regular expression for the whole metric name."),
     optional("state", "`used`, `unused` or `unknown`."),
 ];
+const NAME_FILTERS: &[Parameter] = &[
+    optional("le", "Maximum number of queries of a metric."),
+    optional("match_pattern", "Regular expression that a part of the metric name must match."),
+];
 const TARGETS: &[Parameter] = &[
     optional("state", "`active`, `dropped` or `any`. Default: any."),
     optional("scrapePool", "Name of a scrape pool. Default: all pools."),
@@ -92,6 +96,9 @@ pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
         Endpoint::Prometheus(P::ParseQuery) => api("Parse a query into a syntax tree", &[QUERY]),
         Endpoint::Prometheus(P::TsdbStatus) => api("Show cardinality statistics", &[LIMIT]),
         Endpoint::ShowCostReport => api("Show the cost and the readers of each metric, with recommendations", &[COST]),
+        Endpoint::Prometheus(P::MetricNamesStats) => {
+            Details { returns: Returns::Media(&["application/json"]), ..api("Count the queries of each metric", &[NAME_FILTERS, LIMIT]) }
+        }
         Endpoint::Prometheus(P::BuildInfo) => api("Show the version", &[]),
         Endpoint::Prometheus(P::Features) => api("List the supported features", &[]),
         Endpoint::Prometheus(P::DeleteSeries) => Details { returns: Returns::Nothing, ..api("Delete samples", &[SELECTORS, INTERVAL]) },

@@ -38,6 +38,7 @@ pub enum Endpoint {
     PutBlockedQueries,
     Recovery(RecoveryEndpoint),
     IngestRules(IngestRulesEndpoint),
+    Readers(ReadersEndpoint),
     Ready,
     Healthy,
     Metrics,
@@ -62,6 +63,7 @@ pub enum PrometheusEndpoint {
     ActiveQueries,
     CancelQuery,
     TsdbStatus,
+    MetricNamesStats,
     LabelNamesCardinality,
     LabelValuesCardinality,
     ActiveSeries,
@@ -98,6 +100,17 @@ pub enum IngestRulesEndpoint {
     GetIngestRules,
     PutIngestRules,
     TryIngestRules,
+}
+
+/// The routes of the readers of metrics that users declare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum ReadersEndpoint {
+    ListDashboards,
+    PutDashboard,
+    DeleteDashboard,
+    GetKeepList,
+    PutKeepList,
 }
 
 /// The routes of retention rules.
