@@ -61,6 +61,11 @@ const SELECTORS: &[Parameter] = &[required("match[]", "Series selectors.")];
 const FILTERS: &[Parameter] = &[optional("match[]", "Series selectors.")];
 const LIMIT: &[Parameter] = &[optional("limit", "Maximum number of results.")];
 const METRIC: &[Parameter] = &[optional("metric", "Metric name. Default: all metrics.")];
+const COST: &[Parameter] = &[
+    optional("limit", "Maximum number of metrics. `0` lists all. Default: 100."),
+    optional("match", "Regular expression for the whole metric name."),
+    optional("state", "`used`, `unused` or `unknown`."),
+];
 const NAME_FILTERS: &[Parameter] = &[
     optional("le", "Maximum number of queries of a metric."),
     optional("match_pattern", "Regular expression that a part of the metric name must match."),
@@ -90,6 +95,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
         Endpoint::Prometheus(P::FormatQuery) => api("Format a query", &[QUERY]),
         Endpoint::Prometheus(P::ParseQuery) => api("Parse a query into a syntax tree", &[QUERY]),
         Endpoint::Prometheus(P::TsdbStatus) => api("Show cardinality statistics", &[LIMIT]),
+        Endpoint::ShowCostReport => api("Show the cost and the readers of each metric, with recommendations", &[COST]),
         Endpoint::Prometheus(P::MetricNamesStats) => {
             Details { returns: Returns::Media(&["application/json"]), ..api("Count the queries of each metric", &[NAME_FILTERS, LIMIT]) }
         }

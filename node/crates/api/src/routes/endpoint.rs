@@ -23,6 +23,7 @@ pub enum Endpoint {
     PutLimits,
     ShowCeilings,
     PutCeilings,
+    ShowCostReport,
     WorkspaceHealth,
     ShowUsage,
     Read(ReadEndpoint),
