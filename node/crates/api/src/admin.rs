@@ -14,3 +14,4 @@ pub mod recovery_api;
 pub(crate) mod reload_api;
 mod restore_api;
 pub mod retention_api;
+mod rule_lists;

@@ -1,6 +1,8 @@
 //! What a workspace makes of series before it stores them: rules as people write them for Prometheus. What they do is
 //! [`crate::relabel`]'s.
 
+use crate::cost_plan::{self, PlannedMetrics};
+use crate::precondition::Version;
 use model::time::{TimeError, format_duration, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -17,6 +19,9 @@ pub struct IngestRecord {
     /// Set from the level [`LEVEL_WRITE_RULES_V2`](super::LEVEL_WRITE_RULES_V2) on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ha_failover_timeout: Option<FailoverTimeout>,
+    /// The metrics that generated rules drop. See [`Self::index_generated`].
+    #[serde(skip_serializing_if = "PlannedMetrics::is_empty")]
+    pub cost_plan: PlannedMetrics,
 }
 
 /// A failover timeout of 1 s to 1 h, written as a Prometheus duration.
@@ -67,7 +72,7 @@ impl From<FailoverTimeout> for String {
 
 impl Default for IngestRecord {
     fn default() -> Self {
-        Self { write_relabel_configs: Vec::new(), ha_deduplication: true, ha_failover_timeout: None }
+        Self { write_relabel_configs: Vec::new(), ha_deduplication: true, ha_failover_timeout: None, cost_plan: PlannedMetrics::new() }
     }
 }
 
@@ -81,7 +86,13 @@ impl IngestRecord {
     /// Bytes of what was written.
     #[must_use]
     pub fn text_bytes(&self) -> usize {
-        self.write_relabel_configs.iter().map(RelabelRule::text_bytes).sum()
+        self.write_relabel_configs.iter().map(RelabelRule::text_bytes).sum::<usize>() + cost_plan::stored_bytes(&self.cost_plan)
+    }
+
+    /// The version that a precondition is compared with.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        Version::of(serde_json::to_vec(self).unwrap_or_default())
     }
 }
 

@@ -15,6 +15,7 @@
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
+//! | [`cost_plan`] | the marks of the drop and retention rules that cost plans generate |
 //! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
 //! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
@@ -30,6 +31,7 @@ pub mod chosen;
 pub mod clock;
 pub mod command;
 pub mod content;
+pub mod cost_plan;
 pub mod disk;
 pub mod gap;
 pub mod ingest;
@@ -115,6 +117,9 @@ pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
 
 /// The level from which an Alertmanager definition can have a `proxy_url`. An older node would deliver nothing for such a definition.
 pub const LEVEL_PROXY_URL: u32 = 9;
+
+/// The level from which ingest rules and retention rules can be changed by compare-and-set, and can have the [marks](cost_plan) of cost plans.
+pub const LEVEL_COST_PLANS: u32 = 9;
 
 /// The level from which workspaces can have [chosen] IDs.
 pub const LEVEL_CHOSEN_IDS: u32 = 9;

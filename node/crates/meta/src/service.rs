@@ -4,6 +4,7 @@ use super::content::Content;
 use super::gap::Gap;
 use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
+use super::precondition::Precondition;
 use super::retention::{RetentionRecord, RetentionRule};
 use super::scraper::Scraper;
 use serde::{Deserialize, Serialize};
@@ -165,12 +166,18 @@ impl ServiceRecord {
         namespaces.chain(others.map(|definition| (None, definition)))
     }
 
+    /// Whether a cost plan has generated any of its ingest rules or retention rules.
+    #[must_use]
+    pub fn has_cost_plan(&self) -> bool {
+        !self.ingest.cost_plan.is_empty() || self.retention_rules.iter().any(|record| !record.rule.cost_plan.is_empty())
+    }
+
     /// Bytes of its definitions, policy and rules.
     #[must_use]
     pub fn document_bytes(&self) -> usize {
         let definitions = self.definitions().map(|(_, definition)| definition.data.bytes());
         let definitions = definitions.chain(self.rule_settings.as_ref().map(String::len));
-        let selectors = self.retention_rules.iter().map(|record| record.rule.selector.len());
+        let selectors = self.retention_rules.iter().map(|record| record.rule.selector.len() + super::cost_plan::stored_bytes(&record.rule.cost_plan));
         definitions.chain(selectors).sum::<usize>()
             + self.policy.as_ref().map_or(0, |policy| policy.document.len())
             + self.ingest.text_bytes()
@@ -219,6 +226,9 @@ pub enum ServiceCommand {
     PutRetentionRules {
         /// At most [`RULES_MAX`](super::retention::RULES_MAX) rules with different selectors.
         rules: Vec<RetentionRule>,
+        /// What the stored rules must be. From [`LEVEL_COST_PLANS`](super::LEVEL_COST_PLANS) on.
+        #[serde(default, skip_serializing_if = "Precondition::is_none")]
+        precondition: Precondition,
     },
     /// Records a delete of a retention rule, unless the rule has changed since.
     AdvanceRetention {
@@ -291,6 +301,9 @@ pub enum ServiceCommand {
     PutIngestRules {
         /// All of it.
         rules: IngestRecord,
+        /// What the stored rules must be. From [`LEVEL_COST_PLANS`](super::LEVEL_COST_PLANS) on.
+        #[serde(default, skip_serializing_if = "Precondition::is_none")]
+        precondition: Precondition,
     },
     /// Replaces the OTLP settings; from the level [`LEVEL_OTLP`](super::LEVEL_OTLP) on.
     PutOtlp {

@@ -72,6 +72,8 @@ pub struct Answer {
     pub is_partial: bool,
     /// A warning for each gap that the query reads. They are not among the warnings of the result.
     pub gaps: Vec<String>,
+    /// Warnings about the metrics that a cost plan drops or keeps for less time. They are not among those of the result either.
+    pub cost_warnings: Vec<String>,
     /// The plan, if it was asked for.
     pub plan: Option<ExplainedNode>,
     /// Charges the result to the node's query memory. Keep it as long as the result.
@@ -150,7 +152,8 @@ async fn run_charged(
     let Answered { result, shards, is_partial } = answer;
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
     log::note(node, workspaces, &request, result.stats.samples_queryable, &timings);
-    Ok(Answer { result, shards, is_partial, gaps, plan: explained, timings, memory })
+    let cost_warnings = crate::cost_plan::warnings(workspaces, plan.fragments(), node.clock().now_ms());
+    Ok(Answer { result, shards, is_partial, gaps, cost_warnings, plan: explained, timings, memory })
 }
 
 /// Takes the query from the rate of each workspace that it reads, or from none.

@@ -15,6 +15,7 @@ pub mod ask;
 mod attempts;
 mod blocked;
 pub mod cache;
+mod cost_plan;
 pub mod engine;
 pub mod federate;
 pub mod federation;

@@ -8,7 +8,7 @@ use crate::admin::{self, AdminError};
 use crate::{StorageHandle, metrics};
 use cluster::meta_client::{MetaError, newest, propose};
 use futures::future::BoxFuture;
-use meta::retention::{GRACE_MS, RetentionRecord};
+use meta::retention::RetentionRecord;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaState};
@@ -60,7 +60,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
 
 /// The range that a rule has to delete at the safe time `now_ms`. Only a time that a majority has confirmed expires samples (`invariants.md` C5).
 fn due(meta: &MetaState, workspace: &WorkspaceRecord, record: &RetentionRecord, now_ms: Timestamp) -> Option<(Timestamp, Timestamp)> {
-    let confirmed_ms = meta.confirmed_ms().filter(|_| now_ms >= record.set_ms.saturating_add(GRACE_MS))?;
+    let confirmed_ms = meta.confirmed_ms().filter(|confirmed_ms| now_ms >= record.deletes_from_ms() && !record.rule.is_pending(*confirmed_ms))?;
     record.due(&workspace.limits, confirmed_ms.min(now_ms))
 }
 

@@ -4,7 +4,7 @@ import { ActionDialog } from "../../components/ActionDialog";
 import { DataTable } from "../../components/DataTable";
 import { Loaded } from "../../components/Loaded";
 import { Section } from "../../components/Section";
-import { editRules, type IngestRuleSet, type RelabelRule } from "./rules";
+import { editRules, isFromCostPlan, type IngestRuleSet, type RelabelRule } from "./rules";
 
 export function IngestRules() {
   const { base, may } = useSession();
@@ -23,7 +23,7 @@ export function IngestRules() {
             rows={write_relabel_configs.map((rule, index) => ({ rule, index }))}
             empty="No rule drops or changes series in this workspace."
             columns={[
-              { title: "Action", cell: ({ rule }) => rule.action },
+              { title: "Action", cell: ({ rule }) => (isFromCostPlan(rule) ? "drop (cost plan)" : rule.action) },
               { title: "Source labels", cell: ({ rule }) => <span className="mono">{rule.source_labels?.join(", ")}</span> },
               { title: "Regex", cell: ({ rule }) => <span className="mono">{rule.regex}</span> },
               may("aps:PutIngestRules") && {

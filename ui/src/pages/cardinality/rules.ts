@@ -1,11 +1,14 @@
-import { fetchData, send } from "../../api/client";
+import { ApiError, send } from "../../api/client";
 import type { Labels } from "../../lib/format";
 
 export interface RelabelRule {
   action: string;
   regex: string;
   source_labels?: string[];
+  replacement?: string;
 }
+
+export const isFromCostPlan = (rule: RelabelRule) => rule.replacement === "flotilla:cost-plan";
 
 export interface IngestRuleSet {
   write_relabel_configs: RelabelRule[];
@@ -22,8 +25,21 @@ export const dropSeries = (labels: Labels): RelabelRule => ({
 export const dropLabel = (name: string): RelabelRule | undefined =>
   name === "__name__" ? undefined : { action: "labeldrop", regex: literal(name) };
 
-/** Edits the newest version of the rules, and keeps their other settings. */
+const ATTEMPTS_MAX = 5;
+
+/** Edits the newest version of the rules, and keeps their other settings. Starts again if somebody changes them meanwhile. */
 export async function editRules(base: string, edit: (rules: RelabelRule[]) => RelabelRule[]) {
-  const current = await fetchData<IngestRuleSet>(`${base}/ingest-rules`);
-  await send(`${base}/ingest-rules`, { method: "PUT", json: { ...current, write_relabel_configs: edit(current.write_relabel_configs) } });
+  for (let attempt = 1; ; attempt++) {
+    const response = await send(`${base}/ingest-rules`);
+    const { data } = (await response.json()) as { data: IngestRuleSet };
+    // A cluster that is not fully upgraded sends no tag.
+    const tag = response.headers.get("ETag");
+    const json = { ...data, write_relabel_configs: edit(data.write_relabel_configs) };
+    try {
+      await send(`${base}/ingest-rules`, { method: "PUT", json, headers: tag === null ? {} : { "If-Match": tag } });
+      return;
+    } catch (error) {
+      if (!(error instanceof ApiError && error.status === 412) || attempt === ATTEMPTS_MAX) throw error;
+    }
+  }
 }

@@ -5,11 +5,11 @@
 mod parse;
 
 use super::limits_api::ensure_level;
+use super::rule_lists;
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
-use crate::http::respond;
 use crate::prometheus::query_api::read_error;
 use crate::routes::IngestRulesEndpoint;
 use axum::body::Body;
@@ -20,11 +20,12 @@ use cluster::meta_client::{newest, propose};
 use cluster::propagation;
 use ingest::admit::AdmitLimits;
 use ingest::dry_run::try_on;
+use meta::ingest::IngestRecord;
 use meta::relabel::Relabel;
 use meta::relabel::compile::{are_long, check_lengths};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2, MetaCommand, MetaResponse};
+use meta::{LEVEL_COST_PLANS, LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2, MetaCommand, MetaResponse};
 use model::Labels;
 use query::CancelOnDrop;
 use query::admit::Reads;
@@ -43,18 +44,18 @@ const LOOKBACK_MS: i64 = 3_600_000;
 /// Answers a request of the rules of workspace `id`.
 ///
 /// # Errors
-/// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 503 if the cluster cannot decide or read now.
+/// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
 pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if endpoint == IngestRulesEndpoint::GetIngestRules {
         let meta = newest(node).await.map_err(unavailable)?;
-        return Ok(success(json!(meta.workspaces.get(id).ok_or_else(missing)?.service.ingest), None));
+        return Ok(shown(node, &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest, None));
     }
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    let (rules, warning) = node.compute(move || parse::rules(&body, is_json)).await.map_err(unavailable)??;
+    let (mut rules, warning) = node.compute(move || parse::rules(&body, is_json)).await.map_err(unavailable)??;
     let written = rules.write_relabel_configs.clone();
     check_lengths(&written, node.config().query.lengths.regex_bytes).map_err(ApiError::bad_data)?;
     // Patterns may take a while.
@@ -62,7 +63,7 @@ pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, r
     ensure_level(node, LEVEL_QUOTAS)?;
     if endpoint == IngestRulesEndpoint::TryIngestRules {
         let workspace = node.meta().workspace(id).ok_or_else(missing)?;
-        return Ok(success(try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await?, warning));
+        return Ok(rule_lists::success(try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await?, warning));
     }
     if rules.ha_failover_timeout.is_some() {
         ensure_level(node, LEVEL_WRITE_RULES_V2)?;
@@ -71,24 +72,28 @@ pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, r
         ensure_level(node, LEVEL_LONG_PATTERNS)?;
     }
     let now_ms = node.time().now().map_err(unavailable)?;
-    let command = ServiceCommand::PutIngestRules { rules };
+    let (meta, precondition) = (newest(node).await.map_err(unavailable)?, rule_lists::precondition(node, &head.headers)?);
+    let stored = &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest;
+    rules.index_generated(stored, now_ms).map_err(ApiError::bad_data)?;
+    if !rules.cost_plan.is_empty() {
+        ensure_level(node, LEVEL_COST_PLANS)?;
+    }
+    let undone = rule_lists::undo_warning(&precondition, stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());
+    let command = ServiceCommand::PutIngestRules { rules, precondition };
     match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
         MetaResponse::Workspace { workspace } => {
             propagation::wait(node).await;
-            Ok(success(json!(workspace.service.ingest), warning))
+            Ok(shown(node, &workspace.service.ingest, warning.into_iter().chain(undone)))
         }
         MetaResponse::NotFound { .. } => Err(missing()),
-        MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => Err(ApiError::bad_data(reason)),
+        MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
+        MetaResponse::Conflict { reason, .. } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
         other => Err(unavailable(format!("unexpected response {other:?}"))),
     }
 }
 
-fn success(data: Value, warning: Option<String>) -> Response {
-    let mut body = json!({"status": "success", "data": data});
-    if let Some(warning) = warning {
-        body["warnings"] = json!([warning]);
-    }
-    respond::json(body.to_string().into_bytes())
+fn shown(node: &ApiHandle, rules: &IngestRecord, warnings: impl IntoIterator<Item = String>) -> Response {
+    rule_lists::tagged(node, rule_lists::success(json!(rules), warnings), rules.version())
 }
 
 fn unavailable(reason: impl fmt::Display) -> ApiError {

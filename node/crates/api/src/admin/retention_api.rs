@@ -1,10 +1,11 @@
 //! `retention-rules` of a workspace: shows, replaces and tries the rules that keep some series for a shorter time.
 
 use super::limits_api::ensure_level;
+use super::rule_lists;
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
-use crate::http::{respond, user_json};
+use crate::http::user_json;
 use crate::prometheus::query_api::read_error;
 use crate::routes::RetentionEndpoint;
 use axum::body::Body;
@@ -12,11 +13,14 @@ use axum::http::Request;
 use axum::response::Response;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
-use meta::retention::{DAY_MS, RULES_MAX, RetentionRecord, RetentionRule, SELECTOR_BYTES_MAX, StoredMatcher};
+use meta::cost_plan::{PlannedMetrics, names_of};
+use meta::retention::{self, DAY_MS, RULES_MAX, RetentionRecord, RetentionRule, SELECTOR_BYTES_MAX, StoredMatcher};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_IMPORT, MetaCommand, MetaResponse};
+use meta::{LEVEL_COST_PLANS, LEVEL_IMPORT, MetaCommand, MetaResponse};
+use model::labels::METRIC_NAME;
 use model::time::{format_duration, format_time};
+use model::{MatchOp, Matcher};
 use query::CancelOnDrop;
 use query::admit::Reads;
 use serde::Deserialize;
@@ -45,12 +49,17 @@ struct WrittenRule {
     /// Ignored, so that the response of a `GET` can be sent back.
     #[serde(default, rename = "deletedBefore")]
     _deleted_before: Option<String>,
+    /// Ignored too.
+    #[serde(default, rename = "notBefore")]
+    _not_before: Option<String>,
+    #[serde(default, rename = "costPlan")]
+    cost_plan: PlannedMetrics,
 }
 
 /// Answers a request about the retention rules of workspace `id`.
 ///
 /// # Errors
-/// 400 for an invalid rule; 404 without the workspace; 503 if the cluster cannot decide or read now.
+/// 400 for an invalid rule; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
 pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     let (head, body) = request.into_parts();
@@ -58,22 +67,30 @@ pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, req
     let meta = newest(node).await.map_err(unavailable)?;
     let workspace = meta.workspaces.get(id).ok_or_else(missing)?;
     if endpoint == RetentionEndpoint::Get {
-        return Ok(shown(&workspace.service.retention_rules));
+        return Ok(shown(node, &workspace.service.retention_rules, None));
     }
     let rules = parse(node, workspace, user_json::parse(&body).map_err(ApiError::bad_data)?).await?;
     let now_ms = node.time().now().map_err(unavailable)?;
     if endpoint == RetentionEndpoint::DryRun {
-        return Ok(success(dry_run(node, workspace, &rules, now_ms).await?));
+        return Ok(rule_lists::success(json!({"rules": dry_run(node, workspace, &rules, now_ms).await?}), None));
     }
     ensure_level(node, LEVEL_IMPORT)?;
-    let command = ServiceCommand::PutRetentionRules { rules };
+    if rules.iter().any(|rule| !rule.cost_plan.is_empty()) {
+        ensure_level(node, LEVEL_COST_PLANS)?;
+    }
+    let precondition = rule_lists::precondition(node, &head.headers)?;
+    let removed = workspace.service.retention_rules.iter().filter(|stored| rules.iter().all(|rule| rule.matchers != stored.rule.matchers));
+    let is_undone = |name: &&String| rules.iter().all(|rule| !rule.cost_plan.contains_key(*name));
+    let undone = rule_lists::undo_warning(&precondition, removed.flat_map(|stored| stored.rule.cost_plan.keys()).filter(is_undone).count());
+    let command = ServiceCommand::PutRetentionRules { rules, precondition };
     match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
         MetaResponse::Workspace { workspace } => {
             propagation::wait(node).await;
-            Ok(shown(&workspace.service.retention_rules))
+            Ok(shown(node, &workspace.service.retention_rules, undone))
         }
         MetaResponse::NotFound { .. } => Err(missing()),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
+        MetaResponse::Conflict { reason, .. } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
         other => Err(unavailable(format!("unexpected answer {other:?}"))),
     }
 }
@@ -84,7 +101,7 @@ async fn parse(node: &ApiHandle, workspace: &WorkspaceRecord, written: Written) 
     }
     let retention_ms = workspace.limits.retention_ms;
     let mut rules: Vec<RetentionRule> = Vec::new();
-    for (number, WrittenRule { selector, days, .. }) in (1..).zip(written.rules) {
+    for (number, WrittenRule { selector, days, cost_plan, .. }) in (1..).zip(written.rules) {
         let invalid = |cause: String| ApiError::bad_data(format_args!("rule {number}: {cause}"));
         if days == 0 || i64::from(days) * DAY_MS >= retention_ms {
             let retention = format_duration(retention_ms);
@@ -98,9 +115,18 @@ async fn parse(node: &ApiHandle, workspace: &WorkspaceRecord, written: Written) 
         if let Some(same) = rules.iter().position(|rule| rule.matchers == matchers) {
             return Err(invalid(format!("rule {} has the same selector", same + 1)));
         }
-        rules.push(RetentionRule { selector, matchers, days });
+        if !cost_plan.is_empty() && !selects_exactly(&parsed.concat(), &cost_plan) {
+            return Err(invalid(format!("the selector must be {{{METRIC_NAME}=~\"A|B\"}} with exactly the metrics of costPlan")));
+        }
+        rules.push(RetentionRule { selector, matchers, days, cost_plan });
     }
     Ok(rules)
+}
+
+fn selects_exactly(matchers: &[Matcher], metrics: &PlannedMetrics) -> bool {
+    let [only] = matchers else { return false };
+    let names = names_of(&only.value).filter(|_| only.name == METRIC_NAME && only.op == MatchOp::Regex);
+    names.is_some_and(|names| names.iter().collect::<BTreeSet<_>>().into_iter().eq(metrics.keys()))
 }
 
 /// Lists, for each rule, the series that have samples which it would delete now.
@@ -133,16 +159,16 @@ async fn dry_run(node: &ApiHandle, workspace: &WorkspaceRecord, rules: &[Retenti
     Ok(results)
 }
 
-fn shown(records: &[RetentionRecord]) -> Response {
+fn shown(node: &ApiHandle, records: &[RetentionRecord], warning: Option<String>) -> Response {
     let show = |RetentionRecord { rule, deleted_before_ms, .. }: &RetentionRecord| {
-        let deleted_before = deleted_before_ms.map(format_time);
-        json!({"selector": rule.selector, "days": rule.days, "deletedBefore": deleted_before})
+        let mut shown = json!({"selector": rule.selector, "days": rule.days, "deletedBefore": deleted_before_ms.map(format_time)});
+        if let Some(not_before_ms) = rule.not_before_ms() {
+            (shown["notBefore"], shown["costPlan"]) = (json!(format_time(not_before_ms)), json!(rule.cost_plan));
+        }
+        shown
     };
-    success(records.iter().map(show).collect())
-}
-
-fn success(rules: Vec<Value>) -> Response {
-    respond::json(json!({"status": "success", "data": {"rules": rules}}).to_string().into_bytes())
+    let data = json!({"rules": records.iter().map(show).collect::<Vec<_>>()});
+    rule_lists::tagged(node, rule_lists::success(data, warning), retention::version(records))
 }
 
 fn unavailable(reason: impl Display) -> ApiError {

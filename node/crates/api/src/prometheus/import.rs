@@ -144,7 +144,7 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
     let now_ms = node.time().now().map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     let retention_ms = workspace.record.limits.retention_ms;
     let first_ms = workspace.record.generations.first().map_or(0, |first| first.from_ms.max(0));
-    let rules = workspace.record.service.retention_rules.iter();
+    let rules = workspace.record.service.retention_rules.iter().filter(|record| !record.rule.is_pending(now_ms));
     Ok(success(&json!({
         "nowMs": now_ms,
         "retentionMs": retention_ms,

@@ -109,7 +109,7 @@ async fn answer(
     if let Some(warning) = options.stats.deprecation() {
         write::warn(&mut answer.result.warnings, warning);
     }
-    answer.gaps.iter().rev().for_each(|warning| write::warn(&mut answer.result.warnings, warning.clone()));
+    answer.gaps.iter().chain(&answer.cost_warnings).rev().for_each(|warning| write::warn(&mut answer.result.warnings, warning.clone()));
     let mut extras = write::Extras::new();
     if options.stats.is_wanted() {
         let steps_of = (options.stats == StatsLevel::All && features.per_step_stats).then_some(&query);

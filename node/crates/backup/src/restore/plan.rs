@@ -72,6 +72,8 @@ impl Restoration<'_> {
                 }
             }
             retention::lengthen(record, parameters.retention_ms.unwrap_or(0));
+            // The user may have cancelled such a rule after the backup, or may be restoring what it has deleted.
+            record.service.retention_rules.iter_mut().for_each(|one| one.restart_delay(archive.manifest.started_ms, now_ms));
             let retained_ms = self.attempt.node.meta().safe_ms(now_ms).saturating_sub(record.limits.retention_ms);
             let gaps = crate::gaps::of(record).into_iter().filter_map(|gap| gap.within(parameters.range));
             record.service.gaps = gaps.filter(|gap| gap.last_ms >= retained_ms).collect();

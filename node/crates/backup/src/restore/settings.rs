@@ -59,6 +59,9 @@ impl Restoration<'_> {
 
     async fn workspace(&self, target: &Target) -> Result<()> {
         let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), ..target.settings.record.clone() });
+        if record.service.has_cost_plan() && self.attempt.node.meta().get().level < meta::LEVEL_COST_PLANS {
+            return Err(BackupError::unavailable(format!("the cost plans in the backup need feature level {}", meta::LEVEL_COST_PLANS)));
+        }
         if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.meta().get().level < LEVEL_SCRAPERS {
             return Err(BackupError::unavailable(format!("the scrapers in the backup need feature level {LEVEL_SCRAPERS}")));
         }

@@ -101,7 +101,8 @@ impl<'a> Encoder<'a> {
         let Workspace { record, generations, relabel } = &*plan.workspace;
         let generations = generations.as_ref().map_err(ImportError::unavailable)?;
         let retained_ms = plan.confirmed_ms.map_or(0, |now_ms| now_ms.saturating_sub(record.limits.retention_ms));
-        let rules = record.service.retention_rules.iter().map(|record| record.rule.compile().map(|matchers| (&record.rule, matchers)));
+        let in_effect = record.service.retention_rules.iter().filter(|record| !record.rule.is_pending(plan.now_ms));
+        let rules = in_effect.map(|record| record.rule.compile().map(|matchers| (&record.rule, matchers)));
         let mut rules = rules.collect::<Result<Vec<_>, _>>().map_err(ImportError::unavailable)?;
         rules.sort_by_key(|(rule, _)| rule.days);
         Ok(Self {

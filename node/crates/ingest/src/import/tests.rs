@@ -121,11 +121,23 @@ fn c8_samples_are_placed_by_generation_also_when_batches_are_encoded_again() {
 }
 
 #[test]
+fn a_generated_retention_rule_refuses_samples_only_after_its_delay() {
+    for (since_ms, kept) in [(NOW_MS - DAY_MS + 1, 2), (NOW_MS - DAY_MS, 1)] {
+        let cost_plan = [("m".to_owned(), meta::cost_plan::PlannedMetric { since_ms, ..Default::default() })].into();
+        let matchers = vec![StoredMatcher::from(&Matcher::equal("__name__", "m"))];
+        let rule = RetentionRule { selector: "m".to_owned(), matchers, days: 1, cost_plan };
+        let plan = plan(|record| record.service.retention_rules = vec![RetentionRecord { rule, set_ms: since_ms, deleted_before_ms: None }]);
+        let output = Output::of(&plan, Frames::new(frames_of(&[(M, &[NOW_MS - 3 * DAY_MS, NOW_MS])]).into()));
+        assert_eq!(output.times()[0].2.len(), kept);
+    }
+}
+
+#[test]
 fn every_sample_is_encoded_or_counted_with_its_reason() {
     let rule = |days| {
         let matchers = vec![StoredMatcher::from(&Matcher::equal("job", "short"))];
         RetentionRecord {
-            rule: RetentionRule { selector: "{job=\"short\"}".to_owned(), matchers, days },
+            rule: RetentionRule { selector: "{job=\"short\"}".to_owned(), matchers, days, cost_plan: [].into() },
             set_ms: 0,
             deleted_before_ms: None,
         }

@@ -51,6 +51,8 @@ impl MetaState {
                     record.deleted_before_ms = Some(record.rule.expired_before_ms(now_ms));
                 }
                 move_back(&mut record.set_ms);
+                record.rule.cost_plan.values_mut().for_each(|metric| move_back(&mut metric.since_ms));
+                record.deleted_before_ms = record.deleted_before_ms.filter(|_| !record.rule.is_pending(now_ms));
             }
             let pending = workspace.pending.as_ref().filter(|pending| is_ahead(pending.began_ms, now_ms));
             reshardings.extend(pending.map(|pending| (workspace.id.clone(), pending.generation.rev)));

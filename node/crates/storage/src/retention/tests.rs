@@ -1,7 +1,9 @@
 //! Retention rules against a model: the meta state and a real shard, under a clock that the test moves.
 
 use super::*;
-use meta::retention::{DAY_MS, RetentionRule, StoredMatcher};
+use meta::cost_plan::{PlannedMetric, PlannedMetrics};
+use meta::precondition::Precondition;
+use meta::retention::{DAY_MS, GRACE_MS, RetentionRule, StoredMatcher};
 use meta::{MetaResponse, testing};
 use model::hash::Identifier;
 use model::seal::Seal;
@@ -25,7 +27,7 @@ const PATTERNS: [&str; 3] = ["a", "a|b", "b"];
 
 fn rule(pattern: &str, days: u32) -> RetentionRule {
     let matcher = Matcher::new("job", MatchOp::Regex, pattern).unwrap();
-    RetentionRule { selector: format!("{{{matcher}}}"), matchers: vec![StoredMatcher::from(&matcher)], days }
+    RetentionRule { selector: format!("{{{matcher}}}"), matchers: vec![StoredMatcher::from(&matcher)], days, cost_plan: PlannedMetrics::new() }
 }
 
 struct World {
@@ -76,6 +78,10 @@ impl World {
 
     fn serve(&mut self, command: ServiceCommand) -> MetaResponse {
         self.meta.apply(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: self.now_ms })
+    }
+
+    fn put(&mut self, rules: Vec<RetentionRule>) {
+        self.serve(ServiceCommand::PutRetentionRules { rules, precondition: Precondition::None });
     }
 
     fn records(&self) -> Vec<RetentionRecord> {
@@ -152,7 +158,7 @@ fn a_rule_deletes_once_a_day_and_rewrites_only_the_newly_expired_day() {
     (1..=10).for_each(|days| world.import(START_MS - days * DAY_MS));
     world.advance(HOUR_MS);
     assert_eq!(world.rewrite_all(), 10);
-    world.serve(ServiceCommand::PutRetentionRules { rules: vec![rule("a", 5)] });
+    world.put(vec![rule("a", 5)]);
     assert_eq!(world.advance(GRACE_MS - 1), 0);
     assert_eq!(world.advance(1), 1);
     // A day is rewritten 24 hours after its delete.
@@ -163,6 +169,19 @@ fn a_rule_deletes_once_a_day_and_rewrites_only_the_newly_expired_day() {
         assert_eq!(world.stored(), world.samples);
     }
     assert_eq!(world.samples.len(), 21);
+}
+
+#[test]
+fn a_generated_rule_deletes_only_after_a_day_and_not_if_it_is_cancelled() {
+    let generated = |job| RetentionRule { cost_plan: [("m".to_owned(), PlannedMetric::default())].into(), ..rule(job, 5) };
+    let mut world = World::new();
+    world.import(START_MS - 9 * DAY_MS);
+    world.put(vec![generated("a"), generated("b")]);
+    assert_eq!(world.advance(DAY_MS - 1), 0);
+    world.put(vec![generated("a")]);
+    assert_eq!(world.advance(GRACE_MS), 0);
+    assert_eq!(world.advance(1), 1);
+    assert_eq!(world.stored().into_iter().map(|(job, _)| job).collect::<Vec<_>>(), ["b", "c"]);
 }
 
 #[test]
@@ -177,9 +196,9 @@ fn a_late_window_longer_than_the_rule_widens_the_delete() {
 #[test]
 fn progress_of_a_rule_that_changed_meanwhile_is_not_recorded() {
     let mut world = World::new();
-    world.serve(ServiceCommand::PutRetentionRules { rules: vec![rule("a", 1)] });
+    world.put(vec![rule("a", 1)]);
     let from = world.records().remove(0);
-    world.serve(ServiceCommand::PutRetentionRules { rules: vec![rule("a", 9)] });
+    world.put(vec![rule("a", 9)]);
     let response = world.serve(ServiceCommand::AdvanceRetention { from, deleted_before_ms: START_MS });
     assert!(matches!(response, MetaResponse::Missing { .. }), "{response:?}");
     assert_eq!(world.records()[0].deleted_before_ms, None);
@@ -213,7 +232,7 @@ proptest! {
             match action {
                 Action::Set(days) => {
                     let rules = PATTERNS.iter().zip(days).filter_map(|(pattern, days)| Some(rule(pattern, days?))).collect();
-                    world.serve(ServiceCommand::PutRetentionRules { rules });
+                    world.put(rules);
                 }
                 Action::Import(hours) => world.import(world.now_ms - hours * HOUR_MS),
                 Action::Advance(hours) => {
