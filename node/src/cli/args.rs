@@ -208,6 +208,8 @@ pub enum CtlCommand {
         /// Workspace ID.
         workspace: String,
     },
+    /// Show what each metric costs and who reads it, and plan and apply savings.
+    Cost(super::ctl::CostArgs),
     /// Show or change the limits of a workspace.
     Limits {
         /// Workspace ID.

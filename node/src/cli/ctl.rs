@@ -7,6 +7,7 @@ pub(crate) mod backup;
 mod blocked;
 mod certs;
 mod confirm;
+mod cost;
 mod health;
 mod ingest_rules;
 mod kubernetes;
@@ -18,6 +19,7 @@ pub mod rules;
 mod session;
 mod show;
 pub mod targets;
+mod versioned;
 mod wait;
 mod windows;
 mod workspace;
@@ -26,6 +28,7 @@ pub use apply::{ApplyArgs, ApplyError};
 pub use blocked::BlockedArgs;
 pub use certs::CertsError;
 pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
+pub use cost::{CostArgs, CostError};
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
 pub use recover::RecoverArgs;
@@ -69,6 +72,12 @@ pub enum CtlError {
     /// A file was not applied completely.
     #[error(transparent)]
     Apply(#[from] ApplyError),
+    /// A cost plan was not applied or undone completely.
+    #[error(transparent)]
+    Cost(#[from] CostError),
+    /// A concurrent change came between reading and replacing a resource.
+    #[error("somebody else has changed it meanwhile, and their change was kept; run the command again")]
+    Changed,
     /// A step of the Helm chart failed.
     #[error(transparent)]
     Kubernetes(#[from] KubernetesError),
@@ -91,7 +100,7 @@ pub enum CtlError {
 /// # Errors
 /// See [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
-    confirm::confirm(args)?;
+    let confirmed = confirm::confirm(args)?;
     if let CtlCommand::Recover(command) = &args.command {
         return recover::run(args, command);
     }
@@ -102,6 +111,7 @@ pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
     match &args.command {
         CtlCommand::Backup(command) => return runtime.block_on(backup::run(args, command)),
         CtlCommand::Targets(command) => return runtime.block_on(targets::run(args, command)),
+        CtlCommand::Cost(command) => return runtime.block_on(cost::run(args, command)),
         CtlCommand::Alerts(command) => return runtime.block_on(alerts::run(args, command)),
         CtlCommand::Alertmanager(command) => return runtime.block_on(alertmanager::run(args, command)),
         _ => {}
@@ -111,7 +121,7 @@ pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
         CtlCommand::Kubernetes(command) => runtime.block_on(kubernetes::run(args, command)),
         CtlCommand::Workspace { command: Some(command), .. } => runtime.block_on(workspace::run(args, command)),
         CtlCommand::Wait(command) => runtime.block_on(wait::run(args, command)),
-        _ => runtime.block_on(ask(args)),
+        _ => runtime.block_on(ask(args, &confirmed)),
     }?;
     Ok(if args.json { data.to_string() } else { show::show(&args.command, &data) })
 }
@@ -121,7 +131,8 @@ fn text(args: &CtlArgs, told: &(impl Serialize + Display)) -> String {
     if args.json { json!(told).to_string() } else { told.to_string() }
 }
 
-async fn ask(args: &CtlArgs) -> Result<Value, CtlError> {
+/// `confirmed` is the tag of the rules that a person has agreed to replace.
+async fn ask(args: &CtlArgs, confirmed: &versioned::Tag) -> Result<Value, CtlError> {
     let caller = Caller::new(args)?;
     if let CtlCommand::Limits { workspace, set } = &args.command {
         return limits::ask(&caller, workspace, set).await;
@@ -130,7 +141,7 @@ async fn ask(args: &CtlArgs) -> Result<Value, CtlError> {
         return windows::ask(&caller, workspace, *late, *out_of_order).await;
     }
     if let CtlCommand::IngestRules(rules) = &args.command {
-        return read(&caller.client.send(ingest_rules::request(&caller.url, rules, &caller.credentials)?).await?);
+        return caller.send_tagged(ingest_rules::request(&caller.url, rules, &caller.credentials)?, confirmed).await;
     }
     if let CtlCommand::BlockedQueries(command) = &args.command {
         return blocked::ask(&caller, command).await;
@@ -142,7 +153,7 @@ async fn ask(args: &CtlArgs) -> Result<Value, CtlError> {
         return rules::ask(&caller, rules).await;
     }
     if let CtlCommand::Retention(rules) = &args.command {
-        return retention::ask(&caller, rules).await;
+        return retention::ask(&caller, rules, confirmed).await;
     }
     if let CtlCommand::Usage { workspace } = &args.command {
         return caller.ask(Method::GET, &format!("workspaces/{}/usage", escape(workspace)), &[]).await;
@@ -210,6 +221,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         CtlCommand::Status
         | CtlCommand::Alerts(_)
         | CtlCommand::Targets(_)
+        | CtlCommand::Cost(_)
         | CtlCommand::Apply(_)
         | CtlCommand::Kubernetes(_)
         | CtlCommand::Wait(_)

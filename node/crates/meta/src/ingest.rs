@@ -83,16 +83,16 @@ impl IngestRecord {
         *self == Self::default()
     }
 
+    /// The version that a precondition is compared with.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        crate::conditional::version_of_json(self)
+    }
+
     /// Bytes of what was written.
     #[must_use]
     pub fn text_bytes(&self) -> usize {
         self.write_relabel_configs.iter().map(RelabelRule::text_bytes).sum::<usize>() + cost_plan::stored_bytes(&self.cost_plan)
-    }
-
-    /// The version that a precondition is compared with.
-    #[must_use]
-    pub fn version(&self) -> Version {
-        Version::of(serde_json::to_vec(self).unwrap_or_default())
     }
 }
 

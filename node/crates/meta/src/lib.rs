@@ -118,7 +118,7 @@ pub const LEVEL_BLOCKED_QUERIES: u32 = 9;
 /// The level from which an Alertmanager definition can have a `proxy_url`. An older node would deliver nothing for such a definition.
 pub const LEVEL_PROXY_URL: u32 = 9;
 
-/// The level from which ingest rules and retention rules can be changed by compare-and-set, and can have the [marks](cost_plan) of cost plans.
+/// The level from which ingest rules and retention rules can have the [marks](cost_plan) of cost plans.
 pub const LEVEL_COST_PLANS: u32 = 9;
 
 /// The level from which workspaces can have [chosen] IDs.

@@ -77,7 +77,7 @@ pub fn start_ms(metric: &PlannedMetric) -> Timestamp {
 /// The version that a precondition is compared with. The progress of the rules does not change it.
 #[must_use]
 pub fn version(records: &[RetentionRecord]) -> Version {
-    Version::of(serde_json::to_vec(&records.iter().map(|record| &record.rule).collect::<Vec<_>>()).unwrap_or_default())
+    crate::conditional::version_of_json(&records.iter().map(|record| &record.rule).collect::<Vec<_>>())
 }
 
 impl RetentionRule {

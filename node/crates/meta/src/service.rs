@@ -4,7 +4,6 @@ use super::content::Content;
 use super::gap::Gap;
 use super::ingest::IngestRecord;
 use super::otlp::OtlpSettings;
-use super::precondition::Precondition;
 use super::retention::{RetentionRecord, RetentionRule};
 use super::scraper::Scraper;
 use serde::{Deserialize, Serialize};
@@ -226,9 +225,6 @@ pub enum ServiceCommand {
     PutRetentionRules {
         /// At most [`RULES_MAX`](super::retention::RULES_MAX) rules with different selectors.
         rules: Vec<RetentionRule>,
-        /// What the stored rules must be. From [`LEVEL_COST_PLANS`](super::LEVEL_COST_PLANS) on.
-        #[serde(default, skip_serializing_if = "Precondition::is_none")]
-        precondition: Precondition,
     },
     /// Records a delete of a retention rule, unless the rule has changed since.
     AdvanceRetention {
@@ -301,9 +297,6 @@ pub enum ServiceCommand {
     PutIngestRules {
         /// All of it.
         rules: IngestRecord,
-        /// What the stored rules must be. From [`LEVEL_COST_PLANS`](super::LEVEL_COST_PLANS) on.
-        #[serde(default, skip_serializing_if = "Precondition::is_none")]
-        precondition: Precondition,
     },
     /// Replaces the OTLP settings; from the level [`LEVEL_OTLP`](super::LEVEL_OTLP) on.
     PutOtlp {

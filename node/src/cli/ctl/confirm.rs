@@ -3,31 +3,46 @@
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::session::{items, text};
-use super::{Caller, CtlError, apply, backup, ingest_rules, recover, retention, rules};
+use super::versioned::Tag;
+use super::{Caller, CtlError, apply, backup, cost, ingest_rules, recover, retention, rules};
 use crate::cli::args::{CtlArgs, CtlCommand};
 use axum::http::Method;
+use base::client::escape;
 use rustix::process::{getpgrp, getpid};
 use serde_json::Value;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 const ANSWER_BYTES_MAX: u64 = 256;
 
-/// Returns once the command may run.
-pub(super) fn confirm(args: &CtlArgs) -> Result<(), CtlError> {
+/// Returns once the command may run. If it replaces a list of rules, the result is the tag that the list had before the question.
+pub(super) fn confirm(args: &CtlArgs) -> Result<Tag, CtlError> {
     if args.yes || args.json || !is_typed_at_a_terminal() {
-        return Ok(());
+        return Ok(None);
     }
+    let tag = replaced_tag(args);
     let loss = match loss(args) {
-        Ok(None) => return Ok(()),
+        Ok(None) => return Ok(tag),
         Ok(Some(loss)) => loss,
-        // The plan of a recovery fails for the same causes as the recovery.
-        Err(error) if matches!(args.command, CtlCommand::Recover(_)) => return Err(error),
+        // These commands would fail for the same cause.
+        Err(error) if matches!(args.command, CtlCommand::Recover(_) | CtlCommand::Cost(_)) => return Err(error),
         Err(error) => format!("Cannot tell what this command would destroy: {error}"),
     };
     write!(io::stderr().lock(), "{loss}\nContinue? [y/N] ")?;
     let mut answer = String::new();
     io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
-    if matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes") { Ok(()) } else { Err(CtlError::Declined) }
+    if matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes") { Ok(tag) } else { Err(CtlError::Declined) }
+}
+
+/// A caller who may replace rules but not read them gets no tag.
+fn replaced_tag(args: &CtlArgs) -> Tag {
+    let (workspace, list) = match &args.command {
+        CtlCommand::Retention(command) if !command.keep.is_empty() && !command.dry_run => (&command.workspace, "retention-rules"),
+        CtlCommand::IngestRules(command) if command.set.is_some() => (&command.workspace, "ingest-rules"),
+        _ => return None,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let path = format!("workspaces/{}/{list}", escape(workspace));
+    runtime.block_on(async { Caller::new(args)?.get_tagged(&path).await }).ok()?.1
 }
 
 /// A script that was started from a terminal passes the terminal on. An interactive shell gives each command a process group of its own,
@@ -48,6 +63,7 @@ fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
         match &args.command {
             CtlCommand::Retention(command) => retention::loss(&Caller::new(args)?, command).await,
             CtlCommand::IngestRules(command) => ingest_rules::loss(&Caller::new(args)?, command).await,
+            CtlCommand::Cost(command) => cost::loss(args, command).await,
             CtlCommand::Apply(command) => apply::loss(args, command).await,
             CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,
             CtlCommand::ConfirmTime => Ok(jump_loss(&Caller::new(args)?.ask(Method::GET, "cluster/status", &[]).await?)),

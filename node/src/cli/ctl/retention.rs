@@ -1,5 +1,6 @@
 //! `flotilla ctl retention`: shows, sets and tries the retention rules of a workspace.
 
+use super::versioned::Tag;
 use super::{Caller, CtlError, read};
 use axum::http::Method;
 use base::client::escape;
@@ -26,7 +27,7 @@ pub struct RetentionArgs {
     pub dry_run: bool,
 }
 
-pub(super) async fn ask(caller: &Caller, args: &RetentionArgs) -> Result<Value, CtlError> {
+pub(super) async fn ask(caller: &Caller, args: &RetentionArgs, tag: &Tag) -> Result<Value, CtlError> {
     let path = format!("workspaces/{}/retention-rules", escape(&args.workspace));
     if args.keep.is_empty() && !args.clear {
         return caller.ask(Method::GET, &path, &[]).await;
@@ -39,7 +40,7 @@ pub(super) async fn ask(caller: &Caller, args: &RetentionArgs) -> Result<Value, 
     if args.dry_run {
         read(&caller.send_json(Method::POST, &format!("{path}/dry-run"), &body).await?)
     } else {
-        caller.put(&path, &body).await
+        caller.put_tagged(&path, &body, tag).await
     }
 }
 
@@ -50,7 +51,7 @@ pub(super) async fn loss(caller: &Caller, args: &RetentionArgs) -> Result<Option
     }
     let workspace = &args.workspace;
     let with = |keep: &[String], dry_run| RetentionArgs { workspace: workspace.clone(), keep: keep.to_vec(), clear: false, dry_run };
-    let (new, old) = (show(&ask(caller, &with(&args.keep, true)).await?), ask(caller, &with(&[], false)).await?);
+    let (new, old) = (show(&ask(caller, &with(&args.keep, true), &None).await?), ask(caller, &with(&[], false), &None).await?);
     let replaced = if old["rules"][0].is_null() { String::new() } else { format!("\nThey replace these rules:\n{}", show(&old)) };
     Ok(Some(format!("These rules will delete samples of workspace {workspace} permanently, now and every day:\n{new}{replaced}")))
 }
@@ -65,7 +66,7 @@ pub(super) fn show(data: &Value) -> String {
                 format!("would delete the samples before {before} of {more}{} series", rule["series"])
             }
             (None, Some(before)) => format!("deleted before {before}"),
-            (None, None) => "nothing deleted yet".to_owned(),
+            (None, None) => rule["notBefore"].as_str().map_or_else(|| "nothing deleted yet".to_owned(), |time| format!("pending until {time}")),
         };
         let _ = writeln!(out, "keep {}d {}: {state}", rule["days"], rule["selector"].as_str().unwrap_or_default());
         for example in rule["examples"].as_array().into_iter().flatten().filter_map(Value::as_str) {

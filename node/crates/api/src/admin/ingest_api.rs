@@ -7,6 +7,8 @@ mod parse;
 use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
+use crate::access::{Granted, condition};
+use crate::http::etag;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
@@ -16,8 +18,8 @@ use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
-use cluster::meta_client::{newest, propose};
-use cluster::propagation;
+use cluster::meta_client::newest;
+use meta::conditional::Part;
 use ingest::admit::AdmitLimits;
 use ingest::dry_run::try_on;
 use meta::ingest::IngestRecord;
@@ -25,7 +27,7 @@ use meta::relabel::Relabel;
 use meta::relabel::compile::{are_long, check_lengths};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_COST_PLANS, LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2, MetaCommand, MetaResponse};
+use meta::{LEVEL_COST_PLANS, LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2};
 use model::Labels;
 use query::CancelOnDrop;
 use query::admit::Reads;
@@ -45,7 +47,7 @@ const LOOKBACK_MS: i64 = 3_600_000;
 ///
 /// # Errors
 /// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
-pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
+pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if endpoint == IngestRulesEndpoint::GetIngestRules {
@@ -72,24 +74,16 @@ pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, r
         ensure_level(node, LEVEL_LONG_PATTERNS)?;
     }
     let now_ms = node.time().now().map_err(unavailable)?;
-    let (meta, precondition) = (newest(node).await.map_err(unavailable)?, rule_lists::precondition(node, &head.headers)?);
+    let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::IngestRules(id.to_owned()));
+    let meta = newest(node).await.map_err(unavailable)?;
     let stored = &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest;
     rules.index_generated(stored, now_ms).map_err(ApiError::bad_data)?;
     if !rules.cost_plan.is_empty() {
         ensure_level(node, LEVEL_COST_PLANS)?;
     }
-    let undone = rule_lists::undo_warning(&precondition, stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());
-    let command = ServiceCommand::PutIngestRules { rules, precondition };
-    match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
-        MetaResponse::Workspace { workspace } => {
-            propagation::wait(node).await;
-            Ok(shown(node, &workspace.service.ingest, warning.into_iter().chain(undone)))
-        }
-        MetaResponse::NotFound { .. } => Err(missing()),
-        MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
-        MetaResponse::Conflict { reason, .. } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
-        other => Err(unavailable(format!("unexpected response {other:?}"))),
-    }
+    let undone = rule_lists::undo_warning(expectation.as_ref(), stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());
+    let workspace = rule_lists::replace(node, id, expectation, ServiceCommand::PutIngestRules { rules }, now_ms).await?;
+    Ok(shown(node, &workspace.service.ingest, warning.into_iter().chain(undone)))
 }
 
 fn shown(node: &ApiHandle, rules: &IngestRecord, warnings: impl IntoIterator<Item = String>) -> Response {

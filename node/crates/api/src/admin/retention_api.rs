@@ -3,6 +3,8 @@
 use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
+use crate::access::{Granted, condition};
+use crate::http::etag;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::user_json;
@@ -11,13 +13,13 @@ use crate::routes::RetentionEndpoint;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
-use cluster::meta_client::{newest, propose};
-use cluster::propagation;
+use cluster::meta_client::newest;
+use meta::conditional::Part;
 use meta::cost_plan::{PlannedMetrics, names_of};
 use meta::retention::{self, DAY_MS, RULES_MAX, RetentionRecord, RetentionRule, SELECTOR_BYTES_MAX, StoredMatcher};
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_COST_PLANS, LEVEL_IMPORT, MetaCommand, MetaResponse};
+use meta::{LEVEL_COST_PLANS, LEVEL_IMPORT};
 use model::labels::METRIC_NAME;
 use model::time::{format_duration, format_time};
 use model::{MatchOp, Matcher};
@@ -60,7 +62,7 @@ struct WrittenRule {
 ///
 /// # Errors
 /// 400 for an invalid rule; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
-pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, request: Request<Body>) -> Result<Response, ApiError> {
+pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
@@ -78,21 +80,12 @@ pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, req
     if rules.iter().any(|rule| !rule.cost_plan.is_empty()) {
         ensure_level(node, LEVEL_COST_PLANS)?;
     }
-    let precondition = rule_lists::precondition(node, &head.headers)?;
+    let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::RetentionRules(id.to_owned()));
     let removed = workspace.service.retention_rules.iter().filter(|stored| rules.iter().all(|rule| rule.matchers != stored.rule.matchers));
     let is_undone = |name: &&String| rules.iter().all(|rule| !rule.cost_plan.contains_key(*name));
-    let undone = rule_lists::undo_warning(&precondition, removed.flat_map(|stored| stored.rule.cost_plan.keys()).filter(is_undone).count());
-    let command = ServiceCommand::PutRetentionRules { rules, precondition };
-    match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
-        MetaResponse::Workspace { workspace } => {
-            propagation::wait(node).await;
-            Ok(shown(node, &workspace.service.retention_rules, undone))
-        }
-        MetaResponse::NotFound { .. } => Err(missing()),
-        MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
-        MetaResponse::Conflict { reason, .. } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
-        other => Err(unavailable(format!("unexpected answer {other:?}"))),
-    }
+    let undone = rule_lists::undo_warning(expectation.as_ref(), removed.flat_map(|stored| stored.rule.cost_plan.keys()).filter(is_undone).count());
+    let workspace = rule_lists::replace(node, id, expectation, ServiceCommand::PutRetentionRules { rules }, now_ms).await?;
+    Ok(shown(node, &workspace.service.retention_rules, undone))
 }
 
 async fn parse(node: &ApiHandle, workspace: &WorkspaceRecord, written: Written) -> Result<Vec<RetentionRule>, ApiError> {

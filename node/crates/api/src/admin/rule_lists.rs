@@ -1,32 +1,47 @@
 //! What the routes of ingest rules and retention rules share. Both replace a whole list, optionally by compare-and-set.
 
-use super::limits_api::ensure_level;
 use crate::ApiHandle;
-use crate::http::error::ApiError;
-use crate::http::{etag, respond};
-use axum::http::HeaderMap;
+use crate::access::condition;
+use crate::http::error::{ApiError, ErrorType};
+use crate::http::respond;
 use axum::response::Response;
-use meta::LEVEL_COST_PLANS;
-use meta::precondition::{Precondition, Version};
+use cluster::propagation;
+use meta::conditional::Expectation;
+use meta::precondition::Version;
+use meta::service::ServiceCommand;
+use meta::state::WorkspaceRecord;
+use meta::{LEVEL_CONDITIONAL, MetaCommand, MetaResponse};
 use serde_json::{Value, json};
 
-/// Reads the precondition of a request, which only an upgraded cluster can check.
-pub(super) fn precondition(node: &ApiHandle, headers: &HeaderMap) -> Result<Precondition, ApiError> {
-    let precondition = etag::precondition(headers);
-    if !precondition.is_none() {
-        ensure_level(node, LEVEL_COST_PLANS)?;
+/// Proposes a change of the workspace `id`, and returns the workspace once all nodes know it.
+pub(super) async fn replace(
+    node: &ApiHandle,
+    id: &str,
+    expectation: Option<Expectation>,
+    command: ServiceCommand,
+    now_ms: i64,
+) -> Result<Box<WorkspaceRecord>, ApiError> {
+    let command = MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms };
+    match condition::propose(node, expectation, command).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))? {
+        MetaResponse::Workspace { workspace } => {
+            propagation::wait(node).await;
+            Ok(workspace)
+        }
+        MetaResponse::NotFound { .. } => Err(ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"))),
+        MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
+        MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => Err(ApiError::bad_data(reason)),
+        other => Err(ApiError::new(ErrorType::Unavailable, format!("unexpected response {other:?}"))),
     }
-    Ok(precondition)
 }
 
 /// Sets the `ETag` header, if the cluster accepts it in `If-Match`.
 pub(super) fn tagged(node: &ApiHandle, response: Response, version: Version) -> Response {
-    if node.meta().get().level >= LEVEL_COST_PLANS { etag::tagged(response, version) } else { response }
+    condition::tagged(response, (node.meta().get().level >= LEVEL_CONDITIONAL).then_some(version))
 }
 
-/// Warns a client that removes generated rules and may never have read them.
-pub(super) fn undo_warning(precondition: &Precondition, metrics: usize) -> Option<String> {
-    (metrics > 0 && precondition.is_none()).then(|| format!("these rules replace those of a cost plan, which is undone for {metrics} metric(s)"))
+/// Warns a client that removes the generated rules of so many `metrics`, and may never have read them.
+pub(super) fn undo_warning(expectation: Option<&Expectation>, metrics: usize) -> Option<String> {
+    (metrics > 0 && expectation.is_none()).then(|| format!("these rules replace those of a cost plan, which is undone for {metrics} metric(s)"))
 }
 
 pub(super) fn success(data: Value, warnings: impl IntoIterator<Item = String>) -> Response {

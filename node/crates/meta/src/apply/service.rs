@@ -2,7 +2,6 @@
 
 use crate::apply::tokens;
 use crate::content::Content;
-use crate::precondition::{Precondition, Version};
 use crate::service::{DOCUMENT_BYTES_MAX, Definition, DefinitionVersion, LoggingRecord, NO_POLICY, PolicyRecord, ServiceCommand, TAGS_MAX};
 use crate::state::{TokenRecord, WorkspaceRecord};
 use crate::{LEVEL_SMALL_STATE, MetaResponse, MetaState, retention};
@@ -13,7 +12,6 @@ enum Refusal {
     NotFound(&'static str),
     Exists(&'static str),
     Stale,
-    RulesChanged,
     NamespaceChanged,
     TooManyTags,
 }
@@ -66,7 +64,6 @@ fn answer(id: String, refusal: &Refusal) -> MetaResponse {
     match refusal {
         Refusal::NotFound(what) => MetaResponse::Missing { id, what: (*what).to_owned() },
         Refusal::Exists(what) => MetaResponse::Conflict { id, reason: format!("the {what} exists") },
-        Refusal::RulesChanged => MetaResponse::Conflict { id, reason: "the rules have changed since they were read".to_owned() },
         Refusal::Stale => MetaResponse::Conflict { id, reason: "the resource policy has another revision".to_owned() },
         Refusal::NamespaceChanged => MetaResponse::Conflict { id, reason: format!("the {NAMESPACE} has changed") },
         Refusal::TooManyTags => MetaResponse::Full { id, reason: format!("more than {TAGS_MAX} tags") },
@@ -93,10 +90,8 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             keys.iter().for_each(|key| drop(known.remove(key)));
         }
         configure @ ServiceCommand::Configure { .. } => self::configure(workspace, configure),
-        ServiceCommand::PutRetentionRules { rules, precondition } => {
-            let records = retention::replace(&workspace.service.retention_rules, rules, now_ms);
-            check_rules(&precondition, retention::version(&workspace.service.retention_rules), retention::version(&records))?;
-            workspace.service.retention_rules = records;
+        ServiceCommand::PutRetentionRules { rules } => {
+            workspace.service.retention_rules = retention::replace(&workspace.service.retention_rules, rules, now_ms);
         }
         ServiceCommand::AdvanceRetention { from, deleted_before_ms } => {
             let record = workspace.service.retention_rules.iter_mut().find(|record| **record == from);
@@ -133,8 +128,7 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             };
             *place = Some(LoggingRecord { log_group_arn, threshold, created_ms, modified_ms: now_ms });
         }
-        ServiceCommand::PutIngestRules { rules, precondition } => {
-            check_rules(&precondition, workspace.service.ingest.version(), rules.version())?;
+        ServiceCommand::PutIngestRules { rules } => {
             // Shards compare versions, so that a leader with outdated metadata does not restore an earlier timeout.
             workspace.limits.version += u64::from(rules.ha_failover_timeout != workspace.service.ingest.ha_failover_timeout);
             workspace.service.ingest = rules;
@@ -181,11 +175,6 @@ fn logging_of(workspace: &mut WorkspaceRecord, is_query: bool) -> (&mut Option<L
     } else {
         (&mut workspace.service.logging, "logging configuration")
     }
-}
-
-/// A command that changes nothing passes, so that a repeated proposal does not conflict with itself.
-fn check_rules(precondition: &Precondition, stored: Version, new: Version) -> Result<(), Refusal> {
-    if stored == new || precondition.holds(Some(stored)) { Ok(()) } else { Err(Refusal::RulesChanged) }
 }
 
 fn check_policy(workspace: &WorkspaceRecord, expected: Option<String>) -> Result<(), Refusal> {

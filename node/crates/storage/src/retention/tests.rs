@@ -2,7 +2,6 @@
 
 use super::*;
 use meta::cost_plan::{PlannedMetric, PlannedMetrics};
-use meta::precondition::Precondition;
 use meta::retention::{DAY_MS, GRACE_MS, RetentionRule, StoredMatcher};
 use meta::{MetaResponse, testing};
 use model::hash::Identifier;
@@ -81,7 +80,7 @@ impl World {
     }
 
     fn put(&mut self, rules: Vec<RetentionRule>) {
-        self.serve(ServiceCommand::PutRetentionRules { rules, precondition: Precondition::None });
+        self.serve(ServiceCommand::PutRetentionRules { rules });
     }
 
     fn records(&self) -> Vec<RetentionRecord> {

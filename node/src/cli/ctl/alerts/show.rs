@@ -27,7 +27,7 @@ pub(in crate::cli::ctl) fn labels(labels: &Value) -> String {
     format!("{{{}}}", labels.as_object().into_iter().flatten().map(pair).collect::<Vec<_>>().join(", "))
 }
 
-fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(in crate::cli::ctl) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     aligned(&[header.iter().map(|name| (*name).to_owned()).collect()].into_iter().chain(rows).collect::<Vec<_>>())
 }
 

@@ -24,7 +24,7 @@ fn catch_up(shard: &Shard, state: &MetaState, level: u32) -> Vec<u8> {
 
 fn set_timeout(state: &mut MetaState, timeout: Option<&str>) {
     let ha_failover_timeout = timeout.map(|text| text.to_owned().try_into().unwrap());
-    let command = ServiceCommand::PutIngestRules { rules: IngestRecord { ha_failover_timeout, ..IngestRecord::default() }, precondition: meta::precondition::Precondition::None };
+    let command = ServiceCommand::PutIngestRules { rules: IngestRecord { ha_failover_timeout, ..IngestRecord::default() } };
     state.apply(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: 1 });
 }
 

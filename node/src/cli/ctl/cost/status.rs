@@ -1,0 +1,75 @@
+//! `flotilla ctl cost status`: the applied rules, with what they were predicted to save and what the report shows now.
+
+use super::stored::Stored;
+use super::{Output, Workspace, plan, report, size};
+use crate::cli::ctl::CtlError;
+use crate::cli::ctl::alerts::show::{table, text};
+use model::time::format_time;
+use rules::usage::Source;
+use serde_json::{Value, json};
+
+pub(super) async fn sender_rules(workspace: &Workspace<'_>) -> Result<Output, CtlError> {
+    let rules = plan::sender_rules(Stored::read(workspace).await?.generated.drops.keys());
+    Ok(Output { text: plan::sender_section(&rules), data: json!({"write_relabel_configs": rules}) })
+}
+
+pub(super) async fn run(workspace: &Workspace<'_>) -> Result<Output, CtlError> {
+    let (stored, report) = (Stored::read(workspace).await?, report::fetch(workspace).await?);
+    let (metrics, mut drops, mut retention, mut records) = (report::by_name(&report), Vec::new(), Vec::new(), Vec::new());
+    for (name, planned) in &stored.generated.drops {
+        let now = metrics.get(name.as_str());
+        // Only a day that began after the drop shows its effect.
+        let is_measured = report.measured_day_ms.is_some_and(|day_ms| day_ms >= planned.since_ms);
+        let saved_per_day = planned.bytes_per_day.saturating_sub(now.and_then(|metric| metric.bytes_per_day).unwrap_or(0));
+        drops.push(json!({
+            "metric": name,
+            "since": format_time(planned.since_ms),
+            "predictedSeries": planned.series,
+            "achievedSeries": planned.series.saturating_sub(now.map_or(0, |metric| metric.series)),
+            "predictedBytes": planned.bytes,
+            "predictedBytesPerDay": planned.bytes_per_day,
+            "achievedBytesPerDay": is_measured.then_some(saved_per_day),
+        }));
+    }
+    for rule in &stored.retention {
+        retention.extend(rule.cost_plan.iter().map(|(name, planned)| {
+            json!({"metric": name, "days": rule.days, "notBefore": rule.not_before, "deletedBefore": rule.deleted_before, "predictedBytes": planned.bytes})
+        }));
+    }
+    for (name, expr) in &stored.generated.records {
+        let readers = metrics.get(name.as_str()).into_iter().flat_map(|metric| &metric.readers);
+        let queries: u64 = readers.filter(|reader| reader.source == Source::Query).map(|reader| reader.count).sum();
+        records.push(json!({"record": name, "expr": expr, "queries": queries}));
+    }
+    Ok(Output { text: show(&drops, &retention, &records), data: json!({"drop": drops, "retention": retention, "record": records}) })
+}
+
+fn show(drops: &[Value], retention: &[Value], records: &[Value]) -> String {
+    let bytes = |value: &Value| value.as_u64().map_or_else(|| "-".to_owned(), size);
+    let total = |rows: &[Value], field: &str| rows.iter().filter_map(|row| row[field].as_u64()).fold(0, u64::saturating_add);
+    let mut parts = Vec::new();
+    if !drops.is_empty() {
+        let row = |one: &Value| {
+            let texts = ["metric", "since", "predictedSeries", "achievedSeries"].map(|field| text(&one[field]));
+            texts.into_iter().chain(["predictedBytesPerDay", "achievedBytesPerDay"].map(|field| bytes(&one[field]))).collect()
+        };
+        parts.push(table(&["DROPPED", "SINCE", "PREDICTED SERIES", "ACHIEVED", "PREDICTED BYTES/DAY", "ACHIEVED"], drops.iter().map(row)));
+        let (achieved, predicted) = (total(drops, "achievedSeries"), total(drops, "predictedSeries"));
+        parts.push(format!("{achieved} of {predicted} predicted series are saved. A dropped series counts until it is no longer active."));
+    }
+    if !retention.is_empty() {
+        let row = |one: &Value| {
+            let state = match &one["deletedBefore"] {
+                Value::Null => format!("pending until {}", text(&one["notBefore"])),
+                before => format!("deleted before {}", text(before)),
+            };
+            vec![text(&one["metric"]), text(&one["days"]), bytes(&one["predictedBytes"]), state]
+        };
+        parts.push(table(&["SHORTENED", "DAYS", "PREDICTED BYTES", "STATE"], retention.iter().map(row)));
+    }
+    if !records.is_empty() {
+        let row = |one: &Value| ["record", "queries", "expr"].map(|field| text(&one[field])).to_vec();
+        parts.push(table(&["RECORDED", "QUERIES", "EXPRESSION"], records.iter().map(row)));
+    }
+    if parts.is_empty() { "no plan is applied".to_owned() } else { parts.join("\n\n") }
+}
