@@ -1,10 +1,10 @@
 //! `flotilla ctl` asks a person at a terminal before it destroys data, and never asks a script.
 
 use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::local::{Up, eventually};
 use crate::members::ctl;
 use reqwest::StatusCode;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 /// Runs its arguments as the foreground process of a new terminal.
@@ -12,10 +12,19 @@ const ON_A_TERMINAL: &str = "import os, pty, sys; sys.exit(os.waitstatus_to_exit
 
 /// Returns whether the command succeeded and what the terminal showed. `shell` is a script that runs `"$@"`.
 fn on_terminal(shell: &str, url: &str, args: &[&str], typed: &str) -> (bool, String) {
+    on_terminal_after(shell, url, args, typed, None)
+}
+
+/// As [`on_terminal`], but runs `meanwhile` between the question and the answer.
+fn on_terminal_after(shell: &str, url: &str, args: &[&str], typed: &str, meanwhile: Option<&dyn Fn()>) -> (bool, String) {
     let mut command = Command::new("python3");
     command.args(["-c", ON_A_TERMINAL, "sh", "-c", shell, "sh", env!("CARGO_BIN_EXE_flotilla"), "ctl", "--url", url]).args(args);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut keyboard = child.stdin.take().unwrap();
+    if let Some(meanwhile) = meanwhile {
+        BufReader::new(child.stdout.as_mut().unwrap()).skip_until(b'?').unwrap();
+        meanwhile();
+    }
     keyboard.write_all(typed.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     (output.status.success(), String::from_utf8(output.stdout).unwrap())
@@ -35,7 +44,7 @@ fn assert_declined(url: &str, args: &[&str], losses: &[&str]) {
 async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     let dir = tempfile::tempdir().unwrap();
     let store = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--limits.late-window=10d", &format!("--backup.url=file://{}", store.path().display())]);
+    let mut up = Up::start_with(1, &dir, &["--limits.late-window=10d", "--query.usage-observation=1s", &format!("--backup.url=file://{}", store.path().display())]);
     up.wait_ready();
     let (url, caller, now) = (&up.urls()[0], Caller::new(&up), now_ms());
     let samples = vec![series(&[("__name__", "m"), ("job", "debug")], &[(now - 5 * 86_400_000, 1.0), (now, 2.0)])];
@@ -52,6 +61,9 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     assert!(typed(url, &keep("10d"), "y").0);
     assert_eq!(days(), Some(10));
     assert_declined(url, &keep("1d"), &["They replace these rules", "keep 10d"]);
+    // The answer is typed only after another caller has changed the rules.
+    let (is_success, shown) = on_terminal_after("exec \"$@\"", url, &keep("1d"), "y\n", Some(&|| drop(ctl(url, &keep("9d")).unwrap())));
+    assert!(!is_success && shown.contains("changed it meanwhile") && days() == Some(9), "{shown}");
     // Each would decline if it were asked.
     for (shell, days_set) in [("exec \"$@\" --yes", "11d"), ("\"$@\" && true", "12d"), ("exec \"$@\" </dev/null", "13d")] {
         let (is_success, shown) = on_terminal(shell, url, &keep(days_set), "n\n");
@@ -68,6 +80,9 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     assert_declined(url, &["alertmanager", "delete"], &["notify nobody"]);
     let drop_all = file("drop.yml", "[{source_labels: [job], regex: '.*', action: drop}]");
     assert_declined(url, &["ingest-rules", "default", "--set", &drop_all], &["dropped, for example"]);
+    let plan = file("plan.yml", "{workspace: default, drop: [{metrics: [m]}]}");
+    eventually("m is unused", || ctl(url, &["cost", "apply", &plan, "--dry-run"]).ok());
+    assert_declined(url, &["cost", "apply", &plan], &["discard the new samples of 1 metric(s): m"]);
     let backup = ctl(url, &["backup", "create", "--wait"]).unwrap();
     assert_declined(url, &["backup", "forget", backup["backup"].as_str().unwrap()], &["No other undamaged backup has: default"]);
     assert_declined(url, &["recover", "--accept-loss"], &["cannot be undone"]);

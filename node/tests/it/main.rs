@@ -18,6 +18,7 @@ mod clock_jump;
 mod cluster;
 mod confirmations;
 mod connections;
+mod cost_plan;
 mod definitions;
 mod dependencies;
 mod deploy;
