@@ -44,7 +44,11 @@ fn assert_declined(url: &str, args: &[&str], losses: &[&str]) {
 async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     let dir = tempfile::tempdir().unwrap();
     let store = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--limits.late-window=10d", "--query.usage-observation=1s", &format!("--backup.url=file://{}", store.path().display())]);
+    let mut up = Up::start_with(
+        1,
+        &dir,
+        &["--limits.late-window=10d", "--query.usage-observation=1s", &format!("--backup.url=file://{}", store.path().display())],
+    );
     up.wait_ready();
     let (url, caller, now) = (&up.urls()[0], Caller::new(&up), now_ms());
     let samples = vec![series(&[("__name__", "m"), ("job", "debug")], &[(now - 5 * 86_400_000, 1.0), (now, 2.0)])];

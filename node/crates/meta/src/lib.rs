@@ -11,7 +11,7 @@
 //! | [`ceilings`] | the operator's upper bounds for those limits |
 //! | [`chosen`] | workspace IDs that an operator chooses, and their reuse |
 //! | [`content`] | the contents of definitions, which are stored beside the state |
-//! | [`precondition`] | conditions on the version of a resource |
+//! | [`precondition`], [`conditional`] | conditions on the version of a resource, and commands that have one |
 //! | [`ingest`], [`relabel`] | ingest rules as they are stored, and their evaluation |
 //! | [`otlp`] | how a workspace translates OpenTelemetry metrics |
 //! | [`retention`] | retention rules and their progress |
@@ -30,6 +30,7 @@ pub mod ceilings;
 pub mod chosen;
 pub mod clock;
 pub mod command;
+pub mod conditional;
 pub mod content;
 pub mod cost_plan;
 pub mod disk;
@@ -120,6 +121,9 @@ pub const LEVEL_PROXY_URL: u32 = 9;
 
 /// The level from which ingest rules and retention rules can have the [marks](cost_plan) of cost plans.
 pub const LEVEL_COST_PLANS: u32 = 9;
+
+/// The level from which commands and edits of silences can be [conditional], and a rule group can move to another namespace in one step.
+pub const LEVEL_CONDITIONAL: u32 = 9;
 
 /// The level from which workspaces can have [chosen] IDs.
 pub const LEVEL_CHOSEN_IDS: u32 = 9;

@@ -28,7 +28,11 @@ pub(crate) fn warnings(workspaces: &Federation, selects: &[Select], now_ms: Time
             for (name, metric) in named(member, select, &rule.cost_plan) {
                 let start_ms = meta::retention::start_ms(metric);
                 let verb = if now_ms < start_ms { format!("will, from {} on, be", format_time(start_ms)) } else { "is".to_owned() };
-                warnings.insert(format!("{} {verb} kept for only {}d by a cost plan, and the query reads older samples", subject(name), rule.days));
+                warnings.insert(format!(
+                    "{} {verb} kept for only {}d by a cost plan, and the query reads older samples",
+                    subject(name),
+                    rule.days
+                ));
             }
         }
         if warnings.len() >= WARNINGS_MAX {

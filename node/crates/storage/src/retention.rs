@@ -60,7 +60,8 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
 
 /// The range that a rule has to delete at the safe time `now_ms`. Only a time that a majority has confirmed expires samples (`invariants.md` C5).
 fn due(meta: &MetaState, workspace: &WorkspaceRecord, record: &RetentionRecord, now_ms: Timestamp) -> Option<(Timestamp, Timestamp)> {
-    let confirmed_ms = meta.confirmed_ms().filter(|confirmed_ms| now_ms >= record.deletes_from_ms() && !record.rule.is_pending(*confirmed_ms))?;
+    let confirmed_ms =
+        meta.confirmed_ms().filter(|confirmed_ms| now_ms >= record.deletes_from_ms() && !record.rule.is_pending(*confirmed_ms))?;
     record.due(&workspace.limits, confirmed_ms.min(now_ms))
 }
 

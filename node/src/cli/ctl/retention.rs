@@ -66,7 +66,9 @@ pub(super) fn show(data: &Value) -> String {
                 format!("would delete the samples before {before} of {more}{} series", rule["series"])
             }
             (None, Some(before)) => format!("deleted before {before}"),
-            (None, None) => rule["notBefore"].as_str().map_or_else(|| "nothing deleted yet".to_owned(), |time| format!("pending until {time}")),
+            (None, None) => {
+                rule["notBefore"].as_str().map_or_else(|| "nothing deleted yet".to_owned(), |time| format!("pending until {time}"))
+            }
         };
         let _ = writeln!(out, "keep {}d {}: {state}", rule["days"], rule["selector"].as_str().unwrap_or_default());
         for example in rule["examples"].as_array().into_iter().flatten().filter_map(Value::as_str) {

@@ -8,8 +8,8 @@ use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
-use crate::http::etag;
 use crate::http::error::{ApiError, ErrorType};
+use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::Params;
 use crate::prometheus::query_api::read_error;
@@ -19,9 +19,9 @@ use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cluster::meta_client::newest;
-use meta::conditional::Part;
 use ingest::admit::AdmitLimits;
 use ingest::dry_run::try_on;
+use meta::conditional::Part;
 use meta::ingest::IngestRecord;
 use meta::relabel::Relabel;
 use meta::relabel::compile::{are_long, check_lengths};
@@ -47,7 +47,13 @@ const LOOKBACK_MS: i64 = 3_600_000;
 ///
 /// # Errors
 /// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
-pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
+pub async fn answer(
+    node: &ApiHandle,
+    endpoint: IngestRulesEndpoint,
+    id: &str,
+    granted: &Granted,
+    request: Request<Body>,
+) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if endpoint == IngestRulesEndpoint::GetIngestRules {
@@ -81,7 +87,8 @@ pub async fn answer(node: &ApiHandle, endpoint: IngestRulesEndpoint, id: &str, g
     if !rules.cost_plan.is_empty() {
         ensure_level(node, LEVEL_COST_PLANS)?;
     }
-    let undone = rule_lists::undo_warning(expectation.as_ref(), stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());
+    let undone =
+        rule_lists::undo_warning(expectation.as_ref(), stored.cost_plan.keys().filter(|name| !rules.cost_plan.contains_key(*name)).count());
     let workspace = rule_lists::replace(node, id, expectation, ServiceCommand::PutIngestRules { rules }, now_ms).await?;
     Ok(shown(node, &workspace.service.ingest, warning.into_iter().chain(undone)))
 }

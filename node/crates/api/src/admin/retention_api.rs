@@ -4,8 +4,8 @@ use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
-use crate::http::etag;
 use crate::http::error::{ApiError, ErrorType};
+use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::user_json;
 use crate::prometheus::query_api::read_error;
@@ -62,7 +62,13 @@ struct WrittenRule {
 ///
 /// # Errors
 /// 400 for an invalid rule; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
-pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, granted: &Granted, request: Request<Body>) -> Result<Response, ApiError> {
+pub async fn answer(
+    node: &ApiHandle,
+    endpoint: RetentionEndpoint,
+    id: &str,
+    granted: &Granted,
+    request: Request<Body>,
+) -> Result<Response, ApiError> {
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
@@ -83,7 +89,8 @@ pub async fn answer(node: &ApiHandle, endpoint: RetentionEndpoint, id: &str, gra
     let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::RetentionRules(id.to_owned()));
     let removed = workspace.service.retention_rules.iter().filter(|stored| rules.iter().all(|rule| rule.matchers != stored.rule.matchers));
     let is_undone = |name: &&String| rules.iter().all(|rule| !rule.cost_plan.contains_key(*name));
-    let undone = rule_lists::undo_warning(expectation.as_ref(), removed.flat_map(|stored| stored.rule.cost_plan.keys()).filter(is_undone).count());
+    let undone =
+        rule_lists::undo_warning(expectation.as_ref(), removed.flat_map(|stored| stored.rule.cost_plan.keys()).filter(is_undone).count());
     let workspace = rule_lists::replace(node, id, expectation, ServiceCommand::PutRetentionRules { rules }, now_ms).await?;
     Ok(shown(node, &workspace.service.retention_rules, undone))
 }

@@ -41,7 +41,8 @@ pub(super) fn tagged(node: &ApiHandle, response: Response, version: Version) -> 
 
 /// Warns a client that removes the generated rules of so many `metrics`, and may never have read them.
 pub(super) fn undo_warning(expectation: Option<&Expectation>, metrics: usize) -> Option<String> {
-    (metrics > 0 && expectation.is_none()).then(|| format!("these rules replace those of a cost plan, which is undone for {metrics} metric(s)"))
+    (metrics > 0 && expectation.is_none())
+        .then(|| format!("these rules replace those of a cost plan, which is undone for {metrics} metric(s)"))
 }
 
 pub(super) fn success(data: Value, warnings: impl IntoIterator<Item = String>) -> Response {

@@ -126,7 +126,8 @@ fn a_generated_retention_rule_refuses_samples_only_after_its_delay() {
         let cost_plan = [("m".to_owned(), meta::cost_plan::PlannedMetric { since_ms, ..Default::default() })].into();
         let matchers = vec![StoredMatcher::from(&Matcher::equal("__name__", "m"))];
         let rule = RetentionRule { selector: "m".to_owned(), matchers, days: 1, cost_plan };
-        let plan = plan(|record| record.service.retention_rules = vec![RetentionRecord { rule, set_ms: since_ms, deleted_before_ms: None }]);
+        let plan =
+            plan(|record| record.service.retention_rules = vec![RetentionRecord { rule, set_ms: since_ms, deleted_before_ms: None }]);
         let output = Output::of(&plan, Frames::new(frames_of(&[(M, &[NOW_MS - 3 * DAY_MS, NOW_MS])]).into()));
         assert_eq!(output.times()[0].2.len(), kept);
     }

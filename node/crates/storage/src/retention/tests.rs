@@ -26,7 +26,12 @@ const PATTERNS: [&str; 3] = ["a", "a|b", "b"];
 
 fn rule(pattern: &str, days: u32) -> RetentionRule {
     let matcher = Matcher::new("job", MatchOp::Regex, pattern).unwrap();
-    RetentionRule { selector: format!("{{{matcher}}}"), matchers: vec![StoredMatcher::from(&matcher)], days, cost_plan: PlannedMetrics::new() }
+    RetentionRule {
+        selector: format!("{{{matcher}}}"),
+        matchers: vec![StoredMatcher::from(&matcher)],
+        days,
+        cost_plan: PlannedMetrics::new(),
+    }
 }
 
 struct World {

@@ -118,7 +118,9 @@ pub(super) async fn apply(workspace: &Workspace<'_>, args: &ApplyArgs) -> Result
     let text = match (after == before, args.dry_run) {
         (true, _) => "nothing to change: the workspace has all rules of the plan".to_owned(),
         (false, true) => format!("The plan would:\n{}", added.effects()),
-        (false, false) => format!("Applied. The rules will:\n{}\nSee `flotilla ctl cost status` and `flotilla ctl cost undo`.", added.effects()),
+        (false, false) => {
+            format!("Applied. The rules will:\n{}\nSee `flotilla ctl cost status` and `flotilla ctl cost undo`.", added.effects())
+        }
     };
     Ok(Output { data: json!(added), text })
 }

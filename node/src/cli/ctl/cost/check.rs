@@ -1,9 +1,9 @@
 //! Decides from a fresh report whether a plan is still safe, and which rules follow from it.
 
+use super::CostError;
 use super::plan::{Plan, RecordEntry, quoted};
 use super::report::{by_name, describe, unverified_readers};
 use super::stored::{Generated, NAMESPACE, Stored};
-use super::CostError;
 use crate::cli::ctl::alerts::show::escaped;
 use meta::cost_plan::PlannedMetric;
 use rules::cost::{MetricCost, MetricState, Remedy, Report};

@@ -160,7 +160,12 @@ impl Plan {
             format!("metrics: [{}]\n    days: {days}\n    saves: {{bytes: {}}}", list(metrics), saves.bytes)
         };
         let record = |RecordEntry { record, expr, saves }: &RecordEntry| {
-            format!("record: {}\n    expr: {}\n    saves: {{series_read_per_day: {}}}", quoted(record), quoted(expr), saves.series_read_per_day)
+            format!(
+                "record: {}\n    expr: {}\n    saves: {{series_read_per_day: {}}}",
+                quoted(record),
+                quoted(expr),
+                saves.series_read_per_day
+            )
         };
         [
             "# Delete the entries that you do not want, then run `flotilla ctl cost apply FILE`.",
@@ -215,7 +220,8 @@ mod tests {
         let name = "a\"b\\c.\n#: \u{7}\u{7f}\u{85}\u{2028}\u{feff}\u{ffff}ü😀";
         let record = json!({"type": "record", "record": "job:m:sum", "expr": "sum by (job) ({\"m\"})"});
         let mut report = report(&[(name, json!({"type": "drop"})), ("007", json!({"type": "retention", "days": 7})), ("m", record)]);
-        report.unparsed = vec![serde_json::from_value(json!({"source": "dashboard", "name": "d", "expression": name, "error": ""})).unwrap()];
+        report.unparsed =
+            vec![serde_json::from_value(json!({"source": "dashboard", "name": "d", "expression": name, "error": ""})).unwrap()];
         let plan = Plan::of("default", &report, &Generated::default());
         assert_eq!([plan.drop.len(), plan.retention.len(), plan.record.len(), plan.write_relabel_configs.len()], [1; 4]);
         for text in [plan.to_yaml(&report), json!(plan).to_string()] {

@@ -40,7 +40,8 @@ pub(super) async fn dashboards(workspace: &Workspace<'_>, args: &DashboardsArgs)
         return upload(workspace, &args.files).await;
     }
     let data = workspace.caller.ask(Method::GET, &workspace.path("cost/dashboards"), &[]).await?;
-    let row = |one: &Value| vec![text(&one["name"]), text(&one["selectors"]), one["modifiedMs"].as_i64().map(format_time).unwrap_or_default()];
+    let row =
+        |one: &Value| vec![text(&one["name"]), text(&one["selectors"]), one["modifiedMs"].as_i64().map(format_time).unwrap_or_default()];
     Ok(Output { text: table(&["NAME", "SELECTORS", "UPLOADED"], items(&data).iter().map(row)), data })
 }
 
@@ -63,7 +64,9 @@ async fn upload(workspace: &Workspace<'_>, files: &[PathBuf]) -> Result<Output, 
         let dashboard: Value = serde_json::from_str(&content).map_err(|error| in_file(path, format_args!("not JSON: {error}")))?;
         let data = workspace.caller.put(&dashboard_path(workspace, &name), &dashboard).await.map_err(|error| in_file(path, error))?;
         lines.push(format!("uploaded dashboard {name:?} with {} selector(s)", data["selectors"]));
-        lines.extend(items(&data["unparsed"]).iter().map(|one| format!("  cannot parse {}: {}", text(&one["expression"]), text(&one["error"]))));
+        lines.extend(
+            items(&data["unparsed"]).iter().map(|one| format!("  cannot parse {}: {}", text(&one["expression"]), text(&one["error"]))),
+        );
         uploaded.push(json!({"name": name, "selectors": data["selectors"], "unparsed": data["unparsed"]}));
     }
     Ok(Output { data: uploaded.into(), text: lines.join("\n") })
@@ -90,5 +93,8 @@ pub(super) async fn keep(workspace: &Workspace<'_>, args: &KeepArgs) -> Result<O
     })
     .await?;
     let lines: Vec<String> = patterns.iter().map(|pattern| escaped(pattern)).collect();
-    Ok(Output { text: if lines.is_empty() { "the keep list is empty".to_owned() } else { lines.join("\n") }, data: json!({"patterns": patterns}) })
+    Ok(Output {
+        text: if lines.is_empty() { "the keep list is empty".to_owned() } else { lines.join("\n") },
+        data: json!({"patterns": patterns}),
+    })
 }

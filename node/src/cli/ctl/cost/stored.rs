@@ -118,7 +118,8 @@ impl Stored {
 
     /// Returns the new retention rules and ingest rules, each only if it changes.
     pub(super) fn lists(&self, wanted: &Generated) -> Result<(Option<Value>, Option<Value>), CtlError> {
-        let check = |kind, count, count_max| if count > count_max { Err(CostError::TooManyRules { kind, count, count_max }) } else { Ok(()) };
+        let check =
+            |kind, count, count_max| if count > count_max { Err(CostError::TooManyRules { kind, count, count_max }) } else { Ok(()) };
         let mut retention: Vec<_> = self.retention.iter().filter(|rule| rule.cost_plan.is_empty()).cloned().collect();
         retention.extend(retention_rules(&wanted.retention));
         check("retention", retention.len(), meta::retention::RULES_MAX)?;
@@ -141,7 +142,8 @@ async fn read_groups(workspace: &Workspace<'_>) -> Result<Vec<Group>, CtlError> 
         return Ok(Vec::new());
     }
     read(&response)?;
-    let namespaces: BTreeMap<String, Vec<Group>> = yaml::from_slice(response.body()).map_err(|error| CostError::Response(error.to_string()))?;
+    let namespaces: BTreeMap<String, Vec<Group>> =
+        yaml::from_slice(response.body()).map_err(|error| CostError::Response(error.to_string()))?;
     Ok(namespaces.into_values().flatten().collect())
 }
 
@@ -176,7 +178,8 @@ fn retention_rules(metrics: &BTreeMap<String, (u32, PlannedMetric)>) -> Vec<Rete
     let mut ordered: Vec<_> = metrics.iter().map(|(name, (days, metric))| (*days, metric.since_ms == 0, metric.since_ms, name)).collect();
     ordered.sort_unstable();
     for same_days in ordered.chunk_by(|a, b| a.0 == b.0) {
-        for names in pack(same_days.iter().map(|one| one.3), SELECTOR_BYTES_MAX - frame_bytes, |name| selector(&[name]).len() - frame_bytes) {
+        for names in pack(same_days.iter().map(|one| one.3), SELECTOR_BYTES_MAX - frame_bytes, |name| selector(&[name]).len() - frame_bytes)
+        {
             let cost_plan = names.iter().map(|name| ((*name).to_owned(), metrics[*name].1)).collect();
             rules.push(RetentionRule { selector: selector(&names), days: same_days[0].0, cost_plan, ..RetentionRule::default() });
         }
@@ -200,7 +203,8 @@ mod tests {
         assert!(patterns.len() == 8 && patterns.iter().all(|pattern| pattern.len() <= SHORT_REGEX_BYTES_MAX), "{}", patterns.len());
         assert!(patterns.iter().flat_map(|pattern| names_of(pattern).unwrap()).eq(names(1000)));
 
-        let mut retention: BTreeMap<_, _> = names(1000).map(|name| (name, (7, PlannedMetric { since_ms: 1, ..PlannedMetric::default() }))).collect();
+        let mut retention: BTreeMap<_, _> =
+            names(1000).map(|name| (name, (7, PlannedMetric { since_ms: 1, ..PlannedMetric::default() }))).collect();
         let rules = retention_rules(&retention);
         for rule in &rules {
             let matchers = promql::parse_selector(&rule.selector).unwrap();
