@@ -20,6 +20,7 @@ mod conditional;
 mod confirmations;
 mod connections;
 mod cost_plan;
+mod cost_report;
 mod definitions;
 mod dependencies;
 mod deploy;
