@@ -30,6 +30,7 @@ pub mod remote_read;
 pub mod result;
 pub mod scan;
 pub mod statistics;
+pub mod usage;
 
 pub use handle::QueryHandle;
 
