@@ -161,6 +161,6 @@ fn read_file(path: &Path) -> Result<Vec<u8>, CtlError> {
 
 /// Formats a number of bytes with a binary unit.
 fn size(bytes: u64) -> String {
-    let unit = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >> shift > 0);
+    let unit = [(40u32, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >> *shift > 0);
     unit.map_or_else(|| format!("{bytes}B"), |(shift, unit)| format!("{:.1}{unit}", bytes as f64 / (1u64 << shift) as f64))
 }

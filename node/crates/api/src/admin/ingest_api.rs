@@ -46,7 +46,8 @@ const LOOKBACK_MS: i64 = 3_600_000;
 /// Answers a request of the rules of workspace `id`.
 ///
 /// # Errors
-/// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 412 if the precondition fails; 503 if the cluster cannot decide or read now.
+/// 400 for what is no rule, in Prometheus's words; 404 without the workspace; 412 if the precondition fails; 503 if the cluster
+/// cannot decide or read now.
 pub async fn answer(
     node: &ApiHandle,
     endpoint: IngestRulesEndpoint,

@@ -163,7 +163,8 @@ async fn change(
         stored.write(workspace, &wanted, &mut done).await?;
         Ok((before, wanted))
     };
-    match Box::pin(versioned::retry(attempt)).await {
+    let result: Result<_, CtlError> = Box::pin(versioned::retry(attempt)).await;
+    match result {
         Err(source) if !done.is_empty() => Err(CostError::Partial { done, source: Box::new(source) }.into()),
         result => result,
     }

@@ -125,7 +125,8 @@ impl Plan {
             return Err(PlanError::Repeated { name: name.clone() });
         }
         let for_senders = plan.dropped_by_senders();
-        match plan.dropped().into_iter().find(|name| !plan.write_relabel_configs.is_empty() && !for_senders.contains(*name)).cloned() {
+        let missing = plan.dropped().into_iter().find(|name| !for_senders.contains(*name)).cloned();
+        match missing.filter(|_| !plan.write_relabel_configs.is_empty()) {
             Some(name) => Err(PlanError::NotForSenders { name }),
             None => Ok(plan),
         }
