@@ -19,6 +19,7 @@ mod cluster;
 mod conditional;
 mod confirmations;
 mod connections;
+mod cost_plan;
 mod cost_report;
 mod definitions;
 mod dependencies;

@@ -20,6 +20,10 @@ pub enum Part {
     Configuration(String),
     /// The limits.
     Quotas(String),
+    /// The ingest rules.
+    IngestRules(String),
+    /// The retention rules.
+    RetentionRules(String),
     /// The identity policy with this name.
     Policy(String),
     /// The trust policy of the role with this name.
@@ -31,9 +35,13 @@ impl Part {
     #[must_use]
     pub fn workspace(&self) -> Option<&str> {
         match self {
-            Self::Namespace(id, _) | Self::RuleSettings(id) | Self::Alertmanager(id) | Self::Configuration(id) | Self::Quotas(id) => {
-                Some(id)
-            }
+            Self::Namespace(id, _)
+            | Self::RuleSettings(id)
+            | Self::Alertmanager(id)
+            | Self::Configuration(id)
+            | Self::Quotas(id)
+            | Self::IngestRules(id)
+            | Self::RetentionRules(id) => Some(id),
             Self::Policy(_) | Self::Trust(_) => None,
         }
     }
@@ -47,6 +55,8 @@ impl fmt::Display for Part {
             Self::Alertmanager(_) => f.write_str("the Alertmanager definition"),
             Self::Configuration(_) => f.write_str("the configuration of the workspace"),
             Self::Quotas(_) => f.write_str("the set of limits"),
+            Self::IngestRules(_) => f.write_str("the list of ingest rules"),
+            Self::RetentionRules(_) => f.write_str("the list of retention rules"),
             Self::Policy(name) => write!(f, "the policy {name:?}"),
             Self::Trust(role) => write!(f, "the trust policy of the role {role:?}"),
         }
@@ -77,7 +87,7 @@ pub struct Conditional {
     pub now_ms: i64,
 }
 
-fn version_of_json(value: &impl Serialize) -> Version {
+pub(crate) fn version_of_json(value: &impl Serialize) -> Version {
     Version::of(serde_json::to_vec(value).unwrap_or_default())
 }
 
@@ -104,6 +114,8 @@ impl MetaState {
                 version_of_json(&(periods, service.rule_query_offset_s.unwrap_or(0), &service.label_set_limits))
             }
             Part::Quotas(_) => version_of_json(&workspace?.quotas),
+            Part::IngestRules(_) => workspace?.service.ingest.version(),
+            Part::RetentionRules(_) => crate::retention::version(&workspace?.service.retention_rules),
             Part::Policy(name) => Version::of(self.directory.policies.get(name)?.text()),
             Part::Trust(role) => Version::of(self.directory.roles.get(role)?.trust.text()),
         })

@@ -169,12 +169,19 @@ impl ServiceRecord {
         namespaces.chain(others.map(|definition| (None, definition)))
     }
 
+    /// Whether a cost plan has generated any of its ingest rules or retention rules.
+    #[must_use]
+    pub fn has_cost_plan(&self) -> bool {
+        !self.ingest.cost_plan.is_empty() || self.retention_rules.iter().any(|record| !record.rule.cost_plan.is_empty())
+    }
+
     /// Bytes of its definitions, policy and rules.
     #[must_use]
     pub fn document_bytes(&self) -> usize {
         let definitions = self.definitions().map(|(_, definition)| definition.data.bytes());
         let definitions = definitions.chain(self.rule_settings.as_ref().map(String::len));
-        let selectors = self.retention_rules.iter().map(|record| record.rule.selector.len());
+        let selectors =
+            self.retention_rules.iter().map(|record| record.rule.selector.len() + super::cost_plan::stored_bytes(&record.rule.cost_plan));
         definitions.chain(selectors).sum::<usize>()
             + self.policy.as_ref().map_or(0, |policy| policy.document.len())
             + self.ingest.text_bytes()

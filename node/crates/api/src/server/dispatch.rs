@@ -45,8 +45,8 @@ pub(super) async fn dispatch(
         E::ShowLimits => limits_api::show(node, part("workspace")).await.into_response(),
         E::PutLimits => limits_api::put(node, part("workspace"), &granted, request).await.into_response(),
         E::OtlpSettings => otlp::settings(node, part("workspace"), request).await.into_response(),
-        E::Retention(endpoint) => retention_api::answer(node, endpoint, part("workspace"), request).await.into_response(),
-        E::IngestRules(endpoint) => ingest_api::answer(node, endpoint, part("workspace"), request).await.into_response(),
+        E::Retention(endpoint) => retention_api::answer(node, endpoint, part("workspace"), &granted, request).await.into_response(),
+        E::IngestRules(endpoint) => ingest_api::answer(node, endpoint, part("workspace"), &granted, request).await.into_response(),
         E::Readers(endpoint) => {
             Box::pin(admin::readers_api::answer(node, endpoint, part("workspace"), part("dashboard"), request)).await.into_response()
         }
