@@ -128,7 +128,9 @@ pub(crate) fn aliases(endpoint: Endpoint, has_group: bool, is_new: bool) -> &'st
         Endpoint::Ruler(R::PutGroup | R::PutNamespace) if is_new => {
             &[A::PutRuleGroupsNamespace, A::CreateRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite]
         }
-        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::MoveGroup | R::Backfill) => &[A::PutRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite],
+        Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::MoveGroup | R::Backfill) => {
+            &[A::PutRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite]
+        }
         // Deleting a group rewrites its namespace, or deletes it with the last group.
         Endpoint::Ruler(R::DeleteGroups) if has_group => &[A::DeleteRuleGroupsNamespace, A::PutRuleGroupsNamespace],
         Endpoint::Ruler(R::DeleteGroups) => &[A::DeleteRuleGroupsNamespace],

@@ -233,10 +233,7 @@ pub async fn of(node: &RulesHandle, workspace: &Workspace) -> Result<Arc<Setting
 ///
 /// # Errors
 /// The query threads are overloaded.
-pub(crate) async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
->>=======
 pub async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
->>>>>>> theirs
     let (id, text) = (&workspace.id, workspace.service.rule_settings.as_deref().unwrap_or_default());
     let cached = node.rule_cache().with(id, |cache| cache.settings.as_ref().filter(|(known, _)| known == text).map(|(_, s)| Arc::clone(s)));
     if let Some(settings) = cached {
