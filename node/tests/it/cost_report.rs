@@ -194,8 +194,8 @@ async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_
     put_rules(&owner, "secret").await;
 
     assert_eq!(restricted.get(0, COST, &[]).await.0, StatusCode::FORBIDDEN);
-    let (open, secret, hidden) = ("open/g/unread_output", "secret/g/unread_output", "a rule of a hidden namespace");
-    for (caller, expected) in [(&owner, &[open, secret][..]), (&partial, &[hidden, open]), (&counter, &[hidden])] {
+    let (open, secret, hidden) = ("open/g/unread_output", "secret/g/unread_output", "(hidden)");
+    for (caller, expected) in [(&owner, [open, secret]), (&partial, [open, hidden]), (&counter, [hidden; 2])] {
         let found = report(caller, 0, &[("match", "h_bucket")]).await;
         assert_eq!(found.metrics[0].readers.iter().map(|reader| reader.name.as_str()).collect::<Vec<_>>(), expected);
         assert_eq!(found.metrics[0].needed_labels, Some(BTreeSet::from(["cluster", "job", "le", "team"].map(str::to_owned))));

@@ -25,10 +25,13 @@ use query::federation::Federation;
 use query::gaps::Gaps;
 use rules::cost::{self, MetricState, Report, ReportError, ReportRequest};
 use rules::group::CallError;
-use std::collections::BTreeSet;
+use rules::usage::Source;
+use std::collections::{BTreeMap, BTreeSet};
 
 const LIMIT_DEFAULT: usize = 100;
 const PATTERN_BYTES_MAX: usize = 4 << 10;
+/// Replaces the name of a rule that the caller may not list.
+const HIDDEN: &str = "(hidden)";
 
 /// Which metrics the response lists.
 struct Filter {
@@ -79,8 +82,7 @@ pub(crate) async fn answer(
     let meta = newest(node).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     let workspace: &WorkspaceRecord =
         meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}")))?;
-    let hidden_namespaces = hidden_namespaces(node, granted, workspace.service.rules.keys());
-    let request = ReportRequest { workspaces, workspace, client, policy_labels: policy_labels(node, workspace), hidden_namespaces };
+    let request = ReportRequest { workspaces, workspace, client, policy_labels: policy_labels(node, workspace) };
     let (mut report, memory) = cost::collect(node.rules(), request).await.map_err(|error| match error {
         ReportError::Query(error) => api_error(error),
         ReportError::Usage(error @ CallError::NoWorkspace { .. }) => ApiError::new(ErrorType::NotFound, error),
@@ -88,9 +90,12 @@ pub(crate) async fn answer(
     })?;
     let since_ms = report.measured_day_ms.unwrap_or_else(|| node.time().latest()).saturating_sub(DAY_MS);
     let warnings = Gaps::of([workspace], [(since_ms, Timestamp::MAX)]).warnings();
-    let noted = warnings.clone();
+    let (shown, noted) = (shown_namespaces(node, granted, workspace), warnings.clone());
     let body = node.compute(move || {
         filter.apply(&mut report);
+        if let Some(shown) = &shown {
+            hide_rules(&mut report, shown);
+        }
         let mut success = Success::begin();
         serde_json::to_writer(&mut success.out, &report).map(|()| success.finish(Annotations { warnings: &noted, infos: &[] }))
     });
@@ -106,12 +111,30 @@ fn policy_labels(node: &ApiHandle, workspace: &WorkspaceRecord) -> BTreeSet<Stri
     meta.directory.documents().chain(&own).flat_map(|document| document.policy().label_names(&arn)).map(str::to_owned).collect()
 }
 
-/// Returns those of `namespaces` whose rules the caller may not list.
-fn hidden_namespaces<'a>(node: &ApiHandle, granted: &Granted, namespaces: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
-    let hidden = granted.ask(node, |decider, subject| {
+/// Returns for each namespace whether the caller may list its rules, or `None` if access is not controlled.
+fn shown_namespaces(node: &ApiHandle, granted: &Granted, workspace: &WorkspaceRecord) -> Option<BTreeMap<String, bool>> {
+    granted.ask(node, |decider, subject| {
         let (endpoint, subject) = (Endpoint::Ruler(RulerEndpoint::Rules), Subject { action: Action::ListRules, ..subject.clone() });
         let may_list = decider.decide(Some(endpoint), &subject).is_allowed();
-        namespaces.filter(|name| !may_list || decider.hides_namespace(endpoint, &subject, name)).cloned().collect()
-    });
-    hidden.unwrap_or_default()
+        workspace.service.rules.keys().map(|name| (name.clone(), may_list && !decider.hides_namespace(endpoint, &subject, name))).collect()
+    })
+}
+
+/// Removes the names and texts of rules outside the shown namespaces, including any that was created meanwhile. They still count as readers.
+fn hide_rules(report: &mut Report, shown: &BTreeMap<String, bool>) {
+    // A namespace can contain slashes. A name without any stands for the rules of other workspaces.
+    let is_hidden = |name: &str| {
+        let decisions = || name.match_indices('/').filter_map(|(at, _)| shown.get(&name[..at]));
+        name.contains('/') && (decisions().next().is_none() || decisions().any(|is_shown| !is_shown))
+    };
+    let readers = report.metrics.iter_mut().flat_map(|metric| &mut metric.readers).chain(&mut report.broad_readers);
+    for reader in readers.filter(|reader| reader.source == Source::Rule && is_hidden(&reader.name)) {
+        HIDDEN.clone_into(&mut reader.name);
+    }
+    for unparsed in report.unparsed.iter_mut().filter(|unparsed| unparsed.source == Source::Rule && is_hidden(&unparsed.name)) {
+        for text in [&mut unparsed.name, &mut unparsed.expression, &mut unparsed.error] {
+            HIDDEN.clone_into(text);
+        }
+    }
+    report.unread_rules.retain(|name| !is_hidden(name));
 }

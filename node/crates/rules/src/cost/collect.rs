@@ -39,8 +39,6 @@ pub struct ReportRequest<'a> {
     pub client: &'a str,
     /// The labels that access policies for the workspace refer to.
     pub policy_labels: BTreeSet<String>,
-    /// The namespaces whose rules the caller may not see.
-    pub hidden_namespaces: BTreeSet<String>,
 }
 
 /// Why there is no report.
@@ -62,19 +60,13 @@ pub enum ReportError {
 /// # Errors
 /// Any input is missing. A report is never partial.
 pub fn collect<'a>(node: &'a Arc<RulesHandle>, request: ReportRequest<'a>) -> BoxFuture<'a, Result<(Report, Claim), ReportError>> {
-    let ReportRequest { workspaces, workspace, client, policy_labels, mut hidden_namespaces } = request;
+    let ReportRequest { workspaces, workspace, client, policy_labels } = request;
     Box::pin(async move {
         let mut namespaces = Vec::new();
         for (name, stored) in &workspace.service.rules {
             namespaces.extend(definition::load(node, &workspace.id, name, stored).await?.ok());
         }
-        let mut usage = usage::read(node, &workspace.id).await?;
-        // No access decision covers a namespace that was created meanwhile.
-        if let Some(newest) = node.meta().workspace(&workspace.id) {
-            hidden_namespaces
-                .extend(newest.record.service.rules.keys().filter(|name| !workspace.service.rules.contains_key(*name)).cloned());
-        }
-        usage.hide_namespaces(&hidden_namespaces);
+        let usage = usage::read(node, &workspace.id).await?;
         let inputs = Arc::new((workspace.clone(), namespaces, policy_labels, usage));
         let attempt = |memory: Claim, deadline| {
             let inputs = Arc::clone(&inputs);
