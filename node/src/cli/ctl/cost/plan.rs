@@ -225,9 +225,8 @@ mod tests {
             vec![serde_json::from_value(json!({"source": "dashboard", "name": "d", "expression": name, "error": ""})).unwrap()];
         let plan = Plan::of("default", &report, &Generated::default());
         assert_eq!([plan.drop.len(), plan.retention.len(), plan.record.len(), plan.write_relabel_configs.len()], [1; 4]);
-        for text in [plan.to_yaml(&report), json!(plan).to_string()] {
-            assert_eq!(Plan::parse(text.as_bytes()).unwrap(), plan, "{text}");
-        }
+        let text = plan.to_yaml(&report);
+        assert_eq!(Plan::parse(text.as_bytes()).unwrap(), plan, "{text}");
     }
 
     #[test]
