@@ -15,6 +15,14 @@ impl<T: Clone> Shared<T> {
     }
 }
 
+impl<T> Shared<T> {
+    /// Returns the pointer to the value.
+    #[must_use]
+    pub fn as_arc(&self) -> &Arc<T> {
+        &self.0
+    }
+}
+
 impl<T> Clone for Shared<T> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))

@@ -127,7 +127,7 @@ impl Spec {
     }
 
     pub(crate) fn job(&self) -> &Arc<Job> {
-        &self.job.0
+        self.job.as_arc()
     }
 }
 
