@@ -10,7 +10,10 @@ test("before the end of the observation no metric is unused, and a reader is off
   const { workspaceId: workspace } = await (await cluster.send("workspaces", { alias: "cost" })).json();
   const line = JSON.stringify({ metric: { __name__: "unseen" }, values: [1], timestamps: [Date.now()] });
   await cluster.send(`workspaces/${workspace}/api/v1/import`, `${line}\n`);
-  const document = JSON.stringify({ Version: "2012-10-17", Statement: { Effect: "Allow", Action: "aps:GetTsdbStatus", Resource: "*" } });
+  const document = JSON.stringify({
+    Version: "2012-10-17",
+    Statement: { Effect: "Allow", Action: ["aps:GetTsdbStatus", "aps:QueryMetrics", "aps:DescribeWorkspace"], Resource: "*" },
+  });
   await cluster.send("access/create-user", { name: "accountant" });
   await cluster.send("access/put-inline-policy", { holder: { kind: "user", name: "accountant" }, name: "own", document });
   const { data } = await (await cluster.send("access/create-token", { user: "accountant" })).json();
