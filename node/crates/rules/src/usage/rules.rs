@@ -142,7 +142,6 @@ mod tests {
 
     #[test]
     #[ignore = "needs FLOTILLA_CONFORMANCE"]
-    #[expect(clippy::disallowed_methods, reason = "tests find their data through the environment")]
     fn no_input_of_the_conformance_rules_is_without_a_reader() {
         let folder = PathBuf::from(std::env::var_os("FLOTILLA_CONFORMANCE").unwrap());
         let paths = [files(&folder.join("rules")), files(&folder.join("rules-more"))].concat();
