@@ -25,7 +25,8 @@ DATA = Path(os.environ["FLOTILLA_CONFORMANCE"])
 DASHBOARDS = sorted((DATA / "dashboards").glob("*.json"))
 PLANNED, CONTROL = sys.argv[1], os.environ["CONTROL"]
 EXPORTER = f"127.0.0.1:{os.environ['PORT']}"
-COLLECTORS = "cpu diskstats entropy filefd filesystem loadavg meminfo netdev netstat sockstat softnet stat time uname vmstat".split()
+COLLECTORS = ["cpu", "diskstats", "entropy", "filefd", "filesystem", "loadavg", "meminfo", "netdev", "netstat", "sockstat", "softnet"]
+COLLECTORS += ["stat", "time", "uname", "vmstat"]
 VARIABLES = {"__rate_interval": "1m", "resolution": "1s", "job": "node", "node": EXPORTER, "cluster": "c"}
 Series = frozenset[tuple[str, str]]
 
