@@ -59,7 +59,7 @@ impl Policy {
 /// Returns the denial of the action and resource of `context`, which are other names for what a request does as `own`.
 pub(crate) fn alias_denial(policies: &PolicySet<'_>, context: &Context<'_>, resource: &str, own: (Action, &str)) -> Option<Decision> {
     statements(policies.granting(context).chain(policies.session), Effect::Deny)
-        .find(|(_, statement)| statement.reach(context, resource).is_some() && !statement.spares(own, resource))
+        .find(|(_, statement)| statement.reach(context, resource).is_some() && !statement.spares(own, (context.action, resource)))
         .map(|(name, statement)| Decision::denied(Denial::Explicit, Some(statement.name(name))))
 }
 
@@ -116,8 +116,8 @@ fn series_of<'a>(
 }
 
 impl Statement {
-    /// Whether a statement that denies an alias on `resource` is evidently not meant for the request.
-    fn spares(&self, (action, own): (Action, &str), resource: &str) -> bool {
+    /// Whether a statement that denies `alias` on `resource` is evidently not meant for the request.
+    fn spares(&self, (action, own): (Action, &str), (alias, resource): (Action, &str)) -> bool {
         let has_own_action = self.actions.set.contains(action);
         if self.actions.is_negated && !has_own_action {
             return true;
@@ -126,8 +126,10 @@ impl Statement {
             return false;
         }
         if resource.split(':').nth(5).is_some_and(|name| name.starts_with("workspace/")) {
-            // As in AMP, denying an action on a workspace does not deny it on the workspace's namespaces.
-            return has_own_action || self.resources.as_ref().is_some_and(|list| list.is_negated && !list.contain(own));
+            // As in AMP, denying an action on a workspace does not deny it on the workspace's namespaces. Their rules still query
+            // and write the workspace's series, so a denial of that holds even if the statement also covers the request's own action.
+            let is_on_series = matches!(alias, Action::QueryMetrics | Action::RemoteWrite);
+            return (has_own_action && !is_on_series) || self.resources.as_ref().is_some_and(|list| list.is_negated && !list.contain(own));
         }
         // `NotResource` exempts the namespaces of an exempt workspace, unless it chooses among namespaces.
         self.resources.as_ref().is_some_and(|list| {

@@ -132,7 +132,9 @@ impl Decider<'_> {
         let mut names: Vec<(Action, Resource)> = Vec::new();
         if let Some(name) = &subject.namespace {
             let namespace = Resource::from(home.rule_groups_namespace(id, name));
-            names.extend(aliases.iter().chain([&subject.action]).map(|action| (*action, namespace.clone())));
+            // Series belong to the workspace, so only its ARN and its tags decide on queries and writes.
+            let of_namespace = aliases.iter().filter(|action| !matches!(**action, Action::QueryMetrics | Action::RemoteWrite));
+            names.extend(of_namespace.chain([&subject.action]).map(|action| (*action, namespace.clone())));
         }
         let of_workspace = aliases.iter().filter(|action| action.resource_type() == ResourceType::Workspace);
         names.extend(of_workspace.map(|action| (*action, home.workspace(id).into())));

@@ -245,6 +245,17 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
             assert!(world.decide(route, ("other", "n")).is_allowed(), "{action}: {}", route.path);
         }
     }
+    for deny in [
+        statement("Deny", &["aps:*"], WORKSPACE),
+        json!({"Effect": "Deny", "NotAction": "aps:List*", "Resource": WORKSPACE}),
+        json!({"Effect": "Deny", "Action": "aps:QueryMetrics", "NotResource": "arn:aws:aps:*:*:workspace/other"}),
+    ] {
+        let world = World::new(&[allow(&["aps:*"]), deny.clone()], None);
+        for route in of_workspaces().filter(|route| stores_rules(route)) {
+            let allowed = [world.allows(route), world.decide(route, ("other", "n")).is_allowed()];
+            assert_eq!(allowed, [false, true], "{deny}: {:?} {}", route.methods, route.path);
+        }
+    }
 }
 
 #[test]
