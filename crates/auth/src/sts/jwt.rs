@@ -24,6 +24,9 @@ pub enum TokenError {
     /// It is not a token.
     #[error("The ID Token provided is not a valid JWT")]
     Malformed,
+    /// It exceeds the length limit.
+    #[error("The ID Token has more than {TOKEN_CHARS_MAX} characters; configure the provider to send fewer groups or claims")]
+    TooLong,
     /// Its algorithm is not accepted, or it demands what is not understood here.
     #[error("Token signature algorithm is not supported")]
     Algorithm,
@@ -65,6 +68,7 @@ impl TokenError {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Malformed
+            | Self::TooLong
             | Self::Algorithm
             | Self::UnknownIssuer
             | Self::UnknownKey { .. }
@@ -195,7 +199,7 @@ impl Issuers {
     fn verify_signed(&self, token: &str, only: Option<&str>, now_ms: Timestamp) -> Result<(&Issuer, WebIdentity, Value), TokenError> {
         let token = token.trim();
         if token.len() > TOKEN_CHARS_MAX {
-            return Err(TokenError::Malformed);
+            return Err(TokenError::TooLong);
         }
         let (message, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, payload) = message.split_once('.').filter(|(_, claims)| !claims.contains('.')).ok_or(TokenError::Malformed)?;

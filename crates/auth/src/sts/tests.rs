@@ -86,7 +86,8 @@ fn every_other_token_is_refused_by_its_fact() {
         };
         assert_eq!((error.code(), error.status()), code, "{name}");
     }
-    assert_eq!(issuers.verify(&"a".repeat(20_001), 0), Err(TokenError::Malformed));
+    assert_eq!(issuers.verify(&"a".repeat(20_000), 0), Err(TokenError::Malformed));
+    assert_eq!(issuers.verify(&"a".repeat(20_001), 0), Err(TokenError::TooLong));
     for now_ms in [i64::MIN, i64::MAX] {
         assert!(issuers.verify(&tokens.accepted["RS256"], now_ms).is_err());
     }
