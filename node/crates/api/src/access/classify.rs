@@ -131,6 +131,8 @@ pub(crate) fn aliases(endpoint: Endpoint, has_group: bool, is_new: bool) -> &'st
         Endpoint::Ruler(R::PutGroup | R::PutNamespace | R::MoveGroup | R::Backfill) => {
             &[A::PutRuleGroupsNamespace, A::QueryMetrics, A::RemoteWrite]
         }
+        // The settings decide where the alerts of rules are sent.
+        Endpoint::Ruler(R::PutSettings) => &[A::QueryMetrics],
         // Deleting a group rewrites its namespace, or deletes it with the last group.
         Endpoint::Ruler(R::DeleteGroups) if has_group => &[A::DeleteRuleGroupsNamespace, A::PutRuleGroupsNamespace],
         Endpoint::Ruler(R::DeleteGroups) => &[A::DeleteRuleGroupsNamespace],

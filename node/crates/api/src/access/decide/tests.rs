@@ -241,7 +241,8 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
     for action in [Action::QueryMetrics, Action::RemoteWrite] {
         let world = World::new(&[allow(&["aps:*"]), statement("Deny", &[action.as_str()], WORKSPACE)], None);
         for route in of_workspaces().filter(|route| route.action != Some(action)) {
-            assert_eq!(world.allows(route), !stores_rules(route), "{action}: {:?} {}", route.methods, route.path);
+            let sends_alerts = action == Action::QueryMetrics && route.endpoint == Endpoint::Ruler(routes::RulerEndpoint::PutSettings);
+            assert_eq!(world.allows(route), !stores_rules(route) && !sends_alerts, "{action}: {:?} {}", route.methods, route.path);
             assert!(world.decide(route, ("other", "n")).is_allowed(), "{action}: {}", route.path);
         }
     }
