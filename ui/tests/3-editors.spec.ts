@@ -216,3 +216,78 @@ test("policies and trust policies are not overwritten", async ({ page, cluster, 
   await cluster.send("access/delete-role", { name: "edited" });
   await cluster.send("access/delete-policy", { name: "shared" });
 });
+
+/** Answers the requests for `routes` as a cluster below feature level 9 does. */
+const simulateUpgrade = (page: Page, routes: RegExp) =>
+  page.route(routes, async (route) => {
+    const sent = route.request().headers();
+    const error = "If-Match and If-None-Match are available once every node is upgraded";
+    if (sent["if-match"] || sent["if-none-match"]) return route.fulfill({ status: 503, json: { status: "error", error } });
+    const response = await route.fetch();
+    return route.fulfill({ response, headers: Object.fromEntries(Object.entries(response.headers()).filter(([name]) => name !== "etag")) });
+  });
+
+test("during an upgrade, a policy is created, but not over another one", async ({ page, cluster, open }) => {
+  const document = JSON.stringify({ Version: "2012-10-17", Statement: [{ Effect: "Deny", Action: "aps:ListRules", Resource: "*" }] });
+  await simulateUpgrade(page, /\/access\/(document|put-policy)/);
+  await open("access", { tab: "policies" });
+  await press(page, "Create policy");
+  await page.getByRole("dialog").getByLabel("Name").fill("taken");
+  await cluster.send("access/put-policy", { name: "taken", document });
+  await submit(page, "Create");
+  await expect(page.getByRole("dialog")).toContainText('the policy "taken" already exists');
+  expect(await read(cluster, "access/document?policy=taken")).toContain("Deny");
+  await page.getByRole("dialog").getByLabel("Name").fill("free");
+  await confirm(page, "Create");
+  expect(await read(cluster, "access/document?policy=free")).toContain("Allow");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+  for (const name of ["taken", "free"]) await cluster.send("access/delete-policy", { name });
+});
+
+test("during an upgrade, the Alertmanager configuration is created, and conflicts are shown", async ({ page, cluster, open }) => {
+  const { workspace, base } = await createWorkspace(cluster, "upgrade-editor");
+  const [route, text] = [`${base}/mimir/api/v1/alerts`, page.getByLabel("alertmanager.yml")];
+  const config = (name: string) => `route: {receiver: ${name}}\nreceivers: [{name: ${name}}]\n`;
+  const saveOverColleague = async (name: string) => {
+    await text.fill(config("mine"));
+    await cluster.send(route, JSON.stringify({ alertmanager_config: config(name) }));
+    await press(page, "Save configuration");
+    await expect(marked(page, "Stored version").first()).toContainText(name);
+    expect(await read(cluster, route)).toContain(name);
+  };
+  await simulateUpgrade(page, /\/mimir\/api\/v1\/alerts/);
+  await open("alerts", { workspace, tab: "configuration" });
+  await saveOverColleague("created");
+  await change(cluster, "DELETE", route);
+  await page.reload();
+  await press(page, "Save configuration");
+  await expect(page.getByText("The configuration is saved.")).toBeVisible();
+  expect(await read(cluster, route)).toContain("mine");
+
+  await cluster.send(route, JSON.stringify({ alertmanager_config: config("first") }));
+  await page.reload();
+  await saveOverColleague("changed");
+  await press(page, "Keep my draft");
+  // The end of the upgrade is no conflict.
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+  await page.reload();
+  await press(page, "Save configuration");
+  await expect(page.getByText("The configuration is saved.")).toBeVisible();
+  expect(await read(cluster, route)).toContain("mine");
+});
+
+test("a name that the browser resolves as a path changes nothing", async ({ page, cluster, open }) => {
+  const { workspace, base } = await createWorkspace(cluster, "dot-names");
+  const rules = `${base}/config/v1/rules/team`;
+  for (const name of ["g", "."]) await cluster.send(rules, group(name, 1));
+  const before = await read(cluster, rules);
+  await open("alerts", { workspace, tab: "editor", namespace: "team", group: "g" });
+  await page.getByLabel("Namespace").fill(".");
+  await saveGroup(page);
+  await expect(page.getByRole("alert")).toContainText('cannot use a namespace or group named "."');
+  await open("alerts", { workspace, tab: "rules" });
+  await page.getByRole("region", { name: "team / .", exact: true }).getByRole("button", { name: "Delete" }).click();
+  await submit(page, "Delete");
+  await expect(page.getByRole("dialog")).toContainText('cannot use a namespace or group named "."');
+  expect(await read(cluster, rules)).toBe(before);
+});

@@ -8,7 +8,7 @@ import { ApiError, send, type Params } from "./client";
 export interface Stored<T> {
   value: T;
   exists: boolean;
-  /** Null also while the cluster is being upgraded. A change is then unconditional. */
+  /** Null also while the cluster is being upgraded. The browser then compares the versions. */
   etag: string | null;
 }
 
@@ -39,7 +39,7 @@ export interface Resource<T> {
   merge?: (mine: T, base: T, stored: T) => T;
 }
 
-/** Stores `value`. The headers make the request fail if the resource is no longer `base`. */
+/** Stores `value`. The headers make the request fail if the resource is no longer `base`. They can be empty during an upgrade. */
 export type Write<T> = (value: T, headers: Record<string, string>, base: Stored<T>) => Promise<unknown>;
 
 interface Draft<T> {
@@ -64,9 +64,26 @@ export interface Editing<T> {
   save: (write: Write<T>, onSaved?: (warnings: string[]) => void) => void;
 }
 
-function conditionOf({ exists, etag }: Stored<unknown>): Record<string, string> {
-  if (!exists) return { "If-None-Match": "*" };
-  return etag ? { "If-Match": etag } : {};
+function isSameVersion<T>(one: Stored<T>, other: Stored<T>, print: Resource<T>["print"]): boolean {
+  if (!one.exists || !other.exists) return one.exists === other.exists;
+  return one.etag && other.etag ? one.etag === other.etag : print(one.value) === print(other.value);
+}
+
+/** A cluster below feature level 9 refuses most conditional changes, and has then changed nothing. */
+const refusesConditions = (error: unknown) =>
+  error instanceof ApiError && error.status === 503 && /If-Match .*available once every node is upgraded/.test(error.message);
+
+/** Writes over `base` only. If the cluster cannot check that, the resource is read and compared first, which is not atomic. */
+async function writeOver<T>({ read, print }: Pick<Resource<T>, "read" | "print">, write: Write<T>, value: T, base: Stored<T>) {
+  if (base.etag || !base.exists) {
+    try {
+      return await write(value, base.etag ? { "If-Match": base.etag } : { "If-None-Match": "*" }, base);
+    } catch (error) {
+      if (!refusesConditions(error)) throw error;
+    }
+  }
+  if (!isSameVersion(base, await read(), print)) throw new ApiError("It was changed while you were editing.", 412);
+  return write(value, {}, base);
 }
 
 /** Keeps the fields of a form that the user has changed, and takes the others from the stored version. */
@@ -86,7 +103,7 @@ export function useEditing<T>({ key, read, print, merge }: Resource<T>) {
     gcTime: 0,
     mutationFn: async ({ write, value, base }: Draft<T> & { write: Write<T> }) => {
       try {
-        const body = (await write(value, conditionOf(base), base)) as { warnings?: string[] } | null | undefined;
+        const body = (await writeOver({ read, print }, write, value, base)) as { warnings?: string[] } | null | undefined;
         // The next edit must start from the new version.
         await client.refetchQueries({ queryKey });
         discard();
@@ -108,7 +125,7 @@ export function useEditing<T>({ key, read, print, merge }: Resource<T>) {
   const editingOf = (stored: Stored<T>): Editing<T> => {
     const draft = isObsolete ? null : kept;
     const { value, base } = draft ?? { value: stored.value, base: stored };
-    const hasConflict = !saving.isPending && (base.etag !== stored.etag || base.exists !== stored.exists);
+    const hasConflict = !saving.isPending && !isSameVersion(base, stored, print);
     const setValue = (next: T, nextBase = base) => {
       saving.reset();
       setDraft({ value: next, base: nextBase });

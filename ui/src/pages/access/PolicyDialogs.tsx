@@ -12,6 +12,8 @@ const LABELS = { policy: "Document", role: "Trust policy" };
 
 const textOf = async (response: Response) => ((await response.json()) as { data: { text: string } }).data.text;
 
+const readDocument = (kind: Kind, name: string) => readStored("access/document", textOf, { params: { [kind]: name }, blank: "" });
+
 interface EditProps {
   kind: Kind;
   name: string;
@@ -22,7 +24,7 @@ interface EditProps {
 
 /** Edits a policy, or the trust policy of a role. */
 export function EditPolicy({ kind, name, ...dialog }: EditProps) {
-  const read = () => readStored("access/document", textOf, { params: { [kind]: name }, blank: "" });
+  const read = () => readDocument(kind, name);
   return (
     <EditDialog {...dialog} resource={{ key: `${kind} ${name}`, read, print: (text) => text }}>
       {({ value, setValue }) => <CodeInput label={LABELS[kind]} required value={value} onChange={setValue} />}
@@ -33,8 +35,14 @@ export function EditPolicy({ kind, name, ...dialog }: EditProps) {
 /** Creates a policy, or a role with its trust policy. */
 export function CreatePolicy({ kind, example, write }: { kind: Kind; example: string; write: Write<{ name: string; text: string }> }) {
   const resource = { key: `new ${kind}`, read: async () => absent({ name: "", text: example }), print: JSON.stringify };
+  const create: typeof write = async (value, headers, base) => {
+    // Without the condition, the request would replace a policy of this name.
+    if (!headers["If-None-Match"] && (await readDocument(kind, value.name)).exists)
+      throw new Error(`the ${kind} "${value.name}" already exists`);
+    return write(value, headers, base);
+  };
   return (
-    <EditDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" resource={resource} write={write}>
+    <EditDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" resource={resource} write={create}>
       {({ value, setValue }) => (
         <>
           <TextInput

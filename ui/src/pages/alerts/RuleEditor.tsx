@@ -1,6 +1,6 @@
 import { Alert, Button, Group, NativeSelect, Text, TextInput } from "@mantine/core";
 import { useState } from "react";
-import { fetchJson, path } from "../../api/client";
+import { fetchJson } from "../../api/client";
 import { absent, mergeFields, readStored, useEditing, type Editing, type Write } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { DialogButton, DialogFooter } from "../../components/ActionDialog";
@@ -13,6 +13,7 @@ import { useDraftKeys } from "../../lib/draft";
 import { plural } from "../../lib/format";
 import { navigate, pageHref, setParams, useParam } from "../../lib/url";
 import { RulePreview, type CheckedRule } from "./RulePreview";
+import { ruleRoute } from "./ruleRoute";
 import { useValidation, Validation, Warnings } from "./Validation";
 
 const PREVIEWS_MAX = 20;
@@ -59,7 +60,7 @@ function GroupEditor({ place, onSaved }: Omit<Props, "editing">) {
   const parse = async (response: Response) => ({ namespace, text: await response.text() });
   const resource = {
     key: keyOf(place),
-    read: async () => (group ? readStored(base + path`/config/v1/rules/${namespace}/${group}`, parse, { blank }) : absent(blank)),
+    read: async () => (group ? readStored(ruleRoute(base, namespace, group), parse, { blank }) : absent(blank)),
     print: (value: Value) => `# namespace: ${value.namespace}\n${value.text}`,
     merge: mergeFields<Value>,
   };
@@ -151,10 +152,13 @@ function Save({ place, name, editing, onSaved }: Props & { name: string }) {
   const target = `${name} in the namespace ${namespace}`;
   let effect = `This ${editing.stored.exists ? "replaces" : "creates"} the group ${target}.`;
   if (moves) effect = `The group ${place.group} in the namespace ${place.namespace} becomes ${target}.`;
-  const write: Write<Value> = ({ text: yaml }, headers) =>
-    moves
-      ? fetchJson(base + path`/config/v1/rules/${place.namespace}/${place.group}/move`, { params: { to: namespace }, yaml, headers })
-      : fetchJson(base + path`/config/v1/rules/${namespace}`, { yaml, headers });
+  const write: Write<Value> = ({ text: yaml }, headers) => {
+    // A group that is stored under a name without a route could not be opened again.
+    ruleRoute(base, namespace, name);
+    return moves
+      ? fetchJson(`${ruleRoute(base, place.namespace, place.group)}/move`, { params: { to: namespace }, yaml, headers })
+      : fetchJson(ruleRoute(base, namespace), { yaml, headers });
+  };
   if (editing.isSaving)
     return (
       <Button size="xs" loading>

@@ -1,5 +1,5 @@
 import { Badge, Button, Group, Stack, Text } from "@mantine/core";
-import { path, send } from "../../api/client";
+import { send } from "../../api/client";
 import { useJson } from "../../api/hooks";
 import { useSession } from "../../app/session";
 import { ActionDialog } from "../../components/ActionDialog";
@@ -13,6 +13,7 @@ import { MatcherFilter, ReceiverFilter, StateFilter, useAddLabel, useSearch } fr
 import { Counts, GroupList, usePaged } from "./GroupList";
 import { InstanceList } from "./InstanceList";
 import { countStates, useRules } from "./instances";
+import { ruleRoute } from "./ruleRoute";
 import { arrange, containedIn, countRules, searchRules, type ShownRule, type ShownRuleGroup } from "./ruleSearch";
 import { useClock } from "./time";
 import { REFRESH_MS, stateColor, type Alert, type RuleGroup } from "./types";
@@ -60,7 +61,7 @@ function List({ groups, routed }: { groups: RuleGroup[]; routed?: Alert[] }) {
 
 function Summary({ group: { name, file, rules } }: { group: ShownRuleGroup }) {
   const { base, may } = useSession();
-  const remove = () => send(base + path`/config/v1/rules/${file}/${name}`, { method: "DELETE" });
+  const remove = async () => send(ruleRoute(base, file, name), { method: "DELETE" });
   return (
     <>
       <Counts counts={countRules(rules, ["failing", "firing", "pending"])} />
