@@ -128,6 +128,9 @@ async fn a_plan_is_checked_again_applied_once_and_undone() {
     ctl(url, &["cost", "dashboards", &dashboard("late.json", "idle")]).unwrap();
     assert!(apply(&plan).unwrap_err().contains("\"idle\": it is read by: dashboard late"));
     ctl(url, &["cost", "dashboards", "--delete", "late"]).unwrap();
+    assert_eq!(put(&caller, "pages/late", &json!({"panels": [{"expr": ["idle"]}]}), None).await.0, StatusCode::OK);
+    assert!(apply(&plan).unwrap_err().contains("\"idle\": it is read by: page late"));
+    assert_eq!(put(&caller, "pages/late", &json!({"panels": [{"expr": ["panel"]}]}), None).await.0, StatusCode::OK);
     assert_eq!(ctl(url, &["cost", "apply", &plan, "--acknowledge", "--dry-run"]).unwrap()["predictedSeries"], 2);
     assert_eq!((get(&caller, 0, "ingest-rules").await.1, get(&caller, 0, "retention-rules").await.1), before);
 
@@ -146,6 +149,9 @@ async fn a_plan_is_checked_again_applied_once_and_undone() {
     let status = ctl(url, &["cost", "status"]).unwrap();
     assert_eq!([&status["drop"][0]["predictedSeries"], &status["drop"][0]["achievedSeries"], &status["retention"][0]["days"]], [1, 0, 2]);
     assert!(printed(url, &["cost", "status"]).contains("pending until"));
+    assert_eq!([&status["drop"][0]["affectedReaders"], &status["retention"][0]["affectedReaders"]], [&json!([]), &json!([])]);
+    ctl(url, &["cost", "dashboards", &dashboard("later.json", "idle")]).unwrap();
+    assert!(printed(url, &["cost", "status"]).contains("dashboard later"));
 
     let stored = async |pod: &str| caller.result(0, &format!("count({{pod=\"{pod}\"}})"), now_ms() + 1000).await[0]["value"][1].take();
     write("b").await;

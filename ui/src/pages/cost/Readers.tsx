@@ -3,7 +3,13 @@ import { Section } from "../../components/Section";
 import { formatCount, formatDuration } from "../../lib/format";
 import type { Reader, Report, Source } from "./types";
 
-export const SOURCES: Record<Source, string> = { query: "Queries", rule: "Rule", dashboard: "Dashboard", keep: "Keep list" };
+export const SOURCES: Record<Source, string> = {
+  query: "Queries",
+  rule: "Rule",
+  dashboard: "Dashboard",
+  page: "Saved page",
+  keep: "Keep list",
+};
 
 export const formatLabels = (labels: string[] | null) => (labels === null ? "all" : labels.join(", ") || "none");
 

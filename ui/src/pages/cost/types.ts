@@ -1,4 +1,4 @@
-export type Source = "query" | "rule" | "dashboard" | "keep";
+export type Source = "query" | "rule" | "dashboard" | "page" | "keep";
 export type State = "used" | "unused" | "unknown";
 
 export interface Reader {

@@ -58,6 +58,11 @@ impl Analysis {
     /// Lists a text whose selectors are unknown, and counts everything in it that could be a metric name as read.
     pub(super) fn add_unparsed(&mut self, text: &str, error: &str) {
         self.list_unparsed(text, error);
+        self.add_words(text);
+    }
+
+    /// Counts everything in a text that could be a metric name as read.
+    pub(super) fn add_words(&mut self, text: &str) {
         let replaced = variables::replace(text, |_| true);
         let words = replaced.split(|c| !is_name_char(c)).filter(|word| *word != ":" && word.starts_with(|c: char| !c.is_ascii_digit()));
         let quoted =

@@ -18,7 +18,8 @@ use futures::future::{BoxFuture, try_join_all};
 use meta::LEVEL_QUERY_USAGE;
 use meta::state::WorkspaceRecord;
 use query::usage::Demand;
-use std::collections::BTreeMap;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The name of the one reader that stands for the rules of other workspaces, whose names and texts are not shown.
@@ -34,6 +35,17 @@ struct Stored {
     is_own: bool,
 }
 
+/// The queries of a saved page.
+#[derive(Deserialize)]
+struct Page {
+    panels: Vec<Panel>,
+}
+
+#[derive(Deserialize)]
+struct Panel {
+    expr: Vec<String>,
+}
+
 /// Collects the readers of a workspace, with every query that a reachable node has answered before the call.
 ///
 /// # Errors
@@ -44,6 +56,7 @@ pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a,
         let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
         let state = if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace).await? } else { State::default() };
         let dashboards = documents::list(node, workspace, Kind::Dashboard).await.map_err(call_error)?;
+        let pages = documents::list(node, workspace, Kind::Page).await.map_err(call_error)?;
         let keep = documents::get(node, workspace, Kind::Cost, keep::DOCUMENT).await.map_err(call_error)?;
         let mut stored = Vec::new();
         for owner in meta.workspaces.values().filter(|owner| owner.id == workspace || owner.service.rule_sources.contains(workspace)) {
@@ -60,6 +73,7 @@ pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a,
         let lookback_ms = i64::try_from(config.lookback_delta.as_millis()).unwrap_or(i64::MAX);
         let build = move || {
             add_declared(&mut usage, &dashboards, keep.as_ref())?;
+            add_pages(&mut usage, &pages)?;
             add_rules(&mut usage, &id, stored, lookback_ms);
             usage.add_queries(state, expired_before_ms, now_ms);
             Ok(usage)
@@ -107,6 +121,19 @@ fn add_declared(usage: &mut Usage, dashboards: &BTreeMap<String, Document>, keep
     for (name, document) in dashboards {
         let dashboard: Dashboard = serde_json::from_str(&document.text).map_err(CallError::malformed)?;
         usage.add(Source::Dashboard, name, dashboard.into_analysis());
+    }
+    Ok(())
+}
+
+/// Like a dashboard, a page can stay closed for months and can show any time range.
+fn add_pages(usage: &mut Usage, pages: &BTreeMap<String, Document>) -> Result<(), CallError> {
+    for (name, document) in pages {
+        let page: Page = serde_json::from_str(&document.text).map_err(CallError::malformed)?;
+        let mut analysis = Analysis::default();
+        for expr in page.panels.iter().flat_map(|panel| &panel.expr) {
+            analysis.add_with_variables(expr, &BTreeSet::new());
+        }
+        usage.add(Source::Page, name, analysis);
     }
     Ok(())
 }

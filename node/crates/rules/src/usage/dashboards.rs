@@ -2,7 +2,7 @@
 
 use super::analysis::Analysis;
 use super::{Source, Unparsed};
-use query::usage::Fact;
+use query::usage::{Fact, Names};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ impl Dashboard {
         let objects = objects(root);
         let numbers = objects.iter().copied().filter_map(numeric_variable).collect();
         let mut analysis = Analysis::default();
-        for object in objects {
+        for object in objects.iter().copied() {
             if let Some(expr) = text(object, "expr").filter(|_| !datasource_type(object).contains("loki")) {
                 analysis.add_with_variables(expr, &numbers);
             }
@@ -52,6 +52,12 @@ impl Dashboard {
             {
                 let error = "the queries of this library panel are not in the file; export the dashboard for another instance";
                 analysis.list_unparsed(&panel.to_string(), error);
+            }
+        }
+        // A variable in place of a metric name or a whole expression reads what its values name.
+        if analysis.demands.keys().any(|names| matches!(names, Names::Broad(_))) {
+            for values in objects.into_iter().filter_map(listed_values) {
+                analysis.add_words(values);
             }
         }
         let selectors = analysis.demands.into_iter().map(|(names, demand)| Fact { names, demand }).collect();
@@ -96,17 +102,23 @@ fn datasource_type(object: &Object) -> &str {
     object.get("datasource").and_then(|datasource| datasource["type"].as_str()).unwrap_or_default()
 }
 
+/// Returns the values of a variable that lists them, separated by commas.
+fn listed_values(object: &Object) -> Option<&str> {
+    text(object, "query").filter(|_| matches!(text(object, "type"), Some("custom" | "constant" | "textbox")))
+}
+
 /// Returns the name of a variable whose values are listed and are all numbers.
 fn numeric_variable(object: &Object) -> Option<String> {
-    let is_listed = matches!(text(object, "type")?, "custom" | "constant" | "textbox");
     let is_numeric =
-        text(object, "query")?.split(',').all(|option| option.rsplit(" : ").next().is_some_and(|v| v.trim().parse::<f64>().is_ok()));
-    text(object, "name").filter(|_| is_listed && is_numeric).map(str::to_owned)
+        listed_values(object)?.split(',').all(|option| option.rsplit(" : ").next().is_some_and(|v| v.trim().parse::<f64>().is_ok()));
+    text(object, "name").filter(|_| is_numeric).map(str::to_owned)
 }
 
 /// Returns the selector of a variable that lists series.
 fn series_query(object: &Object) -> Option<&str> {
-    let query = object.get("query").filter(|_| text(object, "type") == Some("query") && datasource_type(object).contains("prometheus"))?;
+    // The type is unknown for the default data source, and for one that is given by its name.
+    let may_be_prometheus = datasource_type(object).is_empty() || datasource_type(object).contains("prometheus");
+    let query = object.get("query").filter(|_| text(object, "type") == Some("query") && may_be_prometheus)?;
     let query = query.as_str().or_else(|| query["query"].as_str())?.trim();
     let is_function = ["label_values", "label_names", "query_result", "metrics"].iter().any(|name| argument(query, name).is_some());
     Some(query).filter(|_| !is_function && !query.is_empty())
@@ -129,7 +141,6 @@ fn add_variable_query(analysis: &mut Analysis, query: &str, numbers: &BTreeSet<S
 mod tests {
     use super::*;
     use crate::usage::analysis::tests::shown;
-    use query::usage::Names;
     use serde_json::json;
 
     #[test]
@@ -157,6 +168,25 @@ mod tests {
         }
         for json in [json!([]), json!({"dashboard": "a"}), json!({"groups": []})] {
             assert_eq!(Dashboard::analyze(&json).unwrap_err(), NotADashboard);
+        }
+    }
+
+    #[test]
+    fn variables_name_metrics_by_their_queries_and_values() {
+        let read = |expr: &str| {
+            let variables = json!([
+                {"type": "custom", "name": "metric", "query": "first,second"},
+                {"type": "constant", "name": "whole", "query": "third / 2"},
+                {"type": "query", "query": "of_default{a=\"b\"}"},
+                {"type": "query", "datasource": "$source", "query": {"query": "of_named"}},
+                {"type": "query", "datasource": {"type": "mysql"}, "query": "SELECT a FROM b"},
+            ]);
+            let json = json!({"panels": [{"targets": [{"expr": expr}]}], "templating": {"list": variables}});
+            shown(&Dashboard::analyze(&json).unwrap().into_analysis().demands)
+        };
+        assert_eq!(read("x"), "of_default of_named x");
+        for expr in ["rate($metric[5m])", "$whole"] {
+            assert_eq!(read(expr), "first of_default of_named second third *", "{expr}");
         }
     }
 

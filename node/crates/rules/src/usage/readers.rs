@@ -24,6 +24,8 @@ pub enum Source {
     Rule,
     /// An uploaded Grafana dashboard.
     Dashboard,
+    /// A saved page of the web UI.
+    Page,
     /// The keep list of the workspace.
     Keep,
 }
@@ -34,7 +36,7 @@ pub enum Source {
 pub struct Reader {
     /// Its kind.
     pub source: Source,
-    /// A rule as `NAMESPACE/GROUP/NAME`, the name of a dashboard, a pattern of the keep list, or the selector of queries unless they name the metric.
+    /// A rule as `NAMESPACE/GROUP/NAME`, the name of a dashboard or a page, a pattern of the keep list, or the selector of queries unless they name the metric.
     pub name: String,
     /// The labels that it needs, or `None` if it needs all.
     pub labels: Option<BTreeSet<String>>,

@@ -110,6 +110,7 @@ const fn kind(source: Source) -> &'static str {
         Source::Query => "query",
         Source::Rule => "rule",
         Source::Dashboard => "dashboard",
+        Source::Page => "page",
         Source::Keep => "keep",
     }
 }

@@ -4,7 +4,9 @@ use super::stored::Stored;
 use super::{Output, Workspace, plan, report, size};
 use crate::cli::ctl::CtlError;
 use crate::cli::ctl::alerts::show::{table, text};
+use meta::retention::DAY_MS;
 use model::time::format_time;
+use rules::cost::MetricCost;
 use rules::usage::Source;
 use serde_json::{Value, json};
 
@@ -29,11 +31,19 @@ pub(super) async fn run(workspace: &Workspace<'_>) -> Result<Output, CtlError> {
             "predictedBytes": planned.bytes,
             "predictedBytesPerDay": planned.bytes_per_day,
             "achievedBytesPerDay": is_measured.then_some(saved_per_day),
+            "affectedReaders": affected_readers(now.copied(), 0),
         }));
     }
     for rule in &stored.retention {
         retention.extend(rule.cost_plan.iter().map(|(name, planned)| {
-            json!({"metric": name, "days": rule.days, "notBefore": rule.not_before, "deletedBefore": rule.deleted_before, "predictedBytes": planned.bytes})
+            json!({
+                "metric": name,
+                "days": rule.days,
+                "notBefore": rule.not_before,
+                "deletedBefore": rule.deleted_before,
+                "predictedBytes": planned.bytes,
+                "affectedReaders": affected_readers(metrics.get(name.as_str()).copied(), rule.days),
+            })
         }));
     }
     for (name, expr) in &stored.generated.records {
@@ -42,6 +52,12 @@ pub(super) async fn run(workspace: &Workspace<'_>) -> Result<Output, CtlError> {
         records.push(json!({"record": name, "expr": expr, "queries": queries}));
     }
     Ok(Output { text: show(&drops, &retention, &records), data: json!({"drop": drops, "retention": retention, "record": records}) })
+}
+
+/// Describes the readers that ask for more than the `days` of a metric that are kept, which are 0 for a drop.
+fn affected_readers(metric: Option<&MetricCost>, days: u32) -> Vec<String> {
+    let readers = metric.into_iter().flat_map(|metric| &metric.readers);
+    readers.filter(|reader| reader.age_ms.is_none_or(|age_ms| age_ms >= i64::from(days) * DAY_MS)).map(report::describe).collect()
 }
 
 fn show(drops: &[Value], retention: &[Value], records: &[Value]) -> String {
@@ -70,6 +86,12 @@ fn show(drops: &[Value], retention: &[Value], records: &[Value]) -> String {
     if !records.is_empty() {
         let row = |one: &Value| ["record", "queries", "expr"].map(|field| text(&one[field])).to_vec();
         parts.push(table(&["RECORDED", "QUERIES", "EXPRESSION"], records.iter().map(row)));
+    }
+    let affected: Vec<_> = drops.iter().chain(retention).filter(|one| one["affectedReaders"][0].is_string()).collect();
+    if !affected.is_empty() {
+        parts.push("These readers may need samples that the plan discards. See `flotilla ctl cost undo`.".to_owned());
+        let row = |one: &Value| ["metric", "affectedReaders"].map(|field| text(&one[field])).to_vec();
+        parts.push(table(&["METRIC", "READERS"], affected.into_iter().map(row)));
     }
     if parts.is_empty() { "no plan is applied".to_owned() } else { parts.join("\n\n") }
 }
