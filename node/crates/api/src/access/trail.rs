@@ -206,6 +206,7 @@ fn is_kept(endpoint: Endpoint) -> bool {
             | E::PutLimits
             | E::PutCeilings
             | E::ShowUsage
+            | E::ShowCostReport
             | E::Retention(_)
             | E::IngestRules(_)
             | E::Readers(_)
