@@ -47,8 +47,10 @@ fn check(input: &[u8]) -> Option<()> {
         let attempt = Attempt { slot_ms: NOW_MS, duration: Duration::ZERO, timeout: Duration::ZERO, body, is_too_large: false };
         let (batch, error) = target.record_with(&WorkspaceRules { admit, relabel: Relabel::NONE, hash_key: HASH_KEY }, &attempt);
         std::hint::black_box((error.as_ref().map(|error| (error.to_string(), error.without_body())), target.metadata()));
-        let found = contents(&batch.split(&rules, true).unwrap());
+        let mut found = contents(&batch.split(&rules, true).unwrap());
         assert_eq!(contents(&batch.split(&rules, false).unwrap()), found);
+        // Metadata changes the order of the parts.
+        found.sort_by_key(|(series, _)| *series);
         (found, error)
     };
     let mut target = TargetSeries::new(Arc::clone(&JOBS[usize::from(options)]), &[("job".to_owned(), "j".to_owned())].into());
