@@ -178,6 +178,7 @@ async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     let unsent = up.data.join("node-1/USAGE_UNSENT");
     up.kill_and(1, || std::fs::write(&unsent, "default").unwrap());
     up.wait_back(1..=1);
+    let caller = Caller::new(&up);
     let third = since(&caller).await;
     assert!(third > second);
     eventually_async("the file is removed", || async { (!unsent.exists()).then_some(()) }).await;
