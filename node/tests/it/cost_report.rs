@@ -170,6 +170,10 @@ async fn recommendations_count_each_series_once_after_a_reshard_and_respect_exis
     assert_eq!(recommended, expected);
     assert_eq!(found.unread_rules, ["team/g/unread_output"]);
     assert_eq!(report(&caller, 0, &[("match", "h_sum")]).await.recommendations.len(), 2);
+
+    send(caller.client.put(url("pages/rare")).json(&json!({"panels": [{"expr": ["s_sum"]}]}))).await;
+    let found = report(&caller, 0, &[("match", "s_sum")]).await;
+    assert_eq!((found.metrics[0].readers[0].name.as_str(), found.recommendations.len()), ("rare", 1), "a saved page is a reader");
 }
 
 #[tokio::test]
