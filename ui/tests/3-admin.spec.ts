@@ -44,6 +44,8 @@ test("a workspace is created, configured and deleted", async ({ page, open }) =>
   await page.getByRole("link", { name: "Home" }).click();
   await expect(page.getByRole("region", { name: "Send the first samples" })).toContainText(/workspaces\/ws-.*\/api\/v1\/write/);
   await page.goBack();
+  // A poll of the workspace's health could meet its deletion, and the browser would log the 404. It is left unanswered.
+  await page.route(/\/workspaces\/ws-.+\/status\/health/, () => undefined);
   await press(page, "Delete workspace");
   await page.getByLabel("to confirm").fill("<i>team</i>");
   await confirm(page, "Delete");
