@@ -149,6 +149,18 @@ async fn c17_facts_outlast_a_change_of_the_leader_a_lost_quorum_and_a_stop() {
 }
 
 #[tokio::test]
+async fn nothing_is_observed_while_a_node_is_unreachable() {
+    let dir = tempfile::tempdir().unwrap();
+    let (up, caller) = start(3, &dir, &[]);
+    let since = stats(&caller, "default", &[]).await["statsCollectedSince"].clone();
+    kill_process(up.node_pid(3), Signal::STOP).unwrap();
+    let answer = send(&caller, Method::GET, STATS, None, "").await.2;
+    kill_process(up.node_pid(3), Signal::CONT).unwrap();
+    assert_eq!(answer["statsCollectedSince"], 0, "{answer}");
+    assert_eq!(stats(&caller, "default", &[]).await["statsCollectedSince"], since);
+}
+
+#[tokio::test]
 async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     let dir = tempfile::tempdir().unwrap();
     let restart = |mut up: Up, flags: &[&str]| {

@@ -17,6 +17,7 @@ use cluster::{contents, meta_client};
 use futures::future::{BoxFuture, try_join_all};
 use meta::LEVEL_QUERY_USAGE;
 use meta::state::WorkspaceRecord;
+use model::StoreId;
 use query::usage::Demand;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +55,9 @@ pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a,
     Box::pin(async move {
         let meta = meta_client::newest(node).await.map_err(CallError::unavailable)?;
         let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
-        let state = if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace).await? } else { State::default() };
+        // An unreachable node can hold queries that it has not sent.
+        let (reachable, unreachable): (Vec<_>, Vec<_>) = node.others().into_keys().partition(|store| !node.is_silent(store.0));
+        let state = if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace, reachable).await? } else { State::default() };
         let dashboards = documents::list(node, workspace, Kind::Dashboard).await.map_err(call_error)?;
         let pages = documents::list(node, workspace, Kind::Page).await.map_err(call_error)?;
         let keep = documents::get(node, workspace, Kind::Cost, keep::DOCUMENT).await.map_err(call_error)?;
@@ -64,7 +67,7 @@ pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a,
         }
 
         let (config, now_ms) = (&node.config().query, node.time().latest());
-        let is_observed = config.tracks_usage && node.meta().trusts(now_ms);
+        let is_observed = config.tracks_usage && unreachable.is_empty() && node.meta().trusts(now_ms);
         let since_ms = meta.observation.since_ms_of(record).filter(|_| is_observed);
         let mut usage = Usage::default();
         usage.observed_since_ms = since_ms.map(|since_ms| since_ms.max(state.complete_after_ms).min(now_ms));
@@ -87,8 +90,8 @@ fn call_error(error: documents::Error) -> CallError {
 }
 
 /// Asks the nodes to send what they have noted, and then reads the state.
-async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<State, CallError> {
-    let stores = node.others().into_keys().filter(|store| !node.is_silent(store.0)).chain([node.store_id()]);
+async fn queries(node: &Arc<RulesHandle>, workspace: &str, others: Vec<StoreId>) -> Result<State, CallError> {
+    let stores = others.into_iter().chain([node.store_id()]);
     try_join_all(stores.map(|store| call_usage(node, workspace, Some(store), Request::Flush))).await?;
     match call_usage(node, workspace, None, Request::Read).await {
         Err(CallError::NotAssigned) => Ok(State::default()),
