@@ -4,6 +4,7 @@ mod day_versions;
 mod elections;
 mod exemplars;
 mod import_elections;
+mod import_sources;
 mod lines;
 mod map;
 mod meter;
@@ -18,6 +19,7 @@ pub(crate) use day_versions::DayVersions;
 pub(crate) use elections::{Elections, Heard, Probe};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
 pub(crate) use import_elections::{IMPORT_FAILOVER_MS, ImportElections};
+pub(crate) use import_sources::{ImportSources, hour_of};
 pub(crate) use lines::LineReader;
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
 pub(crate) use meter::{Active, Meter};
@@ -91,6 +93,8 @@ pub(crate) struct Replicated {
     pub(crate) elections: Elections,
     /// The HA replicas that imports stored last.
     pub(crate) import_elections: ImportElections,
+    /// The HA replicas that stored samples are from. Copied on the first write after a checkpoint froze it.
+    pub(crate) import_sources: Arc<ImportSources>,
     /// Copied on the first write after a checkpoint froze it.
     pub(crate) exemplars: Arc<Exemplars>,
     /// Likewise.

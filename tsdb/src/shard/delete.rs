@@ -69,6 +69,7 @@ impl Shard {
         let from_ms = state.bounds.map_or(before_ms, |(first, _)| first).max(state.dropped_before_ms);
         state.dropped_before_ms = before_ms;
         state.day_versions.drop_before(day);
+        std::sync::Arc::make_mut(&mut state.import_sources).drop_before(before_ms);
         self.imports.lock().drop_days_before(day);
         state.tombstones.retain(|tombstone| tombstone.last_ms >= before_ms);
         if let Some(meter) = &mut state.meter {

@@ -20,14 +20,16 @@ use crate::head::{EncodedPage, Line, Series, content_at, join};
 use crate::import::{Batch, BatchPage, BatchSeries, Run};
 use crate::record::{Content, Record};
 use crate::rows::labels_of;
-use crate::state::{Deleted, Replicated, is_on};
+use crate::state::{Deleted, Replicated, hour_of, is_on};
 use crate::store::Day;
 use crate::verdict::{Excess, FirstError, PartVerdict, Refusal, SeriesLimit};
 use duplicates::REACH_MS;
 use existing::{Existing, PinnedStore};
 use model::limits::FUTURE_MS_MAX;
 use model::{Labels, Sample, Timestamp};
+use replica::Comparison;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Series whose stored pages are in memory at once.
@@ -63,15 +65,15 @@ impl Shard {
             let (stored, mut around) = (store.read(section, 0)?, None);
             for series in section {
                 let existing = Existing::of(self, series, &stored, 0);
-                let mut duplicates = Vec::new();
-                if replica::may_interleave(series, &existing) {
+                let mut comparison = Comparison::default();
+                if replica::needs_comparison(series, &existing) {
                     let around = match &mut around {
                         Some(around) => around,
                         unread @ None => unread.insert(store.read(section, REACH_MS)?),
                     };
-                    duplicates = importer.duplicates(state, series, Existing::of(self, series, around, REACH_MS))?;
+                    comparison = importer.compare(state, series, Existing::of(self, series, around, REACH_MS))?;
                 }
-                importer.series(state, series, existing, &duplicates)?;
+                importer.series(state, series, existing, &comparison)?;
             }
         }
         drop(store);
@@ -138,7 +140,7 @@ impl<'a> Importer<'a> {
         state: &mut Replicated,
         series: &BatchSeries<'_>,
         mut existing: Existing<'_>,
-        duplicates: &[Timestamp],
+        Comparison { duplicates, foreign_hours }: &Comparison,
     ) -> Result<(), Fault> {
         let labels = labels_of(series.labels)?;
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
@@ -152,14 +154,19 @@ impl<'a> Importer<'a> {
             {
                 pages.push(EncodedPage::copy_of(page));
             } else {
-                self.keep_absent(page, present, series.ha_replica.map(|_| duplicates), &labels, &mut pages)?;
+                self.keep_absent(page, present, series.ha_replica.map(|_| duplicates.as_slice()), &labels, &mut pages)?;
             }
         }
         self.replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;
         if existing.is_evictable {
             self.pending.add_series(series.labels);
         }
+        let (sid, accepted) = (existing.sid.unwrap_or(state.next_sid), self.verdict.accepted);
+        let hours = pages.first().zip(pages.last()).map(|(first, last)| hour_of(first.first_ms)..=hour_of(last.last_ms));
         self.store(state, (series, existing.slot), labels, pages)?;
+        if let Some(hours) = hours.filter(|_| self.verdict.accepted > accepted) {
+            self.note_source(state, (series, sid), hours, foreign_hours);
+        }
         self.ordinal += 1;
         Ok(())
     }
@@ -337,6 +344,7 @@ impl<'a> Importer<'a> {
         if let Some(meter) = &mut state.meter {
             meter.note_refused(&verdict);
         }
+        Arc::make_mut(&mut state.import_sources).shrink();
         shard.imports.lock().add(pending);
         let mut since = shard.since_checkpoint.lock();
         since.changes += samples;

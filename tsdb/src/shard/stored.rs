@@ -92,6 +92,10 @@ impl Restored for State<'_, '_> {
         &mut self.replicated.import_elections
     }
 
+    fn import_sources(&mut self) -> &mut crate::state::ImportSources {
+        Arc::make_mut(&mut self.replicated.import_sources)
+    }
+
     fn exemplars(&mut self) -> &mut Exemplars {
         Arc::make_mut(&mut self.replicated.exemplars)
     }

@@ -10,7 +10,7 @@
 //!          | 14 version of a day (see `day_versions`)         (only after `EnableVersion`)
 //!          | 16 time of early eviction | 17 day and number of imported series   (only after `EvictBefore` and `LimitedImport`)
 //!          | 20 range of forgotten series IDs                 (only after `ForgetSeries`)
-//!          | 21 HA replica that an import stored last (see `import_elections`)
+//!          | 21 HA replica that an import stored last (see `import_elections`) | 19 HA replica of stored samples (see `import_sources`)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
@@ -69,6 +69,8 @@ enum Kind {
     ImportedSeries = 17,
     /// Written only after a part with continuing rows: from feature level 9 on.
     ArrivedSeries = 18,
+    /// Written only after an import of a named HA replica: from feature level 9 on.
+    ImportSource = 19,
     /// Written only after a `ForgetSeries` entry: from feature level 9 on.
     Forgotten = 20,
     /// Written only after an import of a named HA replica: from feature level 9 on.
@@ -135,6 +137,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             ring,
             elections,
             import_elections,
+            import_sources,
             exemplars,
             families,
             meter,
@@ -172,6 +175,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         elections.write(|followed| record(Kind::Election, followed));
         elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
         import_elections.write(|elected| record(Kind::ImportElection, elected));
+        import_sources.write(|range| record(Kind::ImportSource, range));
         exemplars.write(|exemplar| record(Kind::Exemplar, exemplar));
         families.write(|family| record(Kind::Family, family));
         if let Some(meter) = meter {
@@ -291,6 +295,8 @@ pub(crate) trait Restored {
     fn elections(&mut self) -> &mut super::Elections;
     /// The state taken so far, to which the HA replicas of imports are added.
     fn import_elections(&mut self) -> &mut super::ImportElections;
+    /// The state taken so far, to which the HA replicas of stored samples are added.
+    fn import_sources(&mut self) -> &mut super::ImportSources;
     /// The state taken so far, to which exemplars are added.
     fn exemplars(&mut self) -> &mut super::Exemplars;
     /// The state taken so far, to which metadata is added.
@@ -323,6 +329,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Election as u8 => into.elections().read(&mut r)?,
             k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
             k if k == Kind::ImportElection as u8 => into.import_elections().read(&mut r)?,
+            k if k == Kind::ImportSource as u8 => into.import_sources().read(&mut r)?,
             k if k == Kind::Rules as u8 => {
                 let found = r.u8()?;
                 let unknown = UnknownFormat { what: "the version of a shard's write rules", found, known: RulesVersion::NEWEST as u8 };

@@ -141,6 +141,9 @@ impl Restored for Sink {
     fn import_elections(&mut self) -> &mut ImportElections {
         &mut self.state.import_elections
     }
+    fn import_sources(&mut self) -> &mut ImportSources {
+        Arc::make_mut(&mut self.state.import_sources)
+    }
     fn exemplars(&mut self) -> &mut Exemplars {
         &mut self.exemplars
     }

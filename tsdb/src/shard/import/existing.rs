@@ -81,6 +81,8 @@ pub(super) fn extended(series: &BatchSeries<'_>, reach_ms: i64) -> (Timestamp, T
 pub(super) struct Existing<'a> {
     /// The slot of the series, unless it is new.
     pub(super) slot: Option<u32>,
+    /// Its ID, unless it is new.
+    pub(super) sid: Option<u32>,
     /// Whether the series has no samples in the head, so that only the import keeps it there.
     pub(super) is_evictable: bool,
     /// Chunks of the head with their log indexes.
@@ -103,6 +105,7 @@ impl<'a> Existing<'a> {
         let overlapping = all.filter(|(chunk, _)| chunk.first_ms() <= last_ms && first_ms <= chunk.last_ms());
         Self {
             slot,
+            sid: Some(known.sid),
             is_evictable: line.is_all_stored(),
             chunks: overlapping.map(|(chunk, log_index)| (chunk.clone(), log_index)).collect(),
             stored: stored.get(&known.sid).map_or(&[], Vec::as_slice),

@@ -142,6 +142,19 @@ proptest! {
     }
 
     #[test]
+    fn c2_one_named_replica_is_stored_whole_however_it_is_scattered(lines in vec(0u8..5, 600), how in vec(0u8..8, 5)) {
+        let (times, mut replica) = (scrapes(MIDNIGHT, -300..300), Replica::new());
+        for (number, how) in (0..).zip(how) {
+            let line: Vec<i64> = times.iter().zip(&lines).filter(|(_, line)| **line == number).map(|(t, _)| *t).collect();
+            prop_assert_eq!(replica.import_of(A, 0, &line, 1.0), [line.len() as u32, 0, 0]);
+            replica = replica.disturbed(how);
+        }
+        prop_assert_eq!(replica.import_of(B, 0, &scrapes(MIDNIGHT + 7000, -300..299), 2.0), [0, 0, 599]);
+        prop_assert_eq!(replica.times_of(0), times);
+        prop_assert_eq!(replica.full_replay().contents(&[]), replica.contents(&[]));
+    }
+
+    #[test]
     fn c1_pieces_of_a_second_replica_never_interleave(offset_ms in 1i64..15_000, cuts in vec((1usize..12, any::<u8>()), 1..12)) {
         let (first, second) = (scrapes(MIDNIGHT, -30..31), scrapes(MIDNIGHT + offset_ms, -30..30));
         let mut replica = Replica::new();
