@@ -161,6 +161,21 @@ async fn nothing_is_observed_while_a_node_is_unreachable() {
 }
 
 #[tokio::test]
+async fn a_report_without_a_majority_is_unavailable() {
+    let dir = tempfile::tempdir().unwrap();
+    let (up, caller) = start(3, &dir, &[]);
+    stats(&caller, "default", &[]).await;
+    let paused = [2, 3].map(|node| up.node_pid(node));
+    paused.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
+    let answer =
+        caller.client.get(format!("{}/workspaces/default/cost", caller.urls[0])).timeout(std::time::Duration::from_secs(29)).send().await;
+    paused.iter().for_each(|pid| kill_process(*pid, Signal::CONT).unwrap());
+    let answer = answer.unwrap();
+    assert_eq!(answer.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert!(answer.text().await.unwrap().contains("unavailable"));
+}
+
+#[tokio::test]
 async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     let dir = tempfile::tempdir().unwrap();
     let restart = |mut up: Up, flags: &[&str]| {
@@ -187,13 +202,22 @@ async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     let second = since(&caller).await;
     assert!(second > first);
 
-    let unsent = up.data.join("node-1/USAGE_UNSENT");
-    up.kill_and(1, || std::fs::write(&unsent, "default").unwrap());
+    let file = up.data.join("node-1/USAGE_UNSENT");
+    let is_listed = || std::fs::read_to_string(&file).is_ok_and(|text| text.contains("default"));
+    let names = std::sync::atomic::AtomicU32::new(0);
+    eventually_async("the node is paused with an unsent fact", || async {
+        kill_process(up.node_pid(1), Signal::CONT).unwrap();
+        read(&caller, 0, "/api/v1/query", &[("query", &format!("c{}", names.fetch_add(1, std::sync::atomic::Ordering::Relaxed)))]).await;
+        kill_process(up.node_pid(1), Signal::STOP).unwrap();
+        is_listed().then_some(())
+    })
+    .await;
+    up.kill_and(1, || ());
     up.wait_back(1..=1);
     let caller = Caller::new(&up);
     let third = since(&caller).await;
     assert!(third > second);
-    eventually_async("the file is removed", || async { (!unsent.exists()).then_some(()) }).await;
+    eventually_async("the list is emptied", || async { (!is_listed()).then_some(()) }).await;
 
     let flood: Vec<_> = (0..300).map(|number| ("match[]", format!("m{number}_{}", "x".repeat(4000)))).collect();
     let response = caller.client.post(format!("{}/api/v1/series", caller.urls[0])).form(&flood).send().await.unwrap();

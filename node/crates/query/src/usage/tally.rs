@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicI64, Ordering};
+use tokio::sync::Notify;
 
 /// The limit of one workspace's facts, on a node and in the replicated state.
 pub const BYTES_MAX: usize = 1 << 20;
@@ -31,6 +32,7 @@ pub struct Batch {
 pub struct Tracker {
     inner: Mutex<Inner>,
     clock_offset_ms: AtomicI64,
+    news: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -81,12 +83,21 @@ impl Tracker {
             *index_bytes = 0;
         }
         let tally = tallies.entry(workspace.to_owned()).or_default();
+        let had_news = tally.has_news;
         let positions: Box<[usize]> = facts.filter_map(|fact| tally.position(fact, bytes)).collect();
+        if tally.has_news && !had_news {
+            self.news.notify_one();
+        }
         positions.iter().for_each(|position| tally.counts[*position] += 1);
         if let Some(key) = key.filter(|_| !tally.has_loss) {
             *index_bytes += INDEX_ENTRY_BYTES + size_of_val(&*positions);
             tally.index.insert(key, positions);
         }
+    }
+
+    /// Waits until a workspace that had no new fact gets one, or has got one since the last call.
+    pub async fn news(&self) {
+        self.news.notified().await;
     }
 
     /// Notes that facts of a workspace were lost.

@@ -14,7 +14,7 @@ use alerting::rules::RuleKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::{contents, meta_client};
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::{BoxFuture, join_all};
 use meta::LEVEL_QUERY_USAGE;
 use meta::state::WorkspaceRecord;
 use model::StoreId;
@@ -22,9 +22,17 @@ use query::usage::Demand;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 /// The name of the one reader that stands for the rules of other workspaces, whose names and texts are not shown.
 const FOREIGN_RULES: &str = "rules of another workspace";
+
+/// How long the sources of readers may take. `flotilla ctl` waits 30 seconds.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a node may take to send its queries. It is longer than an election.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(8);
+const FLUSH_PAUSE: Duration = Duration::from_millis(200);
 
 /// A stored namespace.
 struct Stored {
@@ -53,11 +61,17 @@ struct Panel {
 /// A source could not be read.
 pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
     Box::pin(async move {
+        let no_answer = |_| CallError::unavailable(format_args!("no answer within {TIMEOUT:?}; a majority of the nodes may be down"));
+        timeout(TIMEOUT, gather(node, workspace)).await.map_err(no_answer)?
+    })
+}
+
+fn gather<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
+    Box::pin(async move {
         let meta = meta_client::newest(node).await.map_err(CallError::unavailable)?;
         let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
-        // An unreachable node can hold queries that it has not sent.
-        let (reachable, unreachable): (Vec<_>, Vec<_>) = node.others().into_keys().partition(|store| !node.is_silent(store.0));
-        let state = if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace, reachable).await? } else { State::default() };
+        let (state, is_complete) =
+            if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace).await? } else { (State::default(), false) };
         let dashboards = documents::list(node, workspace, Kind::Dashboard).await.map_err(call_error)?;
         let pages = documents::list(node, workspace, Kind::Page).await.map_err(call_error)?;
         let keep = documents::get(node, workspace, Kind::Cost, keep::DOCUMENT).await.map_err(call_error)?;
@@ -67,7 +81,7 @@ pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a,
         }
 
         let (config, now_ms) = (&node.config().query, node.time().latest());
-        let is_observed = config.tracks_usage && unreachable.is_empty() && node.meta().trusts(now_ms);
+        let is_observed = config.tracks_usage && is_complete && node.meta().trusts(now_ms);
         let since_ms = meta.observation.since_ms_of(record).filter(|_| is_observed);
         let mut usage = Usage::default();
         usage.observed_since_ms = since_ms.map(|since_ms| since_ms.max(state.complete_after_ms).min(now_ms));
@@ -89,14 +103,26 @@ fn call_error(error: documents::Error) -> CallError {
     if let documents::Error::Call(error) = error { error } else { CallError::unavailable(error) }
 }
 
-/// Asks the nodes to send what they have noted, and then reads the state.
-async fn queries(node: &Arc<RulesHandle>, workspace: &str, others: Vec<StoreId>) -> Result<State, CallError> {
-    let stores = others.into_iter().chain([node.store_id()]);
-    try_join_all(stores.map(|store| call_usage(node, workspace, Some(store), Request::Flush))).await?;
-    match call_usage(node, workspace, None, Request::Read).await {
-        Err(CallError::NotAssigned) => Ok(State::default()),
-        state => Ok(state?.unwrap_or_default()),
+/// Asks the nodes to send what they have noted, and then reads the state. Also returns whether all nodes did.
+async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<(State, bool), CallError> {
+    let stores = node.others().into_keys().chain([node.store_id()]);
+    let flushed = join_all(stores.map(|store| timeout(FLUSH_TIMEOUT, flush(node, workspace, store)))).await;
+    let state = match call_usage(node, workspace, None, Request::Read).await {
+        Err(CallError::NotAssigned) => None,
+        state => state?,
+    };
+    Ok((state.unwrap_or_default(), flushed.into_iter().all(|result| result.unwrap_or(false))))
+}
+
+/// Asks a node until it has sent its queries. Returns `false` if it is unreachable.
+async fn flush(node: &Arc<RulesHandle>, workspace: &str, store: StoreId) -> bool {
+    while store == node.store_id() || !node.is_silent(store.0) {
+        if call_usage(node, workspace, Some(store), Request::Flush).await.is_ok() {
+            return true;
+        }
+        sleep(FLUSH_PAUSE).await;
     }
+    false
 }
 
 /// Loads all namespaces of a workspace, whether or not its rules are paused.

@@ -4,7 +4,7 @@ use super::{Merge, State};
 use crate::RulesHandle;
 use crate::group::{CallError, Command, Leader, call_usage, ensure_control_group};
 use base::task;
-use cluster::meta_client;
+use cluster::{identity, meta_client};
 use futures::future::{BoxFuture, join};
 use futures::{StreamExt, stream};
 use meta::{LEVEL_QUERY_USAGE, MetaCommand, MetaState};
@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use query::usage::Batch;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -28,7 +27,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(500);
 const CONCURRENT_SENDS: usize = 16;
 /// How long each of the two flushes may delay a stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The file in the data directory that lists the workspaces whose new facts the last stop could not send.
+/// The file in the data directory that lists the workspaces with new facts that are not sent yet. A start restarts their observation.
 const UNSENT_FILE: &str = "USAGE_UNSENT";
 pub(super) const DAY_MS: i64 = 86_400_000;
 
@@ -51,6 +50,8 @@ pub(crate) struct Outbox {
     /// The workspaces whose batch has new facts, as opposed to counts only.
     with_news: Mutex<BTreeSet<String>>,
     sequence: AtomicU64,
+    /// The contents of [`UNSENT_FILE`]. Locked while it is written.
+    listed: tokio::sync::Mutex<BTreeSet<String>>,
 }
 
 type Slot = tokio::sync::Mutex<Option<(u64, Batch)>>;
@@ -76,27 +77,34 @@ pub(super) fn expired_before_ms(node: &RulesHandle) -> Timestamp {
 /// Reports whether this node records queries, and sends its facts. Runs until dropped.
 pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        tokio::join!(follow_meta(&node), async {
-            let path = node.config().node.data.join(UNSENT_FILE);
-            let unsent = task::blocking(move || std::fs::read_to_string(path).unwrap_or_default()).await.unwrap_or_default();
-            unsent.lines().for_each(|workspace| node.query().usage().note_loss(workspace));
-            let mut has_file = !unsent.is_empty();
-            for number in 1_u64.. {
-                node.query().usage().set_clock_offset(node.time().latest().saturating_sub(node.clock().now_ms()));
-                sleep(INTERVAL).await;
-                let round = match (number % ROUNDS_PER_RENEWAL, number % ROUNDS_PER_COUNT) {
-                    (0, _) => Round::Renewal,
-                    (_, 0) => Round::Counts,
-                    _ => Round::News,
-                };
-                send_all(&node, round).await;
-                if has_file && node.usage_outbox().with_news.lock().is_empty() {
-                    store_unsent(&node, BTreeSet::new()).await;
-                    has_file = false;
-                }
-            }
-        });
+        let path = node.config().node.data.join(UNSENT_FILE);
+        let file = task::blocking(move || std::fs::read(path).unwrap_or_default()).await.unwrap_or_default();
+        let lost: BTreeSet<String> = serde_json::from_slice(&file).unwrap_or_default();
+        lost.iter().for_each(|workspace| node.query().usage().note_loss(workspace));
+        *node.usage_outbox().listed.lock().await = lost;
+        tokio::join!(follow_meta(&node), list_news(&node), send_rounds(&node));
     })
+}
+
+async fn list_news(node: &RulesHandle) {
+    loop {
+        node.query().usage().news().await;
+        list_unsent(node).await;
+    }
+}
+
+async fn send_rounds(node: &Arc<RulesHandle>) {
+    for number in 1_u64.. {
+        node.query().usage().set_clock_offset(node.time().latest().saturating_sub(node.clock().now_ms()));
+        sleep(INTERVAL).await;
+        let round = match (number % ROUNDS_PER_RENEWAL, number % ROUNDS_PER_COUNT) {
+            (0, _) => Round::Renewal,
+            (_, 0) => Round::Counts,
+            _ => Round::News,
+        };
+        send_all(node, round).await;
+        list_unsent(node).await;
+    }
 }
 
 async fn follow_meta(node: &RulesHandle) {
@@ -139,7 +147,7 @@ pub fn flush_at_stop(node: &Arc<RulesHandle>) -> BoxFuture<'_, ()> {
         if !unsent(node).is_empty() {
             flush(node).await;
         }
-        store_unsent(node, unsent(node)).await;
+        list_unsent(node).await;
     })
 }
 
@@ -152,18 +160,19 @@ fn unsent(node: &RulesHandle) -> BTreeSet<String> {
     noted.chain(node.usage_outbox().with_news.lock().clone()).collect()
 }
 
-async fn store_unsent(node: &RulesHandle, workspaces: BTreeSet<String>) {
-    let path = node.config().node.data.join(UNSENT_FILE);
-    let store = move || {
-        if workspaces.is_empty() {
-            return if path.exists() { std::fs::remove_file(path) } else { Ok(()) };
-        }
-        let mut file = std::fs::File::create(path)?;
-        file.write_all(Vec::from_iter(workspaces).join("\n").as_bytes())?;
-        file.sync_all()
-    };
-    if let Ok(Err(error)) = task::blocking(store).await {
-        tracing::warn!(%error, file = UNSENT_FILE, "cannot update the list of workspaces with unsent usage");
+/// Brings [`UNSENT_FILE`] up to date.
+async fn list_unsent(node: &RulesHandle) {
+    let mut listed = node.usage_outbox().listed.lock().await;
+    let (directory, workspaces) = (node.config().node.data.clone(), unsent(node));
+    // Until the meta state is known, nothing counts as unsent.
+    if workspaces == *listed || node.meta().get().level < LEVEL_QUERY_USAGE {
+        return;
+    }
+    let store = move || identity::replace_json(&directory, UNSENT_FILE, &workspaces).map(|()| workspaces);
+    match task::blocking(store).await {
+        Ok(Ok(workspaces)) => *listed = workspaces,
+        Ok(Err(error)) => tracing::warn!(%error, file = UNSENT_FILE, "cannot update the list of workspaces with unsent usage"),
+        Err(_) => {}
     }
 }
 
@@ -222,7 +231,11 @@ pub(crate) fn serve<'a>(
 ) -> BoxFuture<'a, Result<Option<State>, CallError>> {
     Box::pin(async move {
         match request {
-            Request::Flush => send(node, workspace, false).await.map(|()| None),
+            Request::Flush => {
+                send(node, workspace, false).await?;
+                list_unsent(node).await;
+                Ok(None)
+            }
             Request::Merge(merge) => leader?.propose::<()>(Command::Usage(merge)).await.map(|()| None),
             Request::Read => {
                 let leader = leader?;

@@ -51,6 +51,10 @@ pub(super) fn merge(plan: &Plan, report: &Report, stored: &Stored, is_acknowledg
         } else if check.metrics.get(record.as_str()).is_some_and(|metric| metric.series > 0) {
             check.refuse(record, "a metric of this name exists; choose another name");
         }
+        let mut words = expr.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '_' | ':'));
+        if let Some(dropped) = words.find(|word| wanted.drops.contains_key(*word)) {
+            check.refuse(record, &format!("its expression names {dropped}, which is dropped"));
+        }
         wanted.records.insert(record.clone(), expr.trim().to_owned());
     }
     if check.is_lossy {
@@ -167,6 +171,7 @@ pub(super) mod tests {
             ("drop: [{metrics: [idle]}]", None),
             ("retention: [{metrics: [idle], days: 1}, {metrics: [recent], days: 8}]", None),
             ("retention: [{metrics: [recent], days: 6}]", Some("needs 7 days for: rule n/g/r")),
+            ("drop: [{metrics: [idle]}]\nrecord: [{record: r, expr: sum(idle)}]", Some("names idle, which is dropped")),
             ("drop: [{metrics: [recent]}]", Some("read by: rule n/g/r")),
             ("drop: [{metrics: [new]}]", Some("unknown")),
             ("retention: [{metrics: [new], days: 99}]", Some("unknown")),
