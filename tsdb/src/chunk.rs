@@ -28,6 +28,7 @@ mod stream;
 mod xor2;
 
 pub use floats::Summary;
+pub(crate) use floats::{POWERS, scaled};
 pub use open::OpenChunk;
 pub use page::{Decoded, PageCoder, PageContent, PageInput, PageValues, summary};
 pub(crate) use page::{gist, is_plain};

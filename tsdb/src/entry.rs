@@ -6,6 +6,7 @@
 //! part:          batch_id u128 | hash u64 | generation u64 | [rejected] | [continuing] | origin | created n, (fp128 u128 | placement u64 | labels)* | columns | metadata n, metadata*
 //! columns:       codec u8 | rows n | series* | ordinal* | samples* (codec 0) | timestamp* | value u64* | groups n, group* | (length | record)*
 //! group:         row delta | records                            (of a row that has more than plain floats)
+//! CompressedWrite: see `compressed`
 //! SetLimits:     version u64 | out_of_order_window_ms i64 | late_window_ms i64 | retention_ms i64 | exemplars_max u32
 //! Open:          placement_key u64 | generations n, generation*
 //! Fence:         time i64 | generation
@@ -34,6 +35,7 @@
 
 mod budgets;
 mod columns;
+mod compressed;
 mod continuing;
 mod delete;
 mod forget;
@@ -41,11 +43,13 @@ mod origin;
 mod rejected;
 #[cfg(test)]
 mod tests;
+mod values;
 mod version;
 
 pub use budgets::{Budget, Budgets, LabelSetBudget, set_budgets};
 pub(crate) use budgets::{put_budgets, read_budgets};
 pub(crate) use columns::{ColumnsBuilder, SeriesRef, WriteRow, WriteRows};
+pub(crate) use compressed::{compress, expand};
 pub use continuing::Continuing;
 pub use delete::{DayDigest, Delete, DeleteError, MATCHERS_BYTES_MAX, day_digest, delete};
 pub(crate) use delete::{put_matchers, read_matchers};
@@ -62,6 +66,7 @@ use crate::metadata::FamilyMetadata;
 use crate::wire::{Reader, put_bytes, put_varint};
 use bytes::Bytes;
 use model::{Generation, ShardId, Timestamp};
+use std::ops::Range;
 
 /// Version of the entry encoding that this binary writes and reads.
 pub const FORMAT: u8 = 2;
@@ -88,6 +93,7 @@ enum Kind {
     EvictBefore = 16,
     LimitedImport = 17,
     EvictMoved = 18,
+    CompressedWrite = 19,
     ForgetSeries = 20,
 }
 
@@ -241,7 +247,7 @@ fn read_created<'a>(r: &mut Reader<'a>) -> Result<Vec<Created<'a>>, Corruption> 
 }
 
 impl<'a> Entry<'a> {
-    /// Decodes the frame and, for all kinds but `Write`, the body.
+    /// Decodes the frame and, for all kinds but `Write`, the body. The payload must have passed [`expand`].
     pub(crate) fn decode(payload: &'a [u8]) -> Result<Self, EntryError> {
         let mut r = Reader::new(payload);
         let format = r.u8()?;
@@ -355,20 +361,21 @@ pub(crate) struct PartContent<'a> {
 }
 
 /// Appends one part to a `Write`, with the leader's decisions about its series. There are none before feature level 9.
+/// Returns where its column of values lies in `out`.
 pub(crate) fn put_part(
     out: &mut Vec<u8>,
     key: &PartKey,
     (rejected, continuing): (Option<&RejectedRows>, &Continuing),
     origin: Origin<'_>,
     content: PartContent<'_>,
-) {
+) -> Range<usize> {
     put_key(out, key);
     if let Some(rejected) = rejected {
         rejected.write(out);
     }
     continuing.write(out);
     origin.write(None, out);
-    put_content(out, content);
+    put_content(out, content)
 }
 
 /// Appends a part of which only the metadata is in the entry.
@@ -384,16 +391,17 @@ fn put_key(out: &mut Vec<u8>, PartKey { batch_id, hash, generation }: &PartKey) 
     out.extend_from_slice(&generation.to_le_bytes());
 }
 
-fn put_content(out: &mut Vec<u8>, PartContent { created, columns, metadata }: PartContent<'_>) {
+fn put_content(out: &mut Vec<u8>, PartContent { created, columns, metadata }: PartContent<'_>) -> Range<usize> {
     put_varint(out, created.len() as u64);
     for Created { fp128, placement, labels } in created {
         out.extend_from_slice(&fp128.to_le_bytes());
         out.extend_from_slice(&placement.to_le_bytes());
         put_bytes(out, labels);
     }
-    columns.write(out);
+    let values = columns.write(out);
     put_varint(out, metadata.len() as u64);
     metadata.iter().for_each(|family| family.write(out));
+    values
 }
 
 /// Encodes the entry that changes a shard's settings of judgement.

@@ -6,7 +6,7 @@ mod tests;
 
 pub use admission::{Admission, NewSeries};
 
-use crate::entry::{self, ColumnsBuilder, Continuing, Created, LeftOut, Origin, PartContent, PartKey, SeriesRef};
+use crate::entry::{self, ColumnsBuilder, Continuing, Created, LeftOut, Origin, PartContent, PartKey, RulesVersion, SeriesRef};
 use crate::head::Head;
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
@@ -17,6 +17,7 @@ use admission::Rejector;
 use bytes::Bytes;
 use model::{Sample, Timestamp};
 use std::collections::HashMap;
+use std::ops::Range;
 
 /// One request's rows for this shard, as the router sent them.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +52,10 @@ pub struct EntryBuilder {
     entry: Vec<u8>,
     time_ms: Timestamp,
     columns: ColumnsBuilder,
+    /// Where the values of each part lie in `entry`.
+    values: Vec<Range<usize>>,
+    /// Whether all replicas can read a compressed entry.
+    may_compress: bool,
     parts: u32,
     samples: u64,
     predicted: u32,
@@ -66,6 +71,8 @@ impl EntryBuilder {
             entry: entry::begin_write(time_ms, resolver_term),
             time_ms,
             columns: ColumnsBuilder::default(),
+            values: Vec::new(),
+            may_compress: false,
             parts: 0,
             samples: 0,
             predicted: 0,
@@ -96,6 +103,7 @@ impl EntryBuilder {
         admit: impl FnOnce(NewSeries) -> Admission,
     ) -> Result<(), PartError> {
         let PartInput { batch_id, generation, origin, rows } = input;
+        self.may_compress = shard.rules_version() >= RulesVersion::V3;
         if self.leave_out(shard, input)? {
             return Ok(());
         }
@@ -121,7 +129,7 @@ impl EntryBuilder {
         let key = PartKey { batch_id, hash: resolver.hash.finish(), generation };
         let content = PartContent { created: &resolver.created, columns: &self.columns, metadata: &metadata };
         let rejected = resolver.rejector.and_then(Rejector::finish);
-        entry::put_part(&mut self.entry, &key, (rejected.as_ref(), continuing), origin, content);
+        self.values.push(entry::put_part(&mut self.entry, &key, (rejected.as_ref(), continuing), origin, content));
         self.parts += 1;
         self.samples += resolver.samples;
         Ok(())
@@ -169,7 +177,7 @@ impl EntryBuilder {
         Ok(true)
     }
 
-    /// Bytes of the entry so far.
+    /// Bytes of the entry so far, before compression.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.entry.len()
@@ -187,10 +195,11 @@ impl EntryBuilder {
         self.samples
     }
 
-    /// Ends the entry.
+    /// Ends the entry, and compresses it if the shard has version 3 of the write rules.
     #[must_use]
     pub fn finish(self) -> Bytes {
-        self.entry.into()
+        let compressed = if self.may_compress { entry::compress(&self.entry, &self.values) } else { None };
+        compressed.unwrap_or(self.entry).into()
     }
 }
 

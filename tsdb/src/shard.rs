@@ -365,7 +365,8 @@ impl Shard {
         self.told.hidden()
     }
 
-    /// Bytes of the entries applied since the last checkpoint: the log cannot be purged of them.
+    /// Bytes of the entries applied since the last checkpoint: the log cannot be purged of them. Compressed entries count with their
+    /// expanded size, which determines the time of a replay.
     #[must_use]
     pub fn log_bytes_since_checkpoint(&self) -> u64 {
         self.since_checkpoint.lock().log_bytes

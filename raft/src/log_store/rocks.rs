@@ -214,10 +214,8 @@ fn family_options(memtable_bytes: usize, blocks: &BlockBasedOptions) -> Options 
     family.set_max_write_buffer_number(2);
     family.set_compression_type(DBCompressionType::None);
     // Files of level 0 are never dropped whole by a purge, but most of what they hold is purged before they are merged: each merge copies
-    // what is left of all groups. Level 0 therefore holds the log between two checkpoints of a few hundred thousand series.
-    family.set_level_zero_file_num_compaction_trigger(20);
-    family.set_level_zero_slowdown_writes_trigger(32);
-    family.set_level_zero_stop_writes_trigger(48);
+    // what is left of all groups. RocksDB also merges them once they reach the size of the base level.
+    family.set_level_zero_file_num_compaction_trigger(8);
     // Such a merge rewrites the whole level below, for every file of level 0 spans all groups. So that level is small, and so are files: most hold
     // one group's entries, move further down without being copied, and go whole with a purge.
     family.set_max_bytes_for_level_base(16 << 20);

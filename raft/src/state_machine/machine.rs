@@ -22,7 +22,8 @@ use tokio::sync::watch;
 /// How long one slice of apply may hold a thread, roughly.
 const SLICE: Duration = Duration::from_millis(2);
 const SLICE_ENTRIES_MAX: usize = 1024;
-const SLICE_BYTES_MAX: usize = 1 << 20;
+/// Bounds a slice when entries suddenly grow. They are compressed, so this is about 100,000 samples.
+const SLICE_BYTES_MAX: usize = 256 << 10;
 
 /// Index of the last applied entry, for those who wait.
 pub(crate) type Applied = watch::Sender<Option<u64>>;

@@ -46,7 +46,7 @@ const EXCEPTION_SHARE: usize = 16;
 /// One value with more decimals than the others for so many at most: a decimal more costs all values over three bits.
 const LONGER_SHARE: usize = 64;
 const EXPONENT_MAX: u8 = 13;
-const POWERS: [f64; EXPONENT_MAX as usize + 1] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13];
+pub(crate) const POWERS: [f64; EXPONENT_MAX as usize + 1] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13];
 /// Integers up to this are exact as floats.
 const INTEGER_MAX: i64 = 1 << 53;
 /// Compression level of what is not decimal: higher ones gain under one in a hundred.
@@ -196,7 +196,7 @@ impl FloatCoder {
 
 /// The integer that stands for `value` under an exponent, if it comes back bit for bit.
 #[inline]
-fn scaled(value: f64, exponent: u8) -> Option<i64> {
+pub(crate) fn scaled(value: f64, exponent: u8) -> Option<i64> {
     let power = POWERS.get(usize::from(exponent)).copied().unwrap_or(1.0);
     let product = value * power;
     // Rounds half away from zero; what that gets wrong fails the check.

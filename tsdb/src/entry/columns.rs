@@ -7,6 +7,7 @@ use crate::record::Item;
 use crate::wire::{Reader, put_varint, put_zigzag};
 use model::Sample;
 use model::varint::{unzigzag, zigzag};
+use std::ops::Range;
 
 /// Varint deltas, raw values.
 const CODEC_PLAIN: u8 = 0;
@@ -89,7 +90,8 @@ impl ColumnsBuilder {
         [series, ordinals, counts, timestamps, values, group_sizes, records].iter().map(|column| column.len()).sum()
     }
 
-    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+    /// Appends the columns, and returns where that of the values lies in `out`.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) -> Range<usize> {
         out.reserve(self.bytes() + 16);
         let is_single = self.counts.iter().all(|n| *n == 1);
         out.push(if is_single { CODEC_SINGLE } else { CODEC_PLAIN });
@@ -98,9 +100,11 @@ impl ColumnsBuilder {
         for column in [&self.series, &self.ordinals, counts, &self.timestamps, &self.values] {
             out.extend_from_slice(column);
         }
+        let values = out.len() - self.values.len()..out.len();
         put_varint(out, self.groups);
         out.extend_from_slice(&self.group_sizes);
         out.extend_from_slice(&self.records);
+        values
     }
 }
 

@@ -139,7 +139,7 @@ fn rows_of_one_sample_take_no_count() {
 fn unknown_formats_and_kinds_are_refused_never_skipped() {
     assert_eq!(Entry::decode(&[1, 1]).unwrap_err(), EntryError::UnknownFormat { format: 1 });
     assert_eq!(Entry::decode(&[2, 10, 4]).unwrap_err(), EntryError::UnknownRules { version: 4 });
-    for kind in [0, 19, 255] {
+    for kind in [0, 255] {
         assert_eq!(Entry::decode(&[2, kind]).unwrap_err(), EntryError::UnknownKind { kind });
     }
     let mut longer = tick(5).to_vec();

@@ -2,7 +2,7 @@
 
 use super::write::{Writer, Written};
 use super::{Shard, SinceCheckpoint};
-use crate::entry::{Entry, EntryError, Origin, Part, Parts, RulesVersion, Twin};
+use crate::entry::{Entry, EntryError, Origin, Part, Parts, RulesVersion, Twin, expand};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
 use crate::metrics;
@@ -118,7 +118,8 @@ impl Shard {
     pub fn apply(&self, point: LogPoint, payload: &[u8]) -> Result<Bytes, ApplyError> {
         let mut replicated = self.begin(point)?;
         self.halted.store(true, Ordering::SeqCst);
-        let (response, accepted) = self.dispatch(&mut replicated, point, payload).map_err(|fault| fault.at(point))?;
+        let payload = expand(payload).map_err(|source| ApplyError::Entry { point, source: source.into() })?;
+        let (response, accepted) = self.dispatch(&mut replicated, point, &payload).map_err(|fault| fault.at(point))?;
         replicated.applied = Some(point);
         self.told.time(&replicated);
         self.halted.store(false, Ordering::SeqCst);

@@ -16,8 +16,8 @@ use std::time::Duration;
 const REPLAY_PER_SAMPLE: Duration = Duration::from_nanos(200);
 /// Time that an entry takes whatever it holds.
 const REPLAY_PER_ENTRY: Duration = Duration::from_micros(5);
-/// Replay time per series that makes a checkpoint worthwhile on an idle node: twice the time that saving a series takes.
-const IDLE_REPLAY_PER_SERIES: Duration = Duration::from_nanos(3200);
+/// Replay time per series that makes a checkpoint worthwhile on an idle node: six times the time that saving a series takes.
+const IDLE_REPLAY_PER_SERIES: Duration = Duration::from_nanos(9600);
 /// What a sample takes in the head, roughly.
 const BYTES_PER_SAMPLE: u64 = 2;
 /// Share of the head's budget that must be new before memory alone makes a checkpoint due: a head full of series gains nothing by it.

@@ -319,8 +319,8 @@ fn an_idle_node_checkpoints_only_when_a_replay_would_cost_more() {
         }
         replica.shard.wants_checkpoint(true)
     };
-    assert_eq!(is_due_after(0..12), None);
-    assert_eq!(is_due_after(12..16), Some(CheckpointReason::Idle));
+    assert_eq!(is_due_after(0..44), None);
+    assert_eq!(is_due_after(44..48), Some(CheckpointReason::Idle));
 }
 
 #[test]
