@@ -214,11 +214,12 @@ fn family_options(memtable_bytes: usize, blocks: &BlockBasedOptions) -> Options 
     family.set_max_write_buffer_number(2);
     family.set_compression_type(DBCompressionType::None);
     // Files of level 0 are never dropped whole by a purge, but most of what they hold is purged before they are merged: each merge copies
-    // what is left of all groups. RocksDB also merges them once they reach the size of the base level.
+    // what is left of all groups. RocksDB also merges them once they reach the size of the base level, so that is as large as eight
+    // files. This is about the compressed log of a shard between two checkpoints.
     family.set_level_zero_file_num_compaction_trigger(8);
     // Such a merge rewrites the whole level below, for every file of level 0 spans all groups. So that level is small, and so are files: most hold
     // one group's entries, move further down without being copied, and go whole with a purge.
-    family.set_max_bytes_for_level_base(16 << 20);
+    family.set_max_bytes_for_level_base(32 << 20);
     family.set_target_file_size_base(4 << 20);
     family
 }
