@@ -38,7 +38,8 @@ async fn c11_nothing_of_a_series_is_found_on_disk_and_all_of_it_after_every_node
     let key = dir.path().join("key");
     fs::write(&key, "5a".repeat(32)).unwrap();
     let flag = format!("--storage.encryption-key-file={}", key.display());
-    let value = 1_234.567_890_123_f64;
+    // It has too many digits to be stored as a decimal, so its bits would show.
+    let value = 1_234.567_890_123_456_7_f64;
     let t = now_ms() / 1000 * 1000;
     let mut needles: Vec<Vec<u8>> = NEEDLES.iter().map(|text| text.as_bytes().to_vec()).collect();
     needles.extend([value.to_le_bytes().to_vec(), value.to_be_bytes().to_vec()]);
@@ -56,7 +57,7 @@ async fn c11_nothing_of_a_series_is_found_on_disk_and_all_of_it_after_every_node
     let caller = Caller::new(&up);
     for node in 0..3 {
         let found = caller.result(node, "quixotic_metric{zebra_label=\"narwhal-value\",i=\"7\"}", t).await;
-        assert_eq!(found[0]["value"][1], "1234.567890123");
+        assert_eq!(found[0]["value"][1], "1234.5678901234567");
     }
     // A graceful stop writes checkpoints, parts and index segments.
     kill_process(up.pid(), Signal::TERM).unwrap();
