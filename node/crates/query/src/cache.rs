@@ -1,13 +1,13 @@
-//! Results of range queries, kept by day.
+//! Results of range queries, kept in slices of time.
 //!
-//! A range query is cut at the boundaries of days (UTC); every step stays where it was. Of each day a run of steps is kept together
+//! A range query is cut into slices of one or more days (UTC); every step stays where it was. Of each slice a run of steps is kept
 //! with the log entries of each shard that it includes. Before a kept run is used, all shards are asked behind a read barrier which
 //! spans of time were written since: what was touched is evaluated again. So an answer is what it would be without the cache, also
 //! after late, out-of-order and backfilled samples, and nothing is too young to be kept: of what is still being written the steps
 //! before the newest span stay.
 //!
 //! ```text
-//! range --days--> kept runs, still true --------------------+
+//! range --cut---> kept runs, still true --------------------+
 //!                 missing runs --Upstream::evaluate--> keep -+--> answer, which shares the kept runs
 //! ```
 //!
@@ -42,10 +42,14 @@ use tokio::time::Instant;
 use tsdb::TimeRange;
 
 const DAY_MS: i64 = 86_400_000;
-/// Steps further apart leave too few in a day to be worth a piece.
-const STEP_MS_MAX: i64 = 3_600_000;
-/// Days of one query that are cut; a longer one is evaluated as a whole.
+/// A slice spans at least this many steps, because each slice has its own copy of the labels.
+const SLICE_STEPS_MIN: i64 = 24;
+/// A range is shorter than this many slices, because each slice may need its own evaluation.
 const SLICES_MAX: i64 = 32;
+/// The widest slice is 2 to this power in days, which is 45 years.
+const DOUBLINGS_MAX: u32 = 14;
+/// Ranges that are further from 1970 are not cached, so that the bounds of slices cannot overflow.
+const TIME_MS_MAX: u64 = 1 << 60;
 
 /// What was evaluated.
 #[derive(Clone, Debug)]
@@ -107,7 +111,7 @@ pub struct ResultCache {
     time_min: Duration,
 }
 
-/// The part of a query on one day.
+/// The part of a query in one slice of time.
 #[derive(Debug)]
 struct Slice {
     key: Key,
@@ -134,15 +138,14 @@ impl ResultCache {
     /// See [`QueryError`]; of several pieces the earliest one's.
     pub async fn answer<U: Upstream>(&self, ask: &Ask, upstream: &U) -> Result<QueryResult, QueryError> {
         let QueryParams { start_ms, end_ms, step_ms, .. } = ask.params;
-        let whole = Run { first_ms: start_ms, last_ms: end_ms - (end_ms - start_ms) % step_ms };
         let known = self.store.get(&key(ask, None));
-        // Cutting must cost less than it may save: neither may there be too little in a piece, nor may each piece read most of what
-        // the others read.
-        let too_little = step_ms > STEP_MS_MAX || whole.last_ms.saturating_sub(whole.first_ms) / DAY_MS >= SLICES_MAX;
-        if too_little || ask.looks_back_ms > DAY_MS || matches!(known, Some(Kept::Whole)) {
+        // With a longer look back, each slice would read most of what the others read.
+        let width_ms = slice_width_ms(&ask.params).filter(|width_ms| ask.looks_back_ms <= *width_ms);
+        let Some(width_ms) = width_ms.filter(|_| !matches!(known, Some(Kept::Whole))) else {
             return Ok(upstream.evaluate(start_ms, end_ms).await?.output.into());
-        }
-        let mut slices = self.slices(ask, whole);
+        };
+        let whole = Run { first_ms: start_ms, last_ms: end_ms - (end_ms - start_ms) % step_ms };
+        let mut slices = self.slices(ask, whole, width_ms);
         let as_of = if slices.iter().any(|slice| slice.kept.is_some()) {
             Some(self.validate(upstream, &mut slices, step_ms).await?)
         } else if matches!(known, Some(Kept::Cut)) {
@@ -175,16 +178,16 @@ impl ResultCache {
         self.keep_first(ask, upstream, slices, evaluated).await
     }
 
-    fn slices(&self, ask: &Ask, whole: Run) -> Vec<Slice> {
+    fn slices(&self, ask: &Ask, whole: Run, width_ms: i64) -> Vec<Slice> {
         let step_ms = ask.params.step_ms;
         let mut slices = Vec::new();
         let mut first_ms = whole.first_ms;
         while first_ms <= whole.last_ms {
-            let day = first_ms.div_euclid(DAY_MS);
-            let day_end_ms = (day + 1) * DAY_MS - 1;
-            let last_ms = whole.last_ms.min(day_end_ms - (day_end_ms - first_ms) % step_ms);
+            let start_ms = first_ms - first_ms.rem_euclid(width_ms);
+            let end_ms = start_ms + width_ms - 1;
+            let last_ms = whole.last_ms.min(end_ms - (end_ms - first_ms) % step_ms);
             let run = Run { first_ms, last_ms };
-            let key = key(ask, Some(day));
+            let key = key(ask, Some((start_ms, end_ms)));
             let kept = match self.store.get(&key) {
                 Some(Kept::Extent(extent)) if extent.is_of_use(run, step_ms) => Some(extent),
                 _ => None,
@@ -223,6 +226,16 @@ impl ResultCache {
     }
 }
 
+/// Returns the width of the slices of a query: a power of two in days. It stays the same while the range moves.
+fn slice_width_ms(params: &QueryParams) -> Option<i64> {
+    let QueryParams { start_ms, end_ms, step_ms, .. } = *params;
+    if start_ms.unsigned_abs().max(end_ms.unsigned_abs()) > TIME_MS_MAX {
+        return None;
+    }
+    let is_enough = |width_ms: &i64| width_ms / step_ms >= SLICE_STEPS_MIN && (end_ms - start_ms) / width_ms < SLICES_MAX;
+    (0..=DOUBLINGS_MAX).map(|doublings| DAY_MS << doublings).find(is_enough)
+}
+
 /// The steps of an extent that read nothing that was written at `changed_ms` or later, if there are any.
 fn shortened<U: Upstream>(
     upstream: &U,
@@ -244,7 +257,7 @@ fn shortened<U: Upstream>(
     Ok(first_change(changes, &reads, &extent.versions).is_none().then_some(left))
 }
 
-fn key(ask: &Ask, day: Option<i64>) -> Key {
+fn key(ask: &Ask, slice: Option<(Timestamp, Timestamp)>) -> Key {
     let params = &ask.params;
     Key {
         workspace: Arc::clone(&ask.workspace),
@@ -255,7 +268,7 @@ fn key(ask: &Ask, day: Option<i64>) -> Key {
         phase_ms: params.start_ms.rem_euclid(params.step_ms),
         lookback_ms: params.lookback_ms,
         subquery_step_ms: params.subquery_step_ms,
-        day,
+        slice,
     }
 }
 

@@ -40,7 +40,7 @@ pub fn count_lost_query_log_lines(lines: u64) {
     counter!(LOST_QUERY_LOG_LINES).increment(lines);
 }
 
-/// Counts days of range queries by what the cache had of them.
+/// Counts slices of range queries by what the cache had of them.
 pub fn count_query_cache(outcome: &'static str, slices: u64) {
     if slices > 0 {
         counter!(QUERY_CACHE, "outcome" => outcome).increment(slices);

@@ -14,7 +14,7 @@ use storage::read::changes::{Versions, earlier};
 const POINTS_INLINE: usize = 100_000;
 
 impl ResultCache {
-    /// Keeps the answer to a whole query, day by day.
+    /// Keeps the answer to a whole query, slice by slice.
     pub(super) async fn keep_first<U: Upstream>(
         &self,
         ask: &Ask,
@@ -38,20 +38,20 @@ impl ResultCache {
                 let extent = Extent { run: slice.run, series: whole.series, warnings, infos, versions };
                 self.store.put(slice.key.clone(), Kept::Extent(Arc::new(extent)));
             }
-            // What was said of the whole cannot be told apart: the next time each day is evaluated by itself.
+            // What was said of the whole cannot be told apart: the next time each slice is evaluated by itself.
             _ if annotated => self.store.put(key(ask, None), Kept::Cut),
             // The copies would take memory outside the budget, only to be evicted.
             _ if !self.store.could_hold(points(&whole.series)) => {}
             _ => {
                 let store = Arc::clone(&self.store);
                 let points = points(&whole.series);
-                sized(upstream, points, move || keep_days(&store, slices, &whole, &versions)).await?;
+                sized(upstream, points, move || keep_slices(&store, slices, &whole, &versions)).await?;
             }
         }
         Ok(result)
     }
 
-    /// Keeps an evaluated run together with what is kept of its day. `as_of` is what the kept extent was found true as of.
+    /// Keeps an evaluated run together with what is kept of its slice. `as_of` is what the kept extent was found true as of.
     pub(super) async fn keep<U: Upstream>(
         &self,
         upstream: &U,
@@ -68,6 +68,8 @@ impl ResultCache {
             Some(Kept::Extent(stored)) => Some(stored),
             Some(Kept::Whole | Kept::Cut) | None => None,
         };
+        // A run does not read the shards of other generations. Without a version, any change of theirs would outdate it.
+        let versions = as_of.cloned().unwrap_or_default().into_iter().chain(versions).collect();
         let new = Extent { run, series, warnings, infos, versions };
         let (kept, common) = match (stored, &slice.kept) {
             // Found true just now, as of these entries.
@@ -109,7 +111,7 @@ async fn sized<U: Upstream, T: Send + 'static>(
     if points <= POINTS_INLINE { Ok(work()) } else { upstream.compute(work).await }
 }
 
-fn keep_days(store: &Store, slices: Vec<Slice>, whole: &Piece, versions: &Versions) {
+fn keep_slices(store: &Store, slices: Vec<Slice>, whole: &Piece, versions: &Versions) {
     for Slice { key, run, .. } in slices {
         let part = Piece { first_ms: run.first_ms, last_ms: run.last_ms, ..whole.clone() };
         let series = Arc::new(joined(&[part]));

@@ -2,6 +2,7 @@
 
 use super::extent::Extent;
 use crate::metrics;
+use model::Timestamp;
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 /// Bytes of an entry beside its extent.
 const ENTRY_BYTES: u64 = 256;
 
-/// What a kept result answers: one query on one day.
+/// What a kept result answers: one query in one slice of time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     /// Whose series.
@@ -25,8 +26,8 @@ pub(super) struct Key {
     pub(super) phase_ms: i64,
     pub(super) lookback_ms: i64,
     pub(super) subquery_step_ms: i64,
-    /// Days since 1970; `None` for what concerns the query whatever the day.
-    pub(super) day: Option<i64>,
+    /// The first and last millisecond of the slice; `None` for what concerns the query at any time.
+    pub(super) slice: Option<(Timestamp, Timestamp)>,
 }
 
 /// What is known for a key.
@@ -36,7 +37,7 @@ pub(super) enum Kept {
     Extent(Arc<Extent>),
     /// The query has annotations that only an evaluation of the whole range can tell.
     Whole,
-    /// What was said of the range as a whole cannot be told of its days: they are to be evaluated one by one.
+    /// What was said of the range as a whole cannot be told of its slices: they are to be evaluated one by one.
     Cut,
 }
 

@@ -33,6 +33,8 @@ struct State {
     asked_changes: usize,
     /// How long an evaluation takes.
     takes: Duration,
+    /// A shard whose version evaluations do not report.
+    unread: Option<ShardId>,
 }
 
 impl Model {
@@ -133,7 +135,9 @@ impl Upstream for Model {
         if !takes.is_zero() {
             tokio::time::sleep(takes).await;
         }
-        let versions = self.state.lock().shards.iter().enumerate().map(|(i, (applied, _))| (ShardId(i as u64), *applied)).collect();
+        let mut versions: Versions =
+            self.state.lock().shards.iter().enumerate().map(|(i, (applied, _))| (ShardId(i as u64), *applied)).collect();
+        versions.retain(|shard, _| Some(*shard) != self.state.lock().unread);
         Ok(Evaluated { output: self.run(first_ms, last_ms)?, versions })
     }
 
@@ -281,6 +285,80 @@ fn what_looks_back_further_than_a_day_is_not_cut() {
     assert_eq!((model.evaluated(), cache.store.bytes()), (vec![(NOON - DAY_MS, NOON + DAY_MS)], 0));
 }
 
+/// Two counters with a sample every half hour for `days` days, up to noon.
+fn months(text: &str, step_ms: i64, days: i64) -> Model {
+    let model = Model::new(text, params(step_ms));
+    let samples: Vec<_> = (0..days * 48).map(|k| (NOON - days * DAY_MS + k * 30 * MINUTE + 17, (k * k % 1_000) as f64)).collect();
+    (0..2).for_each(|i| model.write("m_total", i, &samples));
+    model
+}
+
+#[tokio::test]
+async fn a_range_of_months_that_moves_evaluates_only_its_new_and_changed_steps() {
+    for step_ms in [60 * MINUTE, 330 * MINUTE, DAY_MS, 7 * DAY_MS + 1] {
+        let model = months("sum(rate(m_total[2h]))", step_ms, 148);
+        let cache = ResultCache::new(1 << 20, Duration::ZERO);
+        // Grafana rounds both ends down to the step.
+        let range = |now_ms: i64| [now_ms - 148 * DAY_MS, now_ms].map(|ms| ms - ms % step_ms);
+        let [start_ms, end_ms] = range(NOON);
+        for expected in [vec![(start_ms, end_ms)], vec![]] {
+            check(&cache, &model, start_ms, end_ms).await;
+            assert_eq!(model.evaluated(), expected, "step {step_ms}");
+        }
+        let [start_ms, later_ms] = range(NOON + step_ms);
+        check(&cache, &model, start_ms, later_ms).await;
+        assert_eq!(model.evaluated(), [(later_ms, later_ms)], "step {step_ms}");
+
+        let width_ms = slice_width_ms(&model.ask(start_ms, later_ms).params).unwrap();
+        let [_, recent_ms] = range(NOON - 3 * DAY_MS);
+        model.write("m_total", 2, &[(recent_ms - 9 * MINUTE, 1.0), (recent_ms - MINUTE, 1e6)]);
+        check(&cache, &model, start_ms, later_ms).await;
+        let evaluated = model.evaluated();
+        assert!(!evaluated.is_empty() && evaluated.iter().all(|run| run.0 > recent_ms - width_ms), "{evaluated:?}");
+        // A delete, retention and an import, each far in the past.
+        model.delete("m_total", NOON - 100 * DAY_MS, NOON - 90 * DAY_MS);
+        check(&cache, &model, start_ms, later_ms).await;
+        model.delete("m_total", 0, NOON - 140 * DAY_MS);
+        check(&cache, &model, start_ms, later_ms).await;
+        let [_, old_ms] = range(NOON - 60 * DAY_MS);
+        model.write("m_total", 3, &[(old_ms - 9 * MINUTE, 1.0), (old_ms - MINUTE, 1e6)]);
+        check(&cache, &model, start_ms, later_ms).await;
+        model.evaluated();
+        check(&cache, &model, start_ms, later_ms).await;
+        assert_eq!(model.evaluated(), []);
+
+        cache.answer(&Ask { map_revision: 2, ..model.ask(start_ms, later_ms) }, &model).await.unwrap();
+        assert_eq!(model.evaluated(), [(start_ms, later_ms)], "after resharding");
+    }
+}
+
+#[tokio::test]
+async fn a_shard_that_a_slice_does_not_read_does_not_outdate_it() {
+    let model = months("sum(rate(m_total[2h]))", 6 * 60 * MINUTE, 40);
+    let cache = ResultCache::new(1 << 20, Duration::ZERO);
+    check(&cache, &model, NOON - 40 * DAY_MS, NOON - 20 * DAY_MS).await;
+    // The second shard belongs to an older generation.
+    model.restart(1);
+    model.state.lock().unread = Some(ShardId(1));
+    check(&cache, &model, NOON - 40 * DAY_MS, NOON).await;
+    model.evaluated();
+    check(&cache, &model, NOON - 40 * DAY_MS, NOON).await;
+    assert_eq!(model.evaluated(), []);
+}
+
+#[test]
+fn slices_are_few_and_hold_many_steps() {
+    let days = |start_ms, end_ms, step_ms| slice_width_ms(&QueryParams::range(start_ms, end_ms, step_ms)).map(|ms| ms / DAY_MS);
+    assert_eq!(days(0, 31 * DAY_MS, 60 * MINUTE), Some(1));
+    assert_eq!(days(0, 32 * DAY_MS, 60 * MINUTE), Some(2));
+    assert_eq!(days(0, DAY_MS, 61 * MINUTE), Some(2));
+    assert_eq!(days(-DAY_MS, 400 * DAY_MS, 60 * MINUTE), Some(16));
+    assert_eq!(days(0, 365 * DAY_MS, DAY_MS), Some(32));
+    assert_eq!(days(0, DAY_MS, i64::MAX), None);
+    assert_eq!(days(i64::MIN, i64::MAX, DAY_MS), None);
+    assert_eq!(days(i64::MAX - 1, i64::MAX, 1), None);
+}
+
 #[derive(Clone, Debug)]
 enum Event {
     Write {
@@ -361,20 +439,23 @@ proptest! {
         text in 0usize..TEXTS.len(),
         bytes in prop_oneof![Just(1u64 << 14), Just(1 << 22)],
         events in prop::collection::vec(event(), 1..40),
+        // Stretches all times, for steps that do not divide a day and ranges of months.
+        scale in prop_oneof![2 => Just(1i64), 1 => Just(23), 1 => Just(110)],
     ) {
-        let model = Model::new(TEXTS[text], params(3 * MINUTE));
+        let minute = scale * MINUTE;
+        let model = Model::new(TEXTS[text], params(3 * minute));
         let cache = ResultCache::new(bytes, Duration::ZERO);
-        prop_assert!(cache.takes(&promql::parse(TEXTS[text]).unwrap(), &params(3 * MINUTE)));
+        prop_assert!(cache.takes(&promql::parse(TEXTS[text]).unwrap(), &params(3 * minute)));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let (mut now, mut written) = (NOON, BTreeSet::new());
-        let grid = |ms: i64| ms.div_euclid(3 * MINUTE) * 3 * MINUTE;
+        let grid = |ms: i64| ms.div_euclid(3 * minute) * 3 * minute;
         for event in events {
             match event {
                 Event::Write { name, i, back, count, value } => {
                     let name = if name { "a" } else { "b" };
                     // No time of a series is ever written twice.
                     let samples: Vec<(i64, f64)> = (0..count)
-                        .map(|k| (now - back * MINUTE + k * 61_000, value + k as f64))
+                        .map(|k| (now - back * minute + k * 61_000 * scale, value + k as f64))
                         .filter(|(t, _)| written.insert((name, i, *t)))
                         .collect();
                     if !samples.is_empty() {
@@ -382,12 +463,12 @@ proptest! {
                     }
                 }
                 Event::Query { from, length, phase } => {
-                    let start = grid(now - from * MINUTE) + phase * 1_000;
-                    runtime.block_on(check(&cache, &model, start, start + length * MINUTE));
+                    let start = grid(now - from * minute) + phase * 1_000;
+                    runtime.block_on(check(&cache, &model, start, start + length * minute));
                 }
                 Event::Newest { length } => {
-                    runtime.block_on(check(&cache, &model, grid(now - length * MINUTE), now));
-                    runtime.block_on(check(&cache, &model, grid(now - length * MINUTE), now));
+                    runtime.block_on(check(&cache, &model, grid(now - length * minute), now));
+                    runtime.block_on(check(&cache, &model, grid(now - length * minute), now));
                 }
                 Event::Scrape { name, value } => {
                     now += 15_000;
@@ -397,14 +478,14 @@ proptest! {
                     }
                 }
                 Event::Delete { name, back, length } => {
-                    let first = now - back * MINUTE;
-                    model.delete(if name { "a" } else { "b" }, first, first + length * MINUTE);
+                    let first = now - back * minute;
+                    model.delete(if name { "a" } else { "b" }, first, first + length * minute);
                 }
                 Event::Raced { i, back, length } => {
-                    let at = now - back * MINUTE + 31;
+                    let at = now - back * minute + 31;
                     let fresh = written.insert(("a", i, at));
                     model.state.lock().late = fresh.then(|| ("a".to_owned(), i, vec![(at, 7.0)]));
-                    let start = grid(now - length * MINUTE);
+                    let start = grid(now - length * minute);
                     // Whether it sees the write is not told; whoever asks afterwards does.
                     let _ = runtime.block_on(answer(&cache, &model, start, now));
                     let unwritten = model.state.lock().late.take();
@@ -413,7 +494,7 @@ proptest! {
                     }
                     runtime.block_on(check(&cache, &model, start, now));
                 }
-                Event::Wait { minutes } => now += minutes * MINUTE,
+                Event::Wait { minutes } => now += minutes * minute,
                 Event::Restart { shard } => model.restart(shard),
             }
         }
