@@ -219,12 +219,14 @@ pub type Thin<'a> = (&'a Thinning, &'a dyn Fn(&Labels) -> bool);
 struct Wanted<'a> {
     range: TimeRange,
     detail: Detail<'a>,
+    /// The selection that the series are part of, if there is one.
+    selection: Option<&'a Selection>,
 }
 
 impl Wanted<'_> {
     /// All samples of a range.
     fn all(range: TimeRange) -> Self {
-        Self { range, detail: Detail::default() }
+        Self { range, detail: Detail::default(), selection: None }
     }
 
     /// The one sample that is enough of a series, if its line has it without decoding.
@@ -241,7 +243,7 @@ impl Wanted<'_> {
 
     /// The newest sample of a range.
     fn newest(range: TimeRange) -> Self {
-        Self { range, detail: Detail { newest_only: true, ..Detail::default() } }
+        Self { detail: Detail { newest_only: true, ..Detail::default() }, ..Self::all(range) }
     }
 }
 
@@ -292,7 +294,7 @@ impl ReadView {
     ) -> Result<(), ReadError> {
         self.select_wanted(
             matchers,
-            Wanted { range, detail: Detail { thinning: Some((thinning, may_thin)), ..Detail::default() } },
+            Wanted { detail: Detail { thinning: Some((thinning, may_thin)), ..Detail::default() }, ..Wanted::all(range) },
             &mut visit,
         )
     }
@@ -379,7 +381,7 @@ impl ReadView {
             by_metric.entry(series.metric).or_default().insert(series.sid);
         }
         let wanted = by_metric.iter().map(|(metric, sids)| (*metric, sids));
-        self.store.scan_metrics(wanted, range.first_ms(), range.to_ms, |page| pages.push(&page))?;
+        self.store.scan_indexed(wanted, range.first_ms(), range.to_ms, |page| pages.push(&page))?;
         pages.sort();
         Ok(())
     }
@@ -416,6 +418,13 @@ impl ReadView {
         }
         if let Some(&sid) = absent.iter().find(|sid| !self.store.lists_series(**sid)) {
             return Err(ReadError::NoRecord { sid });
+        }
+        if let Some(indexed) = self.indexed_labels(wanted)? {
+            absent.retain(|sid| {
+                let Some((metric, labels)) = indexed.get(*sid) else { return true };
+                gathered.push(Gathered::new(*sid, *metric, labels.clone(), None));
+                false
+            });
         }
         let identities = self.store.identities(&absent, stored.len() <= BLOCK_CACHED_SERIES_MAX)?;
         gathered.extend(absent.into_iter().zip(identities).map(|(sid, (metric, labels))| Gathered::new(sid, metric, labels, None)));

@@ -13,6 +13,7 @@ mod forget;
 mod full;
 mod import;
 mod import_replicas;
+mod indexed;
 mod label_cache;
 mod labels;
 mod large;

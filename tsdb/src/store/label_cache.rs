@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 const ENTRY_BYTES: usize = 176;
 
 /// The metric number and the labels of a series.
-type Identity = (u32, Labels);
+pub(super) type Identity = (u32, Labels);
 
 /// The identities of recently read series of all shards of a node, by dataset number and series ID. An identity never changes, and
 /// neither number is reused.

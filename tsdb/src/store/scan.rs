@@ -1,7 +1,7 @@
 //! Reading the pages of listed parts.
 
 use super::group::Group;
-use super::manifest::{Part, PartKind};
+use super::manifest::{Day, Part, PartKind};
 use super::view::StoreView;
 use crate::chunk::{PageCoder, Samples};
 use crate::db::corrupt;
@@ -95,6 +95,28 @@ impl StoreView {
         wanted: impl Iterator<Item = (u32, &'s RoaringBitmap)> + Clone,
         start_ms: i64,
         end_ms: i64,
+        visit: impl FnMut(StoredPage<'_>),
+    ) -> Result<(), StoreError> {
+        self.scan_days(wanted, (start_ms, end_ms), |_| true, visit)
+    }
+
+    /// As [`StoreView::scan_metrics`], but skips the days whose index lists none of the series. Most series exist on few days.
+    pub(crate) fn scan_indexed<'s>(
+        &self,
+        wanted: impl Iterator<Item = (u32, &'s RoaringBitmap)> + Clone,
+        start_ms: i64,
+        end_ms: i64,
+        visit: impl FnMut(StoredPage<'_>),
+    ) -> Result<(), StoreError> {
+        let all = wanted.clone().fold(RoaringBitmap::new(), |all, (_, sids)| all | sids);
+        self.scan_days(wanted, (start_ms, end_ms), |day| !self.lacks_all(day, &all), visit)
+    }
+
+    fn scan_days<'s>(
+        &self,
+        wanted: impl Iterator<Item = (u32, &'s RoaringBitmap)> + Clone,
+        (start_ms, end_ms): (i64, i64),
+        is_read: impl Fn(Day) -> bool,
         mut visit: impl FnMut(StoredPage<'_>),
     ) -> Result<(), StoreError> {
         let (mut walk, mut before) = (Walk { start_ms, end_ms, groups: 0 }, None);
@@ -103,6 +125,7 @@ impl StoreView {
             // One iterator for all metrics and parts of a day: making one takes longer than a seek.
             let of_day = match before.take() {
                 Some((day, of_day)) if day == part.day => of_day,
+                _ if !is_read(part.day) => continue,
                 _ => {
                     let prefix = [&part.day.0.to_be_bytes()[..], &self.dataset.local.to_be_bytes()].concat();
                     self.dataset.iterate(Family::Chunk, &prefix, true)

@@ -122,7 +122,7 @@ impl StoreView {
 
     /// Hands over each segment of the days with those of its series, of `among` if that is given, that no segment before has: a series
     /// has the same labels wherever it is listed. Gives all of them.
-    fn each_unseen(
+    pub(super) fn each_unseen(
         &self,
         (start_ms, end_ms): (i64, i64),
         among: Option<&RoaringBitmap>,
@@ -145,6 +145,12 @@ impl StoreView {
             }
         }
         Ok(seen)
+    }
+
+    /// Returns whether the index of a day shows that it has none of the series. Uses only what is in memory.
+    pub(super) fn lacks_all(&self, day: Day, sids: &RoaringBitmap) -> bool {
+        let mut parts = self.manifest.parts_in(Family::Index, day.first_ms(), day.last_ms()).peekable();
+        parts.peek().is_some() && parts.all(|part| part.is_ok_and(|part| self.dataset.segments.lacks_all(part.id, sids)))
     }
 
     /// Whether a record of a series is listed. Looks at nothing on disk.

@@ -86,7 +86,12 @@ impl ReadView {
         let range = self.kept(range);
         let wanted: RoaringBitmap = ids.iter().copied().collect();
         let stored = self.store.select(&[], range.first_ms(), range.to_ms)? & &wanted;
-        self.visit(&mut wanted.iter(), &stored, Wanted { range, detail: Detail { newest_only, ..Detail::default() } }, &mut visit)
+        self.visit(
+            &mut wanted.iter(),
+            &stored,
+            Wanted { detail: Detail { newest_only, ..Detail::default() }, ..Wanted::all(range) },
+            &mut visit,
+        )
     }
 }
 

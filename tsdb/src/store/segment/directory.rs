@@ -122,6 +122,11 @@ impl SegmentCache {
         self.0.lock().get(&part).map(Arc::clone)
     }
 
+    /// Returns whether the directory of a segment is cached and lists none of the series.
+    pub(crate) fn lacks_all(&self, part: u64, sids: &RoaringBitmap) -> bool {
+        self.get(part).is_some_and(|directory| directory.series.is_disjoint(sids))
+    }
+
     pub(super) fn insert(&self, part: u64, directory: &Arc<Directory>) {
         let mut cache = self.0.lock();
         if cache.len() >= CACHED_MAX {
