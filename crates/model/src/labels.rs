@@ -88,6 +88,7 @@ impl Labels {
         self.text.len() + self.ends.len() * 4 + 32
     }
 
+    #[inline]
     fn piece(&self, index: usize) -> &str {
         let begin = if index == 0 { 0 } else { self.ends[index - 1] as usize };
         &self.text[begin..self.ends[index] as usize]
@@ -104,6 +105,7 @@ pub struct Iter<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = (&'a str, &'a str);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.index >= self.labels.ends.len() {
             return None;

@@ -6,6 +6,12 @@ use std::ops::RangeInclusive;
 /// Appends `value` as the Prometheus HTTP API prints it: the shortest decimal that reads back, with an exponent
 /// below 1e-6 and from 1e21 on, and `NaN`, `+Inf`, `-Inf`.
 pub fn write_float(out: &mut Vec<u8>, value: f64) {
+    // Most values are in this range, in which the formatter uses no exponent.
+    if (1e-4..1e15).contains(&value.abs()) {
+        let mut buffer = zmij::Buffer::new();
+        let text = buffer.format_finite(value).as_bytes();
+        return out.extend_from_slice(text.strip_suffix(b".0").unwrap_or(text));
+    }
     write_within(out, value, -6..=20);
 }
 

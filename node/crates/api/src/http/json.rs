@@ -105,11 +105,15 @@ pub fn write_timestamp(out: &mut Vec<u8>, timestamp_ms: Timestamp) {
 
 /// Appends `[timestamp,"value"]`.
 pub fn write_point(out: &mut Vec<u8>, timestamp_ms: Timestamp, value: f64) {
+    write_prefix(out, timestamp_ms);
+    write_float(out, value);
+    out.extend_from_slice(b"\"]");
+}
+
+fn write_prefix(out: &mut Vec<u8>, timestamp_ms: Timestamp) {
     out.push(b'[');
     write_timestamp(out, timestamp_ms);
     out.extend_from_slice(b",\"");
-    write_float(out, value);
-    out.extend_from_slice(b"\"]");
 }
 
 /// Appends `[timestamp,{histogram}]`.
@@ -161,13 +165,46 @@ pub struct Success {
     /// What is written and not taken yet.
     pub out: Vec<u8>,
     items: usize,
+    /// The beginnings of the first points of the previous series. The series of a matrix mostly have the same timestamps.
+    prefixes: Vec<Prefix>,
+}
+
+/// Points of a series whose [`Prefix`] is kept.
+const PREFIXES_MAX: usize = 2048;
+
+/// The text of a point before its value: `[timestamp,"`.
+#[derive(Clone, Copy, Debug)]
+struct Prefix {
+    timestamp_ms: Timestamp,
+    /// Has room for any timestamp. Copying a fixed size is faster than copying `length` bytes.
+    text: [u8; 24],
+    length: usize,
+}
+
+/// As [`write_point`], for point number `index` of a series.
+fn write_point_of_series(out: &mut Vec<u8>, prefixes: &mut Vec<Prefix>, index: usize, (timestamp_ms, value): (Timestamp, f64)) {
+    let start = out.len();
+    if let Some(prefix) = prefixes.get(index).filter(|prefix| prefix.timestamp_ms == timestamp_ms) {
+        out.extend_from_slice(&prefix.text);
+        out.truncate(start + prefix.length);
+    } else {
+        write_prefix(out, timestamp_ms);
+        if index < PREFIXES_MAX {
+            let mut prefix = Prefix { timestamp_ms, text: [0; 24], length: out.len() - start };
+            prefix.text[..prefix.length].copy_from_slice(&out[start..]);
+            prefixes.truncate(index);
+            prefixes.push(prefix);
+        }
+    }
+    write_float(out, value);
+    out.extend_from_slice(b"\"]");
 }
 
 impl Success {
     /// Begins an envelope: `{"status":"success","data":`. Append the data to [`Success::out`].
     #[must_use]
     pub fn begin() -> Self {
-        Self { out: b"{\"status\":\"success\",\"data\":".to_vec(), items: 0 }
+        Self { out: b"{\"status\":\"success\",\"data\":".to_vec(), items: 0, prefixes: Vec::new() }
     }
 
     /// Begins a query's answer. For `Vector` and `Matrix` call [`Success::vector_item`] or [`Success::matrix_series`] for each series;
@@ -218,7 +255,9 @@ impl Success {
         let (mut points, mut histograms) = (points.peekable(), histograms.peekable());
         if points.peek().is_some() {
             self.out.extend_from_slice(b",\"values\":");
-            write_list(&mut self.out, points, |out, (t, v)| write_point(out, *t, *v));
+            write_list(&mut self.out, points.enumerate(), |out, (index, point)| {
+                write_point_of_series(out, &mut self.prefixes, index, *point)
+            });
         }
         if histograms.peek().is_some() {
             self.out.extend_from_slice(b",\"histograms\":");

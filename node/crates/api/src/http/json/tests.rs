@@ -133,3 +133,18 @@ fn errors_name_their_type() {
     assert_eq!(text(error_body(ErrorType::BadData.as_str(), "a \"b\"")), r#"{"status":"error","errorType":"bad_data","error":"a \"b\""}"#);
     assert_eq!(text(error_body(ErrorType::Internal.as_str(), "")), r#"{"status":"error","errorType":"internal"}"#);
 }
+
+#[test]
+fn series_with_equal_shifted_and_extreme_timestamps_are_written_point_by_point() {
+    let many: Vec<i64> = (0..PREFIXES_MAX as i64 + 2).collect();
+    let (mut success, extreme) = (Success::begin(), [i64::MIN, -1, i64::MAX]);
+    for times in [&[1_000, 2_500][..], &[1_000, 2_500, 4_000], &[2_500, 4_000], &extreme, &extreme, &many, &many] {
+        let points: Vec<_> = times.iter().map(|t| (*t, *t as f64 / 7.0)).collect();
+        let mut expected = b"\"values\":".to_vec();
+        write_list(&mut expected, &points, |out, (t, v)| write_point(out, *t, *v));
+        expected.push(b'}');
+        success.matrix_series(&Labels::empty(), points.iter(), std::iter::empty());
+        assert!(success.out.ends_with(&expected), "{times:?}");
+    }
+    assert_eq!(success.prefixes.len(), PREFIXES_MAX);
+}
