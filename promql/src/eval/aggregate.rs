@@ -11,6 +11,7 @@ mod sampler;
 pub(crate) mod state;
 
 use super::Evaluator;
+use super::binary::streamed::StreamedJoin;
 use super::block::{Block, SeriesMeta};
 use super::function::{Function, math};
 use super::labels::{is_metadata, is_unique_without_name};
@@ -285,6 +286,12 @@ pub(crate) fn partial<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Resu
     let NodeKind::Aggregate { op, input, grouping, without, .. } = &node.kind else { unreachable!("called for aggregations only") };
     let (op, input, grouping) = (*op, *input, Grouping { names: grouping, without: *without });
     let (adding, span) = ((op, grouping, !loses_name(evaluator, input)), evaluator.node(input).span);
+    let budget = evaluator.budget;
+    if let Some(join) = StreamedJoin::below(evaluator.plan, node)
+        && let Some(parts) = join.fold(evaluator, |partial: &mut Partial, block| partial.add(adding, block, 0..block.len(), budget))?
+    {
+        return Partial::merged(parts, budget);
+    }
     let is_join = matches!(evaluator.node(input).kind, NodeKind::Binary { matching: Some(_), .. });
     if (is_join || evaluator.imports.contains_key(&input)) && !evaluator.is_ordered(input) {
         return partial_of_blocks(evaluator, input, adding);

@@ -5,6 +5,7 @@ mod histogram;
 mod lookup;
 mod matching;
 mod set;
+pub(crate) mod streamed;
 
 use super::block::{Block, Row, RowMut};
 use super::labels::{drop_name, is_unique_without_name, join_equal};

@@ -11,8 +11,11 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 /// Labels that describe a metric rather than a series.
+pub(crate) const METADATA: [&str; 3] = [METRIC_NAME, "__type__", "__unit__"];
+
+/// Returns whether a label is one of [`METADATA`].
 pub(crate) fn is_metadata(name: &str) -> bool {
-    name == METRIC_NAME || name == "__type__" || name == "__unit__"
+    name.starts_with("__") && METADATA.contains(&name)
 }
 
 /// The labels without those that describe the metric.

@@ -86,7 +86,8 @@ impl<'p> Evaluator<'p> {
         Ok(split.map(|split| Part { select, positions: 0..split.series, split: Arc::new(split), needs, is_kept }))
     }
 
-    fn selector_below(&self, mut id: NodeId) -> Option<SelectId> {
+    /// Returns the selector on whose series those of `id` depend one by one, if this evaluator reads it.
+    pub(super) fn selector_below(&self, mut id: NodeId) -> Option<SelectId> {
         for _ in 0..OPERATORS_MAX {
             if self.imports.contains_key(&id) || self.segments.contains_key(&id) {
                 return None;
@@ -149,26 +150,46 @@ impl<'p> Evaluator<'p> {
         };
         let Some(all) = self.whole_input(input)? else { return alone(self) };
         let per_task = self.series_per_task(Some(input), all.select, all.positions.len());
-        let mut states = None;
-        if all.tasks(per_task) > 1 {
-            let fork = self.forks();
-            let outcome = self.budget.workers().fold(all.tasks(per_task), |(state, collected): &mut (S, Collected), task| {
-                let mut evaluator = fork(all.of_task(task, per_task));
-                work(&mut evaluator, state).map(|()| collected.add(evaluator))
-            });
-            states = outcome.map(Some).or_else(|error| if is_final(&error) { Err(error) } else { Ok(None) })?;
-        }
         let select = all.select;
+        let states = if all.tasks(per_task) > 1 { self.fold_tasks(&all, per_task, &work)? } else { None };
         let states = match states {
-            Some(states) => {
-                let (states, collected): (Vec<S>, Vec<Collected>) = states.into_iter().unzip();
-                collected.into_iter().for_each(|collected| self.absorb(collected));
-                states
-            }
+            Some(states) => states,
             None => self.with_part(all, alone)?,
         };
         self.let_go(select);
         Ok(states)
+    }
+
+    /// As [`Self::fold_input`], but returns `None` if the series cannot be divided or `work` fails. `input` can then be evaluated again.
+    pub(crate) fn try_fold_input<S: Default + Send>(
+        &mut self,
+        input: NodeId,
+        work: impl Fn(&mut Self, &mut S) -> Result<(), EvalError> + Sync,
+    ) -> Result<Option<Vec<S>>, EvalError> {
+        let Some(all) = self.whole_input(input)? else { return Ok(None) };
+        let per_task = self.series_per_task(Some(input), all.select, all.positions.len());
+        Ok(self.fold_tasks(&all, per_task, &work)?.inspect(|_| self.let_go(all.select)))
+    }
+
+    /// Gives each task an evaluator of its own. Returns `None`, and keeps nothing of them, after an error that is not final.
+    fn fold_tasks<S: Default + Send>(
+        &mut self,
+        all: &Part<'p>,
+        per_task: usize,
+        work: &(impl Fn(&mut Self, &mut S) -> Result<(), EvalError> + Sync),
+    ) -> Result<Option<Vec<S>>, EvalError> {
+        let fork = self.forks();
+        let outcome = self.budget.workers().fold(all.tasks(per_task), |(state, collected): &mut (S, Collected), task| {
+            let mut evaluator = fork(all.of_task(task, per_task));
+            work(&mut evaluator, state).map(|()| collected.add(evaluator))
+        });
+        let (states, collected): (Vec<S>, Vec<Collected>) = match outcome {
+            Ok(states) => states.into_iter().unzip(),
+            Err(error) if is_final(&error) => return Err(error),
+            Err(_) => return Ok(None),
+        };
+        collected.into_iter().for_each(|collected| self.absorb(collected));
+        Ok(Some(states))
     }
 
     /// Streams `id`, whose input is `all`. The threads work in rounds, and `sink` takes the results of each round in order.

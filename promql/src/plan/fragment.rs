@@ -3,6 +3,7 @@
 use super::pushdown::{self, Site};
 use super::{Grid, Node, NodeId, NodeKind, Plan, RangeInput};
 use crate::ast::AggregateOp;
+use crate::eval::binary::streamed::StreamedJoin;
 use crate::source::SelectId;
 use crate::source::labelled::{CommonLabel, DISPLACED_PREFIX};
 use model::{Matcher, Timestamp};
@@ -68,7 +69,25 @@ impl Distributed {
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         let sites = pushdown::sites(&plan);
-        let mut cut = Cut { plan: &plan, sites: &sites, exports: Vec::new(), entries: Vec::new() };
+        Self::cut(plan, &sites)
+    }
+
+    /// Returns a better cut for the case that one shard holds all series, if there is one. That shard aggregates over joins itself.
+    #[must_use]
+    pub fn for_one_shard(&self) -> Option<Self> {
+        let plan = &self.root;
+        let joins: Vec<NodeId> = plan.nodes.iter().filter_map(|node| Some(StreamedJoin::below(plan, node)?.id)).collect();
+        // A fragment cannot contain `info`.
+        if joins.is_empty() || plan.nodes.iter().any(pushdown::reads_samples) {
+            return None;
+        }
+        let mut sites = pushdown::sites(plan);
+        joins.into_iter().for_each(|join| sites[join.0 as usize] = Site::Shard);
+        Some(Self::cut(plan.clone(), &sites))
+    }
+
+    fn cut(plan: Plan, sites: &[Site]) -> Self {
+        let mut cut = Cut { plan: &plan, sites, exports: Vec::new(), entries: Vec::new() };
         cut.at(plan.root);
         let (exports, entries) = (cut.exports, cut.entries);
         let fragment = Fragment::of(&plan, &exports);

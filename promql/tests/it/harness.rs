@@ -137,6 +137,10 @@ pub(crate) fn check_shards(plan: Plan, text: &str, series: &[RawSeries], key: u6
     let one = fingerprint(distributed.evaluate(text, &[&all], budget));
     prop_assert!(agree(&whole, &one), "{}\n{}\n{}", text, whole, one);
     prop_assert_eq!(&one, &fingerprint(distributed.evaluate(text, &[&all], &divided(budget, key as usize % 400))), "{} in parts", text);
+    if let Some(better) = distributed.for_one_shard() {
+        let pushed = fingerprint(over_the_wire(&better, text, std::slice::from_ref(&all), &divided(budget, key as usize % 400)));
+        prop_assert!(agree(&one, &pushed), "{} on one shard\n{}\n{}", text, one, pushed);
+    }
     for shards in [2, 3, 7] {
         let sources = placed(series, shards, key);
         let here: Vec<&dyn SeriesSource> = sources.iter().map(|source| source as _).collect();

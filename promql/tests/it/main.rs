@@ -5,6 +5,7 @@ mod fuzzed;
 mod harness;
 mod histograms;
 mod invariance;
+mod joins;
 mod limits;
 mod long_queries;
 mod memory;

@@ -235,7 +235,7 @@ impl Run<'_> {
 
     /// Evaluates all steps of `plan`.
     async fn steps(&mut self, plan: Plan) -> Result<Steps, QueryError> {
-        let distributed = Arc::new(Distributed::new(plan));
+        let distributed = Arc::new(self.cut(plan));
         let mut gather = Gather::new(&distributed, &self.job.budget);
         let mut last = None;
         if let Some(range) = distributed.fragment().time_range() {
@@ -273,6 +273,19 @@ impl Run<'_> {
         }
         let finish = move || last.map_or(Ok(()), |last| add(&mut gather, last)).and_then(|()| gather.finish_steps(&distributed));
         Ok(compute(self.node, finish).await??)
+    }
+
+    /// Divides a plan between the shards and this node.
+    fn cut(&self, plan: Plan) -> Distributed {
+        let distributed = Distributed::new(plan);
+        let has_one_shard = |(after_ms, to_ms): (i64, i64)| {
+            let [member] = &*self.members else { return false };
+            let (record, Ok(list)) = (&member.workspace.record, &member.workspace.generations) else { return false };
+            shards_in_range(record, after_ms.saturating_add(1), to_ms).len() == 1
+                && Residence::between(list.as_slice(), record.placement_key, after_ms, to_ms).is_none()
+        };
+        let better = distributed.for_one_shard().filter(|better| better.fragment().time_range().is_some_and(has_one_shard));
+        better.unwrap_or(distributed)
     }
 
     /// Evaluates where the only shard is, on one thread: most work there is short, and going from thread to thread takes longer.

@@ -9,7 +9,7 @@ use crate::budget::Budget;
 use crate::error::EvalError;
 use crate::eval::Evaluator;
 use crate::eval::aggregate::Grouping;
-use crate::eval::block::{Block, SeriesMeta};
+use crate::eval::block::{Block, Row, RowMut, SeriesMeta};
 use crate::eval::labels::{are_distinct, hash_of};
 use crate::eval::parallel::SERIES_COST;
 use std::collections::HashMap;
@@ -68,7 +68,7 @@ pub(super) fn join(
 }
 
 /// Returns the row of each set of matching labels, or `None` if two rows have the same.
-fn partners(one: &Block, grouping: Grouping<'_>) -> Option<HashMap<Box<[u8]>, usize>> {
+pub(super) fn partners(one: &Block, grouping: Grouping<'_>) -> Option<HashMap<Box<[u8]>, usize>> {
     let (mut rows, mut key) = (HashMap::with_capacity(one.len()), Vec::new());
     let are_unique = one.series.iter().enumerate().all(|(row, meta)| {
         grouping.write_key(&meta.labels, &mut key);
@@ -88,12 +88,17 @@ fn apply(
     let mut has_result = vec![false; block.len()];
     for (row, found) in matches.into_iter().enumerate() {
         let Some(Match { partner, result, .. }) = found else { continue };
-        let (partner, mut values) = (one.row(partner), block.tile.row_mut(row));
-        values.mask(partner.valid);
-        operation.apply(&mut values, (partner.first, partner.values), swapped);
+        let mut values = block.tile.row_mut(row);
+        apply_to_row((operation, swapped), &mut values, one.row(partner));
         has_result[row] = !values.as_row().is_empty();
         block.series[row] = result;
     }
     block.retain(&has_result);
     block.hold(budget)
+}
+
+/// Replaces the floats of a row of the "many" side with its results.
+pub(super) fn apply_to_row((operation, swapped): (Operation, bool), row: &mut RowMut<'_>, partner: Row<'_>) {
+    row.mask(partner.valid);
+    operation.apply(row, (partner.first, partner.values), swapped);
 }
