@@ -1,8 +1,5 @@
 //! Compressed answers: gzip or deflate, whichever `Accept-Encoding` names first.
 
-mod huffman;
-mod json_gzip;
-
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY};
@@ -13,7 +10,6 @@ use flate2::Compression;
 use flate2::write::{GzEncoder, ZlibEncoder};
 use futures::StreamExt;
 use futures::stream;
-use json_gzip::JsonGzip;
 use std::io::{self, Write};
 
 /// Answers of known size below this are sent as they are.
@@ -55,20 +51,14 @@ impl ContentEncoding {
     }
 }
 
-/// A response extension that marks the JSON of a matrix, for which there is a faster gzip encoder.
-#[derive(Clone, Copy, Debug)]
-pub struct MatrixJson;
-
 enum Encoder {
-    JsonGzip(JsonGzip),
     Gzip(GzEncoder<Vec<u8>>),
     Deflate(ZlibEncoder<Vec<u8>>),
 }
 
 impl Encoder {
-    fn new(encoding: ContentEncoding, response: &Response<Body>) -> Self {
+    fn new(encoding: ContentEncoding) -> Self {
         match encoding {
-            ContentEncoding::Gzip if response.extensions().get::<MatrixJson>().is_some() => Self::JsonGzip(JsonGzip::new()),
             ContentEncoding::Gzip => Self::Gzip(GzEncoder::new(Vec::new(), Compression::fast())),
             ContentEncoding::Deflate => Self::Deflate(ZlibEncoder::new(Vec::new(), Compression::fast())),
         }
@@ -77,7 +67,6 @@ impl Encoder {
     /// Compresses a slice and gives what is ready.
     fn write(&mut self, slice: &[u8]) -> io::Result<Bytes> {
         let ready = match self {
-            Self::JsonGzip(encoder) => encoder.write(slice),
             Self::Gzip(encoder) => {
                 encoder.write_all(slice)?;
                 encoder.get_mut()
@@ -92,7 +81,6 @@ impl Encoder {
 
     fn finish(self) -> io::Result<Bytes> {
         match self {
-            Self::JsonGzip(encoder) => Ok(encoder.finish()),
             Self::Gzip(encoder) => encoder.finish(),
             Self::Deflate(encoder) => encoder.finish(),
         }
@@ -102,7 +90,7 @@ impl Encoder {
 
 /// Compresses `response` if the request (its `headers`) accepts it; small, empty, already encoded answers and event streams stay as
 /// they are.
-/// Sets `Vary: Accept-Encoding` in any case. Compresses as the client reads: a slow client holds one block.
+/// Sets `Vary: Accept-Encoding` in any case. Compresses as the client reads: a slow client holds one slice.
 #[must_use]
 pub fn compress(headers: &HeaderMap, mut response: Response<Body>) -> Response<Body> {
     response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
@@ -114,8 +102,7 @@ pub fn compress(headers: &HeaderMap, mut response: Response<Body>) -> Response<B
     let Some(encoding) = ContentEncoding::choose(headers) else { return response };
     response.headers_mut().remove(CONTENT_LENGTH);
     response.headers_mut().insert(CONTENT_ENCODING, encoding.token());
-    let encoder = Encoder::new(encoding, &response);
-    response.map(|body| compressed_body(encoder, body))
+    response.map(|body| compressed_body(encoding, body))
 }
 
 /// An encoder would hold events back until a block is full.
@@ -130,14 +117,14 @@ pub async fn middleware(request: Request, next: Next) -> Response<Body> {
     compress(&accept.into_iter().map(|value| (ACCEPT_ENCODING, value)).collect(), response)
 }
 
-fn compressed_body(encoder: Encoder, body: Body) -> Body {
+fn compressed_body(encoding: ContentEncoding, body: Body) -> Body {
     let slices = body.into_data_stream().flat_map(|frame| {
         stream::iter(match frame {
             Ok(bytes) => slices_of(bytes).map(Ok).collect(),
             Err(error) => vec![Err(error)],
         })
     });
-    let compressed = stream::unfold(Some((encoder, slices.boxed())), |state| async move {
+    let compressed = stream::unfold(Some((Encoder::new(encoding), slices.boxed())), |state| async move {
         let (mut encoder, mut slices) = state?;
         loop {
             let ready = match slices.next().await {

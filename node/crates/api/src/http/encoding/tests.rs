@@ -31,12 +31,8 @@ async fn body_of(response: Response<Body>) -> Vec<u8> {
 #[tokio::test]
 async fn large_answers_come_back_whole_from_both_encodings() {
     let text = (0..300_000u32).map(|i| format!("[{i},\"{}\"],", i * 7)).collect::<String>().into_bytes();
-    for (accept, is_matrix) in [("gzip", false), ("gzip", true), ("deflate", true)] {
-        let mut response = Response::new(Body::from(text.clone()));
-        if is_matrix {
-            response.extensions_mut().insert(MatrixJson);
-        }
-        let response = compress(&headers(accept), response);
+    for accept in ["gzip", "deflate"] {
+        let response = compress(&headers(accept), Response::new(Body::from(text.clone())));
         assert_eq!(
             (&response.headers()[CONTENT_ENCODING], &response.headers()[VARY]),
             (&headers(accept)[ACCEPT_ENCODING], &HeaderValue::from_static("Accept-Encoding"))

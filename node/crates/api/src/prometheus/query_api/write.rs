@@ -1,6 +1,5 @@
 //! From a query's result to the body of its answer, piece by piece.
 
-use crate::http::encoding::MatrixJson;
 use crate::http::json::{ANNOTATIONS_MAX, Annotations, ResultType, Success, TRUNCATED};
 use crate::http::respond;
 use crate::prometheus::delivery::{CHUNK_BYTES, charged, deliver};
@@ -35,16 +34,7 @@ pub(super) async fn respond(
     memory: Claim,
     timeout: Duration,
 ) -> Result<Response, ComputeError> {
-    let writer = Writer::new(result, limit, extras);
-    let is_matrix = writer.result_type == ResultType::Matrix;
-    let mut response = write(writer, lane, memory, timeout).await?;
-    if is_matrix {
-        response.extensions_mut().insert(MatrixJson);
-    }
-    Ok(response)
-}
-
-async fn write(mut writer: Writer, lane: &Lane, memory: Claim, timeout: Duration) -> Result<Response, ComputeError> {
+    let mut writer = Writer::new(result, limit, extras);
     if writer.cost() <= POINTS_INLINE {
         return Ok(charged(respond::json(writer.next_chunk(usize::MAX)), memory, timeout));
     }
