@@ -260,6 +260,7 @@ fn raft_config<H: Host>(config: &Config, host: &H, shares: &Shares, (seal, disk_
         // A copy of a shard costs far more than the log that a node lacks after a while: nobody has to take one as long as the logs of all groups
         // together are not too long, which the keeper sees to.
         lag_bytes: keeper::LOG_BYTES_MAX,
+        snapshot_bytes_per_second: config.cluster.transfer_rate,
         heartbeat: config.cluster.heartbeat,
         // A follower stands when a leader's lease, the longest of these times, and then its own time are over: six to eight heartbeats.
         election_min: config.cluster.heartbeat * 2,

@@ -104,7 +104,7 @@ pub struct RaftConfig {
     pub lag_bytes: u64,
     /// Threads that run [`crate::StateMachine::apply`].
     pub apply_threads: usize,
-    /// Blocks of snapshots sent to one peer, per second in bytes.
+    /// The rate at which each snapshot is sent.
     pub snapshot_bytes_per_second: u64,
     /// What to do when durability is no longer known.
     pub fatal: FatalHandler,

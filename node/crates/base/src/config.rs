@@ -228,6 +228,8 @@ pub struct ClusterConfig {
     pub bootstrap: bool,
     /// Silence after which a node's replicas are put elsewhere; none if that never happens.
     pub replace_after: Option<Duration>,
+    /// Bytes per second of each snapshot that this node sends.
+    pub transfer_rate: u64,
     /// Interval of leaders' heartbeats; a group elects a new leader after six to eight of them.
     pub heartbeat: Duration,
     /// Time without use after which a group's timers stop; none if that never happens.
@@ -301,6 +303,8 @@ pub struct QueryConfig {
     pub max_concurrency: usize,
     /// Samples that one query may hold in memory; at least 1.
     pub max_samples: usize,
+    /// Time without a response after which a second replica is asked; zero if that never happens.
+    pub hedge_after: Duration,
     /// Bytes that all readers on this node may hold together.
     pub memory_bytes: u64,
     /// The longest query and regular expression that requests to this node may hold. Replicated data is not subject to them.

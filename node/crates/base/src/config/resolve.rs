@@ -156,6 +156,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             initial_nodes: reader.address(&s::CLUSTER_INITIAL_NODES, Address::parse_list),
             bootstrap: reader.read(&s::CLUSTER_BOOTSTRAP, value::boolean),
             replace_after: reader.read(&s::CLUSTER_REPLACE_AFTER, value::interval),
+            transfer_rate: reader.read(&s::CLUSTER_TRANSFER_RATE, value::transfer_rate),
             heartbeat: reader.read(&s::CLUSTER_HEARTBEAT, value::heartbeat),
             hibernate_after: reader.read(&s::CLUSTER_HIBERNATE_AFTER, value::interval),
             initial_shards: reader.read(&s::CLUSTER_INITIAL_SHARDS, value::shards),
@@ -199,6 +200,7 @@ fn read_query(reader: &mut Reader<'_>) -> QueryConfig {
         lookback_delta: reader.read(&s::QUERY_LOOKBACK_DELTA, value::positive_duration),
         max_concurrency: reader.read(&s::QUERY_MAX_CONCURRENCY, value::count),
         max_samples: reader.read(&s::QUERY_MAX_SAMPLES, value::count),
+        hedge_after: reader.read(&s::QUERY_HEDGE_AFTER, value::duration),
         memory_bytes: reader.read(&s::QUERY_MEMORY, value::query_memory),
         lengths: promql::Limits {
             query_bytes: reader.read(&s::QUERY_MAX_LENGTH, |text| value::length(text, model::limits::QUERY_BYTES_MAX)),

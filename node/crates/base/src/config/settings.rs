@@ -110,6 +110,7 @@ settings! {
     CLUSTER_INITIAL_NODES = "cluster.initial_nodes", "initial-nodes", "A,B,C", "", "Comma-separated RPC addresses of the initial members, the same on each of them. To join a cluster, list any of its nodes.";
     CLUSTER_BOOTSTRAP = "cluster.bootstrap", "bootstrap", "BOOL", "false", "Create a single-node cluster if the data directory is empty.";
     CLUSTER_REPLACE_AFTER = "cluster.replace_after", "cluster.replace-after", "DURATION", "10m", "Time after which the replicas of an unreachable node are rebuilt on other nodes. 0 disables replacement.";
+    CLUSTER_TRANSFER_RATE = "cluster.transfer_rate", "cluster.transfer-rate", "BYTES", "32MiB", "Bytes per second at which this node sends each copy of a shard, at least 1MiB. A node sends two copies at a time.";
     CLUSTER_HEARTBEAT = "cluster.heartbeat", "cluster.heartbeat", "DURATION", "250ms", "Raft heartbeat interval, the same on all nodes. An election starts after six to eight missed heartbeats. Groups with an ID above 64 triple it, up to 750ms.";
     CLUSTER_HIBERNATE_AFTER = "cluster.hibernate_after", "cluster.hibernate-after", "DURATION", "5s", "Idle time after which a shard suspends its heartbeats. 0 disables hibernation.";
     CLUSTER_INITIAL_SHARDS = "cluster.initial_shards", "cluster.initial-shards", "N", "1", "Number of shards of a new workspace, including default and system in a new cluster.";
@@ -165,6 +166,7 @@ settings! {
     QUERY_LOOKBACK_DELTA = "query.lookback_delta", "query.lookback-delta", "DURATION", "5m", "Maximum age of the sample that an instant selector returns.";
     QUERY_MAX_CONCURRENCY = "query.max_concurrency", "query.max-concurrency", "N", "20", "Maximum number of queries that this node runs at once.";
     QUERY_MAX_SAMPLES = "query.max_samples", "query.max-samples", "N", "50000000", "Maximum number of samples that one query may hold in memory.";
+    QUERY_HEDGE_AFTER = "query.hedge_after", "query.hedge-after", "DURATION", "100ms", "Time without a response after which a read of recent data is also sent to a second replica. 0 disables this.";
     QUERY_MEMORY = "query.memory", "query.memory", "BYTES", "", "Memory budget that all queries and other reads on this node share, in addition to storage.memory. Default: 2.25 times storage.memory, or less if the machine is too small for that.";
     QUERY_MAX_LENGTH = "query.max_length", "query.max-length", "BYTES", "512KiB", "Maximum length of a query or a `match[]` selector, at most 1MiB.";
     QUERY_MAX_REGEX_LENGTH = "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Maximum length of a regular expression in a query, a `match[]` selector or a relabel rule, at most 1MiB.";

@@ -70,6 +70,12 @@ pub enum ValueError {
         /// The limit.
         bytes_max: usize,
     },
+    /// A transfer rate at which a single block would take seconds.
+    #[error("{text:?} is less than 1MiB")]
+    TransferRate {
+        /// The text.
+        text: String,
+    },
     /// Too frequent or too rare heartbeats.
     #[error("{text:?} is not between 50ms and 5s")]
     Heartbeat {
@@ -277,6 +283,11 @@ pub(super) fn length(text: &str, bytes_max: usize) -> Result<usize, ValueError> 
 
 /// Least memory that storage can work with.
 pub(super) const MEMORY_BYTES_MIN: u64 = 64 << 20;
+
+/// Reads the bytes per second of a snapshot transfer.
+pub(super) fn transfer_rate(text: &str) -> Result<u64, ValueError> {
+    Some(bytes(text)?).filter(|rate| *rate >= 1 << 20).ok_or_else(|| ValueError::TransferRate { text: text.to_owned() })
+}
 
 /// Reads the interval of heartbeats.
 pub(super) fn heartbeat(text: &str) -> Result<Duration, ValueError> {
