@@ -4,6 +4,7 @@ use crate::loads::{Loads, Thresholds};
 use crate::planner::Cost;
 use limits::LimitsHandle;
 use meta::state::{MetaState, WorkspaceRecord};
+use model::StoreId;
 use parking_lot::Mutex;
 use proto::node::{SeenLoad, ShardLoad};
 use std::collections::BTreeMap;
@@ -33,12 +34,13 @@ impl ControlHandle {
     }
 
     /// Records the loads that leaders have reported, and forgets shards that no longer exist.
-    pub(crate) fn record_loads<'a>(&self, reported: impl Iterator<Item = &'a ShardLoad>, window: Duration) {
+    pub(crate) fn record_loads<'a>(&self, reported: impl Iterator<Item = (StoreId, &'a ShardLoad)>, window: Duration) {
         let (now, meta) = (self.clock().monotonic(), self.meta().get());
         let mut loads = self.loads.lock();
         loads.retain(|shard| meta.shards.contains_key(&shard));
-        for load in reported.filter(|load| meta.shards.contains_key(&load.shard)) {
+        for (store, load) in reported.filter(|(_, load)| meta.shards.contains_key(&load.shard)) {
             loads.note(load, now, window);
+            loads.note_leader(load.shard, store);
         }
         // The load under an earlier generation says nothing about the newest one.
         let now_ms = self.time().latest();
@@ -66,6 +68,11 @@ impl ControlHandle {
     /// See [`Loads::costs`].
     pub(crate) fn shard_costs(&self, meta: &MetaState, now: Duration) -> Option<BTreeMap<u64, Cost>> {
         self.loads.lock().costs(meta, now)
+    }
+
+    /// See [`Loads::leaders`].
+    pub(crate) fn shard_leaders(&self) -> BTreeMap<u64, u64> {
+        self.loads.lock().leaders()
     }
 
     /// See [`Loads::leader_moves`].

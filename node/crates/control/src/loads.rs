@@ -42,6 +42,8 @@ const MOVES_MAX: usize = 4;
 const COOL_DOWN: Duration = Duration::from_secs(60);
 /// Samples a second that every store may lead more than the mean.
 const SLACK: f64 = 1000.0;
+/// The part of its own rate by which moving a leader must relieve the busiest store. Each move interrupts the writes of its shard.
+const RELIEF_MIN: f64 = 0.1;
 /// The part of what makes a workspace grow below which it shrinks.
 const SHRINK_BELOW: f64 = 0.2;
 
@@ -64,6 +66,8 @@ struct Known {
     series_ids: u64,
     /// Samples accepted during the period that resharding averages over.
     window: Window,
+    /// The store that reported last.
+    leader: Option<u64>,
     /// When its leader was moved last.
     moved: Option<Duration>,
 }
@@ -108,6 +112,16 @@ impl Loads {
         known.window.record(at, known.last.0, window);
         (known.series, known.bytes, known.series_ids) = (series, bytes, series_ids);
         known.active_series = active_series.map_or(series, |active| active.min(series));
+    }
+
+    /// Records which store has reported the load of a shard.
+    pub(crate) fn note_leader(&mut self, shard: u64, store: StoreId) {
+        self.shards.entry(shard).and_modify(|known| known.leader = Some(store.0));
+    }
+
+    /// The store that last reported to lead each shard.
+    pub(crate) fn leaders(&self) -> BTreeMap<u64, u64> {
+        self.shards.iter().filter_map(|(shard, known)| Some((*shard, known.leader?))).collect()
     }
 
     /// What a replica of each shard takes of its store; none before loads were gathered for long enough. A shard that nobody has counted yet has
@@ -171,7 +185,7 @@ impl Loads {
         moves
     }
 
-    /// Where a shard's leader would best go and how much that takes off the larger of the two stores; none if it takes nothing off.
+    /// Where a shard's leader would best go and how much that takes off the larger of the two stores; none if that is too little.
     fn relief(
         &self,
         record: &ShardRecord,
@@ -187,7 +201,7 @@ impl Loads {
         let others = record.replicas.iter().skip(1).filter(|r| r.role == ReplicaRole::Voter && !r.is_lost);
         let (to, least) = others.filter_map(|r| Some((r.store, *led.get(&r.store)?))).min_by(|a, b| a.1.total_cmp(&b.1))?;
         let relief = most_led - (least + known.rate).max(most_led - known.rate);
-        (relief > 0.0).then_some((record.shard, to, relief))
+        (relief > known.rate * RELIEF_MIN).then_some((record.shard, to, relief))
     }
 
     /// The number of shards that a workspace should have, if it is another than it has.
@@ -315,7 +329,7 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
 async fn gather(node: &Arc<ControlHandle>) {
     let replies = of_all(node, TIMEOUT).await;
     let window = node.config().cluster.scale_lead * scaler::LEADS_BETWEEN;
-    node.record_loads(replies.iter().flat_map(|(_, reply)| &reply.shards), window);
+    node.record_loads(replies.iter().flat_map(|(store, reply)| reply.shards.iter().map(|load| (*store, load))), window);
 }
 
 /// Sets the gauges of what the leader of the meta group watches over.

@@ -175,7 +175,7 @@ async fn begin_changes(node: &Arc<ControlHandle>, meta: &MetaState, led_since: I
     let costs = node.shard_costs(meta, node.clock().monotonic());
     let silence = Silence::observe(node, meta, led_since.elapsed());
     let timed_out = silence.timed_out(meta, node.config().cluster.replace_after);
-    let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs };
+    let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs, leaders: node.shard_leaders() };
     for shard in planner::hopeless(meta, &seen.silent) {
         tracing::warn!(shard, "replica change cancelled: a node that it needs is unreachable or low on disk space");
         propose(node, MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;

@@ -3,14 +3,16 @@
 //! Asked by the leader of the meta group; what it answers is decided by [`meta::apply`] and carried out by [`super::mover`].
 
 mod balance;
+mod transfers;
 
 use meta::placement::{
-    ARRIVALS_MAX, CHANGES_MAX, arriving, choose_by_counts, held, is_replaced, is_valid_voter_count, is_within_group_limit, lasting_stores,
-    meta_replication_target, replica_counts, replicas_on,
+    choose_by_counts, held, is_replaced, is_valid_voter_count, is_within_group_limit, lasting_stores, meta_replication_target,
+    replica_counts, replicas_on,
 };
 use meta::state::{ChangeReason, MetaState, ReplicaChange, ReplicaRecord, ReplicaRole, ShardRecord, StoreRecord};
 use model::{ShardId, StoreId};
 use std::collections::{BTreeMap, BTreeSet};
+use transfers::Transfers;
 
 /// What the leader of the meta group sees of stores and shards, beside what is decided.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,6 +21,8 @@ pub struct Seen {
     pub silent: BTreeSet<u64>,
     /// What a replica of each shard takes; none before all shards were looked at for long enough, and until then nothing is balanced.
     pub costs: Option<BTreeMap<u64, Cost>>,
+    /// The store that last reported to lead each shard.
+    pub leaders: BTreeMap<u64, u64>,
 }
 
 /// What a replica of a shard takes.
@@ -53,10 +57,9 @@ struct Room<'a> {
     ready: BTreeSet<u64>,
     /// The same for control groups, to which the limit of groups does not apply.
     ready_for_control: BTreeSet<u64>,
-    arriving: BTreeMap<u64, usize>,
+    transfers: Transfers,
     /// Replicas on each store.
     counts: BTreeMap<u64, usize>,
-    changes: usize,
     /// Replicas that the stores can hold of each shard, and of the meta group.
     shard_target: usize,
     meta_target: usize,
@@ -72,9 +75,8 @@ pub fn plan(state: &MetaState, seen: &Seen) -> Vec<Wanted> {
         seen,
         ready: BTreeSet::new(),
         ready_for_control: BTreeSet::new(),
-        arriving: arriving(state),
+        transfers: Transfers::of(state, seen),
         counts: replica_counts(state),
-        changes: state.changes.len(),
         shard_target,
         meta_target: meta_replication_target(stores).max(shard_target),
     };
@@ -83,12 +85,16 @@ pub fn plan(state: &MetaState, seen: &Seen) -> Vec<Wanted> {
     let ready = || state.stores.values().filter(|s| room.stays(s) && has_room(s));
     (room.ready, room.ready_for_control) =
         (ready().filter(|s| has_group_room(s)).map(|s| s.store_id).collect(), ready().map(|s| s.store_id).collect());
-    let repairs =
-        state.records().filter(|r| is_free(state, r)).filter_map(|record| repair(&room, record).filter(|w| room.allows(record, w)));
-    let mut wanted: Vec<Wanted> = repairs.collect();
-    wanted.extend(balance::relieve(&room, &wanted));
-    wanted.sort_by_key(|w| (urgency(w.reason), w.shard));
-    wanted.retain(|w| room.take(&w.add));
+    let next = |room: &Room<'_>, record: &ShardRecord| repair(room, record).filter(|w| room.allows(record, w));
+    let mut needed: Vec<Wanted> = state.records().filter(|r| is_free(state, r)).filter_map(|record| next(&room, record)).collect();
+    let relief = balance::relieve(&room, &needed);
+    needed.sort_by_key(|w| (urgency(w.reason), w.shard));
+    let mut wanted = Vec::new();
+    for record in needed.iter().filter_map(|w| state.record(ShardId(w.shard))) {
+        // Stores are chosen again, because the changes before this one have taken some of them.
+        wanted.extend(next(&room, record).filter(|w| room.take(w)));
+    }
+    wanted.extend(relief.into_iter().filter(|w| room.take(w)));
     if wanted.is_empty() && state.changes.is_empty() {
         wanted.extend(balance::balance(&room));
     }
@@ -140,15 +146,13 @@ fn urgency(reason: ChangeReason) -> u8 {
 }
 
 impl Room<'_> {
-    /// Counts a change that brings replicas to `stores`, if there is room for it.
-    fn take(&mut self, stores: &[u64]) -> bool {
-        let is_full = |store: &u64| self.arriving.get(store).is_some_and(|n| *n >= ARRIVALS_MAX);
-        if self.changes >= CHANGES_MAX || stores.iter().any(is_full) {
-            return false;
+    /// Counts a change, if the stores that send and receive its replicas have room for it.
+    fn take(&mut self, wanted: &Wanted) -> bool {
+        let is_taken = self.transfers.take(self.state, self.seen, wanted);
+        if is_taken && wanted.shard != ShardId::META.0 {
+            wanted.add.iter().for_each(|store| *self.counts.entry(*store).or_default() += 1);
         }
-        self.changes += 1;
-        stores.iter().for_each(|store| *self.arriving.entry(*store).or_default() += 1);
-        true
+        is_taken
     }
 
     /// Whether a change may begin now. Otherwise the group keeps its replicas, and a drain waits.
@@ -180,9 +184,23 @@ impl Room<'_> {
     }
 
     /// Chooses up to `count` stores for replicas of a shard beside those of `beside`.
-    fn choose(&self, shard: u64, beside: &[u64], count: usize) -> Vec<u64> {
-        if count == 0 { Vec::new() } else { choose_by_counts(self.state, &self.counts, &self.fitting(shard), beside, count) }
+    ///
+    /// A shard that `lacks_copies` does not wait for the emptiest store: a busy store comes after all others that are as good for its zones.
+    /// Other moves wait, because the balancer would have to move their replicas a second time.
+    fn choose(&self, shard: u64, beside: &[u64], count: usize, lacks_copies: bool) -> Vec<u64> {
+        if count == 0 {
+            return Vec::new();
+        }
+        let mut counts = self.counts.clone();
+        counts.extend(self.transfers.busy_receivers().filter(|_| lacks_copies).map(|store| (store, usize::MAX)));
+        choose_by_counts(self.state, &counts, &self.fitting(shard), beside, count)
     }
+}
+
+/// Whether a replica votes and is neither lost nor unreachable.
+fn is_working(state: &MetaState, seen: &Seen, replica: &ReplicaRecord) -> bool {
+    let is_silent = seen.silent.contains(&replica.store) || state.silent.contains(&replica.store);
+    replica.role == ReplicaRole::Voter && !replica.is_lost && !is_silent
 }
 
 /// What a shard lacks: replicas where they are safe, in the number that the cluster is for.
@@ -198,7 +216,8 @@ fn repair(room: &Room<'_>, record: &ShardRecord) -> Option<Wanted> {
     }
     let beside: Vec<u64> = keep.iter().map(|r| r.store).collect();
     let mut target = if record.shard == ShardId::META.0 { room.meta_target } else { room.shard_target };
-    let mut more = room.choose(record.shard, &beside, target.saturating_sub(keep.len()));
+    let lacks_copies = voters.iter().filter(|r| is_working(room.state, room.seen, r)).count() < target;
+    let mut more = room.choose(record.shard, &beside, target.saturating_sub(keep.len()), lacks_copies);
     let found = keep.len() + more.len();
     if found < target && found >= 3 && (voters.len() < 3 || leave.iter().any(|r| room.state.is_draining(StoreId(r.store)))) {
         // A store that is silent delays neither a drain nor the third replica: three are safe enough until it is back.

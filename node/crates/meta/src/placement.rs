@@ -1,15 +1,21 @@
 //! Where replicas go: pure functions of the state.
 
-use super::LEVEL_TWO_VOTERS;
 use super::state::{MetaState, ReplicaRecord, ReplicaRole, ShardRecord, StoreRecord};
+use super::{LEVEL_CHANGES_PER_STORE, LEVEL_TWO_VOTERS};
 use model::ShardId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Changes of replicas under way in the whole cluster at most, whoever asked for them: each copies a shard.
+/// The most replica changes in progress in the whole cluster, below [`LEVEL_CHANGES_PER_STORE`].
 pub const CHANGES_MAX: usize = 4;
 /// Replicas under way to one store at most.
 pub const ARRIVALS_MAX: usize = 2;
+
+/// Whether the cluster as a whole allows another replica change while `in_progress` are in progress.
+#[must_use]
+pub fn is_within_change_limit(state: &MetaState, in_progress: usize) -> bool {
+    state.level >= LEVEL_CHANGES_PER_STORE || in_progress < CHANGES_MAX
+}
 
 /// Replicas per shard for a cluster that has grown to so many stores. It skips 2, because two replicas need both nodes for every write.
 #[must_use]

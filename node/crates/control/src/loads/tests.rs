@@ -31,6 +31,18 @@ fn loads(shards: u64, rate: u64, over: u64) -> Loads {
 }
 
 #[test]
+fn a_busy_leader_is_not_moved_to_get_away_from_a_nearly_idle_one() {
+    let mut state = founded(&["", "", ""]);
+    testing::workspace(&mut state, "w", 2);
+    state.shards.values_mut().for_each(|record| record.replicas.sort_by_key(|replica| replica.store));
+    let mut loads = Loads::default();
+    for (shard, rate) in [(1, 64.0), (2, 8192.0)] {
+        loads.shards.insert(shard, Known { rate, ..Known::default() });
+    }
+    assert_eq!(loads.leader_moves(&state, |_| true, seconds(600)), [(1, 2)]);
+}
+
+#[test]
 fn c8_shards_double_at_most_and_only_after_long_enough() {
     let thresholds = Thresholds { samples: 100.0, series: 1000.0, over: seconds(7200), shards_min: 3 };
     let wanted = |n: u64, rate: u64, over: u64| loads(n, rate, over).wanted_shards(&workspace(n), thresholds, seconds(over));

@@ -1,8 +1,9 @@
+mod repair;
 mod shrink;
 
 use super::*;
 use meta::disk::DiskReport;
-use meta::placement::target_of;
+use meta::placement::{CHANGES_MAX, target_of};
 use meta::state::StoreReport;
 use meta::testing::{founded, register, report, workspace};
 use meta::{LEVEL_TWO_VOTERS, MetaCommand, MetaResponse};
@@ -13,7 +14,7 @@ const MINUTE_MS: i64 = 60_000;
 /// All shards have as much to do.
 fn seen(state: &MetaState, silent: &BTreeSet<u64>) -> Seen {
     let costs = state.shards.keys().map(|shard| (*shard, Cost { work: 1.0, bytes: 0 })).collect();
-    Seen { silent: silent.clone(), costs: Some(costs) }
+    Seen { silent: silent.clone(), costs: Some(costs), ..Seen::default() }
 }
 
 fn begin(state: &mut MetaState, Wanted { shard, conf_ver, add, remove, reason }: Wanted) -> MetaResponse {
@@ -53,7 +54,7 @@ fn settle(state: &mut MetaState, silent: &BTreeSet<u64>) -> Vec<Wanted> {
         if wanted.is_empty() {
             return done;
         }
-        assert!(wanted.len() <= CHANGES_MAX);
+        assert!(wanted.len() <= CHANGES_MAX || state.level >= meta::LEVEL_CHANGES_PER_STORE);
         for change in wanted.clone() {
             let begun = begin(state, change);
             assert!(matches!(begun, MetaResponse::Change { .. }), "{begun:?}");
@@ -202,7 +203,7 @@ fn c8_a_store_that_stays_short_of_room_gives_its_largest_replicas_away_one_after
     // The last is too large for any other store.
     let bytes = |shard: &u64| if Some(shard) == held.last() { 800 } else { 100 + shard };
     let costs = state.shards.keys().map(|shard| (*shard, Cost { work: 1.0, bytes: bytes(shard) })).collect();
-    let seen = Seen { silent: BTreeSet::new(), costs: Some(costs) };
+    let seen = Seen { costs: Some(costs), ..Seen::default() };
     assert_eq!(plan(&state, &seen), [], "it may get room by itself");
     tell_time(&mut state, 11 * MINUTE_MS);
     let relief = plan(&state, &seen);
@@ -300,7 +301,7 @@ impl Balanced {
     /// Carries out the one move that is planned where every shard has `part(shard)` of its work to do; false if there is none.
     fn step(&mut self, part: impl Fn(usize) -> f64) -> bool {
         let cost = |(n, work): (usize, &f64)| (n as u64 + 1, Cost { work: work * part(n), bytes: 0 });
-        let seen = Seen { silent: BTreeSet::new(), costs: Some(self.work.iter().enumerate().map(cost).collect()) };
+        let seen = Seen { costs: Some(self.work.iter().enumerate().map(cost).collect()), ..Seen::default() };
         let Some(wanted) = plan(&self.state, &seen).pop() else { return false };
         let shard = wanted.shard;
         let zones = self.zones_of(shard).len();

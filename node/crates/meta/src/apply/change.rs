@@ -85,7 +85,7 @@ impl MetaState {
         if self.level < LEVEL_ROOM {
             return None;
         }
-        if self.changes.len() >= CHANGES_MAX {
+        if !placement::is_within_change_limit(self, self.changes.len()) {
             return Some(format!(
                 "the limit of {CHANGES_MAX} concurrent replica changes is reached: wait until one completes, or cancel one"
             ));

@@ -38,6 +38,10 @@ fn moves_that_are_asked_for_are_bounded_like_those_that_are_planned() {
     assert_eq!(reason, "the limit of 4 concurrent replica changes is reached: wait until one completes, or cancel one");
     assert_eq!(state, before);
 
+    state.level = crate::LEVEL_CHANGES_PER_STORE;
+    assert!(matches!(moved(&mut state, 5, 5), MetaResponse::Change { .. }));
+    assert!(refused(moved(&mut state, 6, 5)).contains("moves to store 5"));
+
     // An older binary lets them begin: as long as there is one, all do.
     let mut older = six_stores(6);
     for shard in 1..=6 {

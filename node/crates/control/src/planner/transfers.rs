@@ -1,0 +1,51 @@
+//! Bounds the replica changes that each store takes part in, so that repair speeds up with the cluster while no store does more.
+
+use super::{Seen, Wanted, is_working};
+use meta::placement::{ARRIVALS_MAX, arriving, is_within_change_limit};
+use meta::state::MetaState;
+use model::ShardId;
+use std::collections::BTreeMap;
+
+/// The most changes of the groups that one store leads. It sends two snapshots at a time, so a third change would only hold up its receiver.
+pub(super) const SENDS_MAX: usize = 2;
+
+/// The changes in progress, by store.
+pub(super) struct Transfers {
+    sending: BTreeMap<u64, usize>,
+    arriving: BTreeMap<u64, usize>,
+    total: usize,
+}
+
+impl Transfers {
+    pub(super) fn of(state: &MetaState, seen: &Seen) -> Self {
+        let mut sending = BTreeMap::new();
+        for store in state.changes.keys().filter_map(|shard| sender(state, seen, *shard)) {
+            *sending.entry(store).or_default() += 1;
+        }
+        Self { sending, arriving: arriving(state), total: state.changes.len() }
+    }
+
+    /// The stores that can receive no further replica now.
+    pub(super) fn busy_receivers(&self) -> impl Iterator<Item = u64> {
+        self.arriving.iter().filter(|(_, replicas)| **replicas >= ARRIVALS_MAX).map(|(store, _)| *store)
+    }
+
+    /// Counts a change if it stays within all bounds. Returns whether it does.
+    pub(super) fn take(&mut self, state: &MetaState, seen: &Seen, wanted: &Wanted) -> bool {
+        let sender = sender(state, seen, wanted.shard);
+        let is_sender_busy = sender.and_then(|store| self.sending.get(&store)).is_some_and(|changes| *changes >= SENDS_MAX);
+        if is_sender_busy || self.busy_receivers().any(|store| wanted.add.contains(&store)) || !is_within_change_limit(state, self.total) {
+            return false;
+        }
+        self.total += 1;
+        sender.into_iter().for_each(|store| *self.sending.entry(store).or_default() += 1);
+        wanted.add.iter().for_each(|store| *self.arriving.entry(*store).or_default() += 1);
+        true
+    }
+}
+
+/// The store that sends the snapshots of a shard: its leader as last reported, or else the working voter that is first in line to lead.
+fn sender(state: &MetaState, seen: &Seen, shard: u64) -> Option<u64> {
+    let working = state.record(ShardId(shard))?.replicas.iter().filter(|replica| is_working(state, seen, replica));
+    working.map(|replica| replica.store).min_by_key(|store| seen.leaders.get(&shard) != Some(store))
+}
