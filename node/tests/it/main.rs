@@ -88,3 +88,4 @@ mod user_files;
 #[path = "../../crates/ingest/src/tests/wire.rs"]
 mod wire;
 mod write_settings;
+mod zones;

@@ -3,6 +3,8 @@
 use crate::QueryHandle;
 use base::task;
 use cluster::peers::{header, request};
+use futures::TryFutureExt;
+use futures::future::{BoxFuture, Either};
 use model::{ShardId, StoreId};
 use promql::budget::Reservation;
 use promql::{Budget, DecodeError, EvalError, Frame, Residence, Residents};
@@ -13,7 +15,8 @@ use std::time::Duration;
 use storage::read::execute::{ExecuteSpec, Execution, Report, Streamed};
 use storage::read::fragment_service::ReadError;
 use storage::read::memory::Claim;
-use storage::read::scatter::{attempt_deadline, error_of, rest_after};
+use storage::read::route::Route;
+use storage::read::scatter::{attempt_deadline, error_of, rest_after, wait_for};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 
@@ -72,12 +75,13 @@ impl Question {
     /// # Errors
     /// No replica answered in time, the shard map has changed, or a replica gave an answer that no other will better.
     pub async fn ask(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<ShardAnswer, ReadError> {
+        let mut route = self.route(node, shard);
         for attempt in first.. {
             let deadline = attempt_deadline(self.deadline);
             let outcome = match node.answering(shard) {
                 // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
                 Some(local) if attempt % 2 == 0 => self.ask_here(node, local, |answer| answer).await,
-                _ => self.ask_remote(node, shard, attempt, deadline).await,
+                _ => self.ask_remote(node, shard, &mut route, deadline).await,
             };
             match outcome {
                 Ok(mut answer) => {
@@ -91,7 +95,8 @@ impl Question {
         Err(ReadError::Cancelled)
     }
 
-    /// Asks this node's replica once, and gives what `then` makes of its answer on the thread that computed it.
+    /// Asks this node's replica once, and gives what `then` makes of its answer on the thread that computed it. If the replica is slow to
+    /// pass the read barrier, another one may answer in its place.
     ///
     /// # Errors
     /// The replica gave no answer in time, the shard map has changed, or the answer is one that no other replica will better.
@@ -102,11 +107,19 @@ impl Question {
         then: impl FnOnce(ShardAnswer) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
         let (shard, store, deadline) = (local.id, node.store_id(), attempt_deadline(self.deadline));
-        let execution = Execution::ready(node, local, self.spec.clone(), &self.memory, deadline, Arc::clone(&self.cancelled)).await?;
+        let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
+        let here = Box::pin(Execution::ready(node, local, self.spec.clone(), &self.memory, deadline, Arc::clone(&self.cancelled)));
+        let elsewhere = |other| self.open(node, shard, other, deadline).map_ok(Either::Right);
+        let execution = match self.route(node, shard).respond(store, here.map_ok(Either::Left), elsewhere).await? {
+            Either::Left(execution) => execution,
+            Either::Right(response) => {
+                let answer = Box::pin(self.receive(node, shard, response, deadline)).await?;
+                return node.compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
+            }
+        };
         let budget = self.budget.clone();
         // It has the query's place; the budget ends it by the deadline.
         let work = task::evaluating(move || answer_of(execution, Unfinished::new(shard, store), &budget).map(then));
-        let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
         match tokio::time::timeout_at(deadline, work).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(unavailable("the evaluation was aborted")),
@@ -114,18 +127,59 @@ impl Question {
         }
     }
 
-    async fn ask_remote(&self, node: &QueryHandle, shard: ShardId, attempt: usize, deadline: Instant) -> Result<ShardAnswer, ReadError> {
+    fn route<'a>(&self, node: &'a QueryHandle, shard: ShardId) -> Route<'a> {
+        Route::new(node, shard, self.spec.fragment.time_range().map_or(i64::MIN, |(after_ms, _)| after_ms))
+    }
+
+    async fn ask_remote(
+        &self,
+        node: &QueryHandle,
+        shard: ShardId,
+        route: &mut Route<'_>,
+        deadline: Instant,
+    ) -> Result<ShardAnswer, ReadError> {
+        let store = route.next_store().ok_or_else(|| ReadError::Unavailable { shard, reason: "its replicas are not known".to_owned() })?;
+        let ask = |store| self.open(node, shard, store, deadline);
+        self.receive(node, shard, route.respond(store, ask(store), ask).await?, deadline).await
+    }
+
+    /// Sends the request to `store`, and waits for the first frame of its answer.
+    fn open<'a>(
+        &'a self,
+        node: &'a QueryHandle,
+        shard: ShardId,
+        store: StoreId,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Response, ReadError>> {
+        Box::pin(async move {
+            let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
+            let address = node.meta().get().stores.get(&store.0).map(|s| s.report.rpc_address.clone());
+            let address = address.ok_or_else(|| unavailable(format!("store {store} is not known")))?;
+            let mut client = node.peers().client(&address).map_err(|e| unavailable(e.to_string()))?;
+            let left = deadline.saturating_duration_since(Instant::now());
+            let message = self.message(node, shard, left);
+            let response = async {
+                let mut rest = client.execute(request(message, left)).await?.into_inner();
+                loop {
+                    let first = rest.message().await?;
+                    if first.as_ref().is_none_or(|frame| !frame.restart) {
+                        return Ok(Response { store, first, rest: Box::new(rest) });
+                    }
+                }
+            };
+            wait_for(node, shard, store, deadline, response.map_err(|status: tonic::Status| error_of(shard, &status))).await
+        })
+    }
+
+    async fn receive(&self, node: &QueryHandle, shard: ShardId, response: Response, deadline: Instant) -> Result<ShardAnswer, ReadError> {
         let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-        let store = replica_for(node, shard, attempt).ok_or_else(|| unavailable("its replicas are not known".to_owned()))?;
-        let address = node.meta().get().stores.get(&store.0).map(|s| s.report.rpc_address.clone());
-        let address = address.ok_or_else(|| unavailable(format!("store {store} is not known")))?;
-        let mut client = node.peers().client(&address).map_err(|e| unavailable(e.to_string()))?;
-        let left = deadline.saturating_duration_since(Instant::now());
-        let message = self.message(node, shard, left);
-        let mut answer = Unfinished::new(shard, store);
+        let Response { store, mut first, mut rest } = response;
         let frames = async {
-            let mut stream = client.execute(request(message, left)).await.map_err(|status| error_of(shard, &status))?.into_inner();
-            while let Some(ExecuteFrame { payload, report, restart }) = stream.message().await.map_err(|status| error_of(shard, &status))? {
+            let mut answer = Unfinished::new(shard, store);
+            loop {
+                let next = if first.is_some() { first.take() } else { rest.message().await.map_err(|status| error_of(shard, &status))? };
+                let ExecuteFrame { payload, report, restart } =
+                    next.ok_or_else(|| unavailable(format!("store {store} ended its response early")))?;
                 if restart {
                     answer = Unfinished::new(shard, store);
                     continue;
@@ -140,20 +194,11 @@ impl Question {
                 })?;
                 answer.push(frame, &self.budget)?;
                 if let Some(report) = report {
-                    return Ok(Some(report_of(&report)));
+                    return Ok(answer.finish(report_of(&report)));
                 }
             }
-            Ok(None)
         };
-        let outcome = match tokio::time::timeout_at(deadline, node.while_heard(store, frames)).await {
-            Ok(Some(Ok(Some(report)))) => return Ok(answer.finish(report)),
-            Ok(Some(Ok(None))) => Err(unavailable(format!("store {store} ended its response early"))),
-            Ok(Some(Err(error))) => Err(error),
-            Ok(None) => Err(unavailable(format!("store {store} hangs"))),
-            Err(_) => Err(unavailable(format!("store {store} did not respond in time"))),
-        };
-        node.leaders().note(shard, None);
-        outcome
+        wait_for(node, shard, store, deadline, frames).await
     }
 
     fn message(&self, node: &QueryHandle, shard: ShardId, left: Duration) -> ExecuteRequest {
@@ -197,6 +242,14 @@ fn answer_of(execution: Execution, mut answer: Unfinished, budget: &Budget) -> R
     }
 }
 
+/// The response of another node that has begun to send its answer.
+struct Response {
+    store: StoreId,
+    /// `None` if the response has ended without a frame.
+    first: Option<ExecuteFrame>,
+    rest: Box<tonic::Streaming<ExecuteFrame>>,
+}
+
 /// An answer that is still coming.
 struct Unfinished {
     shard: ShardId,
@@ -225,20 +278,6 @@ impl Unfinished {
     }
 }
 
-/// Whom to ask: the leader first, as far as it is known, then one replica after another.
-fn replica_for(node: &QueryHandle, shard: ShardId, attempt: usize) -> Option<StoreId> {
-    let meta = node.meta().get();
-    if attempt == 0
-        && let Some(leader) = node.leaders().leader(node, &meta, shard, attempt).filter(|leader| *leader != node.store_id())
-    {
-        return Some(leader);
-    }
-    let others: Vec<StoreId> = meta.shards.get(&shard.0)?.voting_stores().filter(|store| *store != node.store_id()).collect();
-    // A replica of this node takes every other attempt.
-    let turn = if node.shards().get(shard).is_some() { attempt / 2 } else { attempt };
-    others.get(turn % others.len().max(1)).copied()
-}
-
 /// Reads a request of another node.
 ///
 /// # Errors
@@ -265,6 +304,7 @@ pub fn spec_of(request: &ExecuteRequest) -> Result<ExecuteSpec, tonic::Status> {
         fragment: Arc::new(fragment),
         residence,
         known_revision: request.known_revision,
+        barriers: None,
         samples_max: request.samples_max,
         bytes_max: request.bytes_max,
     })

@@ -341,6 +341,7 @@ impl Run<'_> {
                 fragment: Arc::new(fragment),
                 residence: residence.map(Arc::new),
                 known_revision: workspace.decided_rev,
+                barriers: member.barriers.clone(),
                 samples_max: self.job.samples_max,
                 // The budget of the node that computes it is the limit.
                 bytes_max: u64::MAX,

@@ -13,6 +13,7 @@ use model::{Labels, Matcher};
 use promql::Fragment;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use storage::read::barriers::Barriers;
 use storage::read::fragment_service::{Found, ReadError, ReadSpec};
 use storage::read::scatter::scatter;
 use tokio::time::Instant;
@@ -31,6 +32,8 @@ pub struct Member {
     reads: Scope,
     /// The label under which its series carry its id, if they do.
     label: Option<&'static str>,
+    /// See [`Federation::with_barriers`].
+    pub(crate) barriers: Option<Arc<Barriers>>,
 }
 
 /// The workspaces of a request, in the order of their ids.
@@ -42,13 +45,25 @@ impl Federation {
     #[must_use]
     pub fn new(workspaces: Vec<(Arc<Workspace>, Scope)>) -> Self {
         let label = (workspaces.len() > 1).then_some(WORKSPACE_LABEL);
-        Self(workspaces.into_iter().map(|(workspace, reads)| Member { workspace, reads, label }).collect())
+        Self(workspaces.into_iter().map(|(workspace, reads)| Member { workspace, reads, label, barriers: None }).collect())
     }
 
     /// Takes the `source_tenants` of a rule group. As in Mimir, their series have [`TENANT_LABEL`] even if there is only one.
     #[must_use]
     pub fn of_sources(workspaces: Vec<Arc<Workspace>>) -> Self {
-        Self(workspaces.into_iter().map(|workspace| Member { workspace, reads: Scope::default(), label: Some(TENANT_LABEL) }).collect())
+        Self(
+            workspaces
+                .into_iter()
+                .map(|workspace| Member { workspace, reads: Scope::default(), label: Some(TENANT_LABEL), barriers: None })
+                .collect(),
+        )
+    }
+
+    /// Makes the queries of these workspaces share their read barriers.
+    #[must_use]
+    pub fn with_barriers(mut self, barriers: &Arc<Barriers>) -> Self {
+        self.0.iter_mut().for_each(|member| member.barriers = Some(Arc::clone(barriers)));
+        self
     }
 
     /// All of them.

@@ -5,6 +5,7 @@ use crate::keys::NodeKeys;
 use crate::leaders::LeaderHints;
 use crate::meta_machine::MetaMachine;
 use crate::read::memory::{Admission, QueryMemory, Ticket};
+use crate::read::route::Routing;
 use crate::shard::{LocalShard, ShardRegistry};
 use base::memory::HeadRoom;
 use cluster::ClusterHandle;
@@ -56,6 +57,7 @@ pub struct StorageHandle {
     db: tsdb::db::Db,
     shards: ShardRegistry,
     leaders: LeaderHints,
+    routing: Routing,
     horizon: Horizon,
     control_machines: ControlMachines,
     meta_machine: Mutex<Option<Arc<MetaMachine>>>,
@@ -79,6 +81,7 @@ impl StorageHandle {
             control_machines,
             shards: ShardRegistry::default(),
             leaders: LeaderHints::default(),
+            routing: Routing::default(),
             meta_machine: Mutex::default(),
             head_room: Arc::default(),
             rewriting: tokio::sync::Mutex::default(),
@@ -97,6 +100,11 @@ impl StorageHandle {
     #[must_use]
     pub fn keys(&self) -> &NodeKeys {
         &self.keys
+    }
+
+    /// What reads from other nodes share.
+    pub(crate) fn routing(&self) -> &Routing {
+        &self.routing
     }
 
     /// The cores that queries share.

@@ -11,6 +11,8 @@ const FAILED_KEY_PROBES: &str = "flotilla_failed_key_probes";
 const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
 const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
 const DAMAGED_READS: &str = "flotilla_damaged_reads_total";
+const REMOTE_READS: &str = "flotilla_remote_shard_reads_total";
+const HEDGED_READS: &str = "flotilla_hedged_reads_total";
 const QUERY_MEMORY_LIMIT: &str = "flotilla_query_memory_limit_bytes";
 const QUERY_MEMORY_USED: &str = "flotilla_query_memory_used_bytes";
 const QUERY_MEMORY_WAITING: &str = "flotilla_query_memory_waiting";
@@ -34,6 +36,8 @@ pub fn describe() {
     describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
     describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
     describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
+    describe_counter!(REMOTE_READS, "Reads sent to replicas on other nodes, by their zone: same or other.");
+    describe_counter!(HEDGED_READS, "Slow reads, by the outcome of asking a second replica: won, lost or denied.");
     describe_gauge!(QUERY_MEMORY_LIMIT, "Memory budget of all readers on this node.");
     describe_gauge!(QUERY_MEMORY_USED, "Part of the query memory budget that readers and responses hold.");
     describe_gauge!(QUERY_MEMORY_WAITING, "Readers that are waiting for query memory.");
@@ -85,6 +89,16 @@ pub fn set_workspaces_without_key(workspaces: usize) {
 /// Counts a request to whoever keeps keys.
 pub fn count_key_request(provider: &'static str, is_done: bool) {
     counter!(KEY_REQUESTS, "provider" => provider, "outcome" => if is_done { "done" } else { "failed" }).increment(1);
+}
+
+/// Counts a read that is sent to a replica on another node.
+pub fn count_remote_read(is_same_zone: bool) {
+    counter!(REMOTE_READS, "zone" => if is_same_zone { "same" } else { "other" }).increment(1);
+}
+
+/// Counts a read that was slow enough to be hedged.
+pub fn count_hedge(outcome: &'static str) {
+    counter!(HEDGED_READS, "outcome" => outcome).increment(1);
 }
 
 /// Counts a read that met damaged data.

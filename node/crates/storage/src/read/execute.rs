@@ -1,6 +1,7 @@
 //! Computes a fragment of a query on this node's replica of a shard: the frames of the answer, as they are made.
 
-use super::fragment_service::{KnownMap, ReadError, ready};
+use super::barriers::Barriers;
+use super::fragment_service::{KnownMap, ReadError, caught_up, ready};
 use super::memory::{Admission, Claim, Ticket};
 use super::storage::ShardSeries;
 use crate::StorageHandle;
@@ -25,6 +26,8 @@ pub struct ExecuteSpec {
     pub residence: Option<Arc<Residence>>,
     /// Newest revision of the shard map that the asker knows.
     pub known_revision: u64,
+    /// The read barriers of earlier queries, if they are recent enough for this one.
+    pub barriers: Option<Arc<Barriers>>,
     /// Samples that may be held.
     pub samples_max: u64,
     /// Bytes that may be held, if the query memory of the node allows that many.
@@ -92,7 +95,14 @@ impl Execution {
         cancelled: Arc<AtomicBool>,
     ) -> Result<Self, ReadError> {
         let range = spec.fragment.time_range().map_or((i64::MAX, i64::MIN), |(after_ms, until_ms)| (after_ms.saturating_add(1), until_ms));
-        let applied = ready(node, &local, KnownMap { revision: spec.known_revision, range }, deadline).await?;
+        let known = KnownMap { revision: spec.known_revision, range };
+        let applied = match spec.barriers.as_ref().and_then(|barriers| barriers.get(local.id)) {
+            Some(index) => caught_up(&local, index, known, deadline).await?,
+            None => ready(node, &local, known, deadline).await?,
+        };
+        if let Some(barriers) = &spec.barriers {
+            barriers.set(local.id, applied);
+        }
         let is_leader = local.group.status().leader.is_some_and(|(_, store)| store == node.store_id());
         let ends = node.clock().monotonic() + deadline.saturating_duration_since(Instant::now());
         let budget = Budget::with_deadline(

@@ -12,6 +12,7 @@ pub use page::Page;
 pub use rpc::serve;
 
 use super::fragment_service::{KnownMap, ReadError, ready, storage_error};
+use super::route::Route;
 use super::scatter::{attempt_deadline, rest_after};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
@@ -79,13 +80,13 @@ pub async fn run(
     deadline: Instant,
     cancelled: &Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {
-    let mut attempt = 0;
+    let (mut attempt, mut route) = (0, Route::new(node, target.shard, target.range.after_ms));
     loop {
         let until = attempt_deadline(deadline);
         let result = match node.answering(target.shard) {
             // Every other attempt goes to another node, because the local replica may be cut off.
             Some(local) if attempt % 2 == 0 => run_local(node, local, target.range, step.clone(), until, Arc::clone(cancelled)).await,
-            _ => rpc::call(node, target, step, attempt, until).await,
+            _ => rpc::call(node, target, step, &mut route, until).await,
         };
         if !(matches!(result, Err(ReadError::Unavailable { .. })) && rest_after(node, target.workspace, attempt, deadline).await) {
             return result;

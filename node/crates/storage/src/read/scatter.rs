@@ -1,20 +1,21 @@
 //! Sends a read to every shard that may hold an answer and gathers what they found.
 //!
-//! A shard is read from this node's own replica when there is one (behind the leader's read barrier), else at the leader's node.
+//! A shard is read from this node's own replica when there is one (behind the leader's read barrier), else from another along its [`Route`].
 //! A shard that cannot answer within the deadline fails the read: never silently partial.
 
 use super::changes::ShardChanges;
 use super::fragment_service::{COPIES, Found, ReadError, ReadKind, ReadSpec, read_local};
 use super::frames::FrameReader;
+use super::route::Route;
 use crate::StorageHandle;
 use cluster::peers::{header, request};
 use cluster::view::Workspace;
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use meta::state::WorkspaceRecord;
 use model::backoff::Backoff;
 use model::{MatchOp, Matcher, ShardId, StoreId, WorkspaceId};
 use promql::EvalError;
-use proto::node::{Matcher as WireMatcher, MatcherSet, ReadRequest, matcher, read_request};
+use proto::node::{Matcher as WireMatcher, MatcherSet, ReadFrame, ReadRequest, matcher, read_request};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -107,13 +108,14 @@ async fn read_shard(
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> Result<Found, ReadError> {
+    let mut route = Route::new(node, shard, spec.start_ms);
     for attempt in 0.. {
         let result = match node.answering(shard) {
             // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
             Some(local) if attempt % 2 == 0 => {
                 read_local(node, local, spec.clone(), attempt_deadline(deadline), Arc::clone(&cancelled)).await
             }
-            _ => read_remote(node, workspace, shard, &spec, attempt, attempt_deadline(deadline)).await,
+            _ => read_remote(node, workspace, shard, &spec, &mut route, attempt_deadline(deadline)).await,
         };
         if !(matches!(result, Err(ReadError::Unavailable { .. })) && rest_after(node, workspace, attempt, deadline).await) {
             return result;
@@ -144,13 +146,13 @@ async fn read_remote(
     workspace: &str,
     shard: ShardId,
     spec: &ReadSpec,
-    attempt: usize,
+    route: &mut Route<'_>,
     deadline: Instant,
 ) -> Result<Found, ReadError> {
-    let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-    let meta = node.meta().get();
-    let store = node.leaders().leader(node, &meta, shard, attempt).ok_or_else(|| unavailable("its replicas are not known".to_owned()))?;
-    read_from(node, workspace, shard, store, spec, deadline).await
+    // Without another replica, this node's RPC service reports why its own cannot be read.
+    let store = route.next_store().unwrap_or(node.store_id());
+    let ask = |store| open(node, workspace, shard, store, spec, deadline);
+    receive(node, shard, route.respond(store, ask(store), ask).await?, spec, deadline).await
 }
 
 /// Reads from the replica of one store, behind its read barrier.
@@ -165,40 +167,73 @@ pub(crate) async fn read_from(
     spec: &ReadSpec,
     deadline: Instant,
 ) -> Result<Found, ReadError> {
-    let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-    let address = node.meta().get().stores.get(&store.0).map(|s| s.report.rpc_address.clone());
-    let address = address.ok_or_else(|| unavailable(format!("store {store} is not known")))?;
-    let mut client = node.peers().client(&address).map_err(|e| unavailable(e.to_string()))?;
-    let left = deadline.saturating_duration_since(Instant::now());
-    let message = to_wire(node, workspace, shard, spec, left);
+    receive(node, shard, open(node, workspace, shard, store, spec, deadline).await?, spec, deadline).await
+}
+
+/// The response of a replica that has found its answer.
+struct Response {
+    store: StoreId,
+    frames: tonic::Streaming<ReadFrame>,
+}
+
+fn open<'a>(
+    node: &'a StorageHandle,
+    workspace: &'a str,
+    shard: ShardId,
+    store: StoreId,
+    spec: &'a ReadSpec,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<Response, ReadError>> {
+    Box::pin(async move {
+        let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
+        let address = node.meta().get().stores.get(&store.0).map(|s| s.report.rpc_address.clone());
+        let address = address.ok_or_else(|| unavailable(format!("store {store} is not known")))?;
+        let mut client = node.peers().client(&address).map_err(|e| unavailable(e.to_string()))?;
+        let left = deadline.saturating_duration_since(Instant::now());
+        let message = to_wire(node, workspace, shard, spec, left);
+        let response = async { client.read(request(message, left)).await.map_err(|status| error_of(shard, &status)) };
+        Ok(Response { store, frames: wait_for(node, shard, store, deadline, response).await?.into_inner() })
+    })
+}
+
+/// Waits for `response` from the replica on `store`, until the deadline and while that store answers pings.
+///
+/// # Errors
+/// The error of `response`, or [`ReadError::Unavailable`] if there is none in time.
+pub async fn wait_for<T>(
+    node: &StorageHandle,
+    shard: ShardId,
+    store: StoreId,
+    deadline: Instant,
+    response: impl Future<Output = Result<T, ReadError>>,
+) -> Result<T, ReadError> {
+    let unavailable = |reason: String| Err(ReadError::Unavailable { shard, reason });
+    let result = match tokio::time::timeout_at(deadline, node.while_heard(store, response)).await {
+        Ok(Some(result)) => result,
+        Ok(None) => unavailable(format!("store {store} hangs")),
+        Err(_) => unavailable(format!("store {store} did not respond in time")),
+    };
+    result.inspect_err(|_| node.leaders().note(shard, None))
+}
+
+async fn receive(node: &StorageHandle, shard: ShardId, response: Response, spec: &ReadSpec, deadline: Instant) -> Result<Found, ReadError> {
+    let Response { store, frames: mut stream } = response;
     let frames = async {
-        let mut stream = client.read(request(message, left)).await?.into_inner();
         let mut frames = Vec::new();
-        while let Some(frame) = stream.message().await? {
+        while let Some(frame) = stream.message().await.map_err(|status| error_of(shard, &status))? {
             // Samples make up nearly all of a frame.
             let samples = frame.payload.len() as u64 / SAMPLE_BYTES;
             if let ReadKind::Samples { samples_max } = spec.kind
                 && spec.gathered.fetch_add(samples, Ordering::Relaxed) + samples > samples_max
             {
-                return Err(status_of(&ReadError::TooManySamples));
+                return Err(ReadError::TooManySamples);
             }
-            spec.hold(COPIES * frame.payload.len()).map_err(|error| status_of(&error))?;
+            spec.hold(COPIES * frame.payload.len()).map_err(|error| error_of(shard, &status_of(&error)))?;
             frames.push(frame.payload);
         }
-        Ok::<_, tonic::Status>(frames)
+        Ok(frames)
     };
-    let frames = match tokio::time::timeout_at(deadline, node.while_heard(store, frames)).await {
-        Ok(Some(Ok(frames))) => frames,
-        Ok(Some(Err(status))) => {
-            node.leaders().note(shard, None);
-            return Err(error_of(shard, &status));
-        }
-        Ok(None) => {
-            node.leaders().note(shard, None);
-            return Err(unavailable(format!("store {store} hangs")));
-        }
-        Err(_) => return Err(unavailable(format!("store {store} did not respond in time"))),
-    };
+    let frames = wait_for(node, shard, store, deadline, frames).await?;
     gather(&spec.kind, &frames).map_err(|e| ReadError::Storage { shard, reason: e.to_string() })
 }
 

@@ -4,9 +4,11 @@ use super::{Page, Scanned, Step, Target, run_local};
 use crate::StorageHandle;
 use crate::read::fragment_service::{COPIES, ReadError};
 use crate::read::frames::{FrameReader, put_samples};
+use crate::read::route::Route;
 use crate::read::scatter::{error_of, sets_from_wire, sets_to_wire, status_of};
 use crate::shard::LocalShard;
 use cluster::peers::{header, request};
+use model::StoreId;
 use promql::source::RawSeries;
 use proto::node::{ScanList, ScanPage, ScanReply, ScanRequest, scan_request};
 use std::sync::Arc;
@@ -21,17 +23,27 @@ pub(super) async fn call(
     node: &StorageHandle,
     target: Target<'_>,
     step: &Step,
-    attempt: usize,
+    route: &mut Route<'_>,
     deadline: Instant,
 ) -> Result<Scanned, ReadError> {
     let shard = target.shard;
+    let store = route.next_store().ok_or_else(|| ReadError::Unavailable { shard, reason: "no replica can be read".to_owned() })?;
+    let ask = |store| Box::pin(request_step(node, target, step, store, deadline));
+    let reply = route.respond(store, ask(store), ask).await?;
+    let decoded = node.compute(move || decode(reply)).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
+    decoded.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
+}
+
+async fn request_step(
+    node: &StorageHandle,
+    target: Target<'_>,
+    step: &Step,
+    store: StoreId,
+    deadline: Instant,
+) -> Result<ScanReply, ReadError> {
+    let shard = target.shard;
     let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
     let meta = node.meta().get();
-    let voters = meta.shards.get(&shard.0).into_iter().flat_map(|record| record.voting_stores());
-    let others: Vec<_> = voters.filter(|store| *store != node.store_id()).collect();
-    // A local replica takes every other attempt. Starting at the shard's number spreads the shards over the replicas.
-    let turn = shard.0 as usize + if node.answering(shard).is_some() { attempt / 2 } else { attempt };
-    let store = *others.get(turn % others.len().max(1)).ok_or_else(|| unavailable("no replica can be read".to_owned()))?;
     let record = meta.stores.get(&store.0).ok_or_else(|| unavailable(format!("store {store} is not known")))?;
     let mut client = node.peers().client(&record.report.rpc_address).map_err(|error| unavailable(error.to_string()))?;
     let left = deadline.saturating_duration_since(Instant::now());
@@ -43,16 +55,14 @@ pub(super) async fn call(
         to_ms: target.range.to_ms,
         step: Some(step_to_wire(step)),
     };
-    let reply = match tokio::time::timeout_at(deadline, node.while_heard(store, Box::pin(client.scan(request(message, left))))).await {
-        Ok(Some(Ok(reply))) => reply.into_inner(),
+    match tokio::time::timeout_at(deadline, node.while_heard(store, Box::pin(client.scan(request(message, left))))).await {
+        Ok(Some(Ok(reply))) => Ok(reply.into_inner()),
         Ok(Some(Err(status))) if status.code() == Code::Unimplemented => {
-            return Err(unavailable(format!("store {store} runs a version without remote read")));
+            Err(unavailable(format!("store {store} runs a version without remote read")))
         }
-        Ok(Some(Err(status))) => return Err(error_of(shard, &status)),
-        Ok(None) | Err(_) => return Err(unavailable(format!("store {store} did not answer in time"))),
-    };
-    let decoded = node.compute(move || decode(reply)).await.map_err(|error| unavailable(error.to_string()))?;
-    decoded.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
+        Ok(Some(Err(status))) => Err(error_of(shard, &status)),
+        Ok(None) | Err(_) => Err(unavailable(format!("store {store} did not answer in time"))),
+    }
 }
 
 /// Runs a step on the local replica for another node.
