@@ -192,6 +192,13 @@ impl Head {
         black_box(lines.fold(0, |all, line| all ^ line.touch()));
     }
 
+    /// As [`Head::fetch`], for a read of these series. It loads an open chunk only if `needs_chunk` says so of its line.
+    pub(crate) fn fetch_for_read(&self, sids: &[u32], needs_chunk: impl Fn(&Line) -> bool) {
+        let slots = || sids.iter().filter_map(|sid| self.slot_of_sid(*sid));
+        black_box(slots().filter_map(|slot| self.series(slot)?.pairs.first()).fold(0, |all, pair| all ^ pair));
+        black_box(slots().filter_map(|slot| self.line(slot)).filter(|line| needs_chunk(line)).fold(0, |all, line| all ^ line.touch()));
+    }
+
     /// Appends a float later than the newest to the line of a slot in use.
     #[inline]
     pub(crate) fn append(&mut self, slot: u32, sample: Sample, log_index: u64) {

@@ -403,6 +403,7 @@ impl ReadView {
         let (mut gathered, mut absent) = (Vec::with_capacity(batch.len()), Vec::new());
         {
             let (head, index) = (self.head()?, self.shard.index.read());
+            head.fetch_for_read(batch, |line| wanted.known_sample(line).is_none());
             for &sid in batch {
                 match head.slot_of_sid(sid) {
                     Some(slot) => gathered.extend(Self::gather_slot((&head, &index), slot, stored, wanted, labels)),

@@ -88,6 +88,7 @@ impl Labels {
         self.text.len() + self.ends.len() * 4 + 32
     }
 
+    #[inline]
     fn piece(&self, index: usize) -> &str {
         let begin = if index == 0 { 0 } else { self.ends[index - 1] as usize };
         &self.text[begin..self.ends[index] as usize]
@@ -104,6 +105,7 @@ pub struct Iter<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = (&'a str, &'a str);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.index >= self.labels.ends.len() {
             return None;
@@ -140,8 +142,18 @@ impl PartialOrd for Labels {
 /// The order of `labels.Compare`: pair by pair, name before value, a prefix first.
 impl Ord for Labels {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.iter().cmp(other.iter())
+        // Pieces that end at the same place within the common text are equal, and the next piece decides.
+        let common = common_prefix(self.text.as_bytes(), other.text.as_bytes());
+        let equal = self.ends.iter().zip(&*other.ends).take_while(|(a, b)| a == b && **a as usize <= common).count();
+        let [a, b] = [self, other].map(|labels| (equal < labels.ends.len()).then(|| labels.piece(equal)));
+        a.cmp(&b)
     }
+}
+
+/// Returns the number of bytes with which both begin.
+fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    let words = 8 * a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0).take_while(|(a, b)| a == b).count();
+    words + a[words..].iter().zip(&b[words..]).take_while(|(a, b)| a == b).count()
 }
 
 impl Hash for Labels {
@@ -286,6 +298,17 @@ mod tests {
         assert!(l(&[("a", "2")]) > l(&[("a", "1"), ("b", "1")]));
         assert!(l(&[("a", "1")]) < l(&[("aa", "0")]));
         assert_ne!(l(&[("a", "bc")]), l(&[("ab", "c")]));
+    }
+
+    #[test]
+    fn order_is_that_of_the_pairs_wherever_the_texts_and_their_ends_differ() {
+        let texts = ["a", "aa", "ab", "aaaaaaaa", "aaaaaaaaa", "aaaaaaaaé", "aaaaaaaaè"];
+        let pairs: Vec<(&str, &str)> = texts.iter().flat_map(|name| texts.map(|value| (*name, value))).collect();
+        let two = pairs.iter().flat_map(|first| pairs.iter().step_by(5).map(|second| Labels::from_pairs([*first, *second])));
+        let all: Vec<Labels> = two.chain(pairs.iter().map(|pair| Labels::from_pairs([*pair]))).chain([Labels::empty()]).collect();
+        for a in &all {
+            all.iter().for_each(|b| assert_eq!(a.cmp(b), a.iter().cmp(b.iter()), "{a} and {b}"));
+        }
     }
 
     #[test]

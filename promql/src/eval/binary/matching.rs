@@ -42,7 +42,7 @@ impl Earliest {
     fn note(&mut self, step: Option<usize>, error: impl FnOnce() -> EvalError) {
         let Some(step) = step.filter(|step| self.0.as_ref().is_none_or(|(known, _)| step <= known)) else { return };
         let error = error();
-        if self.0.as_ref().is_none_or(|(known, other)| step < *known || error.to_string() < other.to_string()) {
+        if self.0.as_ref().is_none_or(|(known, other)| step < *known || (error != *other && error.to_string() < other.to_string())) {
             self.0 = Some((step, error));
         }
     }

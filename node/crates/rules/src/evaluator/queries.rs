@@ -16,6 +16,7 @@ use query::log::Agent;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::read::barriers::Barriers;
 use storage::read::fragment_service::{ReadError, ReadKind, ReadSpec};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -114,6 +115,11 @@ impl<'a> Querier<'a> {
             Ok(Some(workspaces)) => Self { workspaces, ..self },
             Err(refusal) => Self { refusal: Some(refusal), ..self },
         }
+    }
+
+    /// Makes all queries share `barriers`. Call it after [`Self::with_sources`].
+    pub(super) fn with_barriers(self, barriers: &Arc<Barriers>) -> Self {
+        Self { workspaces: self.workspaces.with_barriers(barriers), ..self }
     }
 
     /// Evaluates `expr`, which was parsed from `text`. `last_duration` is what the rule's query took the last time.

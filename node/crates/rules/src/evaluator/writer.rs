@@ -10,6 +10,7 @@ use model::sample::{is_stale, stale_nan};
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use storage::read::barriers::Barriers;
 use tokio::time::Instant;
 use tsdb::record::Value;
 
@@ -27,6 +28,8 @@ pub(super) struct Writer<'a> {
     is_repeat: bool,
     /// The unwritten samples of each rule, by its index.
     pending: Vec<(usize, Vec<RuleSample>)>,
+    /// The read barriers of the slot's queries. Every write clears them, so that later rules see it.
+    pub(super) barriers: Arc<Barriers>,
     /// Why samples of a rule were not stored, by its index.
     pub(super) errors: BTreeMap<usize, String>,
 }
@@ -39,7 +42,16 @@ impl<'a> Writer<'a> {
         deadline: Instant,
         is_repeat: bool,
     ) -> Self {
-        Self { node, workspace, time_ms, throttle_deadline: deadline, is_repeat, pending: Vec::new(), errors: BTreeMap::new() }
+        Self {
+            node,
+            workspace,
+            time_ms,
+            throttle_deadline: deadline,
+            is_repeat,
+            pending: Vec::new(),
+            barriers: Arc::default(),
+            errors: BTreeMap::new(),
+        }
     }
 
     /// Queues the samples of a rule, and a stale marker for each series that has `ended`.
@@ -95,6 +107,8 @@ impl<'a> Writer<'a> {
 
     async fn write(&self, samples: Arc<[RuleSample]>) -> Result<(), Failure> {
         let scope = Scope::default();
+        // No query of the slot runs until this write has ended.
+        self.barriers.clear();
         loop {
             let write = ingest::write(self.node.ingest(), self.workspace, &scope, Source::Rules(Arc::clone(&samples)));
             match Box::pin(write).await.1 {
