@@ -51,6 +51,8 @@ pub enum Command {
     Workspaces(operate::IdleArgs),
     /// Floods one workspace with ten times its limits, and checks that another one's writes and queries take no longer than alone.
     Neighbours(operate::NeighboursArgs),
+    /// Kills a node, and measures how long its replicas take to be replaced and how much that slows writes.
+    Repair(operate::RepairArgs),
     /// Measures what writes cost with access control and TLS, and without, in turn.
     Cost(operate::CostArgs),
     /// Tells what this machine can do for the harness, and what is done without what it cannot.
@@ -136,6 +138,7 @@ pub async fn main(cli: Cli) -> ExitCode {
             Command::Idle(args) => operate::idle(args, cli.inside_sandbox).await,
             Command::Workspaces(args) => operate::workspaces(args, cli.inside_sandbox).await,
             Command::Neighbours(args) => operate::neighbours(args, cli.inside_sandbox).await,
+            Command::Repair(args) => operate::repair(args, cli.inside_sandbox).await,
             Command::Cost(args) => operate::cost(args, cli.inside_sandbox).await,
             Command::Doctor => doctor(cli.inside_sandbox),
         }

@@ -4,6 +4,7 @@
 //! samples and in queries. The two take turns, so that a machine that is slower for a while is so for both. Requests of the quiet one are due
 //! at times that are drawn before, and how long one took counts from then: what had to wait behind a slow one was slow too.
 
+use super::disk_probe::DiskProbe;
 use crate::check::Findings;
 use crate::check::workload::Workload;
 use crate::client::{Client, QueryAnswer};
@@ -108,7 +109,7 @@ struct Side {
 /// If the cluster does not come up, or has no limits of workspaces.
 pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
     let cluster = run::local(plan.setup.clone()).await?;
-    let addresses = cluster.addresses();
+    let (addresses, disk) = (cluster.addresses(), DiskProbe::start(&plan.setup.out)?);
     let client = Client::new(&addresses)?;
     let (quiet, loud) = (client.create_workspace(0, "quiet").await?, client.create_workspace(0, "loud").await?);
     let limits = json!({"ingestion_rate": plan.limit, "ingestion_burst_size": plan.limit, "max_query_concurrency": LOUD_QUERIES});
@@ -135,13 +136,16 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
     // A disk that stalls shows in one turn, a flood that disturbs in all.
     let mut text = String::new();
     for turn in 1..=TURNS {
+        disk.take_slowest_ms();
         let before = quiet.measure(plan.time / TURNS).await;
+        let disk_before = disk.take_slowest_ms();
         loud.is_resting.store(false, Relaxed);
         let (of_quiet, of_loud) = tokio::join!(quiet.measure(plan.time / TURNS), loud.measure(plan.time / TURNS));
         loud.is_resting.store(true, Relaxed);
         let p99 = |seen: &Seen| format!("{:.2} / {:.2} ms", percentile(&seen.writes, 99), percentile(&seen.queries, 99));
+        let syncs = format!("slowest sync outside the nodes {disk_before:.1} and {:.1} ms", disk.take_slowest_ms());
         let _infallible =
-            writeln!(text, "turn {turn}: p99 of writes / queries {} alone, {} beside the flood", p99(&before), p99(&of_quiet));
+            writeln!(text, "turn {turn}: p99 of writes / queries {} alone, {} beside the flood; {syncs}", p99(&before), p99(&of_quiet));
         alone.add(before);
         beside.add(of_quiet);
         flood.add(of_loud);
@@ -162,18 +166,18 @@ pub async fn neighbours(plan: &Plan) -> Result<(String, bool), RunError> {
 
 /// When the requests of one sender are due: one in each period, at any time of it. Senders do not know each other, so their requests meet, and
 /// wait for each other's syncs, also where nobody floods.
-struct Beat {
+pub(super) struct Beat {
     dice: Dice,
     period: Instant,
     every: Duration,
 }
 
 impl Beat {
-    fn new(seed: u64, sender: u64, every: Duration) -> Self {
+    pub(super) fn new(seed: u64, sender: u64, every: Duration) -> Self {
         Self { dice: Dice::new(seed, sender), period: Instant::now(), every }
     }
 
-    fn next(&mut self) -> Instant {
+    pub(super) fn next(&mut self) -> Instant {
         let due = self.period + Duration::from_nanos(self.dice.below(self.every.as_nanos() as u64));
         self.period += self.every;
         due
@@ -276,7 +280,7 @@ impl Side {
 }
 
 /// The `percent`-th percentile in milliseconds; 0 of nothing.
-fn percentile(us: &[u64], percent: usize) -> f64 {
+pub(super) fn percentile(us: &[u64], percent: usize) -> f64 {
     tally::percentile(us, percent).map_or(0.0, |us| us as f64 / 1000.0)
 }
 

@@ -5,6 +5,7 @@ use crate::bench::cost;
 use crate::bench::idle;
 use crate::bench::neighbours;
 use crate::bench::overload;
+use crate::bench::repair;
 use crate::bench::workspaces;
 use crate::cluster::Setup;
 use crate::cluster::process::panics;
@@ -92,6 +93,20 @@ pub struct NeighboursArgs {
     pub limit: u64,
 }
 
+/// Flags of `jepsen repair`.
+#[derive(Debug, Args)]
+pub struct RepairArgs {
+    /// The cluster, which needs at least four nodes.
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    /// How long writes are measured before a node dies.
+    #[arg(long, default_value = "20s", value_parser = parse_time)]
+    pub time: Duration,
+    /// MiB that each node stores.
+    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u64).range(1..=32_768))]
+    pub mib: u64,
+}
+
 /// Flags of `jepsen cost`.
 #[derive(Debug, Args)]
 pub struct CostArgs {
@@ -140,6 +155,13 @@ pub(super) async fn neighbours(args: NeighboursArgs, is_inside: bool) -> Result<
     let (setup, is_scratch) = setup(args.cluster, "neighbours", is_inside).await?;
     let plan = neighbours::Plan { setup, time: args.time, limit: args.limit };
     conclude(neighbours::neighbours(&plan), &plan.setup, is_scratch).await
+}
+
+/// The replacement of a dead node's replicas.
+pub(super) async fn repair(args: RepairArgs, is_inside: bool) -> Result<u8, RunError> {
+    let (setup, is_scratch) = setup(args.cluster, "repair", is_inside).await?;
+    let plan = repair::Plan { setup, time: args.time, node_bytes: args.mib << 20 };
+    conclude(repair::repair(&plan), &plan.setup, is_scratch).await
 }
 
 /// Access control and TLS.
