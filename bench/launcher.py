@@ -220,6 +220,11 @@ class Server:
         """Returns the user and system time so far."""
         return sum(int(ticks) for pid in self.pids() for ticks in stat_fields(pid)[11:13]) / os.sysconf("SC_CLK_TCK")
 
+    def written_bytes(self) -> int:
+        """Returns the bytes written to disks so far."""
+        lines = (line for pid in self.pids() for line in read_proc(pid, "io").splitlines())
+        return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes"))
+
     def memory_mib(self, field: str) -> float:
         lines = (line for pid in self.pids() for line in read_proc(pid, "status").splitlines())
         return sum(int(line.split()[1]) for line in lines if line.startswith(field)) / 1024

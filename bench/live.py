@@ -2,7 +2,8 @@
 """Measures what servers cost in steady state, with a real Prometheus as the sender.
 
 Prometheus scrapes targets that replay a recording of a node_exporter. It sends the same samples to all servers at once, with its
-default queue settings. After a warm-up, each server's CPU time and disk writes are divided by the samples that it received.
+default queue settings. After a warm-up, each server's CPU time, disk writes and bytes between nodes are divided by the
+samples that it received. The sender writes to the first node of a cluster, which routes the samples unless it leads their shard.
 sidebyside.py shows the cost at full speed; this shows it at an everyday rate, where the fixed cost of each request matters.
 
 The servers file is that of sidebyside.py. If the recording does not exist, it is first made from a node_exporter on loopback.
@@ -26,7 +27,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from launcher import OPENER, BenchmarkError, Json, Server, free_address, read_proc, run_main, running
+from launcher import OPENER, BenchmarkError, Json, Server, free_address, run_main, running
 from sidebyside import HERE, select_servers
 
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
@@ -34,12 +35,19 @@ SAMPLE = re.compile(r"^([a-zA-Z_:][\w:]*)(\{.*\})? (\S+)$", re.MULTILINE)
 # The share of the scraped samples that each server must receive for its figures to count.
 DELIVERED_MIN = 0.9
 RSS_READINGS = 50
+PEER_BYTES = "flotilla_peer_sent_bytes_total"
 
 
 def scrape(url: str) -> dict[tuple[str, str], str]:
     """Returns the values of a metrics page by metric name and label text."""
     with OPENER.open(url, timeout=30) as response:
         return {(name, labels): value for name, labels, value in SAMPLE.findall(response.read().decode())}
+
+
+def sum_metric(urls: list[str], metric: str, without: str | None = None) -> float:
+    """Adds up a metric on the servers at these base URLs, except for the series whose labels contain `without`."""
+    series = (each for url in urls for each in scrape(f"{url}/metrics").items())
+    return sum(float(value) for (name, labels), value in series if name == metric and not (without and without in labels))
 
 
 def parse_labels(text: str) -> dict[str, str]:
@@ -136,6 +144,7 @@ class Totals:
     failed: float
     cpu_seconds: float
     written_bytes: int
+    peer_bytes: float
 
 
 def read_totals(sender_url: str, servers: dict[str, Server]) -> dict[str, Totals]:
@@ -150,9 +159,9 @@ def read_totals(sender_url: str, servers: dict[str, Server]) -> dict[str, Totals
         sent, retried, failed = (
             queues.get((f"prometheus_remote_storage_samples{kind}_total", name), 0) for kind in ("", "_retried", "_failed")
         )
-        lines = (line for pid in server.pids() for line in read_proc(pid, "io").splitlines())
-        written = sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes"))
-        totals[name] = Totals(time.monotonic(), sent - retried - failed, failed, server.cpu_seconds(), written)
+        nodes = [url.removesuffix("/api/v1/write") for url in server.spec["write"].split(",")]
+        peer_bytes = sum_metric(nodes, PEER_BYTES) if len(nodes) > 1 else 0
+        totals[name] = Totals(time.monotonic(), sent - retried - failed, failed, server.cpu_seconds(), server.written_bytes(), peer_bytes)
     return totals
 
 
@@ -178,6 +187,7 @@ def figures(name: str, rss_mib: float, before: Totals, after: Totals, expected_r
         "CPU (% of a core)": cpu / seconds * 100,
         "Mean RSS (MiB)": rss_mib,
         "Written to disk (bytes per sample)": (after.written_bytes - before.written_bytes) / samples,
+        "Between nodes (bytes per sample)": (after.peer_bytes - before.peer_bytes) / samples,
     }
 
 

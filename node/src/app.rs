@@ -35,7 +35,7 @@ use query::log as query_log;
 use raft::transport::Dialer;
 use raft::{Groups, RaftConfig, RocksOptions, TonicTransport};
 use rand::RngExt;
-use rpc_serve::{RaftServer, RpcServer};
+use rpc_serve::RpcServer;
 use rules::RulesHandle;
 use std::collections::BTreeMap;
 use std::io;
@@ -175,11 +175,11 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     Ok(Door { shared, http, http_stop })
 }
 
-async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<RpcServer<H::Listener>, AppError> {
+async fn bind_rpc<H: Host>(config: &Config, host: &H, tls: &Tls, dialer: &Dialer) -> Result<RpcServer<H::Listener>, AppError> {
     let failed = |source| AppError::Io { what: "RPC listener", source };
     let listener = host.bind(&config.rpc.listen_address).await.map_err(failed)?;
     listener.limit_stalls().map_err(failed)?;
-    Ok(RpcServer::new(listener, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor))))
+    Ok(RpcServer::new(listener, tls.rpc.as_ref().map(|rpc| Arc::clone(&rpc.acceptor)), dialer.traffic().clone()))
 }
 
 /// A node that serves.
@@ -200,7 +200,7 @@ async fn start<H: Host>(
     let peers = Peers::dialling(dialer.clone());
     let mut bound = None;
     if identity.membership.is_none() {
-        let rpc = bound.insert(bind_rpc(&config, host, &tls).await?);
+        let rpc = bound.insert(bind_rpc(&config, host, &tls, &dialer).await?);
         let callers = Arc::default();
         let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity), callers: Arc::clone(&callers) });
         let membership = bootstrap::find_place(&config, &identity, &peers, &callers, |reason| shared.waiting(reason)).await;
@@ -217,11 +217,11 @@ async fn start<H: Host>(
     // Only now: nodes that start together would each wait for the answer of a socket that nobody serves yet.
     let rpc = match bound {
         Some(rpc) => rpc,
-        None => bind_rpc(&config, host, &tls).await?,
+        None => bind_rpc(&config, host, &tls, &dialer).await?,
     };
-    let (node, raft_service) = open(config, host, identity, (peers, dialer, heard), exposition)?;
+    let node = open(config, host, identity, (peers, dialer, heard), exposition)?;
     collector::file::load(node.collector())?;
-    rpc.serve(NodeService::new(Arc::clone(&node)), raft_service);
+    rpc.serve(NodeService::new(Arc::clone(&node)), node.groups().inbox());
     operator::refresh_peers(node.control());
     open_meta(&node, heard.is_some()).await?;
     keys::restart::note_stored(&node);
@@ -298,7 +298,7 @@ fn open<H: Host>(
     identity: Identity,
     (peers, dialer, heard): (Peers, Dialer, Option<u64>),
     exposition: Option<Exposition>,
-) -> Result<(Arc<ApiHandle>, RaftServer), AppError> {
+) -> Result<Arc<ApiHandle>, AppError> {
     let shares = Shares::of_node(&config);
     shares.publish();
     let membership = identity.membership.clone().ok_or_else(|| AppError::Setting("the node is not a member of a cluster".to_owned()))?;
@@ -315,7 +315,6 @@ fn open<H: Host>(
     let reserve_spent = Arc::new(AtomicBool::new(false));
     let raft_config = raft_config(&config, host, &shares, (keys.seal.clone(), Arc::clone(&reserve_spent)));
     let groups = Groups::open(raft_config, raft_identity.clone(), engine, transport, Arc::clone(&clock))?;
-    let raft_service = raft::transport::server(groups.inbox());
     let fatal = host.fatal();
     let parts = ClusterParts { config, clock, identity, raft_identity, groups, fatal, peers, shares, exposition, reserve_spent };
     let machines = rules::group::Machines::default();
@@ -324,8 +323,7 @@ fn open<H: Host>(
     let limits = Arc::new(LimitsHandle::new(storage));
     let (ingest, query) = (IngestHandle::new(Arc::clone(&limits)), QueryHandle::new(Arc::clone(&limits)));
     let rules = Arc::new(RulesHandle::new(Arc::new(ingest), Arc::new(query), machines));
-    let node = Arc::new(ApiHandle::new(rules, Arc::new(ControlHandle::new(limits)), crate::BUILD));
-    Ok((node, raft_service))
+    Ok(Arc::new(ApiHandle::new(rules, Arc::new(ControlHandle::new(limits)), crate::BUILD)))
 }
 
 /// Opens this node's replica of the meta group: the one on its disk, or, while the cluster is being founded, a founder's. One that is lost, or

@@ -4,9 +4,7 @@ use api::ApiHandle;
 use cluster::{contents, meta_client, meta_sync};
 use control::loads;
 use futures::StreamExt;
-use futures::future::join_all;
 use futures::stream::BoxStream;
-use ingest::route::{reply_of, write_local};
 use limits::{leases, series, usage};
 use meta::MetaCommand;
 use meta::command::{decode, encode};
@@ -23,7 +21,7 @@ use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
 use query::CancelOnDrop;
 use query::ask::{spec_of, to_wire};
 use raft::ProposeError;
-use raft::transport::Proven;
+use raft::transport::Remote;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::admin;
@@ -31,8 +29,6 @@ use storage::read::execute::execute_for_peer;
 use storage::read::fragment_service::read_for_peer;
 use storage::read::scatter::{from_wire, status_of};
 use storage::shard::LocalShard;
-use storage::shard::runner::{Outcome, Part};
-use storage::shard::twin::Twin;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -52,7 +48,7 @@ impl NodeService {
     /// As [`Self::identify`], and refuses a store that was declared lost.
     #[allow(clippy::result_large_err)]
     fn admit<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
-        let left = self.identify(request, header)?;
+        let left = self.identify(&Remote::of(request), header(request.get_ref()))?;
         let caller = StoreId(header(request.get_ref()).map_or(0, |header| header.from_store));
         if self.node.raft_identity().is_fenced(caller) {
             return Err(Status::permission_denied(raft::HelloError::Fenced(caller).to_string()));
@@ -62,9 +58,7 @@ impl NodeService {
 
     /// Checks that the caller is of this cluster and the store that its certificate names; answers what is left of its deadline.
     #[allow(clippy::result_large_err)]
-    fn identify<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
-        let proven: Proven = request.extensions().get().copied().unwrap_or_default();
-        let header = header(request.get_ref());
+    fn identify(&self, remote: &Remote, header: Option<&Header>) -> Result<Duration, Status> {
         let header = header.ok_or_else(|| Status::invalid_argument("request without header"))?;
         let (ours, theirs) = (self.node.cluster_id(), &header.cluster_id);
         if !ours.is_empty() && !theirs.is_empty() && ours != *theirs {
@@ -72,9 +66,27 @@ impl NodeService {
         }
         // One that has not joined yet has no number.
         if header.from_store != 0 {
-            proven.check(StoreId(header.from_store)).map_err(|e| Status::permission_denied(e.to_string()))?;
+            remote.check(StoreId(header.from_store)).map_err(|e| Status::permission_denied(e.to_string()))?;
         }
         Ok(Duration::from_millis(u64::from(header.timeout_ms)))
+    }
+
+    /// Answers a ping that arrived by gRPC or on a direct connection.
+    #[allow(clippy::result_large_err)]
+    pub(crate) fn answer_ping(&self, remote: &Remote, request: &PingRequest) -> Result<PingReply, Status> {
+        self.identify(remote, request.header.as_ref())?;
+        let caller = StoreId(request.header.as_ref().map_or(0, |header| header.from_store));
+        Ok(PingReply {
+            now_ms: self.node.clock().now_ms(),
+            store_id: self.node.store_id().0,
+            unfit: !self.node.is_fit(),
+            synced: self.node.groups().log_synced(),
+            heard_synced: self.node.remembered_synced(caller),
+            is_caller_lost: self.node.raft_identity().is_fenced(caller),
+            started: self.node.started(),
+            conditions: storage::conditions::own(&self.node),
+            stopped: cluster::availability::report(&self.node),
+        })
     }
 
     /// This node's replica of a shard of `workspace`.
@@ -101,20 +113,7 @@ impl NodeRpc for NodeService {
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
-        self.identify(&request, |request| request.header.as_ref())?;
-        let header = request.into_inner().header;
-        let caller = StoreId(header.map_or(0, |header| header.from_store));
-        Ok(Response::new(PingReply {
-            now_ms: self.node.clock().now_ms(),
-            store_id: self.node.store_id().0,
-            unfit: !self.node.is_fit(),
-            synced: self.node.groups().log_synced(),
-            heard_synced: self.node.remembered_synced(caller),
-            is_caller_lost: self.node.raft_identity().is_fenced(caller),
-            started: self.node.started(),
-            conditions: storage::conditions::own(&self.node),
-            stopped: cluster::availability::report(&self.node),
-        }))
+        self.answer_ping(&Remote::of(&request), request.get_ref()).map(Response::new)
     }
 
     async fn propose_meta(&self, request: Request<ProposeMetaRequest>) -> Result<Response<ProposeMetaReply>, Status> {
@@ -160,20 +159,7 @@ impl NodeRpc for NodeService {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
         let _serving = self.node.precedence().serve(&request.workspace);
-        let parts = join_all(request.parts.into_iter().map(|part| async move {
-            let outcome = match <[u8; 16]>::try_from(part.batch_id.as_ref()) {
-                Ok(id) => {
-                    let twin = part.twin.map(|twin| Arc::new(Twin { cluster: twin.cluster.into(), replica: twin.replica.into() }));
-                    let (batch_id, is_restore, is_scrape) = (u128::from_le_bytes(id), part.is_restore, part.is_scrape);
-                    let part_of_shard = Part { batch_id, generation: part.generation, rows: part.rows, twin, is_restore, is_scrape };
-                    write_local(self.node.ingest(), ShardId(part.shard), part_of_shard, part.is_import, left).await
-                }
-                Err(_) => Outcome::Unavailable("batch id is not 16 bytes".to_owned()),
-            };
-            reply_of(outcome)
-        }))
-        .await;
-        Ok(Response::new(WriteReply { parts }))
+        Ok(Response::new(ingest::route::serve(self.node.ingest(), request.parts, left).await))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {

@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// The highest ID of a group that uses the configured timers however short they are.
-const FAST_GROUP_MAX: ShardId = ShardId(64);
+pub(crate) const FAST_GROUP_MAX: ShardId = ShardId(64);
 /// The timers of all other groups are at least three, four and six times the configured heartbeat interval, or times this if that is less.
 const SLOW_UNIT_MAX: Duration = Duration::from_millis(250);
 

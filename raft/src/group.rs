@@ -2,6 +2,7 @@
 
 mod checkpoint;
 mod diverged;
+mod heartbeats;
 mod membership;
 mod probes;
 mod propose;
@@ -70,6 +71,8 @@ pub(crate) struct Inner {
     /// Set once an append of a leader arrived since the start.
     pub(crate) heard_leader: AtomicBool,
     pub(crate) sleep: Sleep,
+    /// The time from which heartbeat intervals are counted.
+    pub(crate) epoch: Instant,
     pub(crate) tasks: Mutex<Vec<tokio::task::JoinHandle<()>>>,
     /// Only for [`Bug::StaleLease`].
     pub(crate) lease: Mutex<Option<(Instant, u64)>>,

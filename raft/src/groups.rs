@@ -21,8 +21,9 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 /// Which replica of which group to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub struct GroupSpec {
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     groups: RwLock<Index>,
+    /// The number of `groups`, for those who may not keep the registry alive.
+    count: Arc<AtomicUsize>,
     /// Stores that did not answer lately, or began anew.
     silent: RwLock<BTreeSet<StoreId>>,
 }
@@ -72,12 +75,14 @@ impl Registry {
         let mut groups = self.groups.write();
         groups.by_shard.insert(group.shard(), group.clone());
         groups.by_replica.insert(group.replica(), group.clone());
+        self.count.store(groups.by_shard.len(), Ordering::Relaxed);
     }
 
     fn remove(&self, shard: ShardId) -> Option<Group> {
         let mut groups = self.groups.write();
         let group = groups.by_shard.remove(&shard)?;
         groups.by_replica.remove(&group.replica());
+        self.count.store(groups.by_shard.len(), Ordering::Relaxed);
         Some(group)
     }
 }
@@ -97,6 +102,8 @@ pub struct Groups {
     registry: Arc<Registry>,
     inbox: Inbox,
     barrier: Barrier,
+    /// The time from which all groups count their heartbeat intervals.
+    epoch: Instant,
     /// Shards being opened: two openings of one must not race.
     opening: Mutex<Vec<ShardId>>,
     /// Bytes that the log took beside those of kept entries when it was rewritten last: doing that again gives none of them back.
@@ -138,6 +145,7 @@ impl Groups {
             inbox: Inbox::new(identity.clone(), Arc::clone(&registry), &config),
             barrier: Barrier::new(identity.clone(), Arc::clone(&registry), Arc::clone(&transport)),
             mux: Mux::new(transport),
+            epoch: Instant::now(),
             opening: Mutex::default(),
             overhead: AtomicU64::new(0),
             lost: Mutex::default(),
@@ -292,6 +300,7 @@ impl Groups {
             transfers: Arc::clone(&transfers),
             senders: Arc::clone(&self.senders),
             probes: Arc::clone(&probes),
+            open_groups: Arc::clone(&self.registry.count),
         };
         let raft = Raft::new(spec.replica.0, Arc::new(config.openraft()?), network, store.clone(), machine).await;
         // openraft applies here what was known as committed.
@@ -320,6 +329,7 @@ impl Groups {
                 status: status_seen,
                 heard_leader: AtomicBool::new(false),
                 sleep: Sleep::default(),
+                epoch: self.epoch,
                 tasks: Mutex::default(),
                 lease: Mutex::default(),
                 config,

@@ -5,7 +5,7 @@
 //! ```text
 //! propose ─ Group ─ openraft ─┬─ LogStore ── LogWriter (one thread) ── LogEngine (raftdb)
 //!                             ├─ Machine ─── ApplyPool ── StateMachine (yours)
-//!                             └─ Peer ────── Mux ── Transport (tonic) ~~> Inbox of the other store
+//!                             └─ Peer ────── Mux ── Transport (TCP) ~~> Inbox of the other store
 //! ```
 //!
 //! | module | holds |

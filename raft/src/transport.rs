@@ -6,8 +6,8 @@
 //! openraft ─ Peer ─┘                 <─ answers, by stream id ─ └─ …
 //! ```
 //!
-//! Heartbeats of all groups to one peer wait up to ten milliseconds for each other and go in one message; so do their answers. Each is
-//! delivered to its group, and answered by it alone. A heartbeat that a read waits for goes at once.
+//! On a store with many groups, the heartbeats to one peer wait up to ten milliseconds for each other and go in one message; so do their
+//! answers. Each is delivered to its group, and answered by it alone. A heartbeat that a read waits for goes at once.
 //!
 //! Every connection begins with a [`Hello`](proto::raft::Hello) each way. Every frame names its target replica; an unknown or wrong one is rejected, never
 //! answered for. A stream id names one exchange and is never used twice; answers to forgotten ones are dropped.
@@ -16,6 +16,8 @@ mod announce;
 mod append;
 pub(crate) mod convert;
 mod dial;
+mod direct;
+mod direct_lane;
 pub(crate) mod gather;
 mod hello;
 mod inbox;
@@ -23,12 +25,14 @@ mod mux;
 mod peer;
 mod tonic_client;
 mod tonic_server;
+mod traffic;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use announce::Announcer;
 pub use dial::{Dialer, Target, Wire, connect_tcp, limit_stalls};
+pub use direct::{Direct, Purpose};
 pub use gather::Arrived;
 pub use hello::{Identity, PROTOCOL_MAX, PROTOCOL_MIN, Proven};
 pub use inbox::Inbox;
@@ -36,6 +40,7 @@ pub(crate) use mux::Mux;
 pub(crate) use peer::PeerFactory;
 pub use tonic_client::TonicTransport;
 pub use tonic_server::{RaftService, server};
+pub use traffic::{Exchanged, Metered, PeerName, Remote, Traffic};
 
 use crate::error::TransportError;
 use futures::future::BoxFuture;

@@ -43,7 +43,7 @@ mod origin;
 mod rejected;
 #[cfg(test)]
 mod tests;
-mod values;
+pub(crate) mod values;
 mod version;
 
 pub use budgets::{Budget, Budgets, LabelSetBudget, set_budgets};

@@ -11,6 +11,8 @@
 //!
 //! Records are those of [`crate::record`], metadata that of [`crate::metadata`].
 
+pub mod packed;
+
 use crate::metadata::FamilyMetadata;
 use crate::record::{Exemplar, Item, Record, Value};
 use crate::wire::{Reader, put_bytes, put_varint};
@@ -23,6 +25,8 @@ const COUNTS_AT: [usize; 3] = [33, 37, 41];
 const SAMPLE_BYTES: usize = 16;
 const SERIES: u8 = 0;
 const METADATA: u8 = 1;
+/// Begins a buffer of [`packed`] rows.
+const PACKED: u8 = 2;
 
 /// What is wrong with a buffer that claims to hold rows.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

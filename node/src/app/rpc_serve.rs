@@ -1,13 +1,17 @@
 //! The RPC listener: first only probes are answered on it, then, on the same socket, everything.
 
+mod direct;
+
 use crate::rpc::{NodeService, ProbeOnly};
 use axum::http::{Request, Response};
 use base::connections::{self, Bounded};
 use base::host::Listen;
 use base::tls::accept::{Acceptor, incoming};
 use cluster::peers::message_bytes_max;
+use direct::DirectServer;
 use futures::future::Either;
 use proto::node::node_rpc_server::{NodeRpc, NodeRpcServer};
+use raft::transport::{Inbox, Traffic};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -19,15 +23,13 @@ use tonic::server::NamedService;
 use tonic::transport::Server;
 use tower::Service;
 
-/// Raft's service as tonic takes it.
-pub(super) type RaftServer = proto::raft::raft_transport_server::RaftTransportServer<raft::transport::RaftService>;
-
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A bound RPC socket.
 pub(super) struct RpcServer<L: Listen> {
     listener: Arc<Bounded<L>>,
     tls: Option<Arc<Acceptor>>,
+    traffic: Traffic,
     running: Mutex<Option<Running>>,
 }
 
@@ -49,19 +51,20 @@ impl Running {
 }
 
 impl<L: Listen> RpcServer<L> {
-    pub(super) fn new(listener: L, tls: Option<Arc<Acceptor>>) -> Self {
+    pub(super) fn new(listener: L, tls: Option<Arc<Acceptor>>, traffic: Traffic) -> Self {
         let listener = Bounded::rpc(listener, connections::budget().rpc_connections.into());
-        Self { listener: Arc::new(listener), tls, running: Mutex::new(None) }
+        Self { listener: Arc::new(listener), tls, traffic, running: Mutex::new(None) }
     }
 
     /// Answers probes until stopped.
     pub(super) fn serve_probes(&self, service: ProbeOnly) -> Running {
-        self.run(node_rpc(service))
+        self.run(node_rpc(service), None)
     }
 
     /// Serves everything until [`RpcServer::stop`].
-    pub(super) fn serve(&self, service: NodeService, raft: RaftServer) {
-        let running = self.run(ByPath { node: node_rpc(service), raft });
+    pub(super) fn serve(&self, service: NodeService, inbox: Inbox) {
+        let grpc = ByPath { node: node_rpc(service.clone()), raft: raft::transport::server(inbox.clone()) };
+        let running = self.run(grpc, Some((service, inbox)));
         *self.running.lock().unwrap_or_else(PoisonError::into_inner) = Some(running);
     }
 
@@ -72,18 +75,20 @@ impl<L: Listen> RpcServer<L> {
         }
     }
 
-    fn run<S>(&self, service: S) -> Running
+    fn run<S>(&self, service: S, direct: Option<(NodeService, Inbox)>) -> Running
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + Sync + 'static,
         S::Future: Send + 'static,
     {
         let stop = CancellationToken::new();
-        let incoming = incoming(Arc::clone(&self.listener), self.tls.clone());
+        let direct = DirectServer::new(direct, stop.clone());
+        let incoming = direct.divert(incoming(Arc::clone(&self.listener), self.tls.clone()), self.traffic.clone());
         let stopped = stop.clone().cancelled_owned();
         let task = tokio::spawn(base::task::essential("RPC server", async move {
             if let Err(e) = builder().serve_with_incoming_shutdown(service, incoming, stopped).await {
                 tracing::error!(error = %e, "RPC server ended");
             }
+            direct.finish().await;
         }));
         Running { stop, task }
     }

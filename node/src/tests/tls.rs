@@ -316,7 +316,8 @@ async fn every_step_from_clear_to_encrypted_reaches_the_one_before_and_after() {
     // A node that is off: HTTP/2 in the clear, as tonic speaks it.
     let (listener, off) = listen().await;
     tokio::spawn(async move {
-        let incoming = accept::incoming(Arc::new(listener), None);
+        let metered = |stream| raft::transport::Traffic::default().accepted(stream, raft::transport::Proven::default());
+        let incoming = futures::TryStreamExt::map_ok(accept::incoming(Arc::new(listener), None), metered);
         let service = tower::service_fn(|_: axum::http::Request<tonic::body::Body>| async {
             Ok::<_, std::convert::Infallible>(axum::http::Response::new(tonic::body::Body::empty()))
         });

@@ -52,6 +52,7 @@ mod monitoring;
 mod oidc;
 mod otlp;
 mod otlp_senders;
+mod peer_traffic;
 mod process;
 mod query;
 mod query_api;

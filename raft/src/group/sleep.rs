@@ -70,20 +70,20 @@ impl Group {
         }
         state.turned = now;
         state.is_unconfirmed = true;
+        // The first tick also wakes the watcher, which resumes the heartbeats of a leader.
         self.set_ticking(&mut state, true);
         true
     }
 
     /// Turns the ticks off while they can have no effect, and on otherwise. Returns when to call it again if the status stays the same.
     ///
-    /// A tick only sends heartbeats or starts an election. A leader without other replicas does neither, nor does a follower until
-    /// `election_min` after its leader's last append.
+    /// Ticks are needed only for elections, because [`Group::heartbeat`] sends the heartbeats. A leader starts no election, nor does a
+    /// follower until `election_min` after its leader's last append.
     pub(super) fn adjust_ticks(&self, status: &GroupStatus) -> Option<Instant> {
         let mut state = self.inner.sleep.state.lock();
-        let is_alone = status.is_leader && status.voters.keys().eq([&status.replica]) && status.learners.is_empty();
         let heard = state.heard.filter(|(term, _)| status.role == Role::Follower && *term == status.term);
         let quiet_until = heard.map(|(_, at)| at + self.inner.config.election_min).filter(|until| *until > Instant::now());
-        let is_needed = !state.is_asleep && !is_alone && quiet_until.is_none();
+        let is_needed = !state.is_asleep && !status.is_leader && quiet_until.is_none();
         self.set_ticking(&mut state, is_needed);
         quiet_until
     }

@@ -1,4 +1,4 @@
-//! The one task beside openraft's own: follows the status, stands for election after a restart, reports a failure.
+//! The one task beside openraft's own: follows the status, times heartbeats, stands for election after a restart, reports a failure.
 
 use super::{Group, GroupStatus};
 use crate::error::FatalError;
@@ -39,6 +39,7 @@ impl Watcher {
         let inner = &self.group.inner;
         let mut changes = inner.raft.metrics();
         let mut burst = (Instant::now(), 0);
+        let mut heartbeat_at = None;
         loop {
             let (status, failure) = {
                 let seen = changes.borrow_and_update();
@@ -46,6 +47,7 @@ impl Watcher {
                 (GroupStatus::from_metrics(inner.shard, &seen), failure)
             };
             let next_look = self.group.adjust_ticks(&status);
+            heartbeat_at = self.group.heartbeat(&status, heartbeat_at).await;
             if *self.status.borrow() != status {
                 self.status.send_replace(status);
             }
@@ -65,7 +67,7 @@ impl Watcher {
             if burst.1 > BURST_MAX {
                 tokio::time::sleep(GATHER).await;
             }
-            let changed = match next_look {
+            let changed = match next_look.or(heartbeat_at) {
                 Some(at) => tokio::time::timeout_at(at, changes.changed()).await.unwrap_or(Ok(())),
                 None => changes.changed().await,
             };

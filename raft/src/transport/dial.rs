@@ -2,6 +2,7 @@
 
 mod names;
 
+use super::{PeerName, Traffic};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
@@ -39,13 +40,16 @@ pub struct Target {
 
 type Connect = dyn Fn(Target) -> BoxFuture<'static, io::Result<Box<dyn Wire>>> + Send + Sync;
 
-/// Makes channels to peers; cheap to clone.
+/// Connects to peers, and counts the bytes of these connections; cheap to clone.
 #[derive(Clone, Default)]
-pub struct Dialer(Option<Arc<Connect>>);
+pub struct Dialer {
+    connect: Option<Arc<Connect>>,
+    traffic: Traffic,
+}
 
 impl fmt::Debug for Dialer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Dialer(own)" } else { "Dialer(tcp)" })
+        f.write_str(if self.connect.is_some() { "Dialer(own)" } else { "Dialer(tcp)" })
     }
 }
 
@@ -81,25 +85,32 @@ impl Dialer {
 
     /// Connects by `connect` instead of TCP, which checks that it has reached whom it was to reach.
     pub fn secured(connect: impl Fn(Target) -> BoxFuture<'static, io::Result<Box<dyn Wire>>> + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(connect)))
+        Self { connect: Some(Arc::new(connect)), traffic: Traffic::default() }
+    }
+
+    /// Returns the counts that this dialer and its clones add to.
+    #[must_use]
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 
     /// A channel to a store, if it is known to which, that connects when it is first used, and again by itself.
     #[must_use]
     pub fn channel(&self, endpoint: &Endpoint, store: Option<StoreId>) -> Channel {
         let dialer = self.clone();
-        endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
-            let host = uri.host().unwrap_or_default().to_owned();
-            let port = uri.port_u16().unwrap_or_default();
-            dialer.connect(Target { host, port, store }).map(|connected| connected.map(TokioIo::new))
-        }))
+        let connect = move |uri: Uri| dialer.connect(&uri, store).map(|connected| connected.map(TokioIo::new));
+        endpoint.connect_with_connector_lazy(tower::service_fn(connect))
     }
 
-    fn connect(&self, target: Target) -> BoxFuture<'static, io::Result<Box<dyn Wire>>> {
-        match &self.0 {
+    pub(super) fn connect(&self, uri: &Uri, store: Option<StoreId>) -> BoxFuture<'static, io::Result<Box<dyn Wire>>> {
+        let target = Target { host: uri.host().unwrap_or_default().to_owned(), port: uri.port_u16().unwrap_or_default(), store };
+        let peer = store.map_or_else(|| PeerName::Address(format!("{}:{}", target.host, target.port)), PeerName::Store);
+        let connecting = match &self.connect {
             Some(connect) => connect(target),
             None => async move { Ok(Box::new(connect_tcp(&target.host, target.port).await?) as Box<dyn Wire>) }.boxed(),
-        }
+        };
+        let traffic = self.traffic.clone();
+        async move { Ok(Box::new(traffic.dialed(connecting.await?, peer)) as Box<dyn Wire>) }.boxed()
     }
 }
 
@@ -121,8 +132,8 @@ mod tests {
         let _deaf = TcpStream::connect(address).await.unwrap();
         let accepted = listener.accept().await.unwrap().0;
         let dialled = connect_tcp("127.0.0.1", address.port()).await.unwrap();
-        let target = Target { host: "localhost".to_owned(), port: address.port(), store: None };
-        let of_channel = Dialer::default().connect(target).await.unwrap();
+        let uri = format!("http://localhost:{}", address.port()).parse().unwrap();
+        let of_channel = Dialer::default().connect(&uri, None).await.unwrap();
         let streams: [Box<dyn Wire>; 3] = [Box::new(accepted), Box::new(dialled), of_channel];
         let ends = futures::future::join_all(streams.map(end_of_writing));
         assert_eq!(tokio::time::timeout(20 * STALL_MAX, ends).await.unwrap(), [io::ErrorKind::TimedOut; 3]);

@@ -21,11 +21,14 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 use proto::raft::frame::Body;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The part of its interval that a heartbeat may wait for others.
 const HEARTBEAT_SHARE: u32 = 16;
+/// With at most this many groups on the store, a timer for heartbeats would cost more than the messages that it saves.
+const FEW_GROUPS: usize = 8;
 
 /// Makes the peers of one group.
 #[derive(Clone, Debug)]
@@ -37,6 +40,8 @@ pub(crate) struct PeerFactory {
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) senders: Arc<Senders>,
     pub(crate) probes: Arc<Probes>,
+    /// The number of open groups on this store.
+    pub(crate) open_groups: Arc<AtomicUsize>,
 }
 
 /// The way to one replica of one group.
@@ -78,7 +83,8 @@ impl Peer {
 
     /// How long an append may wait for those of other groups: heartbeats may, unless a read waits for them.
     fn patience(&self, option: &RPCOption) -> Duration {
-        if self.lane == Lane::Control && !self.factory.probes.are_running() {
+        if self.lane == Lane::Control && !self.factory.probes.are_running() && self.factory.open_groups.load(Ordering::Relaxed) > FEW_GROUPS
+        {
             (option.hard_ttl() / HEARTBEAT_SHARE).min(PATIENCE_MAX)
         } else {
             Duration::ZERO

@@ -1,7 +1,7 @@
-//! The transport of production: tonic over TCP, one connection a lane.
+//! The transport of production. Frames use a [`Direct`] connection if the peer accepts one, and everything else uses gRPC.
 
 use super::gather::{Boxed, batches, frames};
-use super::{Connection, Dialer, FRAMES_WAITING_MAX, Identity, Lane, Transport, in_time};
+use super::{Connection, Dialer, Direct, FRAMES_WAITING_MAX, Identity, Lane, Purpose, Transport, direct_lane, in_time};
 use crate::error::{HelloError, TransportError};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -21,11 +21,11 @@ use tonic::transport::{Channel, Endpoint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Silence after which a peer is asked whether it is there, and how long it may take to answer.
-const SILENCE: Duration = Duration::from_secs(5);
-const ANSWER: Duration = Duration::from_secs(3);
+pub(super) const SILENCE: Duration = Duration::from_secs(5);
+pub(super) const ANSWER: Duration = Duration::from_secs(3);
 /// The same silence where votes and heartbeats go: once a cut is over TCP may stay silent for as long again as it took, and a new connection is
 /// not.
-const CONTROL_SILENCE: Duration = Duration::from_secs(1);
+pub(super) const CONTROL_SILENCE: Duration = Duration::from_secs(1);
 
 type Client = RaftTransportClient<Channel>;
 
@@ -67,11 +67,15 @@ impl TonicTransport {
 }
 
 impl Inner {
-    fn client(&self, store: StoreId, lane: Lane) -> Result<Client, TransportError> {
+    fn address(&self, store: StoreId) -> Result<String, TransportError> {
         if self.identity.is_fenced(store) {
             return Err(TransportError::Hello { store, source: HelloError::Fenced(store) });
         }
-        let address = self.addresses.read().get(&store).cloned().ok_or(TransportError::UnknownPeer(store))?;
+        self.addresses.read().get(&store).cloned().ok_or(TransportError::UnknownPeer(store))
+    }
+
+    fn client(&self, store: StoreId, lane: Lane) -> Result<Client, TransportError> {
+        let address = self.address(store)?;
         let mut channels = self.channels.lock();
         let key = (store, lane, address);
         let channel = match channels.get(&key) {
@@ -114,6 +118,16 @@ fn failed(store: StoreId, status: &tonic::Status) -> TransportError {
     }
 }
 
+async fn connect(inner: Arc<Inner>, store: StoreId, lane: Lane) -> Result<Connection, TransportError> {
+    let (address, purpose) = (inner.address(store)?, if lane == Lane::Control { Purpose::Control } else { Purpose::Log });
+    let opened = in_time(store, CONNECT_TIMEOUT, Direct::open(&inner.dialer, &address, Some(store), purpose)).await?;
+    match opened.map_err(|error| unreachable(store, &error))? {
+        Some(direct) => in_time(store, CONNECT_TIMEOUT, direct_lane::greet(direct, &inner.identity, store)).await?,
+        None => pipe(inner, store, lane).await,
+    }
+}
+
+/// Opens a lane as a gRPC stream, for a peer that runs an older version.
 async fn pipe(inner: Arc<Inner>, store: StoreId, lane: Lane) -> Result<Connection, TransportError> {
     let mut client = inner.client(store, lane)?;
     let (outgoing, queue) = mpsc::channel(FRAMES_WAITING_MAX);
@@ -151,7 +165,7 @@ where
 
 impl Transport for TonicTransport {
     fn connect(&self, to: StoreId, lane: Lane) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        pipe(Arc::clone(&self.inner), to, lane).boxed()
+        connect(Arc::clone(&self.inner), to, lane).boxed()
     }
 
     fn send_snapshot(&self, to: StoreId, blocks: BoxStream<'static, Block>) -> BoxFuture<'static, Result<SnapshotAck, TransportError>> {

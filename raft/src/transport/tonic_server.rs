@@ -1,7 +1,7 @@
 //! The tonic service: greets, then hands everything to the inbox.
 
 use super::gather::{batches, frames};
-use super::{Connection, FRAMES_WAITING_MAX, Inbox, Proven};
+use super::{Connection, FRAMES_WAITING_MAX, Inbox, Remote};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use model::{StoreId, limits};
@@ -29,16 +29,11 @@ pub fn server(inbox: Inbox) -> RaftTransportServer<RaftService> {
 }
 
 impl RaftService {
-    fn check(&self, hello: Option<&Hello>, proven: Proven) -> Result<(), Status> {
+    fn check(&self, hello: Option<&Hello>, remote: &Remote) -> Result<(), Status> {
         let hello = hello.ok_or_else(|| Status::failed_precondition(crate::HelloError::Missing.to_string()))?;
-        let checked = self.inbox.identity().check(hello, None).and_then(|store| proven.check(store));
+        let checked = self.inbox.identity().check(hello, None).and_then(|store| remote.check(store));
         checked.map_err(|error| Status::failed_precondition(error.to_string()))
     }
-}
-
-/// What the certificate of a request's connection proves.
-fn proven<T>(request: &Request<T>) -> Proven {
-    request.extensions().get().copied().unwrap_or_default()
 }
 
 #[tonic::async_trait]
@@ -46,14 +41,14 @@ impl RaftTransport for RaftService {
     type PipeStream = BoxStream<'static, Result<Frames, Status>>;
 
     async fn pipe(&self, request: Request<Streaming<Frames>>) -> Result<Response<Self::PipeStream>, Status> {
-        let proven = proven(&request);
+        let remote = Remote::of(&request);
         let mut messages = request.into_inner();
         let mut first = messages.message().await?.unwrap_or_default().frames.into_iter();
         let hello = match first.next().and_then(|frame| frame.body) {
             Some(Body::Hello(hello)) => Some(hello),
             _ => None,
         };
-        self.check(hello.as_ref(), proven)?;
+        self.check(hello.as_ref(), &remote)?;
         let messages = self.inbox.identity().until_fenced(StoreId(hello.map_or(0, |hello| hello.store_id)), messages);
         let (outgoing, answers) = mpsc::channel(FRAMES_WAITING_MAX);
         let ours = Frame { body: Some(Body::Hello(self.inbox.identity().hello())), ..Frame::default() };
@@ -65,12 +60,12 @@ impl RaftTransport for RaftService {
     }
 
     async fn snapshot(&self, request: Request<Streaming<Block>>) -> Result<Response<SnapshotAck>, Status> {
-        let proven = proven(&request);
+        let remote = Remote::of(&request);
         let blocks = request.into_inner().map(move |block| {
             let block = block.map_err(|status| status.to_string())?;
             if let Some(Content::Header(header)) = &block.body {
                 let said = header.hello.as_ref().map_or(0, |hello| hello.store_id);
-                proven.check(StoreId(said)).map_err(|error| error.to_string())?;
+                remote.check(StoreId(said)).map_err(|error| error.to_string())?;
             }
             Ok(block)
         });
@@ -78,23 +73,23 @@ impl RaftTransport for RaftService {
     }
 
     async fn snapshot_held(&self, request: Request<SnapshotHeader>) -> Result<Response<SnapshotTrailer>, Status> {
-        let proven = proven(&request);
+        let remote = Remote::of(&request);
         let header = request.into_inner();
-        self.check(header.hello.as_ref(), proven)?;
+        self.check(header.hello.as_ref(), &remote)?;
         Ok(Response::new(self.inbox.snapshot_held(header).await))
     }
 
     async fn read_barrier(&self, request: Request<ReadBarrierRequest>) -> Result<Response<ReadBarrierAnswer>, Status> {
-        let proven = proven(&request);
+        let remote = Remote::of(&request);
         let request = request.into_inner();
-        self.check(request.hello.as_ref(), proven)?;
+        self.check(request.hello.as_ref(), &remote)?;
         Ok(Response::new(self.inbox.read_barrier(&request).await))
     }
 
     async fn hibernate(&self, request: Request<HibernateRequest>) -> Result<Response<HibernateAnswer>, Status> {
-        let proven = proven(&request);
+        let remote = Remote::of(&request);
         let request = request.into_inner();
-        self.check(request.hello.as_ref(), proven)?;
+        self.check(request.hello.as_ref(), &remote)?;
         Ok(Response::new(self.inbox.hibernate(&request)))
     }
 }

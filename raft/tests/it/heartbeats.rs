@@ -63,6 +63,10 @@ async fn heartbeats_of_many_idle_groups_go_to_a_peer_in_a_hundred_messages_a_sec
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeat_that_a_read_waits_for_waits_for_no_other() {
     let cluster = TestCluster::founded(3, RaftConfig { heartbeat: Duration::from_millis(160), ..steady_config() }).await.unwrap();
+    // With fewer groups, no heartbeat waits.
+    for shard in 2..=9 {
+        found(&cluster, shard).await;
+    }
     let group = cluster.group(cluster.leader().await);
     let mut fastest = Duration::MAX;
     for _ in 0..50 {

@@ -1,4 +1,4 @@
-//! The transport of production, over loopback.
+//! The transport of production, over loopback. These servers speak only gRPC, as older versions do, so clients fall back to it.
 
 use bytes::Bytes;
 use futures::FutureExt;

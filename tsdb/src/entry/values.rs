@@ -26,7 +26,7 @@ const EXPONENT_MAX: u8 = (u8::MAX - DECIMAL) >> EXPONENT_SHIFT;
 const SCALED_BITS: i32 = 50;
 
 /// Appends a column. `values` are the bits of floats, little-endian.
-pub(super) fn encode(values: &[[u8; 8]], out: &mut Vec<u8>) {
+pub(crate) fn encode(values: &[[u8; 8]], out: &mut Vec<u8>) {
     put_varint(out, values.len() as u64);
     let tags = out.len()..out.len() + values.len();
     out.resize(tags.end, RAW);
@@ -52,7 +52,7 @@ pub(super) fn encode(values: &[[u8; 8]], out: &mut Vec<u8>) {
 }
 
 /// Reads a column and appends the bits of its values. Fails if `out` would grow beyond `bytes_max`.
-pub(super) fn decode(r: &mut Reader<'_>, out: &mut Vec<u8>, bytes_max: usize) -> Result<(), Corruption> {
+pub(crate) fn decode(r: &mut Reader<'_>, out: &mut Vec<u8>, bytes_max: usize) -> Result<(), Corruption> {
     let count = r.count(1)?;
     if out.len() + count * 8 > bytes_max {
         return Err(Corruption::new("size of a compressed entry"));

@@ -19,6 +19,7 @@ mod labels;
 mod large;
 mod life;
 mod memory;
+mod packed;
 mod records;
 mod returning;
 mod rules;

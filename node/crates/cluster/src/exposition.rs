@@ -114,6 +114,7 @@ impl Recorder for Exposition {
 pub async fn run(node: Arc<ClusterHandle>) {
     loop {
         tokio::time::sleep(UPKEEP_INTERVAL).await;
+        node.publish_traffic();
         if let Some(exposition) = node.exposition() {
             exposition.upkeep(|id| node.meta().workspace(id).is_some());
         }

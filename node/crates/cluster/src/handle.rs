@@ -263,6 +263,7 @@ impl ClusterHandle {
         metrics_process::Collector::default().collect();
         crate::metrics::set_halted_replicas(self.groups.halted().len());
         availability::publish_metrics(self);
+        self.publish_traffic();
         let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
         self.exposition.as_ref().map(|of_process| of_process.render() + &raft::metrics::exposition(&groups))
     }

@@ -15,6 +15,7 @@ pub mod meta_sync;
 pub mod metrics;
 pub mod peer_conditions;
 pub mod peers;
+mod pinger;
 pub mod propagation;
 pub mod second_look;
 pub mod time;

@@ -3,6 +3,7 @@
 use crate::{ClusterHandle, bootstrap};
 use model::StoreId;
 use parking_lot::{Mutex, RwLock};
+use raft::transport::PeerName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -77,9 +78,23 @@ impl ClusterHandle {
         let meta = self.meta().get();
         let registered = meta.stores.values().filter(|store| others.contains_key(&StoreId(store.store_id)));
         all.extend(registered.map(|store| store.report.rpc_address.clone()).filter(|address| *address != own));
-        let answers = |address: &String| others.iter().any(|(store, known)| known == address && !self.is_silent(store.0));
-        let (answering, rest): (Vec<String>, Vec<String>) = all.into_iter().partition(answers);
+        let answers: BTreeSet<&String> = others.iter().filter(|(store, _)| !self.is_silent(store.0)).map(|(_, address)| address).collect();
+        let (answering, rest): (Vec<String>, Vec<String>) = all.into_iter().partition(|address| answers.contains(address));
         [answering, rest].concat()
+    }
+
+    /// Adds the bytes exchanged with other nodes since the last call to the metrics, by the zone of the peer.
+    pub(crate) fn publish_traffic(&self) {
+        let (meta, others) = (self.meta().get(), self.others());
+        for (peer, exchanged) in self.peers().dialer().traffic().take() {
+            let store = match peer {
+                PeerName::Store(store) => Some(store),
+                // A lost store may have had the same address, and has a lower ID.
+                PeerName::Address(address) => others.iter().rev().find(|(_, known)| **known == address).map(|(store, _)| *store),
+            };
+            let zone = store.and_then(|store| meta.stores.get(&store.0)).map_or("", |record| &record.report.zone);
+            crate::metrics::count_peer_bytes(zone, exchanged);
+        }
     }
 
     /// How far the log of another store was synced at least: what this node heard itself, or what the meta group was told, whichever is more.

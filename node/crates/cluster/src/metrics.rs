@@ -1,14 +1,19 @@
 //! This crate's metrics: their names, their help texts, and typed functions that update them.
 
-use metrics::{describe_gauge, gauge};
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use raft::transport::Exchanged;
 
 const HALTED_REPLICAS: &str = "flotilla_halted_replicas";
+const PEER_RECEIVED_BYTES: &str = "flotilla_peer_received_bytes_total";
+const PEER_SENT_BYTES: &str = "flotilla_peer_sent_bytes_total";
 const STAMPING: &str = "flotilla_clock_stamping";
 const UNAVAILABLE_REPLICAS: &str = "flotilla_cluster_unavailable_replicas";
 
 /// Registers the help texts with the recorder.
 pub fn describe() {
     describe_gauge!(HALTED_REPLICAS, "Replicas on this node that halted because this binary cannot read their format. Should be 0.");
+    describe_counter!(PEER_RECEIVED_BYTES, "Bytes received from other nodes, by their zone.");
+    describe_counter!(PEER_SENT_BYTES, "Bytes sent to other nodes, by their zone.");
     describe_gauge!(STAMPING, "1 if this node's clock agrees with a majority, so that it may timestamp log entries.");
     describe_gauge!(UNAVAILABLE_REPLICAS, "Unavailable replicas in the whole cluster as seen by this node, by cause.");
 }
@@ -16,6 +21,12 @@ pub fn describe() {
 /// Sets the number of replicas that have stopped alone.
 pub fn set_halted_replicas(replicas: usize) {
     gauge!(HALTED_REPLICAS).set(replicas as f64);
+}
+
+/// Counts bytes exchanged with a node in `zone`.
+pub fn count_peer_bytes(zone: &str, exchanged: Exchanged) {
+    counter!(PEER_SENT_BYTES, "peer_zone" => zone.to_owned()).increment(exchanged.sent);
+    counter!(PEER_RECEIVED_BYTES, "peer_zone" => zone.to_owned()).increment(exchanged.received);
 }
 
 /// Shows whether this node may stamp entries.

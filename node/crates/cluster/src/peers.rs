@@ -33,6 +33,12 @@ impl Peers {
         Self { dialer, channels: RwLock::default() }
     }
 
+    /// Returns what makes the connections, and counts their bytes.
+    #[must_use]
+    pub fn dialer(&self) -> &Dialer {
+        &self.dialer
+    }
+
     /// A client of the node at `address` (`host:port`); connects when first used, reconnects by itself.
     ///
     /// # Errors

@@ -3,19 +3,19 @@
 use super::identity::{Identity, is_recovery_pending};
 use crate::ClusterHandle;
 use crate::peers::{Peers, header, request};
+use crate::pinger::{PING_TIMEOUT, Pinger};
 use base::task;
 use futures::future::{BoxFuture, join_all};
 use meta::LEVEL_SYNCED;
 use model::{ShardId, StoreId};
-use proto::node::PingRequest;
+use proto::node::{PingReply, PingRequest};
 use raft::FatalError;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
 pub(crate) const PING: Duration = Duration::from_millis(500);
-const PING_TIMEOUT: Duration = Duration::from_millis(450);
 const FETCH: Duration = Duration::from_millis(500);
 /// A member of the meta group fetches its state once in so many rounds.
 const MEMBER_ROUNDS: usize = 4;
@@ -27,10 +27,16 @@ const MEMORY_TIMEOUT: Duration = Duration::from_millis(400);
 pub fn clocks(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(PING);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut pingers = BTreeMap::<String, Pinger>::new();
         loop {
             rounds.tick().await;
-            join_all(node.addresses().iter().map(|address| ping(&node, address))).await;
+            pingers = node
+                .addresses()
+                .into_iter()
+                .map(|address| pingers.remove_entry(&address).unwrap_or_else(|| (address, Pinger::default())))
+                .collect();
+            join_all(pingers.iter_mut().map(|(address, pinger)| ping(&node, address, pinger))).await;
             crate::metrics::set_stamping(node.time().now().is_ok());
         }
     })
@@ -48,16 +54,20 @@ pub async fn synced_elsewhere(peers: &Peers, addresses: BTreeSet<String>, cluste
     join_all(asked).await.into_iter().flatten().max()
 }
 
-async fn ping(node: &ClusterHandle, address: &str) {
-    let Ok(mut client) = node.peers().client(address) else { return };
+async fn ping(node: &ClusterHandle, address: &str, pinger: &mut Pinger) {
     let message = PingRequest {
         header: Some(header(&node.cluster_id(), node.store_id().0, PING_TIMEOUT)),
         address: node.config().rpc.advertise_address.to_string(),
     };
     let sent = node.clock().monotonic();
-    // The deadline of the request does not cover connecting, and one unreachable node must not delay the pings of the others.
-    let Ok(Ok(reply)) = tokio::time::timeout(PING_TIMEOUT, client.ping(request(message, PING_TIMEOUT))).await else { return };
-    let reply = reply.into_inner();
+    if let Some(reply) = pinger.ping(node, address, message).await {
+        note_reply(node, address, sent, reply);
+        pinger.connect(node, address).await;
+    }
+}
+
+/// Records the reply to a ping that was `sent` at this monotonic time.
+fn note_reply(node: &ClusterHandle, address: &str, sent: Duration, reply: PingReply) {
     let store = StoreId(reply.store_id);
     if store == node.store_id() || node.raft_identity().is_fenced(store) {
         return;
@@ -81,7 +91,10 @@ async fn ping(node: &ClusterHandle, address: &str) {
     drop(synced);
     let trip = node.clock().monotonic().saturating_sub(sent);
     node.time().observe(store, reply.now_ms, sent + trip / 2);
-    if node.others().get(&store).is_none_or(|known| known != address) {
+    // Listing the others for each reply would make a round quadratic in their number.
+    let is_heard = node.liveness().heard.read().get(&store).map(|heard| heard == address);
+    let is_registered = || node.meta().get().stores.get(&store.0).is_some_and(|record| record.report.rpc_address == address);
+    if !is_heard.unwrap_or_else(is_registered) && node.others().get(&store).is_none_or(|known| known != address) {
         node.liveness().heard.write().insert(store, address.to_owned());
     }
 }
@@ -99,7 +112,7 @@ fn refuse_old_image(node: &ClusterHandle, heard: u64) {
 pub fn meta(node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(FETCH);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut is_told = false;
         for round in 0.. {
             rounds.tick().await;

@@ -102,6 +102,8 @@ async fn run(node: Arc<CollectorHandle>) {
     let has_files = config.has_files();
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
     let mut assigning = None::<CancellationToken>;
+    let mut rounds = tokio::time::interval(ROUND);
+    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         let state = meta.newest();
         node.lists().remove_deleted(&node);
@@ -120,7 +122,7 @@ async fn run(node: Arc<CollectorHandle>) {
             node.tasks().spawn("control groups for scraping", assign(Arc::clone(&node), unassigned, done));
         }
         if has_files || !wanted.is_empty() || !running.is_empty() {
-            sleep(ROUND).await;
+            rounds.tick().await;
         } else {
             tokio::select! {
                 _ = meta.changed() => {}

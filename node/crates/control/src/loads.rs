@@ -291,7 +291,7 @@ pub fn of_all(node: &Arc<ControlHandle>, patience: Duration) -> BoxFuture<'_, Ve
 pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
             match node.groups().group(ShardId::META) {

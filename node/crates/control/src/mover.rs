@@ -44,7 +44,7 @@ enum StepError {
 pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut swept = Instant::now();
         loop {
             rounds.tick().await;

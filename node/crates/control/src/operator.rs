@@ -48,7 +48,7 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
         let mut led_since: Option<Instant> = None;
         let mut last_round = Instant::now();
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
             let store = node.store_id();

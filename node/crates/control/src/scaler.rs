@@ -26,7 +26,7 @@ use tokio::time::MissedTickBehavior;
 use tsdb::shard::{FenceState, MapState};
 
 /// How often a node looks whether a shard that it leads lacks something.
-const ROUND: Duration = Duration::from_millis(200);
+const ROUND: Duration = Duration::from_millis(250);
 /// How long one entry may take before it is tried again.
 const STEP_TIME_MAX: Duration = Duration::from_secs(5);
 /// Part of the lead that is left between the decision and the first millisecond of a generation.
@@ -110,7 +110,7 @@ pub fn next_step(workspace: &WorkspaceRecord, shard: u64, known: &MapState) -> O
 pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
             let steps = node.shards().all().into_iter().filter_map(|local| {

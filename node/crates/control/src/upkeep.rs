@@ -23,7 +23,7 @@ const TRANSFERS_MAX: usize = 32;
 pub fn leadership(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut transferred: HashMap<ShardId, Instant> = HashMap::new();
         let mut leads_since: HashMap<ShardId, Instant> = HashMap::new();
         // A transfer that fails leaves its group without a leader, and suggests an overloaded node.
@@ -100,7 +100,7 @@ pub fn give_away(node: &ControlHandle) -> BoxFuture<'_, ()> {
 pub fn hibernation(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
         loop {
             rounds.tick().await;
@@ -118,7 +118,7 @@ pub fn hibernation(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
 pub fn disk(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
             let data = node.config().node.data.clone();

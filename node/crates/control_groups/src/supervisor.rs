@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// Released versions log under this name, and operators may filter by it.
 const LOG_TARGET: &str = "rules::group::supervisor";
 /// How often the supervisor looks for new leaderships.
-const INTERVAL: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(250);
 /// The longest time before a workspace is started again after a panic.
 const RESTART_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause before another attempt to step the time of workspaces back.
@@ -48,8 +48,10 @@ impl<L: Leader> fmt::Debug for Parts<L> {
 pub async fn run_leaders<L: Leader>(parts: Parts<L>) {
     let parts = Arc::new(parts);
     let mut started: BTreeSet<(ReplicaId, u64)> = BTreeSet::new();
+    let mut rounds = tokio::time::interval(INTERVAL);
+    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        rounds.tick().await;
         let mut leading = BTreeSet::new();
         for (group, machine) in replicas(&parts.cluster, &parts.machines) {
             let status = group.status();

@@ -2,6 +2,7 @@
 
 use crate::import::ImportRoom;
 use crate::known::KnownSeries;
+use crate::route::SeriesIds;
 use crate::self_metrics::Scrape;
 use crate::split::Splitters;
 use crate::write::OwnSample;
@@ -20,6 +21,7 @@ pub struct IngestHandle {
     import_room: ImportRoom,
     writes: Lane,
     known: Arc<KnownSeries>,
+    series_ids: SeriesIds,
     splitters: Arc<Splitters>,
     scrape: Mutex<Scrape>,
 }
@@ -34,6 +36,7 @@ impl IngestHandle {
             import_room: ImportRoom::new(shares.write_room),
             writes: Lane::for_writes(),
             known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
+            series_ids: SeriesIds::default(),
             splitters: Arc::default(),
             scrape: Mutex::default(),
             limits,
@@ -66,6 +69,10 @@ impl IngestHandle {
     #[must_use]
     pub fn known(&self) -> &Arc<KnownSeries> {
         &self.known
+    }
+
+    pub(crate) fn series_ids(&self) -> &SeriesIds {
+        &self.series_ids
     }
 
     /// Returns the metrics that this node collected last for the workspace `system`.

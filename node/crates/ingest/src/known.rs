@@ -2,7 +2,7 @@
 //! look at its labels, no hashes of them, and no labels on its way to the shard.
 //!
 //! ```text
-//! labels on the wire --predicted: the entry behind the last one found--> entry
+//! labels on the wire --predicted: the successor of the last one found--> entry
 //!                    `-table: keyed 128-bit hash of the bytes---------> entry    (identity hash, placement hash)
 //! ```
 //!
@@ -23,14 +23,14 @@ use model::Sample;
 use model::labels::METRIC_NAME;
 use parking_lot::{RwLock, RwLockReadGuard};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use storage::shard::twin::Twin;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_secret};
 
 /// Bytes of a secret that the hash takes.
 const SECRET_BYTES: usize = 192;
-/// What one series takes: its entry and its share of the table.
-const BYTES_PER_SERIES: usize = size_of::<Entry>() + 12;
+/// What one series takes: its entry, its successor and its share of the table.
+const BYTES_PER_SERIES: usize = size_of::<Entry>() + 4 + 12;
 /// Entries by which the list grows at least; it grows by an eighth, so that little of it is ever empty.
 const GROW_MIN: usize = 4096;
 /// Times that a full list may miss as many series as it holds before it counts as outdated and is emptied.
@@ -174,7 +174,9 @@ impl SymbolHashes {
 /// The series known to one node; bounded.
 #[derive(Debug)]
 pub struct KnownSeries {
-    entries_max: usize,
+    bytes_max: usize,
+    /// The part of `bytes_max` that the cache of series IDs uses.
+    lent_bytes: AtomicUsize,
     list: RwLock<List>,
 }
 
@@ -182,6 +184,8 @@ pub struct KnownSeries {
 struct List {
     /// In the order learned: what one request brought stands together, as its sender will repeat it.
     entries: Vec<Entry>,
+    /// For each entry, the one that was last found after it. The order changes when Prometheus changes its number of remote write shards.
+    successors: Vec<AtomicU32>,
     by_raw: HashTable<u32>,
     twins: Twins,
     /// Series that were not found since the list was full.
@@ -196,13 +200,24 @@ impl KnownSeries {
     /// Takes at most about `bytes_max` bytes, as series come.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self { entries_max: (bytes_max / BYTES_PER_SERIES).min(u32::MAX as usize), list: RwLock::default() }
+        Self { bytes_max, lent_bytes: AtomicUsize::new(0), list: RwLock::default() }
+    }
+
+    /// Sets aside `bytes` in total for the cache of series IDs, if they are unused and at most half of the budget. Returns whether it did.
+    pub(crate) fn lend(&self, bytes: usize) -> bool {
+        let list = self.list.read();
+        let is_free = bytes <= (self.bytes_max / 2).min(self.bytes_max.saturating_sub(list.entries.len() * BYTES_PER_SERIES));
+        if is_free {
+            self.lent_bytes.store(bytes, Ordering::Relaxed);
+            metrics::set_known_series(list.entries.len() as u64, (list.bytes() + bytes) as u64);
+        }
+        is_free
     }
 
     /// Begins the look-ups of one request.
     #[must_use]
     pub fn lookup<'k>(&'k self, key: &'k Key) -> Lookup<'k> {
-        Lookup { list: self.list.read(), key, next: 0, missed: None, predicted: 0, in_table: 0, new: 0 }
+        Lookup { list: self.list.read(), key, last: None, next: 0, missed: None, predicted: 0, in_table: 0, new: 0 }
     }
 
     /// Takes in what a request brought that was not known; its shards should know them by now. `twins` are the request's.
@@ -212,10 +227,12 @@ impl KnownSeries {
         }
         let mut list = self.list.write();
         list.forget_ended();
+        let lent_bytes = self.lent_bytes.load(Ordering::Relaxed);
+        let entries_max = ((self.bytes_max - lent_bytes) / BYTES_PER_SERIES).min(u32::MAX as usize);
         for Learned { entry, .. } in learned {
-            list.learn(*entry, twins, self.entries_max);
+            list.learn(*entry, twins, entries_max);
         }
-        metrics::set_known_series(list.entries.len() as u64, list.bytes() as u64);
+        metrics::set_known_series(list.entries.len() as u64, (list.bytes() + lent_bytes) as u64);
     }
 }
 
@@ -238,9 +255,11 @@ impl List {
         }
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact((self.entries.len() / 8).max(GROW_MIN).min(entries_max - self.entries.len()));
+            self.successors.reserve_exact(self.entries.capacity() - self.entries.len());
         }
         let at = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
         self.entries.push(entry);
+        self.successors.push(AtomicU32::new(at.wrapping_add(1)));
         let entries = &self.entries;
         self.by_raw.insert_unique(entry.raw as u64, at, |at| entries.get(*at as usize).map_or(0, |e| e.raw as u64));
         self.in_use.resize_with(entries.len().div_ceil(RUN), AtomicBool::default);
@@ -269,6 +288,7 @@ impl List {
         let mut runs = in_use.iter().flat_map(|is_in_use| [*is_in_use; RUN]);
         self.entries.retain(|_| runs.next().unwrap_or(true));
         self.entries.shrink_to(self.entries.len() + (self.entries.len() / 8).max(GROW_MIN));
+        self.successors = (1..=self.entries.len() as u32).map(AtomicU32::new).collect();
         self.in_use.truncate(self.entries.len().div_ceil(RUN));
         let hash = |at: &u32| self.entries.get(*at as usize).map_or(0, |entry| entry.raw as u64);
         self.by_raw.clear();
@@ -283,7 +303,7 @@ impl List {
     }
 
     fn bytes(&self) -> usize {
-        self.entries.capacity() * size_of::<Entry>() + self.by_raw.allocation_size()
+        self.entries.capacity() * size_of::<Entry>() + self.successors.capacity() * size_of::<AtomicU32>() + self.by_raw.allocation_size()
     }
 }
 
@@ -292,6 +312,8 @@ impl List {
 pub struct Lookup<'k> {
     list: RwLockReadGuard<'k, List>,
     key: &'k Key,
+    /// The entry that was found last.
+    last: Option<usize>,
     /// Where the next series probably stands.
     next: usize,
     missed: Option<(u128, u32)>,
@@ -314,9 +336,24 @@ impl Lookup<'_> {
     /// Takes note that the series behind the one found last was found.
     #[inline]
     pub fn found_expected(&mut self) {
-        self.list.note_found(self.next);
-        self.next += 1;
         self.predicted += 1;
+        self.advance(self.next);
+    }
+
+    /// Records that the entry `at` was found in the table, and predicts it the next time.
+    fn found_in_table(&mut self, at: usize) {
+        if let Some(successor) = self.last.and_then(|last| self.list.successors.get(last)) {
+            successor.store(at as u32, Ordering::Relaxed);
+        }
+        self.in_table += 1;
+        self.advance(at);
+    }
+
+    #[inline]
+    fn advance(&mut self, at: usize) {
+        self.list.note_found(at);
+        self.last = Some(at);
+        self.next = self.list.successors.get(at).map_or(0, |successor| successor.load(Ordering::Relaxed) as usize);
     }
 
     /// What is known of a series, and its samples. `None` if it must be read as a whole.
@@ -346,9 +383,7 @@ impl Lookup<'_> {
             return None;
         };
         self.new -= 1;
-        self.in_table += 1;
-        self.list.note_found(at as usize);
-        self.next = at as usize + 1;
+        self.found_in_table(at as usize);
         Some((*self.list.entries.get(at as usize)?, samples))
     }
 
@@ -374,9 +409,11 @@ impl Lookup<'_> {
             return None;
         };
         self.missed = None;
-        *(if predicted { &mut self.predicted } else { &mut self.in_table }) += 1;
-        self.list.note_found(at);
-        self.next = at + 1;
+        if predicted {
+            self.found_expected();
+        } else {
+            self.found_in_table(at);
+        }
         self.list.entries.get(at).copied()
     }
 

@@ -9,6 +9,7 @@ const DEDUPLICATED_SAMPLES: &str = "flotilla_ha_deduplicated_samples_total";
 const DISCARDED_SAMPLES: &str = "flotilla_discarded_samples_total";
 const KNOWN_LOOKUPS: &str = "flotilla_ingest_series_lookup_total";
 const KNOWN_SERIES: &str = "flotilla_ingest_known_series";
+const RESENT_PARTS: &str = "flotilla_resent_write_parts_total";
 const UNFINISHED_PARTS: &str = "flotilla_unfinished_write_parts_total";
 
 /// Registers the help texts with the recorder.
@@ -20,6 +21,7 @@ pub fn describe() {
     describe_counter!(DISCARDED_SAMPLES, "Samples rejected or dropped by ingest rules, by workspace and reason.");
     describe_counter!(KNOWN_LOOKUPS, "Lookups in the node's series cache, by result: predicted, table or new.");
     describe_gauge!(KNOWN_SERIES, "Series in the node's series cache.");
+    describe_counter!(RESENT_PARTS, "Parts of write requests that were sent again because the leader did not know a series ID.");
     describe_counter!(UNFINISHED_PARTS, "Parts of write requests without a result from their shard, by the last failure.");
 }
 
@@ -61,6 +63,11 @@ pub fn count_known_series_lookups(predicted: u64, table: u64, new: u64) {
 pub fn set_known_series(series: u64, bytes: u64) {
     gauge!(KNOWN_SERIES).set(series as f64);
     base::metrics::set_memory_used("known_series", bytes);
+}
+
+/// Counts a part that is sent again with plain rows.
+pub fn count_resent_part() {
+    counter!(RESENT_PARTS).increment(1);
 }
 
 /// Counts a part of a write request that ended without a verdict.

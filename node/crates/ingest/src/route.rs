@@ -1,15 +1,18 @@
 //! Brings each part of a write to the leader of its shard and stays with it until its outcome is final or the budget is spent.
 
+mod ids;
+mod remote;
+
+pub(crate) use ids::SeriesIds;
+pub use remote::serve;
+
 use super::split::Part;
 use crate::{IngestHandle, metrics};
 use bytes::Bytes;
-use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all};
-use meta::MetaState;
 use model::backoff::Backoff;
 use model::planted::{self, Bug};
 use model::{ShardId, StoreId};
-use proto::node::{Twin as WireTwin, WritePart, WritePartReply, WriteRequest, write_part_reply};
 use rand::RngExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -214,12 +217,12 @@ async fn send(
 async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: usize, left: Duration) -> Vec<(Open, Outcome)> {
     let meta = node.meta().get();
     let mut local = Vec::new();
-    let mut remote: BTreeMap<u64, Vec<Open>> = BTreeMap::new();
+    let mut remote: BTreeMap<StoreId, Vec<Open>> = BTreeMap::new();
     let mut done = Vec::new();
     for part in open {
         match node.leaders().leader(node, &meta, part.shard, attempt) {
             Some(store) if store == node.store_id() => local.push(part),
-            Some(store) => remote.entry(store.0).or_default().push(part),
+            Some(store) => remote.entry(store).or_default().push(part),
             None => done.push((part, Outcome::NotLeader(None))),
         }
     }
@@ -230,7 +233,7 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
         let outcome = write_local(node, part.shard, of_shard, part.kind.is_import(), left).await;
         (part, outcome)
     }));
-    let remote = join_all(remote.into_iter().map(|(store, parts)| write_remote(node, &meta, workspace, store, parts, left)));
+    let remote = join_all(remote.into_iter().map(|(store, parts)| remote::write(node, &meta, workspace, store, parts, left)));
     let (local, remote) = futures::join!(local, remote);
     done.extend(local);
     done.extend(remote.into_iter().flatten());
@@ -238,7 +241,7 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
 }
 
 /// Writes a part, or an imported batch, through this node's own replica.
-pub fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
+fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
     Box::pin(async move {
         let Some(local) = node.shards().get(shard) else {
             return Outcome::Unavailable(format!("shard {shard} has no replica on this node"));
@@ -255,82 +258,4 @@ pub fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_impo
         };
         tokio::time::timeout(left, outcome).await.unwrap_or(Outcome::Unknown)
     })
-}
-
-async fn write_remote(
-    node: &IngestHandle,
-    meta: &MetaState,
-    workspace: &str,
-    store: u64,
-    parts: Vec<Open>,
-    left: Duration,
-) -> Vec<(Open, Outcome)> {
-    let refused = |parts: Vec<Open>, outcome: Outcome| parts.into_iter().map(|p| (p, outcome.clone())).collect();
-    let Some(address) = meta.stores.get(&store).map(|s| &s.report.rpc_address) else {
-        return refused(parts, Outcome::Unavailable(format!("store {store} is not known")));
-    };
-    let mut client = match node.peers().client(address) {
-        Ok(client) => client,
-        Err(e) => return refused(parts, Outcome::Unavailable(e.to_string())),
-    };
-    let message = WriteRequest {
-        header: Some(header(&node.cluster_id(), node.store_id().0, left)),
-        workspace: workspace.to_owned(),
-        parts: parts
-            .iter()
-            .map(|p| WritePart {
-                shard: p.shard.0,
-                generation: p.generation,
-                batch_id: Bytes::copy_from_slice(&p.batch_id.to_le_bytes()),
-                rows: p.rows.clone(),
-                is_import: p.kind.is_import(),
-                is_restore: p.kind == Kind::Restore,
-                is_scrape: p.kind == Kind::Scrape,
-                twin: p.twin.as_ref().map(|twin| WireTwin { cluster: twin.cluster.to_string(), replica: twin.replica.to_string() }),
-            })
-            .collect(),
-    };
-    match node.while_heard(StoreId(store), client.write(request(message, left))).await {
-        Some(Ok(reply)) => {
-            let replies = reply.into_inner().parts;
-            let mut outcomes = replies.into_iter().map(outcome_of);
-            parts.into_iter().map(|part| (part, outcomes.next().unwrap_or(Outcome::Unknown))).collect()
-        }
-        // The request may have arrived: nobody knows what became of it.
-        failed => {
-            let error = failed.and_then(Result::err).map_or_else(|| "it hangs".to_owned(), |status| status.to_string());
-            tracing::debug!(store, error, "no response to a forwarded write");
-            for part in &parts {
-                node.leaders().note(part.shard, None);
-            }
-            refused(parts, Outcome::Unknown)
-        }
-    }
-}
-
-fn outcome_of(reply: WritePartReply) -> Outcome {
-    use write_part_reply::Outcome as Wire;
-    match reply.outcome() {
-        Wire::Applied => PartVerdict::decode(&reply.verdict).map_or(Outcome::Unknown, Outcome::Applied),
-        Wire::NotLeader => Outcome::NotLeader(Some(StoreId(reply.leader_store)).filter(|s| s.0 != 0)),
-        Wire::Unavailable => Outcome::Unavailable("the leader's node cannot accept the write now".to_owned()),
-        Wire::Overloaded => Outcome::Overloaded,
-        Wire::NeedsLabels => Outcome::NeedsLabels,
-        Wire::Unknown => Outcome::Unknown,
-    }
-}
-
-/// The wire form of an outcome.
-#[must_use]
-pub fn reply_of(outcome: Outcome) -> WritePartReply {
-    use write_part_reply::Outcome as Wire;
-    let (outcome, verdict, leader_store) = match outcome {
-        Outcome::Applied(verdict) => (Wire::Applied, verdict.encode(), 0),
-        Outcome::NotLeader(leader) => (Wire::NotLeader, Bytes::new(), leader.map_or(0, |s| s.0)),
-        Outcome::Unavailable(_) => (Wire::Unavailable, Bytes::new(), 0),
-        Outcome::Overloaded => (Wire::Overloaded, Bytes::new(), 0),
-        Outcome::NeedsLabels => (Wire::NeedsLabels, Bytes::new(), 0),
-        Outcome::Unknown => (Wire::Unknown, Bytes::new(), 0),
-    };
-    WritePartReply { outcome: outcome.into(), verdict, leader_store }
 }

@@ -77,7 +77,7 @@ impl Ledger {
 pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
             if let Err(error) = tell(&node).await {

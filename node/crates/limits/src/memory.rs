@@ -77,7 +77,7 @@ fn total(parts: impl Iterator<Item = SeriesMemory>) -> SeriesMemory {
 pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut rounds = tokio::time::interval(INTERVAL);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut published = BTreeSet::<String>::new();
         let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
         loop {

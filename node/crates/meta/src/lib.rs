@@ -77,6 +77,12 @@ pub const LEVEL_SERVICE: u32 = 2;
 /// deltas of the state, and a time report makes no revision.
 pub const LEVEL_SMALL_STATE: u32 = 9;
 
+/// The level from which routers pack the rows that they send to other nodes.
+pub const LEVEL_PACKED_ROWS: u32 = 9;
+
+/// The level from which nodes ping each other on direct connections, without gRPC.
+pub const LEVEL_DIRECT_PINGS: u32 = 9;
+
 /// The level from which control groups write checkpoints in a cluster with encryption at rest. An older node lacks their key.
 pub const LEVEL_CLUSTER_KEY: u32 = 9;
 

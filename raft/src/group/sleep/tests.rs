@@ -17,26 +17,45 @@ async fn until(what: &str, mut is_met: impl FnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sole_voter_has_no_ticks_until_it_gets_a_learner() {
+async fn sole_voter_has_no_timer_until_it_gets_a_learner() {
     let cluster = TestCluster::founded(1, fast_config()).await.unwrap();
     let group = cluster.group(cluster.leader().await);
     until("the ticks stop", || !is_ticking(&group)).await;
     cluster.put("a", "1").await;
     assert!(!is_ticking(&group));
+    assert_eq!(group.heartbeat(&group.status(), None).await, None);
     group.add_learner(ReplicaId(9), StoreId(9)).await.unwrap();
-    until("the ticks start", || is_ticking(&group)).await;
+    until("the learner is listed", || !group.status().learners.is_empty()).await;
+    assert!(group.heartbeat(&group.status(), None).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_sends_heartbeats_without_ticks_and_resumes_them_after_hibernation() {
+    let cluster = TestCluster::founded(3, fast_config()).await.unwrap();
+    let store = cluster.leader().await;
+    let (leader, follower) = (cluster.group(store), cluster.other_than(store));
+    let messages = || cluster.network.carried(store, follower).messages;
+    for _ in 0..2 {
+        let before = messages();
+        until("heartbeats arrive", || messages() > before + 10 && !is_ticking(&leader)).await;
+        for store in cluster.nodes.keys() {
+            cluster.group(*store).rest(|_| true, |_| true);
+        }
+        tokio::time::sleep(fast_config().heartbeat * 3).await;
+        assert!(leader.wake(false));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_have_ticks_only_while_they_miss_their_leader() {
     let mut cluster = TestCluster::founded(3, fast_config()).await.unwrap();
     let mut groups: Vec<Group> = cluster.nodes.keys().map(|store| cluster.group(*store)).collect();
-    let only_leader_ticks = |groups: &[Group]| groups.iter().any(Group::is_leader) && groups.iter().all(|g| is_ticking(g) == g.is_leader());
-    until("only the leader ticks", || only_leader_ticks(&groups)).await;
+    let is_led = |groups: &[Group]| groups.iter().any(Group::is_leader) && !groups.iter().any(is_ticking);
+    until("nobody ticks", || is_led(&groups)).await;
     let leader = cluster.leader().await;
     groups.retain(|group| group.replica().0 != leader.0);
     cluster.crash(leader, 0).await;
-    until("only the next leader ticks", || only_leader_ticks(&groups)).await;
+    until("nobody ticks under the next leader", || is_led(&groups)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

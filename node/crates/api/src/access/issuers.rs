@@ -193,7 +193,7 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let issuers = node.gate().issuers();
         let mut rounds = tokio::time::interval(LOOK_INTERVAL);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while !issuers.sources.is_empty() {
             rounds.tick().await;
             for source in &issuers.sources {

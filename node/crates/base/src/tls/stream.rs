@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
-use tonic::transport::server::Connected;
 
 /// A connection that was accepted.
 #[derive(Debug)]
@@ -36,14 +35,6 @@ impl<S> MaybeTls<S> {
             Some(CertificateId { holder: Holder::Store(store), .. }) => Proven { store: Some(store) },
             _ => Proven::default(),
         }
-    }
-}
-
-impl<S> Connected for MaybeTls<S> {
-    type ConnectInfo = Proven;
-
-    fn connect_info(&self) -> Proven {
-        self.proven()
     }
 }
 

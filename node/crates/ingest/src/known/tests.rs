@@ -56,6 +56,30 @@ fn series_are_found_by_the_bytes_of_their_labels_in_any_order() {
 }
 
 #[test]
+fn a_new_order_is_predicted_from_its_second_request_on() {
+    let (known, key) = (KnownSeries::new(1 << 20), Key::new(HASH_KEY, &limits(), 0));
+    pass(&known, &key, &body((0..50).map(|i| series(&format!("m{i}"), 1)).collect()));
+    let every_other = body((0..25).map(|i| series(&format!("m{}", 2 * i), 2)).collect());
+    let predicted = || {
+        let (mut reader, mut lookup) = (WriteRequestReader::new(&every_other), known.lookup(&key));
+        for i in 0..25 {
+            assert_eq!(lookup.find(&reader.next_raw().unwrap().unwrap()).unwrap().0.fp128, 2 * i);
+        }
+        lookup.predicted
+    };
+    assert_eq!([predicted(), predicted()], [1, 25]);
+}
+
+#[test]
+fn c16_lent_memory_is_not_used_twice() {
+    let (known, key) = (KnownSeries::new(10 * BYTES_PER_SERIES), Key::new(HASH_KEY, &limits(), 0));
+    assert!(!known.lend(6 * BYTES_PER_SERIES) && known.lend(3 * BYTES_PER_SERIES));
+    pass(&known, &key, &body((0..10).map(|i| series(&format!("m{i}"), 1)).collect()));
+    assert_eq!(known.list.read().entries.len(), 7);
+    assert!(!known.lend(4 * BYTES_PER_SERIES));
+}
+
+#[test]
 fn a_series_is_looked_at_as_a_whole_when_anything_but_samples_follows_its_labels() {
     let (known, key) = (KnownSeries::new(1 << 20), Key::new(HASH_KEY, &limits(), 0));
     pass(&known, &key, &body(vec![series("m", 1)]));

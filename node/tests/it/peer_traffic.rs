@@ -1,0 +1,113 @@
+//! What nodes send each other for a write, and the metrics that count it.
+
+use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::launcher::{Node, get};
+use crate::local::{eventually, free_ports};
+use reqwest::StatusCode;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const SERIES: usize = 2000;
+const ZONES: [&str; 3] = ["a", "b", "c"];
+
+fn metric(node: &Node, series: &str) -> f64 {
+    let text = get(node.port, "/metrics").unwrap().1;
+    text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')).map_or(0.0, |value| value.parse().unwrap())
+}
+
+fn peer_bytes(node: &Node, direction: &str, zone: &str) -> f64 {
+    metric(node, &format!("flotilla_peer_{direction}_bytes_total{{peer_zone=\"{zone}\"}}"))
+}
+
+/// Starts a node in each zone.
+fn start(dir: &TempDir) -> (Vec<Node>, Caller) {
+    let port = free_ports(6);
+    let initial_nodes = format!("--initial-nodes={}", [1, 3, 5].map(|offset| format!("127.0.0.1:{}", port + offset)).join(","));
+    let start = |(zone, at): (&str, u16)| {
+        let flags = [initial_nodes.as_str(), &format!("--zone={zone}"), "--self-metrics.interval=0", "--web.enable-admin-api=true"];
+        Node::start(&dir.path().join(zone), port + 2 * at, &flags)
+    };
+    let mut nodes: Vec<Node> = ZONES.into_iter().zip(0..).map(start).collect();
+    eventually("the nodes are ready", || nodes.iter_mut().all(Node::is_ready).then_some(()));
+    let caller = Caller { client: crate::http::builder().build().unwrap(), urls: nodes.iter().map(|node| node.url.clone()).collect() };
+    (nodes, caller)
+}
+
+/// Returns the node that leads the workspace `default`.
+fn leader(nodes: &[Node]) -> usize {
+    eventually("a leader", || nodes.iter().position(|node| metric(node, "flotilla_raft_leader{group=\"1\"}") > 0.0))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routed_samples_take_few_bytes_are_counted_by_zone_and_reach_their_own_series() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut nodes, caller) = start(&dir);
+    let t = now_ms() - 60_000;
+    let write = async |node: usize, step: i64| {
+        let one = |i: usize| series(&[("__name__", "m"), ("i", &i.to_string())], &[(t + step, i as f64)]);
+        assert_eq!(caller.write(node, "/api/v1/write", (0..SERIES).map(one).collect()).await.0, StatusCode::NO_CONTENT);
+    };
+    write(0, 0).await;
+    let leader = leader(&nodes);
+    let router = (leader + 1) % 3;
+    // The router learns the labels from one request, and the series IDs from the next.
+    write(router, 1).await;
+    write(router, 2).await;
+
+    let counts = || {
+        let sent = nodes.iter().flat_map(|node| ZONES.map(|zone| peer_bytes(node, "sent", zone)));
+        [sent.sum(), peer_bytes(&nodes[router], "sent", ZONES[leader]), peer_bytes(&nodes[leader], "received", ZONES[router])]
+    };
+    let before = counts();
+    for step in 3..23 {
+        write(router, step).await;
+    }
+    let after = counts();
+    let [all, sent, received] = [0, 1, 2].map(|at| (after[at] - before[at]) / (20 * SERIES) as f64);
+    assert!(all <= 15.0 && all > sent && sent > 0.5 && received > 0.5, "bytes per sample: {all} in all, {sent} sent, {received} received");
+    assert!(peer_bytes(&nodes[router], "sent", ZONES[router]) < 1.0, "no other node is in its zone");
+    assert!(metric(&nodes[router], "flotilla_resent_write_parts_total") < 1.0);
+
+    // The IDs are also those of the next leader.
+    nodes[leader].kill();
+    write(router, 23).await;
+    write(3 - leader - router, 24).await;
+    let sums = caller.result(router, "sum_over_time(m[5m])", t + 24).await;
+    assert_eq!(sums.as_array().unwrap().len(), SERIES);
+    for sum in sums.as_array().unwrap() {
+        let i: usize = sum["metric"]["i"].as_str().unwrap().parse().unwrap();
+        assert_eq!(sum["value"][1], (25 * i).to_string());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn c4_a_part_with_the_id_of_a_forgotten_series_is_sent_again_and_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (nodes, caller) = start(&dir);
+    let write = async |node: usize| {
+        let t = now_ms();
+        let both = [("deleted", 1.0), ("kept", 2.0)].map(|(name, value)| series(&[("__name__", name)], &[(t, value)]));
+        assert_eq!(caller.write(node, "/api/v1/write", both.to_vec()).await.0, StatusCode::NO_CONTENT);
+        t
+    };
+    write(0).await;
+    let router = (leader(&nodes) + 1) % 3;
+    let resent = || metric(&nodes[router], "flotilla_resent_write_parts_total");
+    let t = eventually_async("a part is sent again", || async {
+        write(router).await;
+        write(router).await;
+        for path in ["delete_series?match[]=deleted", "clean_tombstones"] {
+            caller.client.post(format!("{}/api/v1/admin/tsdb/{path}", caller.urls[router])).send().await.unwrap();
+        }
+        // The compactor finds series without samples in its next round.
+        tokio::time::sleep(Duration::from_secs(7)).await;
+        let t = write(router).await;
+        (resent() > 0.0).then_some(t)
+    })
+    .await;
+    assert_eq!(caller.result(router, "deleted * 10 + kept", t).await[0]["value"][1], "12");
+    for _ in 0..3 {
+        write(router).await;
+    }
+    assert!(resent() < 2.0, "the router has learned the new ID");
+}
