@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures how the cost of a sample grows with the cluster, on one machine.
 
-Each cluster gets the same light load per node, and has one shard per node. With --layout=workspaces, each shard is a workspace, and
-a node receives the requests for one of them. With --layout=shards, all shards belong to one workspace, so each request is split
+Each cluster gets the same light load per node, and has one shard per node. With --layout=workspaces, each shard is a workspace,
+whose requests go to three nodes. With --layout=shards, all shards belong to one workspace, so each request is split
 among all of them. After a warm-up, CPU time, disk writes and the bytes between nodes are divided by the accepted samples.
 
 The exit code is 1 if a cluster cannot be run or falls behind, or if a figure of the last cluster exceeds --goal times that of the first.
@@ -25,9 +25,11 @@ from sidebyside import HERE
 
 PROFILE = HERE / "node.json"
 SERIES_PER_INSTANCE = 613
-# Each series has one sample per second of sample time, whatever the rate, so the samples stay in the window that a shard accepts.
+# The samples of a series are one second apart and end before now, whatever the rate, so a shard accepts them all.
 STEPS_MAX = 3000
 WARM_UP_TIMEOUT_S = 120
+# tsload sends one request of 2,000 samples on each connection and then pauses, so a measurement can miss that many per node.
+BURST_SAMPLES = 3 * 2000
 # A node routes a series with its labels, then with its hashes, and then with its ID.
 WARM_UP_STEPS = 3
 
@@ -55,14 +57,14 @@ def start_load(args: argparse.Namespace, server: Server, urls: list[str], stack:
         senders = [[f"{url}/api/v1/write" for url in urls]]
     else:
         ids = [call(f"{url}/workspaces", {"clientToken": f"growth-{number}"})["workspaceId"] for number, url in enumerate(urls)]
-        # Placement may follow the order of the nodes. Shifting by one, two and three routes the same share of the requests in every cluster.
-        senders = [[f"{urls[(number + shift) % len(urls)]}/workspaces/{name}/api/v1/write" for shift in range(3)] for number, name in enumerate(ids)]
+        # Node N receives the requests for the workspaces N, N - 1 and N - 2.
+        senders = [[f"{url}/workspaces/{name}/api/v1/write" for url in (urls * 2)[first : first + 3]] for first, name in enumerate(ids)]
     processes = []
     for number, targets in enumerate(senders):
         share = len(urls) // len(senders)
         command: list[object] = [args.tsload, "write", f"--profile={PROFILE}", f"--instances={args.instances * share}", "--interval=1"]
-        command += [f"--start={int(time.time()) - STEPS_MAX}", f"--steps={STEPS_MAX}", f"--rate={args.rate * share}", f"--seed={number + 1}"]
-        command += [f"--connections={len(targets)}", f"--url={','.join(targets)}"]
+        command += [f"--start={int(time.time()) - STEPS_MAX}", f"--steps={STEPS_MAX}", f"--rate={args.rate * share}"]
+        command += [f"--seed={number + 1}", f"--connections={len(targets)}", f"--url={','.join(targets)}"]
         processes.append(stack.enter_context(Process(command, server.directory / f"tsload-{number}.log")))
     return processes
 
@@ -89,7 +91,7 @@ def measure(args: argparse.Namespace, nodes: int) -> dict[str, float]:
         time.sleep(args.seconds)
         after = read_totals(server, urls)
         samples, seconds = after.samples - before.samples, after.at - before.at
-        if samples / seconds < nodes * args.rate * DELIVERED_MIN:
+        if samples < max(1, nodes * (args.rate * seconds * DELIVERED_MIN - BURST_SAMPLES)):
             raise BenchmarkError(f"{nodes} nodes accepted {samples / seconds:.0f} of {nodes * args.rate} samples per second")
     return {
         "CPU (s per million samples)": (after.cpu_seconds - before.cpu_seconds) / samples * 1e6,
@@ -106,7 +108,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--nodes", type=int, nargs="+", default=[3, 9, 15], help="the sizes of the clusters (default: %(default)s)")
     add("--layout", choices=["workspaces", "shards"], default="workspaces", help="see above (default: %(default)s)")
     add("--rate", type=int, default=10_000, help="samples per second and node (default: %(default)s)")
-    add("--instances", type=int, default=39, help=f"instances per node, of {SERIES_PER_INSTANCE} series each (default: %(default)s)")
+    add("--instances", type=int, default=29, help=f"instances per node, of {SERIES_PER_INSTANCE} series each (default: %(default)s)")
     add("--warm-up", type=int, default=15, help="the least seconds before each measurement (default: %(default)s)")
     add("--seconds", type=int, default=30, help="length of each measurement (default: %(default)s)")
     add("--goal", type=float, default=1.3, help="the highest ratio that passes (default: %(default)s)")
