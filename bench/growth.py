@@ -82,11 +82,12 @@ def measure(args: argparse.Namespace, nodes: int) -> dict[str, float]:
                 if not sender.is_running():
                     raise BenchmarkError(f"tsload has ended: {sender.output()}")
             time.sleep(1)
-            return read_totals(server, urls).samples >= WARM_UP_STEPS * nodes * args.instances * SERIES_PER_INSTANCE
+            is_moving = bool(call(f"{urls[0]}/cluster/operators")["data"])
+            return not is_moving and read_totals(server, urls).samples >= WARM_UP_STEPS * nodes * args.instances * SERIES_PER_INSTANCE
 
         time.sleep(args.warm_up)
         if not wait_for(is_warm, WARM_UP_TIMEOUT_S):
-            raise BenchmarkError(f"{nodes} nodes have not accepted {WARM_UP_STEPS} samples of each series")
+            raise BenchmarkError(f"{nodes} nodes still move replicas, or lack {WARM_UP_STEPS} samples of each series")
         before = read_totals(server, urls)
         time.sleep(args.seconds)
         after = read_totals(server, urls)
