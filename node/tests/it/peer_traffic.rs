@@ -10,6 +10,11 @@ use tempfile::TempDir;
 const SERIES: usize = 2000;
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
+/// The value of series `i`. Consecutive numbers would compress to almost nothing.
+fn value(i: usize) -> usize {
+    i * i * 7919 % 1_000_003
+}
+
 fn metric(node: &Node, series: &str) -> f64 {
     let text = get(node.port, "/metrics").unwrap().1;
     text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')).map_or(0.0, |value| value.parse().unwrap())
@@ -44,7 +49,7 @@ async fn routed_samples_take_few_bytes_are_counted_by_zone_and_reach_their_own_s
     let (mut nodes, caller) = start(&dir);
     let t = now_ms() - 60_000;
     let write = async |node: usize, step: i64| {
-        let one = |i: usize| series(&[("__name__", "m"), ("i", &i.to_string())], &[(t + step, i as f64)]);
+        let one = |i: usize| series(&[("__name__", "m"), ("i", &i.to_string())], &[(t + step, value(i) as f64)]);
         assert_eq!(caller.write(node, "/api/v1/write", (0..SERIES).map(one).collect()).await.0, StatusCode::NO_CONTENT);
     };
     write(0, 0).await;
@@ -76,7 +81,7 @@ async fn routed_samples_take_few_bytes_are_counted_by_zone_and_reach_their_own_s
     assert_eq!(sums.as_array().unwrap().len(), SERIES);
     for sum in sums.as_array().unwrap() {
         let i: usize = sum["metric"]["i"].as_str().unwrap().parse().unwrap();
-        assert_eq!(sum["value"][1], (25 * i).to_string());
+        assert_eq!(sum["value"][1], (25 * value(i)).to_string());
     }
 }
 
