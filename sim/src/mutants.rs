@@ -30,7 +30,7 @@ pub fn hunt(many: &Many, only: &[String], out: &mut dyn Write) -> io::Result<Vec
     let mut hunts = Vec::new();
     let is_wanted = |name: &str| only.is_empty() || only.iter().any(|wanted| wanted == name);
     for (name, level, about) in
-        BUGS.iter().filter(|(name, level, _)| !matches!(level, Level::Histories | Level::Processes) && is_wanted(name))
+        BUGS.iter().filter(|(name, level, _)| !matches!(level, Level::Histories | Level::ColdDays | Level::Processes) && is_wanted(name))
     {
         let mut arguments = many.arguments.clone();
         arguments.extend((*level != Level::Groups).then(|| "--nodes".to_owned()));

@@ -19,6 +19,8 @@ pub struct ShardConfig {
     pub idle_replay: Duration,
     /// Flushes of a day that is not over at which they are merged into one part.
     pub flush_parts_max: usize,
+    /// Time for which a day must be unchanged before it may be cooled.
+    pub cold_settle: Duration,
 }
 
 impl Default for ShardConfig {
@@ -31,6 +33,7 @@ impl Default for ShardConfig {
             idle_log_bytes: 8 << 20,
             idle_replay: Duration::from_millis(100),
             flush_parts_max: 8,
+            cold_settle: Duration::from_secs(10 * 60),
         }
     }
 }

@@ -26,6 +26,7 @@
 //! rejected:      see `rejected`
 //! continuing:    see `continuing`
 //! ForgetSeries:  see `forget`
+//! ColdBegin to ColdRemoved: see `cold`
 //! generation:    gen u64 | rev u64 | from_ms i64 | shards n, u64*
 //! matchers:      n, (op u8 | name | value)*
 //! ```
@@ -33,6 +34,7 @@
 //! An unknown format or kind is refused, and apply stops there: skipping it would let replicas diverge.
 
 mod budgets;
+mod cold;
 mod columns;
 mod continuing;
 mod delete;
@@ -45,6 +47,8 @@ mod version;
 
 pub use budgets::{Budget, Budgets, LabelSetBudget, set_budgets};
 pub(crate) use budgets::{put_budgets, read_budgets};
+pub(crate) use cold::{ColdEntry, put_object, put_upload, read_day, read_object, read_upload};
+pub use cold::{cold_abandon, cold_advance, cold_begin, cold_removed, day_cold, thaw_end, thaw_pages};
 pub(crate) use columns::{ColumnsBuilder, SeriesRef, WriteRow, WriteRows};
 pub use continuing::Continuing;
 pub use delete::{DayDigest, Delete, DeleteError, MATCHERS_BYTES_MAX, day_digest, delete};
@@ -89,6 +93,13 @@ enum Kind {
     LimitedImport = 17,
     EvictMoved = 18,
     ForgetSeries = 20,
+    ColdBegin = 30,
+    ColdAbandon = 31,
+    DayCold = 32,
+    ColdAdvance = 33,
+    ThawPages = 34,
+    ThawEnd = 35,
+    ColdRemoved = 36,
 }
 
 /// Why an entry cannot be applied by this binary.
@@ -195,6 +206,7 @@ pub(crate) enum Entry<'a> {
     EvictMoved { time_ms: Timestamp, rev: u64 },
     DropDay { time_ms: Timestamp, before_ms: Timestamp },
     ForgetSeries(ForgetSeries),
+    Cold { time_ms: Option<Timestamp>, entry: ColdEntry<'a> },
     Delete(Delete),
     DayDigest(DayDigest),
     SetBudgets(Budgets),
@@ -281,7 +293,10 @@ impl<'a> Entry<'a> {
             k if k == Kind::SetBudgets as u8 => Self::SetBudgets(read_budgets(&mut r)?),
             k if k == Kind::EnableVersion as u8 => Self::EnableVersion(RulesVersion::read(&mut r)?),
             k if k == Kind::SetHaFailoverTimeout as u8 => Self::SetHaFailoverTimeout { timeout_ms: read_optional_ms(&mut r)? },
-            kind => return Err(EntryError::UnknownKind { kind }),
+            kind => {
+                let (time_ms, entry) = ColdEntry::read(kind, &mut r)?.ok_or(EntryError::UnknownKind { kind })?;
+                Self::Cold { time_ms, entry }
+            }
         };
         r.end()?;
         Ok(entry)
@@ -485,11 +500,12 @@ pub fn drop_day(time_ms: Timestamp, before_ms: Timestamp) -> Bytes {
     out.into()
 }
 
-/// Whether an entry is one of those by which a lower retention frees disk space, so that a replica with a full disk should take it.
+/// Whether an entry is one of those by which a lower retention or the cold tier frees disk space, so that a replica with a full disk should take it.
 #[must_use]
 pub fn frees_space(payload: &[u8]) -> bool {
     let kinds = [Kind::SetLimits, Kind::DropDay, Kind::Tick, Kind::ForgetSeries];
-    kinds.into_iter().any(|kind| payload.starts_with(&[FORMAT, kind as u8]))
+    let cold = [Kind::ColdBegin, Kind::ColdAbandon, Kind::DayCold, Kind::ColdAdvance, Kind::ColdRemoved];
+    kinds.into_iter().chain(cold).any(|kind| payload.starts_with(&[FORMAT, kind as u8]))
 }
 
 /// Encodes the entry that imports a batch, which must have passed [`Batch::verify`]. `batch_id` identifies the batch across retries.

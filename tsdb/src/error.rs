@@ -1,6 +1,7 @@
 //! What can go wrong with stored bytes and with the database.
 
-use crate::store::Step;
+use crate::cold::format_days;
+use crate::store::{Day, Step};
 use model::seal::OpenError;
 use model::{ReplicaId, ShardId};
 
@@ -178,6 +179,20 @@ pub enum StoreError {
         part: u64,
         /// Its day, since 1970.
         day: u16,
+    },
+    /// Deleted samples of a cold day remain until the leader has replaced its object.
+    #[error("deleted samples of {} are still stored: the day is cold and awaits its new object", format_days(&[Day(*.day)]))]
+    ColdDeletes {
+        /// The day, since 1970.
+        day: u16,
+    },
+    /// The object of a cold day lacks series that were not deleted, so the replica keeps its samples of the day.
+    #[error("the object of {} lacks {series} series that this replica has on that day", format_days(&[Day(*.day)]))]
+    NotInObject {
+        /// The day, since 1970.
+        day: u16,
+        /// The number of these series.
+        series: u64,
     },
     /// The caller's stop flag was set; nothing was changed.
     #[error("cancelled before completion")]

@@ -281,6 +281,11 @@ impl BatchWriter {
         self.finished.push(out.into());
     }
 
+    /// Returns the batches that have become full since the last call.
+    pub(crate) fn take_finished(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.finished)
+    }
+
     /// Returns the batches, in the order in which their samples were added.
     #[must_use]
     pub fn finish(mut self) -> Vec<Bytes> {

@@ -23,6 +23,7 @@
 //! | `head`, `postings`, `state` | the shard in memory |
 //! | `select` | matchers over any postings |
 //! | [`view`], [`stats`], [`cardinality`], [`volume`] | reading |
+//! | [`cold`] | days whose samples are in an object store |
 //! | [`chunk`] | codecs of samples |
 //! | [`db`], [`store`], [`keys`] | the chunk database |
 //!
@@ -34,6 +35,7 @@
 
 pub mod cardinality;
 pub mod chunk;
+pub mod cold;
 pub mod config;
 pub mod db;
 pub mod duplicates;

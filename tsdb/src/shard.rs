@@ -13,6 +13,7 @@ mod active;
 mod apply;
 pub mod changes;
 mod checkpoint;
+mod cold;
 mod compact;
 mod continuing;
 mod damage;
@@ -57,7 +58,7 @@ use crate::entry::{RulesVersion, Twin};
 use crate::error::StoreError;
 use crate::head::Head;
 use crate::postings::Index;
-use crate::state::{ENDED_MS, Replicated, Tombstones};
+use crate::state::{Cold, ENDED_MS, Replicated, Tombstones};
 use crate::store::{Day, ShardStore};
 use crate::view::TimeRange;
 use bytes::Bytes;
@@ -102,6 +103,10 @@ pub struct Shard {
     imports: Mutex<import::ImportLoad>,
     /// How far series without samples are freed. Taken after `replicated`.
     cleanup: Mutex<forget::Cleanup>,
+    /// The cold days as the checkpoint in force has them. No other lock is taken while it is held.
+    durable_cold: Mutex<Cold>,
+    /// The last entry whose deletes [`Shard::clean_tombstones`] was asked to carry out.
+    cleaned_until: AtomicU64,
     /// Entry time of the last `EvictIdle`, for the leader that proposes the next.
     last_evict_ms: AtomicI64,
     /// The newest sample there was at that entry.
@@ -184,6 +189,8 @@ impl Shard {
             digests: Mutex::default(),
             imports: Mutex::default(),
             cleanup: Mutex::default(),
+            durable_cold: Mutex::default(),
+            cleaned_until: AtomicU64::new(0),
             last_evict_ms: AtomicI64::new(0),
             last_evict_newest_ms: AtomicI64::new(0),
             early_evictions: AtomicU64::new(0),
@@ -211,6 +218,7 @@ impl Shard {
         *self.changes.lock() = Changes::since(state.applied.map_or(0, |point| point.index));
         *self.imports.lock() = import::ImportLoad::default();
         *self.cleanup.lock() = forget::Cleanup::default();
+        *self.durable_cold.lock() = state.cold.clone();
         self.incarnation.fetch_add(1, Ordering::SeqCst);
         self.halted.store(false, Ordering::SeqCst);
         Ok(())

@@ -1,5 +1,6 @@
 //! What the log alone determines, beside the samples: time, settings, generations, ids, counters, the ring of verdicts, elections.
 
+mod cold;
 mod day_versions;
 mod elections;
 mod exemplars;
@@ -13,6 +14,7 @@ mod ring;
 mod tests;
 mod tombstones;
 
+pub(crate) use cold::Cold;
 pub use day_versions::DayVersion;
 pub(crate) use day_versions::DayVersions;
 pub(crate) use elections::{Elections, Heard, Probe};
@@ -79,6 +81,8 @@ pub(crate) struct Replicated {
     pub(crate) bounds: Option<(Timestamp, Timestamp)>,
     /// The last entry that changed each day.
     pub(crate) day_versions: DayVersions,
+    /// The days whose samples are in the object store.
+    pub(crate) cold: Cold,
     /// Everything before was dropped; the beginning of a day, 0 if nothing ever was.
     pub(crate) dropped_before_ms: Timestamp,
     /// Deletes that parts may still hold something of. Which are gone already differs between replicas: it changes no answer.

@@ -6,10 +6,9 @@ use crate::head::join;
 use crate::record::Content;
 use crate::select::select;
 use crate::shard::Shard;
-use crate::view::{ReadError, SelectedSeries, TimeRange};
+use crate::view::{ReadError, SelectedSeries};
 use model::{Matcher, Timestamp};
 use roaring::RoaringBitmap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Slots of the head that are looked at before apply gets its turn.
@@ -135,17 +134,12 @@ impl Shard {
 
     /// A hash of the logical content, (labels, timestamp, start, value) of every sample, whatever order or place it lies in.
     ///
-    /// Reads everything. Equal on replicas that applied the same log.
+    /// Reads all local days. A cold day counts by the hash of its object and the deletes since. Equal on replicas that applied the same log.
     ///
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn digest(self: &Arc<Self>) -> Result<u64, ReadError> {
-        let mut sum = 0u64;
-        self.read_view().select(&[], TimeRange::ALL, |series| {
-            sum = sum.wrapping_add(series_digest(&series));
-            ControlFlow::Continue(())
-        })?;
-        Ok(sum)
+        self.read_view().digest_without_source()
     }
 }
 

@@ -19,6 +19,7 @@
 //! | [`faults`] | where tests stop |
 
 pub mod checkpoint;
+mod cold;
 mod dataset;
 pub mod faults;
 mod file;

@@ -4,7 +4,9 @@ mod excess;
 
 pub use excess::{Excess, SeriesLimit};
 
+use crate::entry::read_day;
 use crate::error::Corruption;
+use crate::store::Day;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use bytes::Bytes;
 use model::Timestamp;
@@ -18,6 +20,8 @@ const FIRST_ERROR: u8 = 2;
 const DEDUPLICATED: u8 = 4;
 /// What [`Excess`] holds stands behind it: from feature level 4 on, and only where there is any.
 const EXCESS: u8 = 8;
+/// The cold day stands behind that: from feature level 9 on, and only where there is one.
+const COLD_DAY: u8 = 16;
 
 /// Why a sample was refused, for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -115,13 +119,20 @@ pub struct PartVerdict {
     pub first_error: Option<FirstError>,
     /// Ordinals of rows that have samples which belong to another shard; nothing is said about those samples.
     pub stale_rows: Vec<u32>,
-    /// The part names a series that the shard does not know; nothing of it was applied, the router sends it again.
+    /// Nothing of the part was applied, and the router sends it again. It names a series that the shard does not know, or has a `cold_day`.
     pub unresolved: bool,
+    /// The cold day that must thaw before the part can be applied.
+    pub cold_day: Option<Day>,
     /// Samples of series that were not begun because of a limit.
     pub excess: Option<Box<Excess>>,
 }
 
 impl PartVerdict {
+    /// The result of a part that needs a cold day.
+    pub(crate) fn cold(day: Day) -> Self {
+        Self { unresolved: true, cold_day: Some(day), ..Self::default() }
+    }
+
     /// Samples refused for good, but for those in `excess`.
     #[must_use]
     pub fn rejected_total(&self) -> u32 {
@@ -204,6 +215,7 @@ impl PartVerdict {
             first_error,
             stale_rows,
             unresolved,
+            cold_day,
             excess,
         } = self;
         let is_deduplicated = *deduplicated > 0;
@@ -212,7 +224,8 @@ impl PartVerdict {
             flag(*unresolved, UNRESOLVED)
                 | flag(first_error.is_some(), FIRST_ERROR)
                 | flag(is_deduplicated, DEDUPLICATED)
-                | flag(excess.is_some(), EXCESS),
+                | flag(excess.is_some(), EXCESS)
+                | flag(cold_day.is_some(), COLD_DAY),
         );
         for n in [accepted, unchanged, histograms, exemplars, exemplars_dropped].into_iter().chain(rejected) {
             put_varint(out, u64::from(*n));
@@ -230,11 +243,14 @@ impl PartVerdict {
         if let Some(excess) = excess {
             excess.write(out);
         }
+        if let Some(day) = cold_day {
+            out.extend_from_slice(&day.0.to_le_bytes());
+        }
     }
 
     pub(crate) fn read(r: &mut Reader<'_>) -> Result<Self, Corruption> {
         let flags = r.u8()?;
-        if flags & !(UNRESOLVED | FIRST_ERROR | DEDUPLICATED | EXCESS) != 0 {
+        if flags & !(UNRESOLVED | FIRST_ERROR | DEDUPLICATED | EXCESS | COLD_DAY) != 0 {
             return Err(Corruption::new("known verdict flags"));
         }
         let (accepted, unchanged, histograms) = (r.varint_u32()?, r.varint_u32()?, r.varint_u32()?);
@@ -247,6 +263,7 @@ impl PartVerdict {
         let stale_rows = read_ordinals(r)?;
         let deduplicated = if flags & DEDUPLICATED == 0 { 0 } else { r.varint_u32()? };
         let excess = if flags & EXCESS == 0 { None } else { Some(Box::new(Excess::read(r)?)) };
+        let cold_day = if flags & COLD_DAY == 0 { None } else { Some(read_day(r)?) };
         let unresolved = flags & UNRESOLVED != 0;
         Ok(Self {
             accepted,
@@ -259,6 +276,7 @@ impl PartVerdict {
             first_error,
             stale_rows,
             unresolved,
+            cold_day,
             excess,
         })
     }

@@ -1,5 +1,6 @@
 //! Reading: what the head holds, joined with what listed parts hold, as of one moment of the manifest.
 
+mod cold;
 mod exemplars;
 mod first_series;
 mod labels;
@@ -10,9 +11,11 @@ mod sorted;
 #[cfg(test)]
 mod tests;
 
+pub use cold::ColdNeeds;
 pub use selection::{Detail, Selection};
 
 use crate::chunk::Samples;
+use crate::cold::{ColdSource, ColdState, format_days};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, HeadChunk, Line, OutOfOrder, SealedChunk};
 use crate::postings::Index;
@@ -20,7 +23,7 @@ use crate::record::{Record, Value};
 use crate::select::select;
 use crate::shard::{IdLimit, Shard};
 use crate::state::Tombstones;
-use crate::store::StoreView;
+use crate::store::{Day, StoreView};
 use labels::LabelReader;
 use merge::{Merger, StoredPages};
 use model::{Labels, Matcher, Sample, SeriesId, Thinning, Timestamp};
@@ -56,6 +59,12 @@ pub enum ReadError {
         /// The series.
         sid: u32,
     },
+    /// The read needs samples of cold days that the view has no [`ColdSource`] for.
+    #[error("the samples of {} are in the cold store and not available", format_days(.days))]
+    Cold {
+        /// These days, oldest first. Other series of the read may need more.
+        days: Vec<Day>,
+    },
     /// A snapshot replaced the shard's data while the view was open; read again.
     #[error("the shard's data was replaced while it was read")]
     Replaced,
@@ -68,7 +77,7 @@ impl ReadError {
         match self {
             Self::Store(error) => error.is_damage(),
             Self::Chunk { .. } | Self::NoRecord { .. } => true,
-            Self::Replaced => false,
+            Self::Cold { .. } | Self::Replaced => false,
         }
     }
 
@@ -159,6 +168,8 @@ pub struct ReadView {
     tombstones: Tombstones,
     /// Retention dropped everything before.
     dropped_before_ms: Timestamp,
+    cold: Arc<ColdState>,
+    source: Option<Arc<dyn ColdSource>>,
     id_limit: IdLimit,
     flips: u64,
     incarnation: u64,
@@ -181,7 +192,10 @@ impl Shard {
         // Deletes are read before the manifest too: one that a rewrite has carried out since hides nothing any more.
         let (tombstones, dropped_before_ms) = self.hidden();
         let id_limit = Arc::clone(&views.id_limit);
-        ReadView { shard: Arc::clone(self), store: self.store().view(), tombstones, dropped_before_ms, id_limit, flips, incarnation }
+        let store = self.store().view();
+        // Cold days are read last: they include every day that the manifest has released, and no object whose deletes were dropped.
+        let cold = self.cold();
+        ReadView { shard: Arc::clone(self), store, cold, source: None, tombstones, dropped_before_ms, id_limit, flips, incarnation }
     }
 }
 
@@ -338,6 +352,8 @@ impl ReadView {
             }
             let gathered = self.gather(&batch, stored, wanted, &mut labels)?;
             pages.begin(&gathered, |labels| thinning.is_some_and(|(_, may_thin)| may_thin(labels)));
+            let unread = gathered.iter().filter(|series| series.newest.is_none()).map(|series| series.sid);
+            self.read_cold(unread, range, &mut |page| pages.push(&page))?;
             self.read_parts(&gathered, stored, range, &mut pages)?;
             merger.begin_batch();
             for series in &gathered {
@@ -354,7 +370,10 @@ impl ReadView {
                 let is_thinned = merger.may_thin(&pages, series);
                 if merger.lacks(&pages, series, is_thinned) {
                     let (of, from_ms) = (SeriesId(sid), range.first_ms());
-                    pages.complete(sid, |take| self.store.pages_of(of, series.metric, from_ms, range.to_ms, take))?;
+                    pages.complete(sid, |take| {
+                        self.read_cold([sid].into_iter(), range, take)?;
+                        Ok(self.store.pages_of(of, series.metric, from_ms, range.to_ms, take)?)
+                    })?;
                 }
                 if is_thinned {
                     merger.thinned(&mut pages, series, &deleted, range)?;

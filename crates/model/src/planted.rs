@@ -19,6 +19,8 @@ pub enum Level {
     Scrapes,
     /// No simulation: the random histories of shard maps among the tests of `node`.
     Histories,
+    /// No simulation: the model test of cold days in `tsdb`.
+    ColdDays,
     /// No simulation: real processes under `jepsen`.
     Processes,
 }
@@ -128,6 +130,14 @@ bugs! {
     BatchRingDropped = "batch-ring-dropped", Histories, "a part that comes again is judged again";
     /// See [`BUGS`].
     StaleVerdictKept = "stale-verdict-kept", Histories, "a verdict that the shard's map was newer is given again after the map has changed";
+    /// See [`BUGS`].
+    ColdVersionUnchecked = "cold-version-unchecked", ColdDays, "a day becomes cold although it has changed since its upload began";
+    /// See [`BUGS`].
+    ColdDeleteForgotten = "cold-delete-forgotten", ColdDays, "a delete is dropped while the object of a cold day still has its samples";
+    /// See [`BUGS`].
+    ColdDayRewritten = "cold-day-rewritten", ColdDays, "a cold day is rewritten from its local parts, which empties its index";
+    /// See [`BUGS`].
+    ThawEndsEarly = "thaw-ends-early", ColdDays, "a thaw ends although some of its pages were not applied";
     /// See [`BUGS`].
     MissedSlotsSkipped = "missed-slots-skipped", Alerts, "a new leader does not evaluate the slots that were missed";
     /// See [`BUGS`].

@@ -28,6 +28,7 @@ pub enum RulesVersion {
     /// - A series without a sample since the previous generation began is inactive.
     /// - A shard counts its series before its first generation has begun.
     /// - A part can come from a scrape, whose duplicates do not count as refused in the usage.
+    /// - Days can be cold.
     V3 = 3,
 }
 

@@ -235,6 +235,10 @@ impl Shard {
             Entry::EvictMoved { time_ms, rev } => self.evict_moved(replicated, time_ms, rev),
             Entry::DropDay { time_ms, before_ms } => self.drop_days(replicated, time_ms, before_ms, point.index),
             Entry::ForgetSeries(forget) => self.forget_series(replicated, forget, point.index),
+            Entry::Cold { time_ms, entry } => {
+                replicated.advance(time_ms.unwrap_or(replicated.time_ms));
+                self.apply_cold(replicated, entry, point.index)?;
+            }
             Entry::DayDigest(digest) => self.expect_digest(digest),
             Entry::SetBudgets(budgets) => self.set_budgets(replicated, budgets),
             Entry::Delete(delete) => response.parts.extend(self.delete(replicated, delete, point.index)),
@@ -254,7 +258,7 @@ impl Shard {
         for part in parts {
             let names_series = part.left_out.is_none();
             let verdict = self.part(replicated, point.index, part)?;
-            if verdict.unresolved && names_series {
+            if verdict.unresolved && names_series && verdict.cold_day.is_none() {
                 metrics::count_violation("C4");
                 tracing::error!(shard = %self.id, %point, resolver_term, "a part names a series that the shard never had");
             }

@@ -9,7 +9,7 @@ use crate::state::{PageWriter, ShardState};
 use crate::store::CheckpointWriter;
 use model::LogPoint;
 use parking_lot::RwLock;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Time that applying one sample takes again in a replay, measured with the head bench and rounded up.
@@ -38,7 +38,7 @@ pub enum CheckpointReason {
     ReplayCost,
     /// The last one is old.
     Age,
-    /// Expired or forgotten data leaves the disk only after it.
+    /// Expired, cold or forgotten data leaves the disk only after it.
     Expiry,
     /// The node has nothing better to do.
     Idle,
@@ -165,6 +165,7 @@ impl Shard {
         });
         let (writer, flushed) = written.inspect_err(|_| self.unfreeze(since))?;
         let extra = frozen.state.replicated.extra.clone();
+        let cold = frozen.state.replicated.cold.clone();
         drop(frozen);
         let listing = self.listing.write();
         if let Err(error) = writer.commit(point, &extra) {
@@ -181,6 +182,11 @@ impl Shard {
         self.listed.lock().push(Listed { flip, slots: flushed });
         self.release_listed();
         self.imports.lock().checkpointed(imported);
+        *self.durable_cold.lock() = cold;
+        // The checkpoint is durable either way, and `clean_up` tries again.
+        if let Err(error) = self.release_cold_days(&AtomicBool::new(false)) {
+            tracing::error!(shard = %self.id, %error, "cannot release the local samples of a cold day");
+        }
         Ok(Some(point))
     }
 

@@ -7,6 +7,8 @@ use crate::state::{Tombstone, Tombstones};
 use crate::store::rewrite::Rewritten;
 use crate::store::{Day, Part, PartKind, RewritePlan};
 use model::Timestamp;
+use model::planted::{self, Bug};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -43,14 +45,16 @@ impl Shard {
     /// Rewrites every day that a delete applied before the call touches, so that nothing of what was deleted is left on this disk.
     ///
     /// # Errors
-    /// As [`Shard::rewrite_due`]; [`StoreError::Quarantined`] if a day waits for its repair, all others being done.
+    /// As [`Shard::rewrite_due`]; [`StoreError::Quarantined`] if a day waits for its repair, or [`StoreError::ColdDeletes`] if
+    /// one waits for its new object, all others being done.
     pub fn clean_tombstones(&self, stop: &AtomicBool) -> Result<(), StoreError> {
         let until = self.applied().map_or(0, |point| point.index);
+        self.cleaned_until.fetch_max(until, Ordering::SeqCst);
         self.checkpoint()?;
         let _alone = self.checkpointing.lock();
         // An index is made anew by the rewrite.
         let damaged: Vec<Part> = self.store().view().quarantined().filter(|part| part.kind.has_samples()).copied().collect();
-        let mut left = Ok(());
+        let mut left = self.release_cold_days(stop);
         for day in self.touched_days(|tombstone| tombstone.log_index <= until) {
             if let Some(part) = damaged.iter().find(|part| part.day == day) {
                 left = Err(StoreError::Quarantined { part: part.id, day: day.0 });
@@ -59,7 +63,30 @@ impl Shard {
             }
         }
         self.forget_tombstones();
-        left
+        left.and_then(|()| self.cold_day_with_deleted(until).map_or(Ok(()), |day| Err(StoreError::ColdDeletes { day: day.0 })))
+    }
+
+    /// Returns a cold day whose object, index or local samples may have something that a delete up to entry `until` hides.
+    fn cold_day_with_deleted(&self, until: u64) -> Option<Day> {
+        let (view, (tombstones, _)) = (self.store().view(), self.hidden());
+        let (tombstones, is_cold) = (tombstones.up_to(until), self.cold_or_durably_cold());
+        let is_touched = |part: &&Part| part.kind.has_samples() && is_cold(part.day) && tombstones.iter().any(|of| touches(of, part));
+        let state = self.replicated.lock();
+        let of_object = tombstones.iter().find_map(|tombstone| state.cold.day_behind(tombstone));
+        of_object.or_else(|| view.parts().iter().find(is_touched).map(|part| part.day))
+    }
+
+    /// Tells which days are cold now or in the checkpoint in force. They must not be rewritten: their parts are incomplete, and an index
+    /// that is built from these would lose series.
+    fn cold_or_durably_cold(&self) -> impl Fn(Day) -> bool {
+        let (now, durable) = (self.cold(), Arc::clone(&self.durable_cold.lock().state));
+        move |day| !planted::is(Bug::ColdDayRewritten) && (now.days.contains_key(&day) || durable.days.contains_key(&day))
+    }
+
+    /// Tells which deletes are due to be carried out at entry time `now_ms`.
+    pub(super) fn due_deletes(&self, now_ms: Timestamp) -> impl Fn(&Tombstone) -> bool {
+        let is_crowded = self.hidden().0.len() > TOMBSTONES_MAX / 4;
+        move |tombstone| is_crowded || tombstone.time_ms.saturating_add(DELETED_KEPT_MS) <= now_ms
     }
 
     fn carry_out(&self, plan: &RewritePlan, stop: &AtomicBool) -> Result<Rewritten, StoreError> {
@@ -87,13 +114,13 @@ impl Shard {
         let durable = view.point().map_or(0, |point| point.index);
         let (_, dropped_before_ms) = self.hidden();
         let kept = || view.parts().iter().filter(|part| part.kind.has_samples() && part.day.first_ms() >= dropped_before_ms);
-        let damaged = self.damaged_days();
-        if let Some((day, _)) = damaged.iter().find(|(_, has_samples)| !has_samples) {
+        let (damaged, is_cold) = (self.damaged_days(), self.cold_or_durably_cold());
+        if let Some((day, _)) = damaged.iter().find(|(day, has_samples)| !has_samples && !is_cold(*day)) {
             return Some(self.whole_day(*day));
         }
         let mut days: Vec<Day> = kept().map(|part| part.day).collect();
         days.dedup();
-        days.retain(|day| damaged.iter().all(|(of, _)| of != day));
+        days.retain(|day| !is_cold(*day) && damaged.iter().all(|(of, _)| of != day));
         let of_day = |day: Day| kept().filter(move |part| part.day == day).collect::<Vec<_>>();
         let is_growing = |day: Day| self.imports.lock().is_growing(day, now_ms);
         let over = days.iter().copied().find(|day| self.is_over(*day, now_ms) && !is_growing(*day) && wants_last_rewrite(&of_day(*day)));
@@ -116,8 +143,7 @@ impl Shard {
             })
         });
         merge.or_else(|| {
-            let is_crowded = self.hidden().0.len() > TOMBSTONES_MAX / 4;
-            let touched = self.touched_days(|tombstone| is_crowded || tombstone.time_ms.saturating_add(DELETED_KEPT_MS) <= now_ms);
+            let touched = self.touched_days(self.due_deletes(now_ms));
             let day = touched.into_iter().find(|day| damaged.iter().all(|(of, _)| of != day))?;
             Some(self.whole_day(day))
         })
@@ -136,11 +162,13 @@ impl Shard {
         RewritePlan { day, parts, is_whole_day: true, is_over: self.is_over(day, self.time_ms()) }
     }
 
-    /// Days with a part that may hold something that a delete, in the checkpoint in force, takes away.
+    /// Local days with a part that may hold something that a delete, in the checkpoint in force, takes away.
     fn touched_days(&self, is_meant: impl Fn(&Tombstone) -> bool) -> Vec<Day> {
         let view = self.store().view();
         let tombstones = self.tombstones_of(view.point().map_or(0, |point| point.index));
-        let is_touched = |part: &&Part| tombstones.iter().any(|tombstone| is_meant(tombstone) && touches(tombstone, part));
+        let is_cold = self.cold_or_durably_cold();
+        let is_touched =
+            |part: &&Part| !is_cold(part.day) && tombstones.iter().any(|tombstone| is_meant(tombstone) && touches(tombstone, part));
         let mut days: Vec<Day> = view.parts().iter().filter(is_touched).map(|part| part.day).collect();
         days.dedup();
         days
@@ -160,9 +188,12 @@ impl Shard {
             // The chunks of forgotten series are not flushed.
             return;
         }
+        // The index of a cold day follows its object, not the log.
+        let cold = state.cold.clone();
+        let parts = || view.parts().iter().filter(|part| part.kind.has_samples() || !cold.has(part.day));
         let is_done = |tombstone: &Tombstone| {
             // The chunks it met were cut, so the checkpoint brought all of them into parts.
-            tombstone.log_index <= durable && !view.parts().iter().any(|part| touches(tombstone, part))
+            tombstone.log_index <= durable && cold.day_behind(tombstone).is_none() && !parts().any(|part| touches(tombstone, part))
         };
         if state.tombstones.iter().any(is_done) {
             state.tombstones.retain(|tombstone| !is_done(tombstone));

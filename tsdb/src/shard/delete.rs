@@ -37,6 +37,7 @@ impl Shard {
             state.tombstones.push(Tombstone { matchers, first_ms, last_ms, log_index, time_ms: state.time_ms });
         }
         state.day_versions.delete(first_ms, last_ms, super::DayVersion { index: log_index, time_ms: state.time_ms });
+        state.cold.restart_thaws(first_ms, last_ms);
         // Readers learn of it only now: whoever knows of the delete finds no chunk that reaches across it.
         self.told.all(state);
         self.changes.lock().note(first_ms, last_ms, log_index);
@@ -69,6 +70,7 @@ impl Shard {
         let from_ms = state.bounds.map_or(before_ms, |(first, _)| first).max(state.dropped_before_ms);
         state.dropped_before_ms = before_ms;
         state.day_versions.drop_before(day);
+        state.cold.drop_before(day, state.time_ms);
         self.imports.lock().drop_days_before(day);
         state.tombstones.retain(|tombstone| tombstone.last_ms >= before_ms);
         if let Some(meter) = &mut state.meter {
@@ -99,8 +101,9 @@ impl Shard {
         self.told.hidden().0.len().saturating_add(sets) <= TOMBSTONES_MAX
     }
 
-    /// The first day that parts hold.
+    /// The first day that parts or objects hold.
     fn oldest_day_ms(&self) -> Option<Timestamp> {
-        self.store().view().parts().first().map(|part| part.day.first_ms())
+        let local = self.store().view().parts().first().map(|part| part.day);
+        local.into_iter().chain(self.cold().days.keys().next().copied()).min().map(Day::first_ms)
     }
 }

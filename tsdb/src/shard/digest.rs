@@ -3,11 +3,9 @@
 use super::Shard;
 use crate::entry::DayDigest;
 use crate::metrics;
-use crate::stats::series_digest;
 use crate::store::{Day, PartKind};
 use crate::view::{ReadError, TimeRange};
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Days whose hashes are kept in mind; older ones were compared long ago.
@@ -24,7 +22,7 @@ pub enum DigestCheck {
     Same,
     /// This replica holds something else: it, or the one that led, is wrong. Counted as a broken rule.
     Different,
-    /// The day changed meanwhile, or this replica cannot tell whether it did.
+    /// The day is cold or changed meanwhile, or this replica cannot tell whether it did.
     Unknown,
 }
 
@@ -39,19 +37,20 @@ impl Shard {
             return Some(day);
         }
         let view = self.store().view();
-        let parts = || view.parts().iter().filter(|part| part.kind.has_samples());
+        let cold = self.cold();
+        let parts = || view.parts().iter().filter(|part| part.kind.has_samples() && !cold.days.contains_key(&part.day));
         let day = parts().map(|part| part.day).rfind(|day| self.is_over(*day, self.time_ms()))?;
         let is_final = parts().filter(|part| part.day == day).all(|part| part.kind == PartKind::Day);
         (is_final && !self.digests.lock().0.contains_key(&day.0)).then_some(day)
     }
 
-    /// Hashes what this replica holds of a day; none if the day changed meanwhile. Reads all of the day.
+    /// Hashes what this replica holds of a day; none if the day is cold or changed meanwhile. Reads all of the day.
     ///
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn day_digest(self: &Arc<Self>, day: Day) -> Result<Option<DayDigest>, ReadError> {
         let at_index = self.applied().map_or(0, |point| point.index);
-        let digest = self.hash_day(day)?;
+        let Some(digest) = self.hash_day(day)? else { return Ok(None) };
         Ok(self.is_unchanged_since(range_of(day), at_index).then_some(DayDigest { day: day.0, at_index, digest }))
     }
 
@@ -61,20 +60,21 @@ impl Shard {
     /// # Errors
     /// Stored bytes cannot be read.
     pub fn settled_digest(self: &Arc<Self>) -> Result<Option<(u64, u64)>, ReadError> {
-        let at_index = self.applied().map_or(0, |point| point.index);
+        let (at_index, cold) = {
+            let state = self.replicated.lock();
+            (state.applied.map_or(0, |point| point.index), Arc::clone(&state.cold.state))
+        };
         let digest = self.digest()?;
         // An entry that is being applied may be in it in part, and is noted when it is done.
         let _waited = self.applied();
-        Ok(self.is_unchanged_since(TimeRange::ALL, at_index).then_some((at_index, digest)))
+        let is_settled = self.is_unchanged_since(TimeRange::ALL, at_index) && Arc::ptr_eq(&cold, &self.cold());
+        Ok(is_settled.then_some((at_index, digest)))
     }
 
-    fn hash_day(self: &Arc<Self>, day: Day) -> Result<u64, ReadError> {
-        let mut digest = 0u64;
-        self.read_view().select(&[], range_of(day), |series| {
-            digest = digest.wrapping_add(series_digest(&series));
-            ControlFlow::Continue(())
-        })?;
-        Ok(digest)
+    /// Returns `None` for a cold day.
+    fn hash_day(self: &Arc<Self>, day: Day) -> Result<Option<u64>, ReadError> {
+        let view = self.read_view();
+        (!view.cold().days.contains_key(&day)).then(|| view.digest(range_of(day))).transpose()
     }
 
     /// Whether no entry after `index` changed what lies in `range`, as far as this replica knows.
@@ -106,9 +106,9 @@ impl Shard {
         let Some(expected) = next else { return Ok(None) };
         let day = Day(expected.day);
         let found = self.hash_day(day)?;
-        let check = if found == expected.digest {
+        let check = if found == Some(expected.digest) {
             DigestCheck::Same
-        } else if self.is_unchanged_since(range_of(day), expected.at_index) {
+        } else if let Some(found) = found.filter(|_| self.is_unchanged_since(range_of(day), expected.at_index)) {
             metrics::count_violation("C1");
             let DayDigest { at_index, digest, .. } = expected;
             tracing::error!(shard = %self.id, day = day.0, at_index, leader = digest, own = found, "replicas hold different samples of a day");

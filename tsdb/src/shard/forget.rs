@@ -200,8 +200,8 @@ impl Shard {
         }
     }
 
-    /// Frees what views, checkpoints and compactions no longer need: replaced parts, tombstones that are carried out, and forgotten series.
-    /// It writes at most about `room_bytes`. Returns whether it deleted series records. Blocks on the disk, and checkpoints wait for it.
+    /// Frees what views, checkpoints and compactions no longer need: replaced parts, samples of cold days, tombstones that are carried
+    /// out, and forgotten series. It writes at most about `room_bytes`. Returns whether it deleted series records. Blocks on the disk, and checkpoints wait for it.
     ///
     /// # Errors
     /// [`StoreError::Cancelled`] once `stop` is set, or the store cannot be read or written. A later call continues.
@@ -209,6 +209,7 @@ impl Shard {
         let Some(_alone) = self.checkpointing.try_lock().filter(|_| !self.is_halted()) else { return Ok(false) };
         let store = self.store();
         store.reclaim()?;
+        self.release_cold_days(stop)?;
         self.remove_forgotten_from_head(&self.replicated.lock());
         self.forget_tombstones();
         // A replay from the last checkpoint needs every series that was known there.

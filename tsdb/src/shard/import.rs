@@ -7,6 +7,7 @@ mod duplicates;
 mod existing;
 mod load;
 mod replica;
+mod thaw;
 
 pub use load::ImportMemory;
 pub(super) use load::{ImportLoad, Pending};
@@ -39,8 +40,8 @@ const REPLAY_PER_PAGE: Duration = Duration::from_micros(1);
 const REPLAY_PER_COMPARED: Duration = Duration::from_nanos(30);
 
 impl Shard {
-    /// Applies a batch, or nothing of it if the shard map puts one of its pages elsewhere. Restores have no `quota`, and
-    /// neither have imports before feature level 9.
+    /// Applies a batch, or nothing of it if the shard map puts one of its pages elsewhere or its day is cold. Restores have no `quota`,
+    /// and neither have imports before feature level 9.
     pub(super) fn import(
         &self,
         state: &mut Replicated,
@@ -53,6 +54,9 @@ impl Shard {
         }
         if !batch.series.iter().all(|series| self.is_placed_here(state, series)) {
             return Ok(PartVerdict { stale_rows: vec![0], ..PartVerdict::default() });
+        }
+        if state.cold.has(batch.day) {
+            return Ok(PartVerdict::cold(batch.day));
         }
         let named = batch.series.iter().map(|series| Created { fp128: series.fp128, placement: series.placement, labels: series.labels });
         let named: Vec<Created<'_>> = named.collect();

@@ -22,6 +22,7 @@ impl Shard {
         state.ring.step_back(time_ms);
         state.elections.step_back(time_ms);
         state.tombstones.step_back(time_ms);
+        state.cold.step_back(time_ms);
         Arc::make_mut(&mut state.families).step_back(time_ms);
         // Time may go back to before a generation, whose moved series then count here again.
         let cutoff_ms = state.meter.as_ref().filter(|_| state.map.has_changed).map_or(time_ms, |meter| meter.cutoff_ms);
@@ -46,7 +47,7 @@ impl Shard {
     /// head, and must find the same series on every replica.
     fn return_from(&self, state: &Replicated, time_ms: Timestamp) -> Result<(), StoreError> {
         let view = self.store().view();
-        let days: BTreeSet<Day> = view.parts().iter().filter(|part| part.kind.has_samples()).map(|part| part.day).collect();
+        let days: BTreeSet<Day> = view.parts().iter().map(|part| part.day).collect();
         let stored =
             days.into_iter().filter(|day| day.last_ms() >= time_ms).fold(RoaringBitmap::new(), |all, day| all | view.series_of(day));
         let evicted: RoaringBitmap = {

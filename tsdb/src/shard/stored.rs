@@ -13,7 +13,7 @@ use crate::metadata::Families;
 use crate::postings::Index;
 use crate::record::Content;
 use crate::select::Source;
-use crate::state::{BatchRing, DayVersion, Elections, Exemplars, ImportElections, Meter, Replicated, Restored, Tombstone, read_page};
+use crate::state::{BatchRing, Cold, DayVersion, Elections, Exemplars, ImportElections, Meter, Replicated, Restored, Tombstone, read_page};
 use crate::store::{Day, ShardStore};
 use model::{SeriesId, Timestamp};
 use series::{Decoders, LabelSource};
@@ -78,6 +78,10 @@ impl Restored for State<'_, '_> {
 
     fn day_version(&mut self, day: Day, version: DayVersion) {
         self.replicated.day_versions.add(day.first_ms(), day.last_ms(), version);
+    }
+
+    fn cold(&mut self) -> &mut Cold {
+        &mut self.replicated.cold
     }
 
     fn ring(&mut self) -> &mut BatchRing {

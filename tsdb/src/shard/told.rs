@@ -1,6 +1,7 @@
 //! What callers other than apply ask of the replicated state, kept beside it: nobody waits for them while an entry is applied.
 
 use super::fence::MapState;
+use crate::cold::ColdState;
 use crate::entry::{Limits, RulesVersion, Twin};
 use crate::metadata::Families;
 use crate::state::{Elections, Replicated, Tombstones, covering};
@@ -46,6 +47,7 @@ struct Rules {
     map: MapState,
     tombstones: Tombstones,
     dropped_before_ms: Timestamp,
+    cold: Arc<ColdState>,
     budgets_version: u64,
 }
 
@@ -87,6 +89,7 @@ impl Told {
             map: MapState { generations: state.map.generations.as_slice().into(), seen_rev: state.map.seen_rev },
             tombstones: state.tombstones.clone(),
             dropped_before_ms: state.dropped_before_ms,
+            cold: Arc::clone(&state.cold.state),
             budgets_version: state.meter.as_ref().map_or(0, |meter| meter.budgets.version),
         };
     }
@@ -158,6 +161,10 @@ impl Told {
     pub(super) fn hidden(&self) -> (Tombstones, Timestamp) {
         let rules = self.rules.read();
         (rules.tombstones.clone(), rules.dropped_before_ms)
+    }
+
+    pub(super) fn cold(&self) -> Arc<ColdState> {
+        Arc::clone(&self.rules.read().cold)
     }
 
     pub(super) fn map(&self) -> MapState {

@@ -2,6 +2,7 @@
 
 use super::Shard;
 use super::write::metric_number;
+use crate::cold::ColdObject;
 use crate::db::corrupt;
 use crate::error::StoreError;
 use crate::head::{HeadChunk, Line, join};
@@ -47,6 +48,8 @@ struct HeadDay {
 impl Shard {
     /// Measures each metric on a day. Takes time linear in the series of the head, and in the bytes of the day unless they are cached.
     ///
+    /// The samples and bytes of a cold day are those of its object, divided among the metrics by their numbers of series.
+    ///
     /// Returns `None` if `stop` was set before the end. A later call continues from there.
     ///
     /// # Errors
@@ -77,6 +80,9 @@ impl Shard {
         }
         if let Some((first_ms, last_ms)) = times_ms {
             volume.include_times(first_ms, last_ms);
+        }
+        if let Some(cold) = self.cold().days.get(&day) {
+            volume = divide(&cold.object, &series);
         }
         if let Some(before) = before {
             store.series_by_name(before)?.into_values().for_each(|sids| series_before |= sids);
@@ -122,6 +128,17 @@ impl Shard {
         }
         found
     }
+}
+
+/// Estimates the samples and bytes that each metric has in an object.
+fn divide(object: &ColdObject, series: &SeriesByName) -> DayVolume {
+    let (mut volume, all) = (DayVolume::default(), series.values().map(RoaringBitmap::len).sum::<u64>());
+    for (name, sids) in series {
+        let share = |number: u64| (u128::from(number) * u128::from(sids.len()) / u128::from(all.max(1))) as u64;
+        volume.add(name, Volume { samples: share(object.samples), bytes: share(object.bytes), ..Volume::default() });
+        volume.include_times(object.day.first_ms(), object.day.last_ms());
+    }
+    volume
 }
 
 impl Unstored {

@@ -4,13 +4,14 @@ mod newcomers;
 
 use super::Shard;
 use super::apply::Fault;
-use super::judge::{Decision, judge, newest_of, settled};
+use super::cold::admitting_cold_day;
+use super::judge::{Decision, Newest, judge, newest_of, settled};
 use crate::entry::{Continuing, Created, EntryError, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
 use crate::head::{Decoded, Head, Line, join};
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
-use crate::state::{Replicated, Stored, Tombstones};
+use crate::state::{Replicated, Stored};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use model::hash::fp128;
@@ -91,13 +92,18 @@ impl<'a> Writer<'a> {
         Self { verdict: rejected.map(|rows| rows.into_verdict(self.is_taken)).unwrap_or_default(), continuing, ..self }
     }
 
-    /// Applies a part; nothing of it if it names a series that the shard never had.
+    /// Applies a part; nothing of it if it names a series that the shard never had, or needs a cold day.
     pub(super) fn write(
         mut self,
         state: &mut Replicated,
         mut rows: WriteRows<'a>,
         metadata: &[FamilyMetadata<'_>],
     ) -> Result<Written, Fault> {
+        if self.is_taken
+            && let Some(day) = admitting_cold_day(state, &rows).map_err(EntryError::from)?
+        {
+            return Ok(Written { verdict: PartVerdict::cold(day), shortest_distance_ms: None });
+        }
         if !self.resolve(state, &rows)? {
             return Ok(Written { verdict: PartVerdict { unresolved: true, ..PartVerdict::default() }, shortest_distance_ms: None });
         }
@@ -283,9 +289,9 @@ impl<'a> Writer<'a> {
                 self.record(state, head, (slot, row.ordinal), Record::float(sample))?;
                 continue;
             }
-            let find = || self.shard.find(&state.tombstones, head, slot, sample.timestamp_ms, &mut self.scratch);
+            let find = || self.shard.find(state, head, slot, sample.timestamp_ms, &mut self.scratch);
             let of_sample = (sample.timestamp_ms, Content::Float(sample.value.to_bits()));
-            let decision = judge(state.rules(), newest_of(line), of_sample, find)?;
+            let decision = judge(state.rules(), known_newest(state, line), of_sample, find)?;
             match decision {
                 Decision::Append => {
                     let before_ms = line.latest_ms();
@@ -323,8 +329,8 @@ impl<'a> Writer<'a> {
         let timestamp_ms = record.timestamp_ms;
         let record = as_stored(record, newest_content(state, line));
         let content = record.value.content();
-        let find = || self.shard.find(&state.tombstones, head, slot, timestamp_ms, &mut self.scratch);
-        let decision = judge(state.rules(), newest_of(line), (timestamp_ms, content), find)?;
+        let find = || self.shard.find(state, head, slot, timestamp_ms, &mut self.scratch);
+        let decision = judge(state.rules(), known_newest(state, line), (timestamp_ms, content), find)?;
         let before_ms = line.latest_ms();
         match decision {
             Decision::Append if self.refuses_wake(state, head, (slot, ordinal), (before_ms, timestamp_ms)) => return Ok(()),
@@ -382,16 +388,25 @@ fn as_stored(record: Record, newest: Option<Content>) -> Record {
     }
 }
 
+/// The newest sample of a line. In a cold day, only its time is known to every replica.
+#[inline]
+fn known_newest(state: &Replicated, line: &Line) -> Newest {
+    newest_of(line).map(|(t, content)| (t, content.filter(|_| !state.cold.holds(t))))
+}
+
 /// The newest sample of a line, unless it was deleted or its day dropped: what such a one was is not known once its series left the head.
 fn newest_content(state: &Replicated, line: &Line) -> Option<Content> {
-    newest_of(line).filter(|(t, _)| *t >= state.dropped_before_ms).and_then(|(_, content)| content)
+    known_newest(state, line).filter(|(t, _)| *t >= state.dropped_before_ms).and_then(|(_, content)| content)
 }
 
 impl Shard {
-    /// Looks a sample up in the logical content: the head, then what parts hold.
-    fn find(&self, tombstones: &Tombstones, head: &Head, slot: u32, t: Timestamp, scratch: &mut Decoded) -> Result<Option<Content>, Fault> {
+    /// Looks a sample up in the logical content: the head, then what parts hold. Finds nothing in a cold day.
+    fn find(&self, state: &Replicated, head: &Head, slot: u32, t: Timestamp, scratch: &mut Decoded) -> Result<Option<Content>, Fault> {
+        if state.cold.holds(t) {
+            return Ok(None);
+        }
         let (series, line) = head.series(slot).zip(head.line(slot)).expect("only apply removes a series from its slot");
-        let deleted_before = tombstones.before(t, || self.labels_of_series(series));
+        let deleted_before = state.tombstones.before(t, || self.labels_of_series(series));
         match settled(line.find(t, deleted_before, scratch)?) {
             Some(found) => Ok(found),
             None => Ok(self.find_stored(series.sid, series.metric, t, deleted_before)?),

@@ -42,6 +42,10 @@ impl DayVersions {
         self.0 = self.0.split_off(&day);
     }
 
+    pub(crate) fn get(&self, day: Day) -> Option<DayVersion> {
+        self.0.get(&day).copied()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Day, DayVersion)> {
         self.0.iter().map(|(day, version)| (*day, *version))
     }

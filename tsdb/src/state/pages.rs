@@ -11,6 +11,7 @@
 //!          | 16 time of early eviction | 17 day and number of imported series   (only after `EvictBefore` and `LimitedImport`)
 //!          | 20 range of forgotten series IDs                 (only after `ForgetSeries`)
 //!          | 21 HA replica that an import stored last (see `import_elections`)
+//!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //! ```
 //!
 //! Sealed chunks are not here: the same checkpoint writes them to parts.
@@ -73,6 +74,8 @@ enum Kind {
     Forgotten = 20,
     /// Written only after an import of a named HA replica: from feature level 9 on.
     ImportElection = 21,
+    /// Written only after a `ColdBegin` entry: from feature level 9 on.
+    Cold = 30,
 }
 
 /// Gathers records into pages and hands each full page to `sink`.
@@ -129,6 +132,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             imported_samples,
             bounds,
             day_versions,
+            cold,
             dropped_before_ms,
             tombstones,
             forgotten,
@@ -167,6 +171,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             }
         };
         day_versions.write(|version| record(Kind::DayVersion, version));
+        cold.write(|cold| record(Kind::Cold, cold));
         id_ranges(forgotten).for_each(|range| record(Kind::Forgotten, &encode_id_range(&range)));
         ring.write(|verdict| record(Kind::Verdict, verdict));
         elections.write(|followed| record(Kind::Election, followed));
@@ -285,6 +290,8 @@ pub(crate) trait Restored {
     fn ahead_until(&mut self, newest_ms: i64);
     /// The version of a day.
     fn day_version(&mut self, day: Day, version: DayVersion);
+    /// The state taken so far, to which cold days are added.
+    fn cold(&mut self) -> &mut super::Cold;
     /// The state taken so far, to which verdicts are added.
     fn ring(&mut self) -> &mut super::BatchRing;
     /// The state taken so far, to which senders that are followed are added.
@@ -334,6 +341,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
                 let (day, version) = DayVersions::read_record(&mut r)?;
                 into.day_version(day, version);
             }
+            k if k == Kind::Cold as u8 => into.cold().read(&mut r)?,
             k if k == Kind::Exemplar as u8 => into.exemplars().read(&mut r)?,
             k if k == Kind::Family as u8 => into.families().read(&mut r)?,
             k if k == Kind::Meter as u8 => *into.meter() = Some(Box::new(Meter::read(&mut r)?)),
@@ -344,7 +352,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Tombstone as u8 => into.tombstone(Tombstone::read(&mut r)?),
             k if k == Kind::Forgotten as u8 => into.forgotten(read_id_range(&mut r)?),
             k if k == Kind::Pair as u8 => into.pair(r.varint_u32()?, r.text()?, r.text()?),
-            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::ImportElection as u8 }.into()),
+            found => return Err(UnknownFormat { what: "the kind of a checkpoint's page", found, known: Kind::Cold as u8 }.into()),
         }
     }
     Ok(())

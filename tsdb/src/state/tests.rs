@@ -132,6 +132,9 @@ impl Restored for Sink {
     fn rules(&mut self, _: RulesVersion, _: Option<u32>) {
         self.taken += 1;
     }
+    fn cold(&mut self) -> &mut Cold {
+        &mut self.state.cold
+    }
     fn ring(&mut self) -> &mut BatchRing {
         &mut self.state.ring
     }
@@ -169,7 +172,7 @@ impl Restored for Sink {
 proptest! {
     #[test]
     fn any_bytes_are_read_as_a_page_of_a_checkpoint_or_refused(
-        kind in 0u8..23,
+        kind in 0u8..32,
         bytes in vec(prop_oneof![3 => 0u8..4, 1 => any::<u8>()], 0..400),
     ) {
         let page: Vec<u8> = [pages::FORMAT, kind].into_iter().chain(bytes).collect();

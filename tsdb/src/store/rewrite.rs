@@ -199,7 +199,7 @@ fn put_series(
     Ok(())
 }
 
-fn put_labels(out: &mut Vec<u8>, labels: &Labels) {
+pub(super) fn put_labels(out: &mut Vec<u8>, labels: &Labels) {
     for (name, value) in labels.iter() {
         push_label(out, name.as_bytes(), value.as_bytes());
     }

@@ -80,6 +80,7 @@ fn verdict() -> impl Strategy<Value = PartVerdict> {
             first_error,
             stale_rows,
             unresolved,
+            cold_day: u16::try_from(accepted % 100_000).ok().map(Day),
             excess,
         },
     )

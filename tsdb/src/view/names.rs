@@ -2,13 +2,12 @@
 
 mod in_head;
 
-use super::{ReadError, ReadView, TimeRange, Wanted};
+use super::{ReadError, ReadView, TimeRange};
 use crate::select::{Merged, OneByOne};
 use crate::state::Tombstones;
 use crate::store::Day;
 use model::{Labels, Matcher};
 use roaring::RoaringBitmap;
-use std::ops::ControlFlow;
 
 /// The series that names and values are asked of.
 pub(super) struct Among {
@@ -131,20 +130,20 @@ impl ReadView {
 
     /// Those of the series that a delete on the same days meets and that have nothing in the range. Only these are read.
     fn gone(&self, in_head: &RoaringBitmap, stored: &RoaringBitmap, range: TimeRange) -> Result<RoaringBitmap, ReadError> {
+        self.without_samples(self.touched(in_head, stored, range)?, (in_head, stored), range)
+    }
+
+    /// Those of the series that a delete on the same days meets.
+    pub(super) fn touched(&self, in_head: &RoaringBitmap, stored: &RoaringBitmap, range: TimeRange) -> Result<RoaringBitmap, ReadError> {
         let mut touched = RoaringBitmap::new();
         for tombstone in self.deletes_near(range).iter() {
             touched |= self.matching_in_head(&tombstone.matchers) & in_head;
             touched |= self.store.select(&tombstone.matchers, range.first_ms(), range.to_ms)? & stored;
         }
-        let mut gone = touched.clone();
-        self.visit(&mut touched.iter(), &(stored & &touched), Wanted::newest(range), &mut |series| {
-            gone.remove(series.sid);
-            ControlFlow::Continue(())
-        })?;
-        Ok(gone)
+        Ok(touched)
     }
 
-    fn in_head_and_range(&self, matchers: &[Matcher], range: TimeRange) -> Result<RoaringBitmap, ReadError> {
+    pub(super) fn in_head_and_range(&self, matchers: &[Matcher], range: TimeRange) -> Result<RoaringBitmap, ReadError> {
         let matching = self.matching_in_head(matchers);
         let head = self.head()?;
         let is_within = |t: i64| t > range.after_ms && t <= range.to_ms;

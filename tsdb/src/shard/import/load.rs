@@ -62,7 +62,11 @@ impl ImportLoad {
         self.pending.series_bytes += more.series_bytes;
     }
 
-    pub(super) fn note_day(&mut self, day: Day, time_ms: Timestamp, log_index: u64) {
+    pub(crate) fn forget_day(&mut self, day: Day) {
+        self.days.remove(&day);
+    }
+
+    pub(crate) fn note_day(&mut self, day: Day, time_ms: Timestamp, log_index: u64) {
         self.days.insert(day, LastImport { time_ms, log_index });
     }
 

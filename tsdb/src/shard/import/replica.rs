@@ -44,10 +44,11 @@ impl Importer<'_> {
         series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut imported))?;
         let deleted = state.tombstones.of(&labels_of(series.labels)?);
         let (first_ms, last_ms) = extended(series, REACH_MS);
-        // Each replica of the shard removes the parts of a dropped day at its own time.
+        // Each replica of the shard removes the parts of a dropped or cold day at its own time.
         let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder)?;
         self.replay += REPLAY_PER_TIMESTAMP * (imported.len() + found.len()) as u32;
-        let mut stored: Vec<Timestamp> = found.iter().map(|(t, _)| *t).filter(|t| imported.binary_search(t).is_err()).collect();
+        let mut stored: Vec<Timestamp> =
+            found.iter().map(|(t, _)| *t).filter(|t| !state.cold.holds(*t) && imported.binary_search(t).is_err()).collect();
         stored.dedup();
         let times = Times { imported: &imported, stored: &stored };
         if is_standby(state, series) && times.distance_ms(series.range().0) <= IMPORT_FAILOVER_MS {

@@ -5,7 +5,7 @@
 
 use super::{Column, Merger, Page, StoredPages};
 use crate::chunk::{gist, is_plain};
-use crate::error::{Corruption, StoreError};
+use crate::error::Corruption;
 use crate::head::HeadChunk;
 use crate::state::Deleted;
 use crate::store::StoredPage;
@@ -47,7 +47,7 @@ impl StoredPages {
     pub(in crate::view) fn complete(
         &mut self,
         sid: u32,
-        read: impl FnOnce(&mut dyn FnMut(StoredPage<'_>)) -> Result<(), StoreError>,
+        read: impl FnOnce(&mut dyn FnMut(StoredPage<'_>)) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
         let (mut pages, mut is_same) = (self.of(sid), true);
         read(&mut |page| is_same = is_same && pages.next().is_some_and(|number| self.bring(number, &page)))?;

@@ -1,0 +1,158 @@
+//! Applies the entries about cold days, and tells the leader which to propose.
+//!
+//! A replica may hold samples of a cold day: those from before it was cooled, and those of a thaw. With tombstones applied they are always
+//! a subset of the object, so reads merge both. Replicas drop them at different times, so apply never looks at them (`invariants.md` C1).
+
+mod release;
+
+use super::Shard;
+use super::apply::Fault;
+use crate::cold::{ColdDay, ColdDeletes, ColdState, OutdatedDay};
+use crate::entry::{ColdEntry, RulesVersion, WriteRows};
+use crate::error::Corruption;
+use crate::record::Item;
+use crate::state::{DayVersion, Replicated, Tombstones};
+use crate::store::Day;
+use model::Timestamp;
+use roaring::RoaringBitmap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Shard {
+    pub(super) fn apply_cold(&self, state: &mut Replicated, entry: ColdEntry<'_>, log_index: u64) -> Result<(), Fault> {
+        match entry {
+            ColdEntry::Begin(upload) => state.begin_upload(upload),
+            ColdEntry::Abandon(stem) => state.cold.abandon_if(state.time_ms, |upload| upload.stem == stem),
+            ColdEntry::DayCold { version, object, series } => {
+                let day = object.day;
+                if state.finish_upload(version, object, series) {
+                    self.imports.lock().forget_day(day);
+                    self.request_checkpoint();
+                }
+            }
+            ColdEntry::Advance { day, version } => state.advance_cold_day(day, version),
+            ColdEntry::ThawPages { day, version, position, batch } => {
+                let is_next = state.cold_day_at(day, version).is_some_and(|cold| position == 0 || cold.thawed == Some(position));
+                if is_next && batch.day == day && self.add_thawed(state, &batch, log_index)? {
+                    state.cold.note_thawed(day, position, log_index);
+                }
+            }
+            ColdEntry::ThawEnd { day, version, entries } => {
+                if state.end_thaw(day, version, entries) {
+                    // The day is compacted and compared like an imported one.
+                    self.imports.lock().note_day(day, state.time_ms, log_index);
+                }
+            }
+            ColdEntry::Removed(stems) => state.cold.forget_garbage(stems),
+        }
+        self.told.all(state);
+        self.note_change();
+        Ok(())
+    }
+
+    /// What the shard has in the object store. Does not wait for apply.
+    #[must_use]
+    pub fn cold(&self) -> Arc<ColdState> {
+        self.told.cold()
+    }
+
+    /// The local days with samples that end before `before_ms` and may be cooled, oldest first. They are over and undamaged, and have
+    /// neither changed nor thawed for [`crate::ShardConfig::cold_settle`]. Waits for an entry that is being applied.
+    #[must_use]
+    pub fn days_to_cool(&self, before_ms: Timestamp, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
+        let (view, damaged) = (self.store().view(), self.damaged_days());
+        let durable = view.point().map_or(0, |point| point.index);
+        // After time has stepped back, a change can lie far ahead.
+        let has_settled = |time_ms: Timestamp| u128::from(now_ms.abs_diff(time_ms)) >= self.config.cold_settle.as_millis();
+        let state = self.replicated.lock();
+        if state.rules_version < RulesVersion::V3 {
+            return Vec::new();
+        }
+        let has_samples = |day: Day, version: DayVersion| {
+            let may_be_in_head = version.index > durable && state.meter.as_ref().is_none_or(|meter| meter.stored.contains_key(&day.0));
+            may_be_in_head || view.parts().iter().any(|part| part.day == day && part.kind.has_samples())
+        };
+        let old = state.day_versions.iter().take_while(|(day, _)| day.last_ms() < before_ms && self.is_over(*day, now_ms));
+        old.filter(|(day, _)| !state.cold.has(*day) && damaged.iter().all(|(of, _)| of != day))
+            .filter(|(day, version)| has_settled(version.time_ms) && state.cold.thawed_ms.get(day).copied().is_none_or(has_settled))
+            .filter(|(day, version)| has_samples(*day, *version))
+            .collect()
+    }
+
+    /// The cold days whose version is newer than their object, oldest first. Reads the index of each, and waits for an entry that is being
+    /// applied.
+    #[must_use]
+    pub fn cold_days_with_deletes(self: &Arc<Self>) -> Vec<OutdatedDay> {
+        let (outdated, tombstones): (Vec<_>, _) = {
+            let state = self.replicated.lock();
+            let versions =
+                state.cold.state.days.iter().filter_map(|(day, cold)| Some((*day, cold.log_index, state.day_versions.get(*day)?)));
+            (versions.filter(|(_, log_index, version)| *log_index < version.index).collect(), state.tombstones.clone())
+        };
+        let (view, is_due) = (self.read_view(), self.due_deletes(self.time_ms()));
+        let cleaned_until = self.cleaned_until.load(Ordering::SeqCst);
+        let describe = |(day, log_index, version): (Day, u64, DayVersion)| {
+            let later = || tombstones.iter().filter(|later| later.log_index > log_index && later.meets(day.first_ms(), day.last_ms()));
+            let may_match = later().any(|tombstone| view.may_have(&tombstone.matchers, day));
+            OutdatedDay { day, version, may_match, is_due: later().any(|later| later.log_index <= cleaned_until || is_due(later)) }
+        };
+        outdated.into_iter().map(describe).collect()
+    }
+
+    /// Returns the deletes that hide samples of the object of `cold`. Returns `None` if the day has another object by now or is local,
+    /// because the shard may then have dropped some of them. Waits for an entry that is being applied.
+    #[must_use]
+    pub fn cold_deletes(&self, cold: &ColdDay) -> Option<ColdDeletes> {
+        let (day, state) = (cold.object.day, self.replicated.lock());
+        let log_index = state.cold.state.days.get(&day).filter(|current| current.object == cold.object)?.log_index;
+        let mut tombstones: Tombstones = state.tombstones.meeting(day.first_ms(), day.last_ms());
+        tombstones.retain(|tombstone| tombstone.log_index > log_index);
+        Some(ColdDeletes { version: state.day_versions.get(day)?, log_index, tombstones })
+    }
+
+    /// The cold days with a damaged index that only [`Shard::repair_cold_index`] can rebuild. Waits for an entry that is being applied.
+    #[must_use]
+    pub fn cold_days_without_index(&self) -> Vec<Arc<ColdDay>> {
+        let view = self.store().view();
+        let mut days: Vec<Day> = view.quarantined().filter(|part| !part.kind.has_samples()).map(|part| part.day).collect();
+        days.dedup();
+        let state = self.replicated.lock();
+        days.iter().filter(|day| !state.cold.to_index.contains_key(day)).filter_map(|day| state.cold.state.days.get(day)).cloned().collect()
+    }
+
+    /// Has the next checkpoint, which is then due, rebuild the index of a cold day. `series` are the IDs in the directory of its object.
+    /// Does nothing if the day has another object by now or is local.
+    pub fn repair_cold_index(&self, cold: &ColdDay, series: RoaringBitmap) {
+        let (day, mut state) = (cold.object.day, self.replicated.lock());
+        if state.cold.state.days.get(&day).is_some_and(|current| current.object == cold.object) {
+            state.cold.to_index.insert(day, Arc::new(series));
+            self.request_checkpoint();
+        }
+    }
+}
+
+/// Returns a cold day into which the sample windows admit a sample of `rows`. Reads the rows only if the windows overlap a cold day.
+pub(super) fn admitting_cold_day(state: &Replicated, rows: &WriteRows<'_>) -> Result<Option<Day>, Corruption> {
+    let window_ms = state.limits.late_window_ms.max(state.limits.out_of_order_window_ms).min(state.limits.retention_ms);
+    let admitted_ms = state.time_ms.saturating_sub(window_ms)..=state.accepted_until_ms();
+    if state.cold.state.days_in(*admitted_ms.start(), *admitted_ms.end()).next().is_none() {
+        return Ok(None);
+    }
+    let (mut rows, mut found) = (rows.clone(), None);
+    let mut check = |t: Timestamp| {
+        if found.is_none() && admitted_ms.contains(&t) && state.cold.holds(t) {
+            found = Day::of(t);
+        }
+    };
+    while let Some(row) = rows.next_row()? {
+        for _ in 0..row.samples {
+            check(rows.next_sample()?.timestamp_ms);
+        }
+        for _ in 0..row.records {
+            if let Item::Sample(record) = rows.next_record()? {
+                check(record.timestamp_ms);
+            }
+        }
+    }
+    Ok(found)
+}
