@@ -5,6 +5,7 @@ mod admission;
 mod blocks;
 mod budgets;
 mod churn;
+mod cold;
 mod counts;
 mod crash;
 mod day_versions;
