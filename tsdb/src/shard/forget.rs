@@ -209,9 +209,10 @@ impl Shard {
         let Some(_alone) = self.checkpointing.try_lock().filter(|_| !self.is_halted()) else { return Ok(false) };
         let store = self.store();
         store.reclaim()?;
-        self.release_cold_days(stop)?;
+        let released = self.release_cold_days(stop);
         self.remove_forgotten_from_head(&self.replicated.lock());
         self.forget_tombstones();
+        released?;
         // A replay from the last checkpoint needs every series that was known there.
         let durable = store.point().map_or(0, |point| point.index);
         let (forgotten, is_unlisted) = {

@@ -5,6 +5,7 @@ use crate::entry::Delete;
 use crate::error::StoreError;
 use crate::state::Replicated;
 use crate::store::Day;
+use crate::store::rewrite::RECORDS_AT_ONCE;
 use model::Timestamp;
 use roaring::RoaringBitmap;
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Shard {
-    /// Sets entry time to `time_ms` if that is earlier, together with every time that something waits for. O(series of the current day).
+    /// Sets entry time to `time_ms` if that is earlier, together with every time that something waits for. O(series of the shard).
     pub(super) fn step_back(&self, state: &mut Replicated, time_ms: Timestamp, log_index: u64) -> Result<(), StoreError> {
         if time_ms >= state.time_ms {
             return Ok(());
@@ -48,8 +49,14 @@ impl Shard {
     fn return_from(&self, state: &Replicated, time_ms: Timestamp) -> Result<(), StoreError> {
         let view = self.store().view();
         let days: BTreeSet<Day> = view.parts().iter().map(|part| part.day).collect();
-        let stored =
+        let mut stored =
             days.into_iter().filter(|day| day.last_ms() >= time_ms).fold(RoaringBitmap::new(), |all, day| all | view.series_of(day));
+        // A replica that has carried out a delete has the time of the deleted samples only in the records of their series.
+        let others: Vec<u32> = (view.listed_series() - &stored - &*state.forgotten).iter().collect();
+        for sids in others.chunks(RECORDS_AT_ONCE) {
+            stored
+                .extend(sids.iter().zip(view.records(sids)?).filter(|(_, record)| record.newest_ms >= Some(time_ms)).map(|(sid, _)| *sid));
+        }
         let evicted: RoaringBitmap = {
             let head = self.head.read();
             stored.iter().filter(|sid| head.slot_of_sid(*sid).is_none()).collect()

@@ -5,7 +5,7 @@ use super::series::NewRecord;
 use super::{Day, Part, ShardStore, StoreView};
 use crate::error::StoreError;
 use crate::select::Source;
-use model::SeriesId;
+use model::{SeriesId, Timestamp};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,19 +38,24 @@ impl ShardStore {
     /// Notes the time of the last sample in the record of each series that ends on `day`, because it decides what is out of order.
     fn remember_ends(&self, day: Day, stop: &AtomicBool) -> Result<(), StoreError> {
         let view = self.view();
-        each_section(&view.not_indexed_after(day), stop, |sids| {
-            let mut by_metric = BTreeMap::<u32, RoaringBitmap>::new();
-            for (sid, record) in sids.iter().zip(view.records(sids)?) {
-                by_metric.entry(record.metric).or_default().insert(*sid);
-            }
-            let mut last: Vec<_> = view.last_of_day(&by_metric, day)?.into_iter().collect();
-            last.sort_unstable();
-            self.remember_newest(&last)
-        })
+        each_section(&view.not_indexed_after(day), stop, |sids| self.remember_newest(&view.last_times(day, sids)?))
     }
 }
 
 impl StoreView {
+    /// Returns the time of the last sample of each of these listed series that has any in the parts of a day, in the order of their IDs.
+    pub(crate) fn last_times(&self, day: Day, sids: &[u32]) -> Result<Vec<(u32, Timestamp)>, StoreError> {
+        let mut by_metric = BTreeMap::<u32, RoaringBitmap>::new();
+        for sids in sids.chunks(RECORDS_AT_ONCE) {
+            for (sid, record) in sids.iter().zip(self.records(sids)?) {
+                by_metric.entry(record.metric).or_default().insert(*sid);
+            }
+        }
+        let mut last: Vec<_> = self.last_of_day(&by_metric, day)?.into_iter().collect();
+        last.sort_unstable();
+        Ok(last)
+    }
+
     /// The series of a day that no readable index of a later day lists.
     fn not_indexed_after(&self, day: Day) -> RoaringBitmap {
         let mut series = self.series_of(day);

@@ -86,10 +86,13 @@ impl Shard {
                 missing -= view.select(&tombstone.matchers, first_ms, last_ms)?;
             }
         }
-        if !missing.is_empty() {
+        let with_samples = view.last_times(day, &missing.iter().collect::<Vec<_>>())?.len() as u64;
+        if with_samples > 0 {
             metrics::count_violation("C1");
-            return Err(StoreError::NotInObject { day: day.0, series: missing.len() });
+            return Err(StoreError::NotInObject { day: day.0, series: with_samples });
         }
+        // No delete explains why these are gone, so the index keeps them.
+        let wanted = wanted | missing;
         let segments = view.parts().iter().filter(|part| part.day == day && !part.kind.has_samples()).count();
         Ok((segments > 1 || indexed != wanted).then_some(wanted))
     }

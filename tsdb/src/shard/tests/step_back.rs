@@ -94,3 +94,15 @@ fn c5_ha_failover_exemplars_and_fences_work_after_a_step_back() {
     replica.apply(entry::fence(T0, &Generation { generation: 2, rev: 2, from_ms, shards: vec![ShardId(8)] }));
     assert_eq!(replica.shard.map_state().fence(2, 2), FenceState::Accepted);
 }
+
+#[test]
+fn c1_a_deleted_series_is_active_again_whether_or_not_a_replica_has_carried_out_the_delete() {
+    let mut replica = Replica::new();
+    replica.apply(entry::set_budgets(&entry::Budgets { version: 1, active_ms: HOUR, ..entry::Budgets::default() }));
+    replica.write(T0, 1, &[(series(0), T0, 1.0)]);
+    replica.apply(life::delete(T0, T0, vec![Matcher::equal("instance", "host-0")]));
+    replica.shard.clean_tombstones(&AtomicBool::new(false)).unwrap();
+    replica.apply(entry::evict_idle(T0 + 9 * HOUR));
+    replica.apply(entry::step_back(T0 - HOUR));
+    assert_eq!([replica.shard.usage().active, replica.full_replay().shard.usage().active], [1, 1]);
+}
