@@ -35,10 +35,10 @@ impl ShardStore {
         })
     }
 
-    /// Notes the time of the last sample in the record of each series that ends on `day`, because it decides what is out of order.
+    /// Notes the time of the last sample in the record of each series that may end on `day`, because it decides what is out of order.
     fn remember_ends(&self, day: Day, stop: &AtomicBool) -> Result<(), StoreError> {
         let view = self.view();
-        each_section(&view.not_indexed_after(day), stop, |sids| self.remember_newest(&view.last_times(day, sids)?))
+        each_section(&view.ending_on(day), stop, |sids| self.remember_newest(&view.last_times(day, sids)?))
     }
 }
 
@@ -56,10 +56,10 @@ impl StoreView {
         Ok(last)
     }
 
-    /// The series of a day that no readable index of a later day lists.
-    fn not_indexed_after(&self, day: Day) -> RoaringBitmap {
-        let mut series = self.series_of(day);
-        for segment in self.segments(day.last_ms() + 1, i64::MAX).flatten() {
+    /// The series of a day that no readable index of the next day lists.
+    fn ending_on(&self, day: Day) -> RoaringBitmap {
+        let (mut series, next_ms) = (self.series_of(day), day.last_ms() + 1);
+        for segment in self.segments(next_ms, next_ms).flatten() {
             series -= segment.all();
         }
         series
