@@ -98,7 +98,7 @@ fn c5_ha_failover_exemplars_and_fences_work_after_a_step_back() {
 #[test]
 fn c1_a_deleted_series_is_active_again_whether_or_not_a_replica_has_carried_out_the_delete() {
     let mut replica = Replica::new();
-    replica.apply(entry::set_budgets(&entry::Budgets { version: 1, active_ms: HOUR, ..entry::Budgets::default() }));
+    replica.apply(entry::set_budgets(&Budgets { version: 1, active_ms: HOUR, ..Budgets::default() }));
     replica.write(T0, 1, &[(series(0), T0, 1.0)]);
     replica.apply(life::delete(T0, T0, vec![Matcher::equal("instance", "host-0")]));
     replica.shard.clean_tombstones(&AtomicBool::new(false)).unwrap();
