@@ -6,6 +6,7 @@ mod blocks;
 mod budgets;
 mod churn;
 mod compressed;
+mod cold;
 mod counts;
 mod crash;
 mod day_versions;

@@ -55,15 +55,16 @@ impl Importer<'_> {
         series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut imported))?;
         let deleted = state.tombstones.of(&labels_of(series.labels)?);
         let (first_ms, last_ms) = extended(series, REACH_MS);
-        // Each replica of the shard removes the parts of a dropped day at its own time.
+        // Each replica of the shard removes the parts of a dropped or cold day at its own time.
         let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder)?;
         self.replay += REPLAY_PER_TIMESTAMP * (imported.len() + found.len()) as u32;
         let (mut stored, mut foreign_hours) = (Vec::new(), Vec::new());
-        for samples in found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
+        for samples in =
+            found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
             let hour = hour_of(samples[0].0);
             if replica_of(series).is_none_or(|replica| state.import_sources.replica(sid, hour) != Some(replica)) {
                 foreign_hours.push(hour);
-                stored.extend(samples.iter().map(|(t, _)| *t).filter(|t| imported.binary_search(t).is_err()));
+                stored.extend(samples.iter().map(|(t, _)| *t).filter(|t| !state.cold.holds(*t) && imported.binary_search(t).is_err()));
             }
         }
         stored.dedup();
