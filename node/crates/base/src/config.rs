@@ -11,6 +11,7 @@ mod address;
 mod aws;
 mod backup;
 mod cgroup;
+mod cold;
 mod egress;
 mod error;
 mod features;
@@ -22,6 +23,7 @@ mod resolve;
 mod rules;
 mod scrape;
 pub mod settings;
+mod store;
 mod tls;
 mod value;
 
@@ -33,7 +35,8 @@ use std::time::Duration;
 
 pub use address::{Address, AddressError};
 pub use aws::{CredentialSource, SnsConfig, TopicGrant, WebIdentity, topic_region};
-pub use backup::{AzureConfig, AzureCredentials, BackupConfig, BackupLocation, BucketService, S3Config};
+pub use backup::BackupConfig;
+pub use cold::ColdConfig;
 pub use egress::{EgressConfig, EmergencyConfig, HostPattern, ProxyConfig};
 pub use error::{ConfigError, Fact, Origin, Problem};
 pub use features::{FeatureError, QueryFeatures};
@@ -44,6 +47,7 @@ pub use resolve::Effective;
 pub use rules::RulesConfig;
 pub use scrape::{ScrapeConfig, ScrapeEnvironment};
 pub use settings::{Flags, Setting};
+pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3Config};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
 
@@ -76,6 +80,8 @@ pub struct Config {
     pub audit: AuditConfig,
     /// The backup store and schedule.
     pub backup: BackupConfig,
+    /// The cold tier.
+    pub cold: ColdConfig,
     /// The names that AWS clients see, and the node's own AWS credentials.
     pub aws: AwsConfig,
     /// The addresses that receivers may connect to.

@@ -111,7 +111,8 @@ impl MetaState {
             Part::Configuration(_) => {
                 let (limits, service) = (workspace?.limits, &workspace?.service);
                 let periods = (limits.retention_ms, limits.out_of_order_window_ms, limits.late_window_ms);
-                version_of_json(&(periods, service.rule_query_offset_s.unwrap_or(0), &service.label_set_limits))
+                let settings = (periods, service.rule_query_offset_s.unwrap_or(0), &service.label_set_limits);
+                service.cold_after_days.map_or_else(|| version_of_json(&settings), |days| version_of_json(&(settings, days)))
             }
             Part::Quotas(_) => version_of_json(&workspace?.quotas),
             Part::IngestRules(_) => workspace?.service.ingest.version(),

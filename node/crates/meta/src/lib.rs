@@ -185,6 +185,9 @@ pub const LEVEL_GAPS: u32 = 9;
 /// The level from which a restore keeps the session keys of the backup, so that the sessions of senders stay valid.
 pub const LEVEL_RESTORED_SESSIONS: u32 = 9;
 
+/// The level from which shards can keep old days in the cold store, and workspaces have a setting for it.
+pub const LEVEL_COLD: u32 = 9;
+
 /// The level from which the meta group keeps a catalog of backups, and a backup can leave out workspaces.
 pub const LEVEL_BACKUP_CATALOG: u32 = 9;
 

@@ -26,6 +26,10 @@ pub struct ServiceRecord {
     pub rule_query_offset_s: Option<u32>,
     /// Whether retention or another value of the configuration was set by the user.
     pub is_configured: bool,
+    /// Days from the end of a day until it moves to the cold store. 0 keeps all days local, and `None` follows `cold.after`. From the level
+    /// [`LEVEL_COLD`](super::LEVEL_COLD) on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cold_after_days: Option<u32>,
     /// Rules that keep some series for a shorter time; from the level [`LEVEL_IMPORT`](super::LEVEL_IMPORT) on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retention_rules: Vec<RetentionRecord>,
@@ -225,6 +229,11 @@ pub enum ServiceCommand {
         rule_query_offset_s: Option<u32>,
         /// All limits of label sets.
         label_set_limits: Option<Vec<LabelSetLimit>>,
+    },
+    /// Sets [`ServiceRecord::cold_after_days`]; from the level [`LEVEL_COLD`](super::LEVEL_COLD) on.
+    SetColdAfter {
+        /// The new value.
+        days: Option<u32>,
     },
     /// Replaces the retention rules; from the level [`LEVEL_IMPORT`](super::LEVEL_IMPORT) on.
     PutRetentionRules {

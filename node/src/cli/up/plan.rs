@@ -74,9 +74,8 @@ pub(super) fn plan(args: &UpArgs) -> Result<Vec<Node>, PlanError> {
     }
     let nodes: Vec<(Node, Flags)> = (1..=args.nodes).map(|number| lay_out(args, number)).collect();
     let mut problems = flags_set_by_up(args);
-    if let Some((_, flags)) = nodes.first()
-        && let Err(error) = Config::load(flags, &args.file)
-    {
+    // The nodes differ in their data directory, which must lie apart from the cold store.
+    if let Some(error) = nodes.iter().find_map(|(_, flags)| Config::load(flags, &args.file).err()) {
         problems.extend(error.problems);
     }
     if problems.is_empty() { Ok(nodes.into_iter().map(|(node, _)| node).collect()) } else { Err(ConfigError { problems }.into()) }
@@ -229,6 +228,14 @@ mod tests {
         assert_eq!(told, ["optional", "required", "/d/tls/node-2.crt", "/d/tls/node-2.key", "/d/tls/ca.crt"]);
         let error = plan(&up(&["--tls", "--rpc.tls-ca-file=x"])).unwrap_err();
         assert!(error.to_string().contains("rpc.tls_ca_file is set by `flotilla up`"), "{error}");
+    }
+
+    #[test]
+    fn the_cold_store_is_not_in_the_directory_of_any_node() {
+        let error = plan(&up(&["--data=/d", "--cold.url=file:///d/node-3/cold"])).unwrap_err();
+        assert!(error.to_string().contains("cold.url and node.data must not contain each other"), "{error}");
+        let nodes = plan(&up(&["--data=/d", "--cold.url=file:///d/cold"])).unwrap();
+        assert_eq!(flags_of(&nodes[2]).get(&settings::COLD_URL), Some("file:///d/cold"));
     }
 
     #[test]

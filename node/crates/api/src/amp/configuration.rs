@@ -1,4 +1,4 @@
-//! The configuration of a workspace: retention, windows, limits of label sets.
+//! The configuration of a workspace: retention, windows, the cold tier, limits of label sets.
 
 use super::ControlError;
 use super::input::{Input, change_if, described};
@@ -9,12 +9,12 @@ use crate::http::respond;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster::propagation;
-use meta::LEVEL_WRITE_RULES_V2;
 use meta::conditional::Part;
 use meta::retention::{DAY_MS, RETENTION_DAYS_MAX};
 use meta::service::{LabelSetLimit, ServiceCommand};
 use meta::state::WorkspaceRecord;
-use serde::{Deserialize, Serialize};
+use meta::{LEVEL_COLD, LEVEL_WRITE_RULES_V2};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -36,6 +36,17 @@ struct UpdateBody {
     /// Not part of AMP's API.
     late_window_in_seconds: Option<i64>,
     rule_query_offset_in_seconds: Option<i64>,
+    /// Not part of AMP's API.
+    #[serde(default, deserialize_with = "cold_after")]
+    cold_after_days: Option<ColdAfter>,
+}
+
+/// A new value of `coldAfterDays`. `null` returns to the default of the cluster.
+#[derive(Clone, Copy, Debug, Deserialize)]
+struct ColdAfter(Option<i64>);
+
+fn cold_after<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<ColdAfter>, D::Error> {
+    ColdAfter::deserialize(deserializer).map(Some)
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -62,11 +73,14 @@ pub(super) async fn describe(node: &ApiHandle, input: &Input) -> Result<Response
 /// `PATCH /workspaces/{id}/configuration`: what is absent stays.
 pub(super) async fn update(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let body: UpdateBody = input.body()?;
-    let token = body.client_token.clone();
-    let command = checked(body)?;
+    let (token, cold_after) = (body.client_token.clone(), body.cold_after_days);
+    let mut command = checked(body)?;
     let id = input.workspace();
     if let ServiceCommand::Configure { late_window_ms: Some(late_window_ms), retention_ms, .. } = command {
         check_late_window(node, id, late_window_ms, retention_ms).await?;
+    }
+    if let Some(cold_after) = check_cold_after(node, id, cold_after, &command).await? {
+        command = ServiceCommand::Batch { commands: vec![command, cold_after] };
     }
     let expectation = input.expect(node, granted, Part::Configuration(id.to_owned()));
     change_if(node, id, command, token, (ResourceType::Workspace, id), expectation).await?;
@@ -88,6 +102,43 @@ async fn check_late_window(node: &ApiHandle, id: &str, late_window_ms: i64, rete
     Ok(())
 }
 
+/// Checks that the sample windows end before a day cools, also if only the windows change. Returns the command for a new value.
+async fn check_cold_after(
+    node: &ApiHandle,
+    id: &str,
+    given: Option<ColdAfter>,
+    configure: &ServiceCommand,
+) -> Result<Option<ServiceCommand>, ControlError> {
+    const FIELD: &str = "coldAfterDays";
+    let ServiceCommand::Configure { late_window_ms: late_ms, out_of_order_window_ms: out_of_order_ms, .. } = *configure else {
+        return Ok(None);
+    };
+    if given.is_none() && late_ms.is_none() && out_of_order_ms.is_none() {
+        return Ok(None);
+    }
+    let (meta, workspace) = described(node, id).await?;
+    let days = given.map_or(workspace.service.cold_after_days.map(i64::from), |ColdAfter(days)| days);
+    if days.is_some_and(|days| !(0..=RETENTION_DAYS_MAX).contains(&days)) {
+        return Err(ControlError::field(FIELD, "0 to 36500, or null for the default"));
+    }
+    let limits = workspace.limits;
+    let window_ms = late_ms.unwrap_or(limits.late_window_ms).max(out_of_order_ms.unwrap_or(limits.out_of_order_window_ms));
+    if let Some(days) = days.filter(|days| *days > 0 && days * DAY_MS < window_ms) {
+        let reason = format!("{days} is shorter than the late window or the out-of-order window ({} seconds)", window_ms / 1000);
+        return Err(ControlError::field(FIELD, &reason));
+    }
+    if given.is_none() {
+        return Ok(None);
+    }
+    if days.is_some_and(|days| days > 0) && node.config().cold.location.is_none() {
+        return Err(ControlError::field(FIELD, "the cluster has no cold store (--cold.url)"));
+    }
+    if meta.level < LEVEL_COLD {
+        return Err(ControlError::Unavailable(format!("{FIELD} can be set once all nodes are upgraded")));
+    }
+    Ok(Some(ServiceCommand::SetColdAfter { days: days.and_then(|days| u32::try_from(days).ok()) }))
+}
+
 fn description(workspace: &WorkspaceRecord) -> Value {
     let limits: Vec<LabelSet> = workspace
         .service
@@ -100,14 +151,18 @@ fn description(workspace: &WorkspaceRecord) -> Value {
             },
         })
         .collect();
-    json!({
+    let mut description = json!({
         "status": active(),
         "limitsPerLabelSet": limits,
         "retentionPeriodInDays": (workspace.limits.retention_ms / DAY_MS).max(1),
         "outOfOrderTimeWindowInSeconds": workspace.limits.out_of_order_window_ms / 1000,
         "lateWindowInSeconds": workspace.limits.late_window_ms / 1000,
         "ruleQueryOffsetInSeconds": workspace.service.rule_query_offset_s.unwrap_or(0),
-    })
+    });
+    if let Some(days) = workspace.service.cold_after_days {
+        description["coldAfterDays"] = json!(days);
+    }
+    description
 }
 
 fn checked(body: UpdateBody) -> Result<ServiceCommand, ControlError> {
@@ -118,7 +173,8 @@ fn checked(body: UpdateBody) -> Result<ServiceCommand, ControlError> {
         rule_query_offset_in_seconds: offset,
         ..
     } = body;
-    if days.is_none() && window.is_none() && late_window.is_none() && offset.is_none() && body.limits_per_label_set.is_none() {
+    let has_no_period = days.is_none() && window.is_none() && late_window.is_none() && offset.is_none();
+    if has_no_period && body.limits_per_label_set.is_none() && body.cold_after_days.is_none() {
         let message = "the request changes no setting".to_owned();
         return Err(ControlError::Validation { reason: "OTHER", message, field: None });
     }

@@ -162,6 +162,7 @@ const fn verb(command: &ServiceCommand) -> &'static str {
         | C::Batch { .. }
         | C::PutRuleSettings { .. }
         | C::Configure { .. }
+        | C::SetColdAfter { .. }
         | C::PutRetentionRules { .. }
         | C::AdvanceRetention { .. }
         | C::ResumeRules

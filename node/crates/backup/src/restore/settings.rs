@@ -67,6 +67,9 @@ impl Restoration<'_> {
         if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.meta().get().level < LEVEL_SCRAPERS {
             return Err(BackupError::unavailable(format!("the scrapers in the backup need feature level {LEVEL_SCRAPERS}")));
         }
+        if record.service.cold_after_days.is_some() && self.attempt.node.meta().get().level < meta::LEVEL_COLD {
+            return Err(BackupError::unavailable(format!("coldAfterDays in the backup needs feature level {}", meta::LEVEL_COLD)));
+        }
         // With the old key, each object would go to a single shard, and the others would be idle meanwhile.
         record.placement_key = rand::rng().random();
         if let Some((_, alias)) = &self.parameters.rename {

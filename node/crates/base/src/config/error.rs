@@ -141,7 +141,13 @@ pub enum Fact {
         /// The setting.
         key: &'static str,
         /// The other.
-        needed: &'static str,
+        needed: String,
+    },
+    /// The cold store has the only copy of old days, and would be deleted together with something else.
+    #[error("cold.url and {key} must not contain each other")]
+    ColdOverlap {
+        /// The setting of the other location.
+        key: &'static str,
     },
     /// Certificates cannot be required of those who come in the clear.
     #[error("web.tls_client_auth=required needs web.tls=required")]

@@ -51,12 +51,14 @@ pub enum VaultToken {
 }
 
 /// Settings that must not be shown.
-pub(super) static SECRETS: [&Setting; 9] = [
+pub(super) static SECRETS: [&Setting; 11] = [
     &s::AUTH_ROOT_SECRET_KEY,
     &s::AUTH_SSO_CLIENT_SECRET,
     &s::AWS_SECRET_KEY,
     &s::BACKUP_SECRET_KEY,
     &s::BACKUP_AZURE_KEY,
+    &s::COLD_SECRET_KEY,
+    &s::COLD_AZURE_KEY,
     &s::KMS_SECRET_KEY,
     &s::VAULT_TOKEN,
     &s::EGRESS_PROXY,

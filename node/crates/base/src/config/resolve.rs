@@ -84,12 +84,12 @@ impl Reader<'_> {
     }
 
     /// Reports that `given` is of no use without `needed`.
-    pub(super) fn needs(&mut self, given: &'static Setting, needed: &'static str) {
-        self.problem(self.origin(given), Fact::Needs { key: given.key, needed });
+    pub(super) fn needs(&mut self, given: &'static Setting, needed: &str) {
+        self.problem(self.origin(given), Fact::Needs { key: given.key, needed: needed.to_owned() });
     }
 
     /// Reports each of `settings` that has another value than its default. They must have been read.
-    pub(super) fn refuse_without(&mut self, settings: &[&'static Setting], needed: &'static str) {
+    pub(super) fn refuse_without(&mut self, settings: &[&'static Setting], needed: &str) {
         for &setting in settings {
             if self.choices.iter().any(|choice| choice.setting == setting && choice.text != setting.default) {
                 self.needs(setting, needed);
@@ -123,6 +123,7 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
     decide_auth(&mut reader, &config);
     derive_advertise_address(&mut reader, &mut config);
     check_fit(&mut reader, &config);
+    super::cold::check_location(&mut reader, &config);
     let mut choices = reader.choices;
     choices.sort_by_key(|choice| s::SETTINGS.iter().position(|setting| *setting == choice.setting));
     if layers.problems.is_empty() {
@@ -188,6 +189,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             has_alerts: reader.read(&s::SELF_METRICS_ALERTS, value::boolean),
         },
         backup: super::backup::read(reader, &aws),
+        cold: super::cold::read(reader, &aws),
         aws,
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
     }

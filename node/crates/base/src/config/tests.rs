@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 
 mod aws;
+mod cold;
 mod file;
 mod given;
 
@@ -171,10 +172,13 @@ fn features_may_be_given_as_a_list_or_by_repeating_the_flag() {
 fn every_setting_can_come_from_every_layer() {
     let needs_others = |key: &str| {
         let is_paired = ["auth.", "kms.", "vault."].iter().any(|section| key.starts_with(section)) && key != "kms.credentials_file";
-        let of_backups = ["access_key", "secret_key", "web_identity_token_file", "role_arn", "sts_endpoint", "interval"];
-        let is_paired = is_paired || key.strip_prefix("backup.").is_some_and(|name| of_backups.contains(&name));
+        let of_stores = ["access_key", "secret_key", "web_identity_token_file", "role_arn", "sts_endpoint", "interval"];
+        let is_paired =
+            is_paired || key.strip_prefix("backup.").or(key.strip_prefix("cold.")).is_some_and(|name| of_stores.contains(&name));
         let of_aws = key.starts_with("aws.") && !["aws.region", "aws.account_id"].contains(&key);
-        let is_paired = is_paired || of_aws || ["sns.", "backup.azure_", "backup.sse_"].iter().any(|start| key.starts_with(start));
+        let is_paired = is_paired
+            || of_aws
+            || ["sns.", "backup.azure_", "backup.sse_", "cold.azure_", "cold.sse_"].iter().any(|start| key.starts_with(start));
         is_paired || ["web.tls", "web.tls_client_auth", "rpc.tls", "egress.proxy_hosts", "egress.no_proxy"].contains(&key)
     };
     let paired = settings::SETTINGS.iter().filter(|setting| needs_others(setting.key)).count();

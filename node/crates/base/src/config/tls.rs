@@ -115,6 +115,6 @@ pub(super) fn read_rpc(reader: &mut Reader<'_>) -> RpcTls {
 fn need(reader: &mut Reader<'_>, setting: &'static Setting, files: &[(&'static Setting, &Option<PathBuf>)]) {
     for (file, _) in files.iter().filter(|(_, path)| path.is_none()) {
         let origin = reader.origin(setting).max(reader.origin(file));
-        reader.problem(origin, Fact::Needs { key: setting.key, needed: file.key });
+        reader.problem(origin, Fact::Needs { key: setting.key, needed: file.key.to_owned() });
     }
 }

@@ -17,7 +17,7 @@ pub enum ValueError {
     /// Not a Prometheus duration.
     #[error("{0}: expected for example 1h30m, with units y, w, d, h, m, s, ms")]
     Duration(TimeError),
-    /// Not a backup store. The text is not shown because it may contain credentials.
+    /// Not the location of a store. The text is not shown because it may contain credentials.
     #[error(
         "expected file:///absolute/folder or s3://bucket/prefix (or gs://, az://), with only letters, digits and -_.= in the bucket and prefix"
     )]

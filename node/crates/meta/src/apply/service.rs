@@ -93,6 +93,7 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             keys.iter().for_each(|key| drop(known.remove(key)));
         }
         configure @ ServiceCommand::Configure { .. } => self::configure(workspace, configure),
+        ServiceCommand::SetColdAfter { days } => workspace.service.cold_after_days = days,
         ServiceCommand::PutRetentionRules { rules } => {
             workspace.service.retention_rules = retention::replace(&workspace.service.retention_rules, rules, now_ms);
         }

@@ -1,0 +1,119 @@
+//! Settings of the cold tier.
+
+use super::resolve::Reader;
+use super::settings as s;
+use super::store::{Access, Section};
+use super::value::{self, ValueError};
+use super::{AwsConfig, AzureConfig, BackupLocation, Config, Fact, S3Config};
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+
+/// Where old days go, when, and how they are read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ColdConfig {
+    /// The store. Without one, all days stay on the disks.
+    pub location: Option<BackupLocation>,
+    /// The URL of the server, or `None` for that of the cloud provider.
+    pub endpoint: Option<String>,
+    /// CAs that verify the server, or `None` for those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// The settings for `s3://`.
+    pub s3: S3Config,
+    /// The key of the service account for `gs://`.
+    pub gcs_key_file: Option<PathBuf>,
+    /// The settings for `az://`.
+    pub azure: Option<AzureConfig>,
+    /// The time allowed for one operation on the store.
+    pub timeout: Duration,
+    /// The age at which a day cools in a workspace without its own setting. With `None`, such a workspace keeps all days local.
+    pub after: Option<Duration>,
+    /// How long an object stays in the store after its last use.
+    pub delete_after: Duration,
+    /// How long a day must be unchanged before it cools.
+    pub settle: Duration,
+    /// Bytes per second that this node transfers in the background. 0 is unlimited.
+    pub rate: u64,
+    /// Whether this node never writes to the store and never deletes from it.
+    pub read_only: bool,
+    /// The size of the disk cache.
+    pub cache_bytes: u64,
+    /// Bytes that one query may read from the store on this node.
+    pub query_bytes_max: u64,
+    /// Requests that one query may send to the store from this node.
+    pub query_requests_max: u64,
+    /// Queries that may read from the store at once on this node; at least 1.
+    pub query_concurrency: usize,
+}
+
+pub(super) fn read(reader: &mut Reader<'_>, aws: &AwsConfig) -> ColdConfig {
+    let section = Section { name: "cold", session_name: "flotilla-cold" };
+    let Access { location, endpoint, ca_file, s3, gcs_key_file, azure, timeout } = section.read(reader, aws);
+    ColdConfig {
+        location,
+        endpoint,
+        ca_file,
+        s3,
+        gcs_key_file,
+        azure,
+        timeout,
+        after: reader.read(&s::COLD_AFTER, after),
+        delete_after: reader.read(&s::COLD_DELETE_AFTER, value::duration),
+        settle: reader.read(&s::COLD_SETTLE, value::duration),
+        rate: reader.read(&s::COLD_RATE, value::bytes),
+        read_only: reader.read(&s::COLD_READ_ONLY, value::boolean),
+        cache_bytes: reader.read(&s::COLD_CACHE, positive_bytes),
+        query_bytes_max: reader.read(&s::COLD_QUERY_MAX_BYTES, positive_bytes),
+        query_requests_max: reader.read(&s::COLD_QUERY_MAX_REQUESTS, value::count) as u64,
+        query_concurrency: reader.read(&s::COLD_QUERY_CONCURRENCY, value::count),
+    }
+}
+
+fn after(text: &str) -> Result<Option<Duration>, ValueError> {
+    if yaml::boolean(text) == Some(false) { Ok(None) } else { value::interval(text) }
+}
+
+fn positive_bytes(text: &str) -> Result<u64, ValueError> {
+    match value::bytes(text)? {
+        0 => Err(ValueError::TooSmall { text: text.to_owned(), min: "1 byte" }),
+        size => Ok(size),
+    }
+}
+
+/// Refuses a store whose objects would be deleted together with a backup or with the data of a node.
+pub(super) fn check_location(reader: &mut Reader<'_>, config: &Config) {
+    let Some(cold) = &config.cold.location else { return };
+    let data = BackupLocation::Folder(config.node.data.clone());
+    for (setting, other) in [(&s::BACKUP_URL, config.backup.location.as_ref()), (&s::NODE_DATA, Some(&data))] {
+        if other.is_some_and(|other| cold.overlaps(other)) {
+            reader.problem(reader.origin(&s::COLD_URL).max(reader.origin(setting)), Fact::ColdOverlap { key: setting.key });
+        }
+    }
+}
+
+impl BackupLocation {
+    /// Whether one location contains the other. Buckets with the same name count as one bucket, because a server can have several URLs.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let are_nested = |a: &Path, b: &Path| a.starts_with(b) || b.starts_with(a);
+        match (self, other) {
+            (Self::Folder(a), Self::Folder(b)) => are_nested(&resolved(a), &resolved(b)),
+            (Self::Bucket { name, prefix, .. }, Self::Bucket { name: other_name, prefix: other_prefix, .. }) => {
+                name == other_name && are_nested(Path::new(prefix), Path::new(other_prefix))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Returns the absolute path without `..` and symbolic links. The path need not exist.
+fn resolved(path: &Path) -> PathBuf {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    absolute.components().fold(PathBuf::new(), |mut known, component| {
+        if component == Component::ParentDir {
+            known.pop();
+        } else {
+            known.push(component);
+        }
+        known.canonicalize().unwrap_or(known)
+    })
+}
