@@ -5,6 +5,7 @@ import json
 import tempfile
 import tomllib
 import unittest
+from collections.abc import Mapping
 from pathlib import Path
 
 import yaml
@@ -17,6 +18,7 @@ EVERYTHING = {
     "tls": {"https": True},
     "encryption": {"enabled": True},
     "backup": {"url": "s3://bucket/prefix", "endpoint": "http://127.0.0.1:1", "existingSecret": "bucket"},
+    "cold": {"url": "s3://bucket/cold", "endpoint": "http://127.0.0.1:1", "existingSecret": "bucket", "after": "14d"},
     "ingress": {"enabled": True, "host": "metrics.example", "className": "example", "tlsSecret": "ingress"},
     "networkPolicy": {"clients": [{"namespaceSelector": {"matchLabels": {"team": "a"}}}]},
     "settings": {"query": {"max_samples": 100000000, "enable_feature": ["promql-experimental-functions", "promql-per-step-stats"]}},
@@ -65,6 +67,10 @@ class Chart(unittest.TestCase):
             ({"workspaces": {"a b": {}}}, "a b"),
             ({"ingress": {"enabled": True}}, "ingress.host is required"),
             ({"backup": {"url": "s3://a", "existingClaim": "b"}}, "only one of backup.url"),
+            ({"cold": {"url": "s3://a", "existingClaim": "b"}}, "only one of cold.url"),
+            ({"cold": {"existingClaim": "a"}, "backup": {"existingClaim": "a"}}, "must be different claims"),
+            ({"cold": {"after": "soon"}}, "/cold/after"),
+            ({"cold": {"url": "gs://a"}}, "cold.existingSecret is required"),
             ({"aws": {"credentials": "instance"}}, "/aws/credentials"),
             ({"aws": {"credentials": "keys"}}, "aws.existingSecret is required"),
             ({"aws": {"roleArn": "a"}}, "aws.credentials is required"),
@@ -102,19 +108,19 @@ class Chart(unittest.TestCase):
                 self.assertLessEqual(own["podSelector"]["matchLabels"].items(), item["spec"]["template"]["metadata"]["labels"].items())
 
     def test_the_node_accepts_the_settings(self):
-        for backup in [EVERYTHING["backup"], {"url": "s3://bucket", "roleArn": "arn:aws:iam::000000000000:role/backup"}]:
+        for backup in [EVERYTHING["backup"], {"url": "s3://bucket/backup", "roleArn": "arn:aws:iam::000000000000:role/backup"}]:
             (container,) = pod_spec(render(EVERYTHING | {"backup": backup})["StatefulSet", "flotilla"])["containers"]
             environment = {variable["name"]: variable.get("value", "0123456789abcdef") for variable in container["env"]}
             # These name files in the pod.
             environment = {name: value for name, value in environment.items() if "__OIDC_" not in name}
             shown = run(BINARY, "serve", "--bootstrap", "--config.check", env=environment).stdout
-            for expected in ["s3://bucket", "100000000", "promql-per-step-stats", "https://metrics.example"]:
+            for expected in [backup["url"], "s3://bucket/cold", 'cold.after = "14d"', "100000000", "promql-per-step-stats", "https://metrics.example"]:
                 self.assertIn(expected, shown)
 
     def test_each_source_of_credentials_gives_valid_settings_and_mounts_its_files(self) -> None:
         topics = ["system=arn:aws:sns:eu-west-1:123456789012:a", "*=arn:aws:sns:eu-west-1:123456789012:b*"]
         bucket = {"url": "s3://a", "virtualHosted": True, "sseKmsKey": "alias/a"}
-        for aws, backup, expected in [
+        for aws, store, expected in [
             ({"credentials": "keys", "existingSecret": "s", "snsAllow": topics}, bucket, f'sns.allow = "{",".join(topics)}"'),
             ({"credentials": "profile", "existingSecret": "s", "profile": "ops"}, bucket, 'aws.profile = "ops"'),
             ({"credentials": "web-identity", "roleArn": "role"}, bucket, 'backup.sse_kms_key = "alias/a"'),
@@ -123,14 +129,29 @@ class Chart(unittest.TestCase):
             ({}, {"url": "az://a", "existingSecret": "s", "azure": {"account": "a"}}, 'backup.azure_key = "(not shown)"'),
             ({}, {"url": "az://a", "azure": {"account": "a", "clientId": "c", "tenantId": "t"}}, 'backup.azure_tenant_id = "t"'),
         ]:
-            with self.subTest(expected):
-                pod = pod_spec(render({"aws": aws, "backup": backup})["StatefulSet", "flotilla"])
-                (container,) = pod["containers"]
-                environment = {item["name"]: item.get("value", "0123456789abcdef") for item in container["env"] if "__OIDC_" not in item["name"]}
-                self.assertIn(expected, run(BINARY, "serve", "--bootstrap", "--config.check", env=environment).stdout)
-                volumes = {volume["name"] for volume in pod["volumes"]}
-                mounted = {mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] in volumes}
-                self.assertLessEqual({str(Path(value).parent) for name, value in environment.items() if name.endswith("_FILE")}, mounted)
+            for section in ["backup", "cold"]:
+                with self.subTest(expected, section=section):
+                    self.assertIn(expected.replace("backup.", f"{section}."), self.checked_settings({"aws": aws, section: store}))
+
+    def test_the_cold_tier_is_off_by_default_and_can_use_a_claim(self) -> None:
+        self.assertNotIn("cold", json.dumps(render({})["StatefulSet", "flotilla"]).lower())
+        values = {"cold": {"existingClaim": "days", "after": False, "readOnly": True}}
+        shown = self.checked_settings(values)
+        for expected in ['cold.url = "file:///cold"', 'cold.after = "false"', 'cold.read_only = "true"']:
+            self.assertIn(expected, shown)
+        pod = pod_spec(render(values)["StatefulSet", "flotilla"])
+        self.assertIn({"name": "cold", "persistentVolumeClaim": {"claimName": "days"}}, pod["volumes"])
+        self.assertIn({"name": "cold", "mountPath": "/cold"}, pod["containers"][0]["volumeMounts"])
+
+    def checked_settings(self, values: Mapping[str, object]) -> str:
+        """Checks that the files which the settings name are mounted, and returns the settings as the node reads them."""
+        pod = pod_spec(render(values)["StatefulSet", "flotilla"])
+        (container,) = pod["containers"]
+        environment = {item["name"]: item.get("value", "0123456789abcdef") for item in container["env"] if "__OIDC_" not in item["name"]}
+        volumes = {volume["name"] for volume in pod["volumes"]}
+        mounted = {mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] in volumes}
+        self.assertLessEqual({str(Path(value).parent) for name, value in environment.items() if name.endswith("_FILE")}, mounted)
+        return str(run(BINARY, "serve", "--bootstrap", "--config.check", env=environment).stdout)
 
     def test_pods_and_service_accounts_take_annotations_and_labels(self) -> None:
         def metadata(owner: str) -> dict[str, object]:

@@ -130,6 +130,30 @@ backup:
     clientId: ""
     tenantId: ""
 
+# The cold tier moves old days from the disks to a store. Never remove or change the location while days are cold.
+cold:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, apart from the backups. Set this or existingClaim to enable the tier.
+  url: ""
+  # A ReadWriteMany volume claim that stores the days.
+  existingClaim: ""
+  # The default age at which a day moves. "off" brings the days back.
+  after: 7d
+  # The size of the cache on each node's volume.
+  cache: 1GiB
+  # Required for a cluster that was cloned from volume snapshots.
+  readOnly: false
+  # The remaining values work as those under backup.
+  region: us-east-1
+  endpoint: ""
+  existingSecret: ""
+  roleArn: ""
+  virtualHosted: false
+  sseKmsKey: ""
+  azure:
+    account: ""
+    clientId: ""
+    tenantId: ""
+
 service:
   type: ClusterIP
   annotations: {}

@@ -1,5 +1,5 @@
 {{/*
-What the values aws and backup add to a node, as JSON: settings by section, the Secret keys of variables by name, and volumes by name.
+What the values aws, backup and cold add to a node, as JSON: settings by section, the Secret keys of variables by name, and volumes by name.
 A volume is mounted at /etc/flotilla/NAME.
 */}}
 {{- define "flotilla.cloud" -}}
@@ -29,37 +29,42 @@ A volume is mounted at /etc/flotilla/NAME.
 {{- with .snsAllow }}{{ $_ := set $settings "sns" (dict "allow" .) }}{{ end -}}
 {{- end -}}
 
-{{- with .Values.backup -}}
-{{- $backup := dict -}}
-{{- if .virtualHosted }}{{ $_ := set $backup "virtual_hosted" true }}{{ end -}}
-{{- with .sseKmsKey }}{{ $_ := set $backup "sse_kms_key" . }}{{ end -}}
-{{- if hasPrefix "gs://" .url -}}
-{{- $_ := set $volumes "backup" (dict "secret" (dict "secretName" (required "backup.existingSecret is required for gs://" .existingSecret))) -}}
-{{- $_ := set $backup "gcs_key_file" "/etc/flotilla/backup/key.json" -}}
-{{- else if hasPrefix "az://" .url -}}
+{{- range $name := list "backup" "cold" -}}
+{{- with get $.Values $name -}}
+{{- $store := dict -}}
+{{- $prefix := printf "FLOTILLA_%s__" (upper $name) -}}
+{{- $token := printf "/etc/flotilla/%s/token" $name -}}
+{{- if .virtualHosted }}{{ $_ := set $store "virtual_hosted" true }}{{ end -}}
+{{- with .sseKmsKey }}{{ $_ := set $store "sse_kms_key" . }}{{ end -}}
+{{- if hasPrefix "gs://" (.url | default "") -}}
+{{- $secret := required (printf "%s.existingSecret is required for gs://" $name) .existingSecret -}}
+{{- $_ := set $volumes $name (dict "secret" (dict "secretName" $secret)) -}}
+{{- $_ := set $store "gcs_key_file" (printf "/etc/flotilla/%s/key.json" $name) -}}
+{{- else if hasPrefix "az://" (.url | default "") -}}
 {{- $azure := .azure | default dict -}}
-{{- $_ := set $backup "azure_account" (required "backup.azure.account is required for az://" $azure.account) -}}
+{{- $_ := set $store "azure_account" (required (printf "%s.azure.account is required for az://" $name) $azure.account) -}}
 {{- if eq (empty .existingSecret) (empty $azure.clientId) -}}
-{{- fail "set exactly one of backup.existingSecret and backup.azure.clientId" -}}
+{{- fail (printf "set exactly one of %s.existingSecret and %s.azure.clientId" $name $name) -}}
 {{- else if .existingSecret -}}
-{{- $_ := set $variables "FLOTILLA_BACKUP__AZURE_KEY" (dict "name" .existingSecret "key" "account-key") -}}
+{{- $_ := set $variables (print $prefix "AZURE_KEY") (dict "name" .existingSecret "key" "account-key") -}}
 {{- else -}}
-{{- $token := dict "serviceAccountToken" (dict "audience" "api://AzureADTokenExchange" "path" "token") -}}
-{{- $_ := set $volumes "backup" (dict "projected" (dict "sources" (list $token))) -}}
-{{- $_ := merge $backup (dict "azure_token_file" "/etc/flotilla/backup/token" "azure_client_id" $azure.clientId) -}}
-{{- $_ := set $backup "azure_tenant_id" (required "backup.azure.tenantId is required with clientId" $azure.tenantId) -}}
+{{- $source := dict "serviceAccountToken" (dict "audience" "api://AzureADTokenExchange" "path" "token") -}}
+{{- $_ := set $volumes $name (dict "projected" (dict "sources" (list $source))) -}}
+{{- $_ := merge $store (dict "azure_token_file" $token "azure_client_id" $azure.clientId) -}}
+{{- $_ := set $store "azure_tenant_id" (required (printf "%s.azure.tenantId is required with clientId" $name) $azure.tenantId) -}}
 {{- end -}}
 {{- else -}}
 {{- if and .url .existingSecret -}}
-{{- $_ := set $variables "FLOTILLA_BACKUP__ACCESS_KEY" (dict "name" .existingSecret "key" "access-key") -}}
-{{- $_ := set $variables "FLOTILLA_BACKUP__SECRET_KEY" (dict "name" .existingSecret "key" "secret-key") -}}
+{{- $_ := set $variables (print $prefix "ACCESS_KEY") (dict "name" .existingSecret "key" "access-key") -}}
+{{- $_ := set $variables (print $prefix "SECRET_KEY") (dict "name" .existingSecret "key" "secret-key") -}}
 {{- end -}}
 {{- if and .roleArn (not .existingClaim) -}}
-{{- $_ := set $volumes "backup" $awsToken -}}
-{{- if .url }}{{ $_ := merge $backup (dict "role_arn" .roleArn "web_identity_token_file" "/etc/flotilla/backup/token") }}{{ end -}}
+{{- $_ := set $volumes $name $awsToken -}}
+{{- if .url }}{{ $_ := merge $store (dict "role_arn" .roleArn "web_identity_token_file" $token) }}{{ end -}}
 {{- end -}}
 {{- end -}}
-{{- with $backup }}{{ $_ := set $settings "backup" . }}{{ end -}}
+{{- with $store }}{{ $_ := set $settings $name . }}{{ end -}}
+{{- end -}}
 {{- end -}}
 
 {{- dict "settings" $settings "variables" $variables "volumes" $volumes | toJson -}}

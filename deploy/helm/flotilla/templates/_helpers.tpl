@@ -198,14 +198,20 @@ subjects:
 {{- $auth = merge $auth (dict "oidc_ca_file" (printf "%s/ca.crt" $account) "oidc_token_file" (printf "%s/token" $account)) -}}
 {{- end -}}
 {{- $settings := dict "auth" $auth -}}
-{{- with .Values.backup -}}
-{{- if and .url .existingClaim }}{{ fail "set only one of backup.url and backup.existingClaim" }}{{ end -}}
-{{- $backup := dict "interval" .interval "keep" .keep -}}
+{{- if and .Values.backup.existingClaim (eq .Values.backup.existingClaim ((.Values.cold).existingClaim | default "")) -}}
+{{- fail "cold.existingClaim and backup.existingClaim must be different claims" -}}
+{{- end -}}
+{{- range $name, $folder := dict "backup" "file:///backups" "cold" "file:///cold" -}}
+{{- with get $.Values $name -}}
+{{- if and .url .existingClaim }}{{ fail (printf "set only one of %s.url and %s.existingClaim" $name $name) }}{{ end -}}
+{{- $store := pick . "interval" "keep" "after" "cache" -}}
+{{- if .readOnly }}{{ $_ := set $store "read_only" true }}{{ end -}}
 {{- if .existingClaim -}}
-{{- $_ := set $settings "backup" (set $backup "url" "file:///backups") -}}
+{{- $_ := set $settings $name (set $store "url" $folder) -}}
 {{- else if .url -}}
-{{- $_ := set $settings "backup" (merge $backup (dict "url" .url "region" .region)) -}}
-{{- with .endpoint }}{{ $_ := set $backup "endpoint" . }}{{ end -}}
+{{- $_ := set $settings $name (merge $store (pick . "url" "region")) -}}
+{{- with .endpoint }}{{ $_ := set $store "endpoint" . }}{{ end -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- $settings = merge $settings (include "flotilla.cloud" . | fromJson).settings -}}

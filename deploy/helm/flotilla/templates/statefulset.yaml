@@ -168,6 +168,9 @@ spec:
             {{- if .Values.backup.existingClaim }}
             - {name: backup, mountPath: /backups}
             {{- end }}
+            {{- if (.Values.cold).existingClaim }}
+            - {name: cold, mountPath: /cold}
+            {{- end }}
             {{- range $volume, $_ := $cloud.volumes }}
             - {name: {{ $volume }}, mountPath: /etc/flotilla/{{ $volume }}, readOnly: true}
             {{- end }}
@@ -194,6 +197,10 @@ spec:
         {{- if .Values.backup.existingClaim }}
         - name: backup
           persistentVolumeClaim: {claimName: {{ quote .Values.backup.existingClaim }}}
+        {{- end }}
+        {{- if (.Values.cold).existingClaim }}
+        - name: cold
+          persistentVolumeClaim: {claimName: {{ quote .Values.cold.existingClaim }}}
         {{- end }}
         {{- range $volume, $source := $cloud.volumes }}
         - {{ set $source "name" $volume | toJson }}

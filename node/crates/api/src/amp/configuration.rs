@@ -151,18 +151,15 @@ fn description(workspace: &WorkspaceRecord) -> Value {
             },
         })
         .collect();
-    let mut description = json!({
+    json!({
         "status": active(),
         "limitsPerLabelSet": limits,
         "retentionPeriodInDays": (workspace.limits.retention_ms / DAY_MS).max(1),
         "outOfOrderTimeWindowInSeconds": workspace.limits.out_of_order_window_ms / 1000,
         "lateWindowInSeconds": workspace.limits.late_window_ms / 1000,
         "ruleQueryOffsetInSeconds": workspace.service.rule_query_offset_s.unwrap_or(0),
-    });
-    if let Some(days) = workspace.service.cold_after_days {
-        description["coldAfterDays"] = json!(days);
-    }
-    description
+        "coldAfterDays": workspace.service.cold_after_days,
+    })
 }
 
 fn checked(body: UpdateBody) -> Result<ServiceCommand, ControlError> {
