@@ -175,6 +175,13 @@ impl Seal {
         self.workspace(workspace).ok().flatten().map_or(0, |rings| rings.count())
     }
 
+    /// The data keys of the workspace by their numbers, for data outside the databases. Empty without encryption, and `None` if they are
+    /// not here.
+    #[must_use]
+    pub fn data_keys(&self, workspace: &WorkspaceId) -> Option<Vec<DataKey>> {
+        Some(self.workspace(workspace).ok()?.map_or_else(Vec::new, |rings| rings.data_keys()))
+    }
+
     /// The workspace's keys; `None` keeps its values readable.
     fn workspace(&self, id: &WorkspaceId) -> Result<Option<Arc<Rings>>, ()> {
         match (self.0.workspaces.read().get(id), self.encrypts()) {

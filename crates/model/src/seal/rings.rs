@@ -80,6 +80,11 @@ impl Rings {
         self.later.len() + 1
     }
 
+    /// The data keys by their numbers.
+    pub(super) fn data_keys(&self) -> Vec<DataKey> {
+        std::iter::once(&self.first).chain(&self.later).map(|ring| ring.data.clone()).collect()
+    }
+
     /// The key for new values, and its number.
     pub(super) fn newest(&self) -> (u64, &KeyRing) {
         self.later.last().map_or((0, &self.first), |newest| (self.later.len() as u64, newest))

@@ -91,6 +91,7 @@ impl MetaState {
             MetaCommand::AllowRuleSources { id, sources } => self.allow_rule_sources(id, sources),
             MetaCommand::FinishDeletion { id, group } => self.finish_deletion(&id, group),
             MetaCommand::Backup { job, command, now_ms } => self.change_backup(job, command, now_ms),
+            MetaCommand::Cold { command } => self.change_cold(command),
             MetaCommand::Keys { command } => self.change_keys(command),
             MetaCommand::DeleteWorkspace { id, token } => self.delete_workspace(id, token),
             MetaCommand::SetBlockedQueries { id, queries } => self.set_blocked_queries(id, queries),
@@ -214,6 +215,7 @@ impl MetaState {
             self.remember(token, TokenRecord { workspace: id.clone(), digest, created_ms: now_ms });
         }
         self.ceilings.remove(&id);
+        self.retire_cold_workspace(&id);
         self.shards.retain(|_, s| s.workspace != id);
         self.changes.retain(|shard, _| *shard == ShardId::META.0 || self.shards.contains_key(shard));
         self.revision += 1;

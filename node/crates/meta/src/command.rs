@@ -249,6 +249,11 @@ pub enum MetaCommand {
         /// Cluster time of the proposer.
         now_ms: i64,
     },
+    /// Changes the record of the cold store. Requires [`LEVEL_COLD`](super::LEVEL_COLD).
+    Cold {
+        /// The change.
+        command: super::cold::ColdCommand,
+    },
     /// Changes wrapped data keys.
     Keys {
         /// How.

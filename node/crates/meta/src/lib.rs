@@ -19,6 +19,7 @@
 //! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
 //! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
+//! | [`cold`] | the ID and the owner of the cold store |
 //! | [`gap`] | time ranges in which a workspace lacks samples |
 //! | [`observation`] | the time from which all queries are recorded |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
@@ -30,6 +31,7 @@ pub mod blocked;
 pub mod ceilings;
 pub mod chosen;
 pub mod clock;
+pub mod cold;
 pub mod command;
 pub mod conditional;
 pub mod content;

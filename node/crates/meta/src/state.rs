@@ -101,6 +101,9 @@ pub struct MetaState {
     /// Backup and restore jobs.
     #[serde(default, skip_serializing_if = "BackupState::is_empty")]
     pub backup: BackupState,
+    /// The cold store. `None` until the nodes have one and the cluster's level is [`LEVEL_COLD`](super::LEVEL_COLD).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<super::cold::ColdRecord>,
 }
 
 /// A store: one data directory of one node.

@@ -1,5 +1,6 @@
 //! The handle that the functions of this crate take.
 
+use crate::cold::ColdTier;
 use crate::horizon::Horizon;
 use crate::keys::NodeKeys;
 use crate::leaders::LeaderHints;
@@ -64,6 +65,7 @@ pub struct StorageHandle {
     idle: AtomicBool,
     query_workers: promql::Workers,
     query_memory: QueryMemory,
+    cold: ColdTier,
 }
 
 impl StorageHandle {
@@ -72,6 +74,7 @@ impl StorageHandle {
     pub fn new(cluster: Arc<ClusterHandle>, StorageParts { keys, db, horizon, control_machines }: StorageParts) -> Self {
         Self {
             query_memory: QueryMemory::new(cluster.config().query.memory_bytes),
+            cold: ColdTier::new(cluster.config()),
             cluster,
             keys,
             db,
@@ -97,6 +100,12 @@ impl StorageHandle {
     #[must_use]
     pub fn keys(&self) -> &NodeKeys {
         &self.keys
+    }
+
+    /// This node's state of the cold tier.
+    #[must_use]
+    pub fn cold(&self) -> &ColdTier {
+        &self.cold
     }
 
     /// The cores that queries share.

@@ -8,6 +8,11 @@ const SERIES_MEMORY_RATIO: &str = "flotilla_series_memory_fair_share_ratio";
 const WORKSPACES_WITHOUT_KEY: &str = "flotilla_workspaces_without_key";
 const KEY_REQUESTS: &str = "flotilla_key_requests_total";
 const FAILED_KEY_PROBES: &str = "flotilla_failed_key_probes";
+const COLD_OBJECTS: &str = "flotilla_cold_objects";
+const COLD_BYTES: &str = "flotilla_cold_bytes";
+const COLD_JOBS: &str = "flotilla_cold_jobs_total";
+const COLD_UPLOADED_BYTES: &str = "flotilla_cold_uploaded_bytes_total";
+const COLD_PROBLEMS: &str = "flotilla_cold_problems";
 const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
 const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
 const DAMAGED_READS: &str = "flotilla_damaged_reads_total";
@@ -31,6 +36,11 @@ pub fn describe() {
     describe_gauge!(WORKSPACES_WITHOUT_KEY, "Workspaces with replicas on this node whose data key the node cannot unwrap.");
     describe_counter!(KEY_REQUESTS, "Requests to wrap or unwrap data keys, by provider and outcome.");
     describe_gauge!(FAILED_KEY_PROBES, "Workspaces whose data key is in memory but could not be unwrapped by the last probe. Should be 0.");
+    describe_gauge!(COLD_OBJECTS, "Day objects of the shards that this node leads, by state: cold, waiting, thawing, garbage or damaged.");
+    describe_gauge!(COLD_BYTES, "Bytes in the cold store of the shards that this node leads, without garbage.");
+    describe_counter!(COLD_JOBS, "Background jobs of the cold tier, by kind and by result: ok or failed.");
+    describe_counter!(COLD_UPLOADED_BYTES, "Bytes written to the cold store.");
+    describe_gauge!(COLD_PROBLEMS, "1 if this node has a problem with the cold tier, by kind: store, damage, stuck, paused or flags.");
     describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
     describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
     describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
@@ -49,6 +59,31 @@ pub fn describe() {
 /// Sets the number of workspaces whose last key probe failed.
 pub fn set_failed_key_probes(workspaces: usize) {
     gauge!(FAILED_KEY_PROBES).set(workspaces as f64);
+}
+
+/// Sets the number of day objects in a state.
+pub fn set_cold_objects(state: &'static str, objects: u64) {
+    gauge!(COLD_OBJECTS, "state" => state).set(objects as f64);
+}
+
+/// Sets the bytes of the cold days of the shards that this node leads.
+pub fn set_cold_bytes(bytes: u64) {
+    gauge!(COLD_BYTES).set(bytes as f64);
+}
+
+/// Counts a background job of the cold tier.
+pub fn count_cold_job(kind: &'static str, is_done: bool) {
+    counter!(COLD_JOBS, "kind" => kind, "result" => if is_done { "ok" } else { "failed" }).increment(1);
+}
+
+/// Counts bytes that were written to the cold store.
+pub fn count_cold_uploaded(bytes: u64) {
+    counter!(COLD_UPLOADED_BYTES).increment(bytes);
+}
+
+/// Shows whether this node has a problem of one kind with the cold tier.
+pub fn set_cold_problem(kind: &'static str, is_present: bool) {
+    gauge!(COLD_PROBLEMS, "kind" => kind).set(f64::from(u8::from(is_present)));
 }
 
 /// Sets the active series of a workspace in the shards this node leads.

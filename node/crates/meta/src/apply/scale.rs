@@ -112,6 +112,7 @@ impl MetaState {
 
     fn drop_shards<'s>(&mut self, shards: impl Iterator<Item = &'s u64>) {
         for shard in shards {
+            self.retire_cold_shard(*shard);
             self.shards.remove(shard);
             self.changes.remove(shard);
         }

@@ -1,0 +1,72 @@
+//! The cold tier: moves old days of shards to an object store and back. `docs/internals/cold.md` describes it.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `store` | Opens the store and checks its ID |
+//! | [`admin`] | The status, verification and other requests of operators |
+
+pub mod admin;
+mod error;
+mod store;
+
+pub use error::ColdError;
+pub use store::store;
+
+use crate::StorageHandle;
+use crate::shard::LocalShard;
+use base::config::Config;
+use cluster::view::Workspace;
+use meta::MetaState;
+use meta::retention::DAY_MS;
+use meta::state::WorkspaceRecord;
+use objects::format::envelope::Keys;
+use std::time::Duration;
+
+/// This node's state of the cold tier.
+#[derive(Debug)]
+pub struct ColdTier {
+    connection: store::Connection,
+}
+
+impl ColdTier {
+    pub(crate) fn new(_config: &Config) -> Self {
+        Self { connection: store::Connection::default() }
+    }
+}
+
+/// The time from the end of a day until it cools in a workspace. `None` if its days stay on the disks.
+///
+/// The default is the last `--cold.after` on which all nodes agreed, so every node gives the same answer.
+#[must_use]
+pub fn after(node: &StorageHandle, workspace: &Workspace) -> Option<Duration> {
+    after_ms(&node.meta().get(), &workspace.record).map(|ms| Duration::from_millis(ms.unsigned_abs()))
+}
+
+fn after_ms(meta: &MetaState, workspace: &WorkspaceRecord) -> Option<i64> {
+    let default_ms = meta.cold.as_ref()?.after_ms;
+    workspace.service.cold_after_days.map_or(default_ms, |days| (days > 0).then(|| i64::from(days) * DAY_MS))
+}
+
+/// The data keys of a shard's workspace that this node holds. It asks no key provider.
+///
+/// # Errors
+/// [`ColdError::Key`] if the node does not have them.
+pub fn keys(node: &StorageHandle, local: &LocalShard) -> Result<Keys, ColdError> {
+    node.keys().seal.data_keys(&local.workspace).map(Keys::new).ok_or_else(|| ColdError::Key { workspace: local.workspace.to_string() })
+}
+
+/// As [`keys`], for reading an object whose data key has the number `key`. Without that key, the object would appear damaged.
+///
+/// # Errors
+/// [`ColdError::Key`] if the node does not have that key yet.
+pub fn keys_for(node: &StorageHandle, local: &LocalShard, key: u32) -> Result<Keys, ColdError> {
+    if key > newest_key(node, local) {
+        return Err(ColdError::Key { workspace: local.workspace.to_string() });
+    }
+    keys(node, local)
+}
+
+/// The number of the newest data key that this node holds; 0 without encryption.
+fn newest_key(node: &StorageHandle, local: &LocalShard) -> u32 {
+    u32::try_from(node.keys().seal.keys_of(&local.workspace).saturating_sub(1)).unwrap_or(u32::MAX)
+}
