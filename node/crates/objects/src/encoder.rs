@@ -3,19 +3,16 @@
 //! Each step opens its own view, so a slow store pins nothing in the shard. Entries after the day's version may therefore be included.
 //! That is harmless: such an entry gives the day a new version, and no later backup asks for the old one.
 
-use crate::format::block::BlockWriter;
-use crate::format::day::{BlockEntry, DayDirectory};
+use crate::format::day::DayDirectory;
 use crate::format::envelope::Keys;
-use crate::format::names;
+use crate::writer::{DayWriter, Segments};
 use model::Labels;
 use model::labels::METRIC_NAME;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use tsdb::store::Day;
-use tsdb::{ReadError, Shard, TimeRange};
+use tsdb::{ReadError, ReadView, Shard, TimeRange};
 
-/// Bytes at which a segment ends.
-const SEGMENT_BYTES: usize = 8 << 20;
 const STEP_SERIES: usize = 1024;
 /// Finished blocks at which a step ends.
 const STEP_BLOCKS: usize = 8;
@@ -27,33 +24,25 @@ const SORT_BYTES: usize = 16 << 20;
 pub struct DayEncoder {
     shard: Arc<Shard>,
     range: TimeRange,
-    keys: Keys,
-    stem: String,
+    /// Whether the series of a metric stay together, so that a query of one metric reads few blocks.
+    keeps_order: bool,
     /// The series that are left, by metric name, with the next one last. `None` before the first step.
     ids: Option<Vec<u32>>,
-    writer: BlockWriter,
-    segment: Vec<u8>,
-    blocks: Vec<BlockEntry>,
-    directory: DayDirectory,
-    finished: Vec<(String, Vec<u8>)>,
+    writer: DayWriter,
 }
 
 impl DayEncoder {
-    /// Prepares the day object `stem`. Reads nothing.
+    /// Prepares the day object `stem` of a backup. Reads nothing.
     #[must_use]
     pub fn new(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
-        Self {
-            shard,
-            range: TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() },
-            keys,
-            stem,
-            ids: None,
-            writer: BlockWriter::default(),
-            segment: Vec::new(),
-            blocks: Vec::new(),
-            directory: DayDirectory::default(),
-            finished: Vec::new(),
-        }
+        let range = TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() };
+        Self { shard, range, keeps_order: false, ids: None, writer: DayWriter::new(keys, stem) }
+    }
+
+    /// As [`DayEncoder::new`], for the cold tier. See [`DayWriter::for_cold`].
+    #[must_use]
+    pub fn for_cold(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
+        Self { keeps_order: true, writer: DayWriter::for_cold(keys.clone(), stem.clone()), ..Self::new(shard, day, keys, stem) }
     }
 
     /// Whether all series have been encoded.
@@ -73,53 +62,43 @@ impl DayEncoder {
             Some(ids) => ids,
             None => view.sorted_ids(&[Vec::new()], self.range, SORT_BYTES, name_of)?.into_iter().flatten().rev().collect(),
         };
-        let (next, mut stopped_at) = (ids.split_off(ids.len().saturating_sub(STEP_SERIES)), u32::MAX);
-        // Series are visited in the order of their IDs.
-        view.select_ids(&next, self.range, false, |series| {
-            self.writer.add(&series);
-            if self.writer.finished.len() < STEP_BLOCKS {
+        let (end, blocks_max) = (ids.len().saturating_sub(STEP_SERIES), self.writer.blocks() + STEP_BLOCKS);
+        while ids.len() > end && self.writer.blocks() < blocks_max {
+            // A view visits series in the order of their IDs, so it keeps only the order of an ascending run.
+            let run_start = ids[end..].windows(2).rposition(|pair| pair[0] < pair[1]).map_or(end, |at| end + at + 1);
+            let next = ids.split_off(if self.keeps_order { run_start } else { end });
+            let stopped_at = self.add(&view, &next, blocks_max)?;
+            ids.extend(next.into_iter().filter(|id| *id > stopped_at));
+        }
+        self.ids = Some(ids);
+        if self.is_done() {
+            self.writer.flush();
+        }
+        Ok(())
+    }
+
+    /// Adds series until the object has `blocks_max` blocks. Returns the ID above which none was added.
+    fn add(&mut self, view: &ReadView, ids: &[u32], blocks_max: usize) -> Result<u32, ReadError> {
+        let mut stopped_at = u32::MAX;
+        view.select_ids(ids, self.range, false, |series| {
+            self.writer.add_selected(&series);
+            if self.writer.blocks() < blocks_max {
                 return ControlFlow::Continue(());
             }
             stopped_at = series.sid;
             ControlFlow::Break(())
         })?;
-        ids.extend(next.into_iter().filter(|id| *id > stopped_at));
-        self.ids = Some(ids);
-        if self.is_done() {
-            self.writer.end_block();
-        }
-        for (payload, entry) in std::mem::take(&mut self.writer.finished) {
-            let offset = self.segment.len() as u64;
-            let sealed = self.keys.seal(&names::block(&self.segment_name(), offset), payload);
-            self.blocks.push(BlockEntry { offset, bytes: sealed.len() as u64, ..entry });
-            self.segment.extend_from_slice(&sealed);
-            if self.segment.len() >= SEGMENT_BYTES {
-                self.end_segment();
-            }
-        }
-        if self.is_done() && !self.blocks.is_empty() {
-            self.end_segment();
-        }
-        Ok(())
+        Ok(stopped_at)
     }
 
-    fn segment_name(&self) -> String {
-        names::segment(&self.stem, self.directory.segments.len())
-    }
-
-    fn end_segment(&mut self) {
-        self.finished.push((self.segment_name(), std::mem::take(&mut self.segment)));
-        self.directory.segments.push(std::mem::take(&mut self.blocks));
-    }
-
-    /// The names and bytes of the segments that have been finished since the last call.
-    pub fn take_segments(&mut self) -> Vec<(String, Vec<u8>)> {
-        std::mem::take(&mut self.finished)
+    /// The segments that have been finished since the last call. Once [`Self::is_done`], they include the last one.
+    pub fn take_segments(&mut self) -> Segments {
+        self.writer.take_segments()
     }
 
     /// The directory, which is complete once [`Self::is_done`].
     #[must_use]
     pub fn into_directory(self) -> DayDirectory {
-        self.directory
+        self.writer.finish().1
     }
 }

@@ -79,7 +79,9 @@ impl ObjectError {
         matches!(self, Self::Damaged { fault: Fault::Missing, .. })
     }
 
-    pub(crate) fn malformed(object: &str, detail: impl Display) -> Self {
+    /// The error for an object whose contents are not what the format or its reference says.
+    #[must_use]
+    pub fn malformed(object: &str, detail: impl Display) -> Self {
         Self::damaged(object, Fault::Malformed(detail.to_string()))
     }
 }

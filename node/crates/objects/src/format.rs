@@ -4,6 +4,8 @@ pub(crate) mod block;
 pub mod day;
 pub mod document;
 pub mod envelope;
+pub mod extract;
 pub mod names;
+mod series_ids;
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::{self, Display};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,6 +157,27 @@ impl Store {
             if object.meta.size > OBJECT_BYTES_MAX as u64 { Ok(None) } else { object.bytes().await.map(Some) }
         });
         self.limited("read", name, read).await?.ok_or_else(|| ObjectError::malformed(name, "too large"))
+    }
+
+    /// Reads a part of an object, which must not be empty.
+    ///
+    /// # Errors
+    /// The store failed, or the object is missing or ends before the range does.
+    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
+        let length = range.end.saturating_sub(range.start);
+        if length > OBJECT_BYTES_MAX as u64 {
+            return Err(ObjectError::malformed(name, "too large"));
+        }
+        let bytes = self.limited("read", name, Box::pin(self.objects.get_range(&self.path(name), range))).await?;
+        if bytes.len() as u64 == length { Ok(bytes) } else { Err(ObjectError::malformed(name, "truncated")) }
+    }
+
+    /// Returns the size of an object without reading it.
+    ///
+    /// # Errors
+    /// The store failed, or the object is missing.
+    pub async fn size(&self, name: &str) -> Result<u64> {
+        Ok(self.limited("read", name, Box::pin(self.objects.head(&self.path(name)))).await?.size)
     }
 
     /// Deletes an object if it exists.

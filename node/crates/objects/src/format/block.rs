@@ -23,9 +23,11 @@ use tsdb::rows::{labels_of, push_label};
 use tsdb::wire::{Reader, put_bytes, put_varint};
 
 /// Samples of a page, as in a compacted day.
-const PAGE_SAMPLES: usize = 960;
+pub(super) const PAGE_SAMPLES: usize = 960;
 /// Encoded bytes at which a block ends.
 const BLOCK_BYTES: usize = 1 << 20;
+/// The same in the cold tier, where a query fetches whole blocks.
+const COLD_BLOCK_BYTES: usize = 256 << 10;
 /// [`Run::weight`] at which a block ends. It bounds the memory of a decoded block.
 const BLOCK_WEIGHT: usize = 1 << 20;
 
@@ -43,6 +45,8 @@ struct OpenBlock {
 /// Cuts series into blocks.
 #[derive(Debug, Default)]
 pub(crate) struct BlockWriter {
+    /// Whether blocks are small and their entries list their series.
+    is_cold: bool,
     coder: PageCoder,
     open: OpenBlock,
     /// Payloads with their entries, which still lack an offset and a size.
@@ -50,20 +54,25 @@ pub(crate) struct BlockWriter {
 }
 
 impl BlockWriter {
+    pub(crate) fn for_cold() -> Self {
+        Self { is_cold: true, ..Self::default() }
+    }
+
     pub(crate) fn add(&mut self, series: &SelectedSeries<'_>) {
-        let SelectedSeries { labels, timestamps, values, start_timestamps, histograms, .. } = *series;
+        let SelectedSeries { sid, labels, timestamps, values, start_timestamps, histograms, .. } = *series;
         for (number, (times, values)) in timestamps.chunks(PAGE_SAMPLES).zip(values.chunks(PAGE_SAMPLES)).enumerate() {
             let starts = start_timestamps.chunks(PAGE_SAMPLES).nth(number).unwrap_or_default();
             // A float with a start is decoded into a record, which is larger.
             let weight = if starts.is_empty() { times.len() } else { 2 * times.len() };
-            self.page(labels, PageInput { times, values: PageValues::Floats(values), starts }, weight);
+            self.page(sid, labels, PageInput { times, values: PageValues::Floats(values), starts }, weight);
         }
-        Run::Records(histograms).for_each_page(|page, weight| self.page(labels, page, weight));
+        Run::Records(histograms).for_each_page(|page, weight| self.page(sid, labels, page, weight));
         self.end_series();
     }
 
-    fn page(&mut self, labels: &Labels, page: PageInput<'_>, weight: usize) {
-        if self.open.weight >= BLOCK_WEIGHT || self.open.labels.len() + self.open.columns.len() + self.open.body.len() >= BLOCK_BYTES {
+    fn page(&mut self, sid: u32, labels: &Labels, page: PageInput<'_>, weight: usize) {
+        let bytes_max = if self.is_cold { COLD_BLOCK_BYTES } else { BLOCK_BYTES };
+        if self.open.weight >= BLOCK_WEIGHT || self.open.labels.len() + self.open.columns.len() + self.open.body.len() >= bytes_max {
             self.end_block();
         }
         let (open, mut encoded) = (&mut self.open, Vec::new());
@@ -77,6 +86,7 @@ impl BlockWriter {
             } else if metric > entry.metrics.1.as_str() {
                 metric.clone_into(&mut entry.metrics.1);
             }
+            entry.series.extend(self.is_cold.then_some(sid));
             labels.iter().for_each(|(name, value)| push_label(&mut encoded, name.as_bytes(), value.as_bytes()));
             put_bytes(&mut open.labels, &encoded);
             encoded.clear();

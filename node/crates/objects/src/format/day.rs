@@ -44,6 +44,9 @@ pub struct BlockEntry {
     pub range: (Timestamp, Timestamp),
     /// The lowest and the highest metric name.
     pub metrics: (String, String),
+    /// The ID of each series, in the order of the block. Only the cold tier stores them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", with = "super::series_ids")]
+    pub series: Vec<u32>,
 }
 
 impl DayDirectory {
@@ -55,6 +58,14 @@ impl DayDirectory {
         let bytes = own_bytes + blocks().map(|block| block.bytes).sum::<u64>();
         DayEntry { day, stem, bytes, samples: blocks().map(|block| block.samples).sum(), range }
     }
+}
+
+/// The SHA-256 of a directory as it is stored.
+#[must_use]
+pub fn directory_hash(stored: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, stored).as_ref());
+    hash
 }
 
 /// The smallest range that contains both.

@@ -34,6 +34,12 @@ impl Keys {
         Self(Arc::new(keys))
     }
 
+    /// The number of the key that encrypts, or 0 without keys.
+    #[must_use]
+    pub fn newest(&self) -> u32 {
+        self.0.len().saturating_sub(1) as u32
+    }
+
     pub(crate) fn seal(&self, name: &str, payload: Vec<u8>) -> Vec<u8> {
         self.seal_with(name, payload, rand::rng().random())
     }
