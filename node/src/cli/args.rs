@@ -224,6 +224,8 @@ pub enum CtlCommand {
     Retention(super::ctl::RetentionArgs),
     /// Create, list, verify, remove and restore backups.
     Backup(super::ctl::backup::BackupArgs),
+    /// Show, configure and verify the days in the cold store.
+    Cold(super::ctl::ColdArgs),
     /// Show or change the late and out-of-order windows of a workspace.
     Windows {
         /// Workspace ID.

@@ -6,6 +6,7 @@ mod apply;
 pub(crate) mod backup;
 mod blocked;
 mod certs;
+mod cold;
 mod confirm;
 mod cost;
 mod health;
@@ -28,6 +29,7 @@ pub use apply::{ApplyArgs, ApplyError};
 pub use blocked::BlockedArgs;
 pub use certs::CertsError;
 pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
+pub use cold::ColdArgs;
 pub use cost::{CostArgs, CostError};
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
@@ -110,6 +112,7 @@ pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match &args.command {
         CtlCommand::Backup(command) => return runtime.block_on(backup::run(args, command)),
+        CtlCommand::Cold(command) => return runtime.block_on(cold::run(args, command)),
         CtlCommand::Targets(command) => return runtime.block_on(targets::run(args, command)),
         CtlCommand::Cost(command) => return runtime.block_on(cost::run(args, command)),
         CtlCommand::Alerts(command) => return runtime.block_on(alerts::run(args, command)),
@@ -226,6 +229,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
         | CtlCommand::Kubernetes(_)
         | CtlCommand::Wait(_)
         | CtlCommand::Backup(_)
+        | CtlCommand::Cold(_)
         | CtlCommand::Alertmanager(_)
         | CtlCommand::Recover { .. }
         | CtlCommand::Certs { .. }

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod clouds;
+mod cold;
 mod disaster;
 mod faults;
 mod pages;

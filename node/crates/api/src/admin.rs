@@ -6,6 +6,7 @@ pub mod backup_api;
 pub mod blocked_api;
 pub(crate) mod ceilings_api;
 pub mod cluster_api;
+pub(crate) mod cold_api;
 pub mod digest_api;
 pub mod health;
 pub mod ingest_api;

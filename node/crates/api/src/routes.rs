@@ -6,6 +6,7 @@
 mod alertmanager;
 mod backup;
 mod ceilings;
+mod cold;
 mod endpoint;
 mod operation;
 mod otlp;
@@ -18,8 +19,8 @@ mod sign_in;
 mod ui;
 
 pub use endpoint::{
-    AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, Endpoint, ImportEndpoint, IngestRulesEndpoint, PrometheusEndpoint, ReadEndpoint,
-    ReadersEndpoint, RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, SignInEndpoint, Transport, UiEndpoint,
+    AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, ColdEndpoint, Endpoint, ImportEndpoint, IngestRulesEndpoint, PrometheusEndpoint,
+    ReadEndpoint, ReadersEndpoint, RecoveryEndpoint, RetentionEndpoint, RulerEndpoint, SignInEndpoint, Transport, UiEndpoint,
 };
 pub use operation::Operation;
 pub use pages::PageEndpoint;
@@ -273,6 +274,7 @@ pub fn all() -> impl Iterator<Item = &'static Route> {
         .chain(&recovery::ROUTES)
         .chain(&ceilings::ROUTES)
         .chain(&backup::ROUTES)
+        .chain(&cold::ROUTES)
         .chain(CONTROL_PLANE.iter())
         .chain(alertmanager::all())
         .chain(&pages::ROUTES)

@@ -5,6 +5,7 @@ mod omissions;
 mod plan;
 mod request;
 mod retention;
+mod room;
 mod scrapers;
 mod settings;
 
@@ -102,23 +103,29 @@ impl Restoration<'_> {
 
     async fn import(&mut self, targets: &[Target], items: &[Item]) -> Result<()> {
         let positions: Vec<Cursor> = targets.iter().map(|target| self.position(&target.id).unwrap_or_default()).collect();
+        let is_done = |item: &Item| item.cursor(u32::MAX) <= positions[item.target];
         let mut bytes = 0;
-        for item in items {
-            let (target, resumed) = (&targets[item.target], &positions[item.target]);
-            bytes += item.bytes;
-            if item.cursor(u32::MAX) <= *resumed {
-                continue;
+        for day in items.chunk_by(|a, b| a.rank == b.rank) {
+            if day.iter().any(|item| item.range.is_some() && !is_done(item)) {
+                self.await_room(day).boxed().await?;
             }
-            // A workspace that was deleted meanwhile stays deleted.
-            if self.attempt.node.meta().workspace(&target.id).is_some() {
-                match item.range {
-                    Some(range) => self.day(target, item, range, resumed).boxed().await?,
-                    None => self.extras(target, item).boxed().await?,
+            for item in day {
+                let (target, resumed) = (&targets[item.target], &positions[item.target]);
+                bytes += item.bytes;
+                if is_done(item) {
+                    continue;
                 }
+                // A workspace that was deleted meanwhile stays deleted.
+                if self.attempt.node.meta().workspace(&target.id).is_some() {
+                    match item.range {
+                        Some(range) => self.day(target, item, range, resumed).boxed().await?,
+                        None => self.extras(target, item).boxed().await?,
+                    }
+                }
+                self.reach(item.cursor(u32::MAX), bytes);
+                let missing = Some((target.id.clone(), item.missing_after));
+                self.attempt.change(BackupCommand::Advance { progress: self.progress.clone(), missing }).await?;
             }
-            self.reach(item.cursor(u32::MAX), bytes);
-            let missing = Some((target.id.clone(), item.missing_after));
-            self.attempt.change(BackupCommand::Advance { progress: self.progress.clone(), missing }).await?;
         }
         Ok(())
     }

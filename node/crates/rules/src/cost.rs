@@ -17,4 +17,4 @@ mod recommend;
 mod report;
 
 pub use collect::{ReportError, ReportRequest, collect};
-pub use report::{MetricCost, MetricState, Recommendation, Remedy, Report, Savings};
+pub use report::{MetricCost, MetricState, Recommendation, Remedy, Report, Savings, Tiers};

@@ -4,7 +4,7 @@ use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::session::{items, text};
 use super::versioned::Tag;
-use super::{Caller, CtlError, apply, backup, cost, ingest_rules, recover, retention, rules};
+use super::{Caller, CtlError, apply, backup, cold, cost, ingest_rules, recover, retention, rules};
 use crate::cli::args::{CtlArgs, CtlCommand};
 use axum::http::Method;
 use base::client::escape;
@@ -66,6 +66,7 @@ fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
             CtlCommand::Cost(command) => cost::loss(args, command).await,
             CtlCommand::Apply(command) => apply::loss(args, command).await,
             CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,
+            CtlCommand::Cold(command) => cold::loss(&Caller::new(args)?, command).await,
             CtlCommand::ConfirmTime => Ok(jump_loss(&Caller::new(args)?.ask(Method::GET, "cluster/status", &[]).await?)),
             CtlCommand::Drain { node, cancel: false } => Ok(drain_loss(&nodes().await?, node)),
             CtlCommand::Remove { node } => Ok(removal_loss(&nodes().await?, node)),

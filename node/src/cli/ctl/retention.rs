@@ -71,6 +71,9 @@ pub(super) fn show(data: &Value) -> String {
             }
         };
         let _ = writeln!(out, "keep {}d {}: {state}", rule["days"], rule["selector"].as_str().unwrap_or_default());
+        if let Some(note) = rule["note"].as_str() {
+            let _ = writeln!(out, "  note: {note}");
+        }
         for example in rule["examples"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             let _ = writeln!(out, "  {example}");
         }

@@ -61,9 +61,12 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } | CtlCommand::Windows { .. } => lines(data),
         CtlCommand::BlockedQueries(_) => table(&[Field("pattern"), Field("regex"), Field("reason")], &data["blocked_queries"]),
         CtlCommand::Retention(_) => super::retention::show(data),
-        CtlCommand::Alerts(_) | CtlCommand::Alertmanager(_) | CtlCommand::Backup(_) | CtlCommand::Targets(_) | CtlCommand::Cost(_) => {
-            lines(data)
-        }
+        CtlCommand::Alerts(_)
+        | CtlCommand::Alertmanager(_)
+        | CtlCommand::Backup(_)
+        | CtlCommand::Cold(_)
+        | CtlCommand::Targets(_)
+        | CtlCommand::Cost(_) => lines(data),
         CtlCommand::Apply(_) => super::apply::show(data),
         CtlCommand::Kubernetes(_) | CtlCommand::Wait(_) => super::session::text(data).to_owned(),
         CtlCommand::Usage { .. } => usage(data),

@@ -2,6 +2,7 @@ import { useNodes } from "../../api/cluster";
 import { useSession } from "../../app/session";
 import { Backups } from "./Backups";
 import { Changes } from "./Changes";
+import { ColdTier } from "./ColdTier";
 import { Nodes } from "./Nodes";
 import { RunningQueries } from "./RunningQueries";
 import { Shards } from "./Shards";
@@ -16,6 +17,7 @@ export default function ClusterPage() {
           <Nodes nodes={nodes} />
           <Shards nodes={nodes} />
           <Changes nodes={nodes} />
+          <ColdTier />
         </>
       )}
       {may("flotilla:ListAllQueries") && <RunningQueries />}

@@ -26,7 +26,7 @@ function describeSavings({ savings: { series, bytes, seriesReadPerDay } }: Recom
   return parts.filter(Boolean).join(", ");
 }
 
-export function Recommendations({ report: { recommendations, unreadRules, isObserved } }: { report: Report }) {
+export function Recommendations({ report: { recommendations, unreadRules, isObserved, tiers } }: { report: Report }) {
   const { workspace } = useSession();
   const total = (figure: "series" | "bytes") => recommendations.reduce((sum, { savings }) => sum + savings[figure], 0);
   return (
@@ -34,7 +34,11 @@ export function Recommendations({ report: { recommendations, unreadRules, isObse
       {recommendations.length > 0 && (
         <SimpleGrid cols={2}>
           <Stat label="Series to save" value={formatCount(total("series"))} note="Active series" />
-          <Stat label="Disk space to save" value={formatBytes(total("bytes"))} note="On one replica, over the whole retention period" />
+          <Stat
+            label={tiers ? "Storage to save" : "Disk space to save"}
+            value={formatBytes(total("bytes"))}
+            note="On one replica, over the whole retention period"
+          />
         </SimpleGrid>
       )}
       <Section title="Recommendations">

@@ -13,10 +13,17 @@ export function Totals({ report }: { report: Report }) {
   const unused = report.metrics.filter(({ state }) => state === "unused");
   const unusedSeries = unused.reduce((total, { series }) => total + series, 0);
   return (
-    <SimpleGrid cols={{ base: 2, md: 4 }}>
+    <SimpleGrid cols={{ base: 2, md: report.tiers ? 5 : 4 }}>
       <Stat label="Metrics" value={formatCount(report.metricsTotal)} />
       <Stat label="Active series" value={formatCount(report.seriesTotal)} note="With a sample in the last two hours" />
       <Stat label="Stored per day" value={formatBytes(report.bytesPerDayTotal)} note={measurement(report)} />
+      {report.tiers && (
+        <Stat
+          label="In the cold store"
+          value={formatBytes(report.tiers.coldBytes)}
+          note={`And ${formatBytes(report.tiers.localBytes)} per replica on disk`}
+        />
+      )}
       <Stat
         label="Unused series"
         value={report.isObserved ? formatCount(unusedSeries) : null}

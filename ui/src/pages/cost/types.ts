@@ -46,6 +46,8 @@ export interface Report {
   metricsTotal: number;
   seriesTotal: number;
   bytesPerDayTotal: number;
+  /** Present if the workspace uses the cold tier. */
+  tiers?: { localBytes: number; coldBytes: number };
   metrics: Metric[];
   broadReaders: Reader[];
   unparsed: Unparsed[];

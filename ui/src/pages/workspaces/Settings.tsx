@@ -10,15 +10,22 @@ import { Section } from "../../components/Section";
 import { formatCount } from "../../lib/format";
 import { numbersAt, type Numbers } from "./numberForm";
 
-type Configuration = { workspaceConfiguration: Record<string, number> };
+type Configuration = { workspaceConfiguration: Record<string, number | null> };
 
 const RETENTION = "retentionPeriodInDays";
+const COLD_AFTER = "coldAfterDays";
 const SETTINGS = [
   { name: RETENTION, label: "Retention", unit: "days" },
+  { name: COLD_AFTER, label: "Age of cold data", unit: "days" },
   { name: "outOfOrderTimeWindowInSeconds", label: "Out-of-order window", unit: "seconds" },
   { name: "lateWindowInSeconds", label: "Late window", unit: "seconds" },
   { name: "ruleQueryOffsetInSeconds", label: "Rule query offset", unit: "seconds" },
 ];
+
+function shown(name: string, value: number | null | undefined, unit: string): string {
+  if (name === COLD_AFTER && !value) return value === 0 ? "off" : "default";
+  return `${formatCount(value ?? 0)} ${unit}`;
+}
 
 /** The form cannot be sent with a shorter retention until the user has confirmed the loss. */
 function SettingsFields({ value, setValue, stored }: Editing<Numbers>) {
@@ -31,7 +38,8 @@ function SettingsFields({ value, setValue, stored }: Editing<Numbers>) {
           label={`${label} in ${unit}`}
           type="number"
           min={0}
-          required
+          required={name !== COLD_AFTER}
+          description={name === COLD_AFTER && "Leave it empty for the cluster's default. 0 keeps all days on the disks."}
           value={value[name]}
           onChange={(event) => setValue({ ...value, [name]: event.target.value })}
         />
@@ -50,7 +58,11 @@ export function Settings() {
   const resource = numbersAt<Configuration>(route, (body) => SETTINGS.map(({ name }) => [name, body.workspaceConfiguration[name]]));
   const write: Write<Numbers> = (values, headers, before) => {
     const changed = Object.entries(values).filter(([name, text]) => text !== before.value[name]);
-    return send(route, { method: "PATCH", headers, json: Object.fromEntries(changed.map(([name, text]) => [name, Number(text)])) });
+    return send(route, {
+      method: "PATCH",
+      headers,
+      json: Object.fromEntries(changed.map(([name, text]) => [name, text === "" ? null : Number(text)])),
+    });
   };
   const actions = may("aps:UpdateWorkspaceConfiguration") && (
     <EditDialog label="Edit settings" title="Settings" resource={resource} write={write}>
@@ -66,7 +78,7 @@ export function Settings() {
             empty=""
             columns={[
               { title: "Setting", cell: ({ label }) => label },
-              { title: "Value", isNumeric: true, cell: ({ name, unit }) => `${formatCount(workspaceConfiguration[name] ?? 0)} ${unit}` },
+              { title: "Value", isNumeric: true, cell: ({ name, unit }) => shown(name, workspaceConfiguration[name], unit) },
             ]}
           />
         )}

@@ -7,7 +7,8 @@ use crate::http::extract::{ReadLimits, read_body};
 use crate::http::params::{Params, has_form};
 use crate::http::user_json;
 use crate::routes::{
-    AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, Endpoint, Operation, PrometheusEndpoint, RetentionEndpoint, Route, RulerEndpoint,
+    AlertmanagerEndpoint, BackupEndpoint, ClusterEndpoint, ColdEndpoint, Endpoint, Operation, PrometheusEndpoint, RetentionEndpoint, Route,
+    RulerEndpoint,
 };
 use auth::audit::Details;
 use auth::id::Id;
@@ -109,6 +110,7 @@ fn parameters(endpoint: Endpoint) -> &'static [&'static str] {
         Endpoint::Cluster(ClusterEndpoint::DrainNode) => &["cancel"],
         Endpoint::Cluster(ClusterEndpoint::MoveShard | ClusterEndpoint::LeadShard) => &["from", "to"],
         Endpoint::Recovery(_) => &["lost"],
+        Endpoint::Cold(ColdEndpoint::VerifyColdDays) => &["workspace", "startedMs"],
         Endpoint::Backup(BackupEndpoint::Create | BackupEndpoint::Restore) => &["workspace", "as", "start", "end"],
         Endpoint::Prometheus(PrometheusEndpoint::DeleteSeries) => &["match[]", "start", "end"],
         Endpoint::Ruler(RulerEndpoint::MoveGroup) => &["to"],

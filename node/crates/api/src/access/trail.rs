@@ -5,7 +5,7 @@ use super::{Refusal, target};
 use crate::ApiHandle;
 use crate::http::asker::PeerAddress;
 use crate::http::error::{ApiError, ErrorType};
-use crate::routes::{ClusterEndpoint, Endpoint, ImportEndpoint, PrometheusEndpoint, Route, UiEndpoint};
+use crate::routes::{ClusterEndpoint, ColdEndpoint, Endpoint, ImportEndpoint, PrometheusEndpoint, Route, UiEndpoint};
 use auth::audit::{Details, Judgement, Record, RequestId, STATUS_UNKNOWN, Usage, Who};
 use auth::sts::{Issuers, Reply, StsRequest};
 use auth::{Action, Arn, ErrorName, Resource};
@@ -188,6 +188,9 @@ fn is_kept(endpoint: Endpoint) -> bool {
     use PrometheusEndpoint as P;
     if let E::Backup(endpoint) = endpoint {
         return endpoint.is_audited();
+    }
+    if let E::Cold(endpoint) = endpoint {
+        return endpoint != ColdEndpoint::ShowColdTier;
     }
     if let E::Ruler(endpoint) = endpoint {
         return !endpoint.is_status();

@@ -147,16 +147,29 @@ async fn dry_run(node: &ApiHandle, workspace: &WorkspaceRecord, rules: &[Retenti
                 series.extend(found);
             }
         }
-        results.push(json!({
+        let mut result = json!({
             "selector": rule.selector,
             "days": rule.days,
             "deletesBefore": format_time(before_ms),
             "series": series.len().min(SERIES_MAX),
             "hasMoreSeries": series.len() > SERIES_MAX,
             "examples": series.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect::<Vec<_>>(),
-        }));
+        });
+        if let Some(note) = cold_note(node, &workspace.id, rule.days) {
+            result["note"] = json!(note);
+        }
+        results.push(result);
     }
     Ok(results)
+}
+
+/// Says what a rule costs if the days that it deletes from are cold by then.
+fn cold_note(node: &ApiHandle, id: &str, days: u32) -> Option<String> {
+    let after_ms = i64::try_from(storage::cold::after(node, &*node.meta().workspace(id)?)?.as_millis()).ok()?;
+    (i64::from(days) * DAY_MS >= after_ms).then(|| {
+        let after = format_duration(after_ms);
+        format!("days move to the cold store after {after}, so this rule rewrites one object per shard there every day")
+    })
 }
 
 fn shown(node: &ApiHandle, records: &[RetentionRecord], warning: Option<String>) -> Response {

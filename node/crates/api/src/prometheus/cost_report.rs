@@ -23,7 +23,7 @@ use model::Timestamp;
 use model::regex::{Regex, check_length};
 use query::federation::Federation;
 use query::gaps::Gaps;
-use rules::cost::{self, MetricState, Report, ReportError, ReportRequest};
+use rules::cost::{self, MetricState, Report, ReportError, ReportRequest, Tiers};
 use rules::group::CallError;
 use rules::usage::Source;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +88,7 @@ pub(crate) async fn answer(
         ReportError::Usage(error @ CallError::NoWorkspace { .. }) => ApiError::new(ErrorType::NotFound, error),
         ReportError::Usage(_) | ReportError::Rules(_) => ApiError::new(ErrorType::Unavailable, error),
     })?;
+    report.tiers = if meta.cold.is_some() { tiers(node, id).await? } else { None };
     let since_ms = report.measured_day_ms.unwrap_or_else(|| node.time().latest()).saturating_sub(DAY_MS);
     let warnings = Gaps::of([workspace], [(since_ms, Timestamp::MAX)]).warnings();
     let (shown, noted) = (shown_namespaces(node, granted, workspace), warnings.clone());
@@ -102,6 +103,16 @@ pub(crate) async fn answer(
     let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
     let body = body.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
     Ok(charged(marked(respond::json(body), &warnings), memory, node.config().query.timeout))
+}
+
+/// Returns the bytes in both tiers, unless the workspace keeps all days on the disks.
+async fn tiers(node: &ApiHandle, id: &str) -> Result<Option<Tiers>, ApiError> {
+    let status = storage::cold::admin::status(node.limits().storage()).await;
+    let Some(own) = status.workspaces.into_iter().find(|workspace| workspace.id == id) else { return Ok(None) };
+    if let Some(shard) = own.unanswered_shards.first() {
+        return Err(ApiError::new(ErrorType::Unavailable, format_args!("the leader of shard {shard} does not answer")));
+    }
+    Ok((own.after_seconds.is_some() || own.objects > 0).then_some(Tiers { local_bytes: own.local_bytes, cold_bytes: own.cold_bytes }))
 }
 
 /// Returns the labels by which any policy restricts access to the workspace.

@@ -32,6 +32,7 @@ pub enum Endpoint {
     Import(ImportEndpoint),
     Retention(RetentionEndpoint),
     Backup(BackupEndpoint),
+    Cold(ColdEndpoint),
     Cluster(ClusterEndpoint),
     ShardDigest,
     ReloadConfiguration,
@@ -210,6 +211,16 @@ impl BackupEndpoint {
     pub fn is_audited(self) -> bool {
         self != Self::Jobs
     }
+}
+
+/// The endpoints of the cold tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum ColdEndpoint {
+    ShowColdTier,
+    VerifyColdDays,
+    RewriteColdDays,
+    ResumeColdRemoval,
 }
 
 /// How an export request arrives.

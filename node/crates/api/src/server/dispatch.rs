@@ -58,6 +58,7 @@ pub(super) async fn dispatch(
             let query = request.uri().query().unwrap_or("").to_owned();
             Box::pin(backup_api::answer(node, endpoint, part("id"), &query)).await.into_response()
         }
+        E::Cold(endpoint) => Box::pin(admin::cold_api::answer(node, endpoint, part("id"), request)).await.into_response(),
         E::Recovery(endpoint) => Box::pin(recovery_api::answer(node, endpoint, request)).await.into_response(),
         E::ShowBlockedQueries => blocked_api::show(node, part("id")).await.into_response(),
         E::PutBlockedQueries => blocked_api::put(node, part("id"), request).await.into_response(),

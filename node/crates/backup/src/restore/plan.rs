@@ -32,7 +32,8 @@ pub(super) struct Target {
 
 /// A day object, or an object with exemplars and metadata.
 pub(super) struct Item {
-    rank: u32,
+    /// The same for all objects of a day.
+    pub(super) rank: u32,
     pub(super) object: String,
     pub(super) bytes: u64,
     /// An index into the targets.

@@ -115,6 +115,7 @@ fn assemble(measured: Measured, usage: &Usage, existing: &Existing, now_ms: Time
         metrics_total: metrics.len(),
         series_total: metrics.iter().map(|metric| metric.series).sum(),
         bytes_per_day_total: metrics.iter().filter_map(|metric| metric.bytes_per_day).sum(),
+        tiers: None,
         broad_readers: usage.broad.clone(),
         unparsed: usage.unparsed.clone(),
         unread_rules: usage.unread_rules(now_ms),

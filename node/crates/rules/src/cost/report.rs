@@ -26,6 +26,9 @@ pub struct Report {
     pub series_total: u64,
     /// The stored bytes of all metrics per day, on one replica.
     pub bytes_per_day_total: u64,
+    /// Where the days are stored, if the workspace uses the cold tier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tiers: Option<Tiers>,
     /// The metrics, the most expensive first.
     pub metrics: Vec<MetricCost>,
     /// The readers whose selectors do not restrict the metric name.
@@ -37,6 +40,16 @@ pub struct Report {
     pub unread_rules: Vec<String>,
     /// The recommendations for all metrics, the greatest saving first.
     pub recommendations: Vec<Recommendation>,
+}
+
+/// The stored bytes of a workspace that uses the cold tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Tiers {
+    /// On the disks, for one replica.
+    pub local_bytes: u64,
+    /// In the cold store.
+    pub cold_bytes: u64,
 }
 
 /// Whether anything reads a metric.

@@ -59,6 +59,9 @@ fn show(report: &Report) -> String {
             format!("It adds {} per day and replica, {how} the day from {}.", size(report.bytes_per_day_total), format_time(day_ms))
         },
     ));
+    lines.extend(report.tiers.map(|tiers| {
+        format!("It holds {} on each replica's disks and {} in the cold store.", size(tiers.local_bytes), size(tiers.cold_bytes))
+    }));
     lines.push(observation(report));
     let unverified = unverified_readers(report);
     if !unverified.is_empty() {
