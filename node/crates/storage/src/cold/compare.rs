@@ -1,0 +1,185 @@
+//! Before a new object becomes the only copy of a day, another replica reads it from the store and compares it with its own samples.
+
+use super::blocks::Blocks;
+use super::leader::{catch_up, compute, unreadable, version_of};
+use super::object::BlockSeries;
+use super::rpc::{self, Request, Response};
+use super::{ColdError, health, store};
+use crate::StorageHandle;
+use crate::shard::LocalShard;
+use model::{ShardId, StoreId};
+use objects::Store;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+use tsdb::chunk::Samples;
+use tsdb::cold::ColdObject;
+use tsdb::stats::series_digest;
+use tsdb::store::Day;
+use tsdb::{SelectedSeries, TimeRange};
+
+/// The time for reading one day back. A node that stops answering pings is given up much earlier.
+const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// The object of a shard's pending upload.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Candidate {
+    shard: u64,
+    day: u16,
+    stem: String,
+    hash: [u8; 32],
+    bytes: u64,
+    samples: u64,
+    key: u32,
+}
+
+/// The result of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Comparison {
+    Same,
+    Different,
+    /// The day has another version than the upload, or the upload was abandoned.
+    Outdated,
+}
+
+/// The stores that may read an object of a shard back: those of its other replicas, or this one if there is no other replica.
+///
+/// Fails unless all reachable replicas can use the cold store, because each of them has to answer queries for the day.
+pub(super) fn readers(node: &StorageHandle, local: &LocalShard) -> Result<Vec<StoreId>, ColdError> {
+    let meta = node.meta().get();
+    let record = meta.shards.get(&local.id.0).ok_or(ColdError::Changed)?;
+    // This node's meta state can be older than the membership of the group.
+    let mut others: BTreeSet<StoreId> = local.group.status().voters.values().copied().collect();
+    others.extend(record.replicas.iter().map(|replica| StoreId(replica.store)));
+    if others.iter().all(|store| *store == node.store_id()) {
+        return Ok(vec![node.store_id()]);
+    }
+    others.retain(|store| *store != node.store_id() && !node.is_silent(store.0));
+    let reports = health::reports(node);
+    if let Some(store) = others.iter().find(|store| reports.get(store).is_none_or(|report| !report.is_usable)) {
+        return Err(ColdError::unavailable(format_args!("node {} cannot use the cold store", health::name_of(node, *store))));
+    }
+    if others.is_empty() {
+        return Err(ColdError::unavailable("no other replica is reachable to read the object back"));
+    }
+    Ok(others.into_iter().collect())
+}
+
+/// Succeeds once a replica has found the object equal to its own samples.
+pub(super) async fn confirm(node: &Arc<StorageHandle>, local: &LocalShard, object: &ColdObject) -> Result<(), ColdError> {
+    let ColdObject { day, stem, hash, bytes, samples, key } = object.clone();
+    let candidate = Candidate { shard: local.id.0, day: day.0, stem, hash, bytes, samples, key };
+    let (mut readers, mut failure) = (readers(node, local)?, ColdError::Changed);
+    let first = usize::from(day.0) % readers.len();
+    readers.rotate_left(first);
+    for store in readers {
+        let name = health::name_of(node, store);
+        match rpc::call(node, store, Request::Compare(candidate.clone()), TIMEOUT).await {
+            Ok(Response::Compared(Comparison::Same)) => return Ok(()),
+            Ok(Response::Compared(Comparison::Different)) => return Err(ColdError::Mismatch { stem: candidate.stem, node: name }),
+            Ok(_) => return Err(ColdError::Changed),
+            Err(error) => failure = ColdError::unavailable(format_args!("node {name} cannot read the new object back: {error}")),
+        }
+    }
+    Err(failure)
+}
+
+/// Compares an object with this node's replica. For a cold day, that is the old object without the deleted samples.
+pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<Comparison, ColdError> {
+    let Candidate { shard, day, stem, hash, bytes, samples, key } = candidate;
+    let (day, no_replica) = (Day(day), || ColdError::unavailable(format_args!("shard {shard} has no running replica here")));
+    let (local, object) = (node.shards().serving(ShardId(shard)).ok_or_else(no_replica)?, ColdObject { day, stem, hash, bytes, samples, key });
+    let _slot = node.cold().comparisons.acquire().await.map_err(ColdError::unavailable)?;
+    catch_up(node, &local).await?;
+    if !is_current(&local, &object).await {
+        return Ok(Comparison::Outdated);
+    }
+    let store = store::store(node).await?;
+    let (mut blocks, mut stored) = (Blocks::open(node, &local, &store, &object).await?, Digest::default());
+    while let Some(block) = blocks.next().await? {
+        stored = compute(move || stored.with_block(&block)).await?;
+    }
+    let is_same = (stored.samples, blocks.bytes_read()) == (samples, bytes) && stored == Box::pin(own(node, &local, &store, day)).await?;
+    // The folder may have been unmounted since the last check, so that the object is on this node's own disk.
+    store::check(node).await?;
+    Ok(match (is_current(&local, &object).await, is_same) {
+        (false, _) => Comparison::Outdated,
+        (true, true) => Comparison::Same,
+        (true, false) => Comparison::Different,
+    })
+}
+
+/// Whether the object is the pending upload, and the day still has its version.
+async fn is_current(local: &LocalShard, object: &ColdObject) -> bool {
+    let version = version_of(local, object.day).await.ok();
+    let cold = local.shard.cold();
+    cold.upload.as_ref().is_some_and(|upload| upload.stem == object.stem && upload.day == object.day && Some(upload.version) == version)
+}
+
+async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, day: Day) -> Result<Digest, ColdError> {
+    let mut digest = Digest::default();
+    if let Some(cold) = local.shard.cold().days.get(&day).cloned() {
+        let mut blocks = Blocks::open(node, local, store, &cold.object).await?;
+        while let Some(block) = blocks.next_without_deleted(&cold).await? {
+            digest = compute(move || digest.with_block(&block)).await?;
+        }
+        return Ok(digest);
+    }
+    let (shard, range) = (Arc::clone(&local.shard), TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() });
+    let read = move || {
+        let selected = shard.read_view().select(&[], range, |series| {
+            digest.add(&series);
+            ControlFlow::Continue(())
+        });
+        selected.map(|()| digest)
+    };
+    compute(read).await?.map_err(|error| unreadable(local, &error))
+}
+
+/// A hash of samples with the IDs and labels of their series. It depends neither on their order nor on how a series is split.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Digest {
+    hash: u64,
+    samples: u64,
+}
+
+impl Digest {
+    fn add(&mut self, series: &SelectedSeries<'_>) {
+        // An odd factor loses no bit of the sum.
+        self.hash = self.hash.wrapping_add(series_digest(series).wrapping_mul(2 * u64::from(series.sid) + 1));
+        self.samples += series.sample_count() as u64;
+    }
+
+    fn with_block(mut self, block: &BlockSeries) -> Self {
+        for (sid, labels, Samples { ts, values, records }) in block {
+            self.add(&SelectedSeries { sid: *sid, labels, timestamps: ts, values, start_timestamps: &[], histograms: records, places: &[] });
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Labels;
+
+    fn digest(pieces: &[(u32, &str, &[(i64, f64)])]) -> Digest {
+        let piece = |(sid, name, samples): &(u32, &str, &[(i64, f64)])| {
+            let (ts, values) = samples.iter().copied().unzip();
+            (*sid, Labels::from_pairs([("__name__", *name)]), Samples { ts, values, records: Vec::new() })
+        };
+        Digest::default().with_block(&pieces.iter().map(piece).collect())
+    }
+
+    #[test]
+    fn a_digest_covers_ids_labels_times_and_bits_but_not_the_layout() {
+        let whole = digest(&[(1, "a", &[(1, 0.0), (2, 5.0)]), (2, "b", &[(1, 7.0)])]);
+        assert_eq!(whole, digest(&[(1, "a", &[(2, 5.0)]), (2, "b", &[(1, 7.0)]), (1, "a", &[(1, 0.0)])]));
+        assert_ne!(whole, digest(&[(2, "a", &[(1, 0.0), (2, 5.0)]), (1, "b", &[(1, 7.0)])]));
+        assert_ne!(whole, digest(&[(1, "c", &[(1, 0.0), (2, 5.0)]), (2, "b", &[(1, 7.0)])]));
+        assert_ne!(whole, digest(&[(1, "a", &[(1, 0.0), (3, 5.0)]), (2, "b", &[(1, 7.0)])]));
+        assert_ne!(whole, digest(&[(1, "a", &[(1, -0.0), (2, 5.0)]), (2, "b", &[(1, 7.0)])]));
+    }
+}

@@ -1,0 +1,135 @@
+//! What nodes tell each other about the cold tier in ping replies: their flags, whether they can use the store, and their problems.
+
+use super::{ColdError, date, store};
+use crate::{StorageHandle, metrics};
+use meta::MetaState;
+use meta::cold::Pause;
+use model::StoreId;
+use parking_lot::Mutex;
+use proto::node::ColdConditions;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long jobs may fail, and flags differ, before that counts as a problem. A rolling restart usually takes less.
+const GRACE: Duration = Duration::from_secs(15 * 60);
+
+/// This node's problems, as of the last round.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    problems: Mutex<Vec<String>>,
+    flags_differ_since: Mutex<Option<Instant>>,
+}
+
+/// This node's report; `None` without a store and without problems.
+pub(crate) fn own(node: &StorageHandle) -> Option<ColdConditions> {
+    let (config, problems) = (&node.config().cold, node.cold().findings.problems.lock().clone());
+    (config.location.is_some() || !problems.is_empty()).then(|| ColdConditions {
+        has_store: config.location.is_some(),
+        is_read_only: config.read_only,
+        after_ms: config.after.map(millis),
+        is_usable: store::last_check(node).is_some_and(|check| check.outcome.is_ok()),
+        problems,
+    })
+}
+
+pub(super) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// The reports of all reachable nodes, including this one.
+pub(super) fn reports(node: &StorageHandle) -> BTreeMap<StoreId, ColdConditions> {
+    let mut known: BTreeMap<StoreId, Option<ColdConditions>> = node.conditions().all().into_iter().map(|(store, all)| (store, all.cold)).collect();
+    known.insert(node.store_id(), own(node));
+    let meta = node.meta().get();
+    let reachable = meta.stores.keys().filter(|store| !node.is_silent(**store)).map(|store| StoreId(*store));
+    reachable.map(|store| (store, known.remove(&store).flatten().unwrap_or_default())).collect()
+}
+
+pub(super) fn name_of(node: &StorageHandle, store: StoreId) -> String {
+    node.meta().get().stores.get(&store.0).map_or_else(|| store.to_string(), |record| record.report.name.clone())
+}
+
+/// The report of the reachable nodes if they are a majority, all have a store, and all have the same flags.
+pub(super) fn agreed_flags(node: &StorageHandle) -> Option<ColdConditions> {
+    let (mut reports, voting) = (reports(node), node.meta().get().voting_stores());
+    let is_majority = voting.iter().filter(|store| reports.contains_key(store)).count() * 2 > voting.len();
+    let is_agreed = is_majority && !differ(&reports);
+    reports.pop_first().map(|(_, report)| report).filter(|report| is_agreed && report.has_store)
+}
+
+fn differ(reports: &BTreeMap<StoreId, ColdConditions>) -> bool {
+    let flags = |report: &ColdConditions| report.has_store.then_some((report.is_read_only, report.after_ms));
+    reports.values().zip(reports.values().skip(1)).any(|(one, next)| flags(one) != flags(next))
+}
+
+/// Describes flags that differ between the reachable nodes, if there are any.
+pub(super) fn differing_flags(node: &StorageHandle) -> Option<String> {
+    let text = "the nodes differ in --cold.url, --cold.after or --cold.read-only, so the change has no effect yet";
+    differ(&reports(node)).then(|| text.to_owned())
+}
+
+/// Whether this or another reachable node has `--cold.read-only`.
+pub(super) fn is_read_only(node: &StorageHandle) -> bool {
+    node.config().cold.read_only || reports(node).values().any(|report| report.is_read_only)
+}
+
+/// Fails unless this node may write day objects.
+pub(super) fn check_writable(node: &StorageHandle) -> Result<(), ColdError> {
+    if is_read_only(node) {
+        return Err(ColdError::ReadOnly);
+    }
+    if node.meta().get().cold_pause() == Some(Pause::Conflict) { Err(ColdError::Conflict) } else { Ok(()) }
+}
+
+/// Describes why the removal of objects is paused, if it is.
+pub(crate) fn pause(meta: &MetaState) -> Option<String> {
+    let (cause, action) = match meta.cold_pause()? {
+        Pause::Conflict => ("another cluster uses the same folder of the cold store, so no day cools", "stop it or make it read-only"),
+        Pause::Recovery => ("the cluster was recovered", "run `flotilla ctl cold verify`"),
+    };
+    Some(format!("{cause} and no cold object is removed: {action}, then run `flotilla ctl cold resume-removal`"))
+}
+
+/// Updates this node's problems and metrics. `store_failure` is why its last work on the store as a whole failed.
+pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
+    let (mut counts, mut bytes, mut has_cold_days) = ([0; 5], 0, false);
+    let (mut damage, mut stuck) = (None, None);
+    for local in node.shards().all() {
+        let cold = local.shard.cold();
+        has_cold_days |= !cold.days.is_empty();
+        if !local.group.is_leader() {
+            continue;
+        }
+        let work = local.cold.lock();
+        let damaged: Vec<_> = cold.days.values().filter(|day| work.is_damaged(&day.object.stem)).collect();
+        let own = [cold.days.len() as u64, work.due_days.0, work.due_days.1, cold.garbage.len() as u64, damaged.len() as u64];
+        counts.iter_mut().zip(own).for_each(|(count, own)| *count += own);
+        bytes += cold.days.values().map(|day| day.object.bytes).sum::<u64>();
+        damage = damage.or_else(|| Some(format!("{} of workspace {}", date(damaged.first()?.object.day), local.workspace)));
+        let is_lasting = |error: &ColdError| matches!(error, ColdError::Mismatch { .. } | ColdError::NoSpace { .. });
+        let failing = work.failures.iter().find(|(_, failure)| failure.since.elapsed() >= GRACE || is_lasting(&failure.error));
+        stuck = stuck.or_else(|| failing.map(|(kind, failure)| format!("cannot {} in shard {}: {}", kind.action(), local.id, failure.error)));
+    }
+    for (state, count) in ["cold", "waiting", "thawing", "garbage", "damaged"].into_iter().zip(counts) {
+        metrics::set_cold_objects(state, count);
+    }
+    metrics::set_cold_bytes(bytes);
+    let damage = damage.map(|first| format!("{} cold object(s) are missing or damaged, among them {first}", counts[4]));
+    let store = match node.config().cold.location {
+        None => has_cold_days.then(|| "days are in the cold store and cannot be read: set --cold.url again".to_owned()),
+        Some(_) => store_failure.map(ToString::to_string),
+    };
+    let problems = [("store", store), ("damage", damage), ("stuck", stuck), ("flags", lasting_difference(node))];
+    problems.iter().for_each(|(kind, problem)| metrics::set_cold_problem(kind, problem.is_some()));
+    metrics::set_cold_problem("paused", node.meta().get().cold_pause().is_some());
+    *node.cold().findings.problems.lock() = problems.into_iter().filter_map(|(_, problem)| problem).collect();
+}
+
+/// Only nodes with a store report it.
+fn lasting_difference(node: &StorageHandle) -> Option<String> {
+    let difference = differing_flags(node).filter(|_| node.config().cold.location.is_some());
+    let mut since = node.cold().findings.flags_differ_since.lock();
+    *since = difference.as_ref().map(|_| since.unwrap_or_else(Instant::now));
+    difference.filter(|_| since.is_some_and(|since| since.elapsed() >= GRACE))
+}

@@ -1,0 +1,117 @@
+//! What the leader of a shard remembers about its cold days. None of it is needed for safety, and a new leader starts without it.
+
+use super::ColdError;
+use super::plan::Kind;
+use model::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tsdb::store::Day;
+
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The same after a failed upload, which adds to the bounded garbage list.
+const UPLOAD_RETRY_MAX: Duration = Duration::from_secs(1800);
+
+/// The requests to the cold tier of one replica, and the findings of its jobs.
+#[derive(Debug, Default)]
+pub struct ShardWork {
+    state: Mutex<WorkState>,
+    /// Has an idle leader plan again.
+    pub(super) wake: Notify,
+    /// Has a leader plan again that waits for a job slot.
+    pub(super) thaw_requested: Notify,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct WorkState {
+    /// Days that imports or writes need. They thaw, and do not cool until the hold ends.
+    pub(super) held: BTreeSet<Day>,
+    /// The last such request, or the end of the last thaw for one.
+    pub(super) held_at: Option<Instant>,
+    /// Deletes up to this log index are carried out without the usual delay.
+    pub(super) clean_until: u64,
+    /// Every object is to be read, and the folder listed, at this time or later.
+    pub(super) verify_from_ms: Timestamp,
+    /// The last read of each object, by stem.
+    pub(super) reads: BTreeMap<String, Read>,
+    /// The stems of objects that are due to be read.
+    pub(super) suspects: BTreeSet<String>,
+    pub(super) listing: Option<Listing>,
+    /// The kinds of jobs that are due and whose last attempt failed.
+    pub(super) failures: BTreeMap<Kind, Failure>,
+    /// The numbers of days that were due to cool and to thaw at the last planning.
+    pub(super) due_days: (u64, u64),
+}
+
+/// A complete read of an object.
+#[derive(Debug)]
+pub(super) struct Read {
+    pub(super) at_ms: Timestamp,
+    pub(super) damage: Option<String>,
+}
+
+/// A comparison of the shard's folder with its references.
+#[derive(Debug)]
+pub(super) struct Listing {
+    pub(super) at_ms: Timestamp,
+    pub(super) orphan_count: u64,
+    /// The first of their names.
+    pub(super) orphans: Vec<String>,
+}
+
+/// Attempts that failed in a row.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) error: ColdError,
+    pub(super) since: Instant,
+    pub(super) retry_at: Instant,
+    pause: Duration,
+}
+
+impl ShardWork {
+    /// Has cold days returned to the disks because an import or a write needs them. Only the leader acts on it.
+    pub fn request_thaw(&self, days: impl IntoIterator<Item = Day>) {
+        let mut state = self.lock();
+        state.held.extend(days);
+        state.held_at = Some(Instant::now());
+        self.wake.notify_one();
+        self.thaw_requested.notify_one();
+    }
+
+    /// Has an object read soon because a query found damage in it. Only the leader acts on it.
+    pub fn suspect(&self, stem: &str) {
+        let mut state = self.lock();
+        if !state.is_damaged(stem) {
+            state.suspects.insert(stem.to_owned());
+        }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, WorkState> {
+        self.state.lock()
+    }
+}
+
+impl WorkState {
+    pub(super) fn is_damaged(&self, stem: &str) -> bool {
+        self.reads.get(stem).is_some_and(|read| read.damage.is_some())
+    }
+
+    pub(super) fn is_read_since(&self, stem: &str, since_ms: Timestamp) -> bool {
+        self.reads.get(stem).is_some_and(|read| read.at_ms >= since_ms)
+    }
+
+    pub(super) fn note_read(&mut self, stem: &str, read: Read) {
+        self.suspects.remove(stem);
+        self.reads.insert(stem.to_owned(), read);
+    }
+
+    /// Records a failed job, and doubles the pause before the next one of its kind.
+    pub(super) fn note_failure(&mut self, kind: Kind, error: ColdError, has_left_upload: bool) {
+        let (now, pause_max) = (Instant::now(), if has_left_upload { UPLOAD_RETRY_MAX } else { RETRY_MAX });
+        let (since, pause) = self.failures.get(&kind).map_or((now, RETRY_MIN), |last| (last.since, pause_max.min(last.pause * 2)));
+        self.failures.insert(kind, Failure { error, since, retry_at: now + pause, pause });
+    }
+}
