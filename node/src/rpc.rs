@@ -228,6 +228,11 @@ impl NodeRpc for NodeService {
         admin::serve(self.node.storage(), &request, left).await.map(Response::new)
     }
 
+    async fn cold(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(RulesReply { payload: storage::cold::serve(self.node.storage(), &request.get_ref().payload).await }))
+    }
+
     async fn recovery(&self, request: Request<RecoveryRequest>) -> Result<Response<RecoveryReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         Ok(Response::new(RecoveryReply { survey: control::recovery::serve(self.node.control(), request.get_ref()).await? }))
@@ -352,6 +357,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn admin(&self, _: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn cold(&self, _: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

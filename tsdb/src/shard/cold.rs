@@ -99,6 +99,17 @@ impl Shard {
         outdated.into_iter().map(describe).collect()
     }
 
+    /// Whether [`Shard::cold_days_with_deletes`] has a day that is due. Reads no index, and waits for an entry that is being applied.
+    #[must_use]
+    pub fn has_due_cold_deletes(&self) -> bool {
+        let (is_due, cleaned_until) = (self.due_deletes(self.time_ms()), self.cleaned_until.load(Ordering::SeqCst));
+        let state = self.replicated.lock();
+        let mut due = state.tombstones.iter().filter(|tombstone| tombstone.log_index <= cleaned_until || is_due(tombstone));
+        due.any(|tombstone| {
+            state.cold.state.days_in(tombstone.first_ms, tombstone.last_ms).any(|cold| cold.log_index < tombstone.log_index)
+        })
+    }
+
     /// Returns the deletes that hide samples of the object of `cold`. Returns `None` if the day has another object by now or is local,
     /// because the shard may then have dropped some of them. Waits for an entry that is being applied.
     #[must_use]

@@ -15,6 +15,7 @@ use raft::ProposeError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinError;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 use tsdb::entry::{Delete, DeleteError};
@@ -30,6 +31,8 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 const BARRIER_BUDGET: Duration = Duration::from_secs(15);
 /// How long replicas may take to rewrite what deletes touch.
 const CLEAN_BUDGET: Duration = Duration::from_secs(3600);
+/// How long that request waits for new cold objects. Their replacement continues after it has failed.
+const REPLACEMENT_WAIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Why an administrative request was not done.
@@ -229,6 +232,25 @@ pub fn clean_tombstones<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) ->
     })
 }
 
+async fn clean(node: &StorageHandle, local: &LocalShard) -> Result<Result<(), StoreError>, JoinError> {
+    let (_alone, shard) = (node.acquire_rewrite_permit().await, Arc::clone(&local.shard));
+    node.blocking_until_shutdown(move |stop| shard.clean_tombstones(stop)).await
+}
+
+/// Waits briefly for the leader to replace the cold objects that hold deleted samples. Returns whether it has.
+async fn await_replacements(local: &LocalShard) -> bool {
+    local.cold.plan_now();
+    let deadline = Instant::now() + REPLACEMENT_WAIT;
+    while Instant::now() < deadline {
+        tokio::time::sleep(PAUSE).await;
+        let shard = Arc::clone(&local.shard);
+        if task::blocking(move || shard.has_due_cold_deletes()).await.is_ok_and(|is_due| !is_due) {
+            return true;
+        }
+    }
+    false
+}
+
 /// Why something of what was deleted is still on this disk.
 fn not_cleaned(error: &StoreError) -> Status {
     let StoreError::Quarantined { day, .. } = error else { return Status::unavailable(error.to_string()) };
@@ -278,8 +300,10 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 let unavailable = |e: &dyn std::fmt::Display| Status::unavailable(e.to_string());
                 let deadline = Instant::now() + left;
                 ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| unavailable(&e))?;
-                let _alone = node.acquire_rewrite_permit().await;
-                let cleaned = node.blocking_until_shutdown(move |stop| local.shard.clean_tombstones(stop)).await;
+                let mut cleaned = clean(node, &local).await;
+                if matches!(cleaned, Ok(Err(StoreError::ColdDeletes { .. }))) && await_replacements(&local).await {
+                    cleaned = clean(node, &local).await;
+                }
                 cleaned.map_err(|e| unavailable(&e))?.map_err(|e| not_cleaned(&e))?;
                 Ok(AdminReply::default())
             }

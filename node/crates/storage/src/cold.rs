@@ -3,14 +3,41 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `store` | Opens the store and checks its ID |
+//! | `owner` | Adopts a store, and detects a second cluster in its folder |
+//! | `worker`, `plan`, `work`, `leader` | Runs the jobs of the shards that this node leads, chooses them, and holds their state |
+//! | `upload`, `compare` | Writes an object, and has another replica read it back |
+//! | `thaw` | Brings a day back to the disks |
+//! | `garbage` | Deletes objects |
+//! | `scrub`, `index` | Finds damaged objects, and rebuilds damaged local indexes |
+//! | [`object`], `blocks` | Reads a whole object |
+//! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
 
 pub mod admin;
+mod blocks;
+mod compare;
 mod error;
+mod garbage;
+pub(crate) mod health;
+mod index;
+mod leader;
+pub mod object;
+mod owner;
+mod plan;
+mod rpc;
+mod scrub;
 mod store;
+mod survey;
+mod thaw;
+mod upload;
+mod work;
+mod worker;
 
 pub use error::ColdError;
+pub use rpc::serve;
 pub use store::store;
+pub use work::ShardWork;
+pub use worker::run;
 
 use crate::StorageHandle;
 use crate::shard::LocalShard;
@@ -19,18 +46,28 @@ use cluster::view::Workspace;
 use meta::MetaState;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
+use model::time::format_time;
 use objects::format::envelope::Keys;
 use std::time::Duration;
+use tokio::sync::Semaphore;
+use tsdb::store::Day;
 
 /// This node's state of the cold tier.
 #[derive(Debug)]
 pub struct ColdTier {
     connection: store::Connection,
+    findings: health::Findings,
+    /// Bounds the objects that this node reads back for leaders.
+    comparisons: Semaphore,
 }
 
 impl ColdTier {
     pub(crate) fn new(_config: &Config) -> Self {
-        Self { connection: store::Connection::default() }
+        Self {
+            connection: store::Connection::default(),
+            findings: health::Findings::default(),
+            comparisons: Semaphore::new(worker::JOBS_MAX),
+        }
     }
 }
 
@@ -69,4 +106,9 @@ pub fn keys_for(node: &StorageHandle, local: &LocalShard, key: u32) -> Result<Ke
 /// The number of the newest data key that this node holds; 0 without encryption.
 fn newest_key(node: &StorageHandle, local: &LocalShard) -> u32 {
     u32::try_from(node.keys().seal.keys_of(&local.workspace).saturating_sub(1)).unwrap_or(u32::MAX)
+}
+
+/// Formats a day as `YYYY-MM-DD`.
+pub(crate) fn date(day: Day) -> String {
+    format_time(day.first_ms()).split('T').next().unwrap_or_default().to_owned()
 }

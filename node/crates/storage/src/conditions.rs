@@ -1,6 +1,6 @@
 //! Problems that nodes report to each other in ping replies, and the warnings that the cluster status shows for them.
 
-use crate::StorageHandle;
+use crate::{StorageHandle, cold};
 use base::config::{Config, TlsMode};
 use meta::MetaState;
 use proto::node::{Conditions, Health};
@@ -14,6 +14,7 @@ pub fn own(node: &StorageHandle) -> Option<Conditions> {
     let conditions = Conditions {
         is_rpc_unprotected: is_rpc_unprotected(node.config()),
         health: Some(node.health()).filter(|health| *health != Health::default()),
+        cold: cold::health::own(node),
         missing_keys: node.keys().missing(),
         failed_key_probes: u32::try_from(node.keys().failed_probes()).unwrap_or(u32::MAX),
     };
@@ -32,7 +33,7 @@ pub fn log_at_start(config: &Config) {
 pub fn warnings(node: &StorageHandle, meta: &MetaState) -> Vec<String> {
     let mut all = node.conditions().all();
     all.extend(own(node).map(|conditions| (node.store_id(), conditions)));
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(cold::health::pause(meta));
     for (store, conditions) in all {
         let Some(record) = meta.stores.get(&store.0) else { continue };
         let mut warn = |text: &str| lines.push(format!("node {}: {text}", record.report.name));
@@ -42,6 +43,7 @@ pub fn warnings(node: &StorageHandle, meta: &MetaState) -> Vec<String> {
         if !conditions.missing_keys.is_empty() {
             warn(&format!("cannot get the keys of these workspaces: {}", conditions.missing_keys.join(", ")));
         }
+        conditions.cold.iter().flat_map(|cold| &cold.problems).for_each(|problem| warn(problem));
         if conditions.failed_key_probes > 0 {
             warn(&format!("the key probe fails for {} workspace(s); do not restart the node, see its log", conditions.failed_key_probes));
         }

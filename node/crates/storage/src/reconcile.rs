@@ -449,7 +449,12 @@ async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), Reco
 
 /// A shard's share of the node's storage budget.
 fn shard_config(node: &StorageHandle) -> ShardConfig {
-    ShardConfig { head_bytes_max: node.shares().heads, log_bytes_max: LOG_SINCE_CHECKPOINT_MAX, ..ShardConfig::default() }
+    ShardConfig {
+        head_bytes_max: node.shares().heads,
+        log_bytes_max: LOG_SINCE_CHECKPOINT_MAX,
+        cold_settle: node.config().cold.settle,
+        ..ShardConfig::default()
+    }
 }
 
 #[cfg(test)]

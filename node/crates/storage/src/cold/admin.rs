@@ -100,7 +100,7 @@ pub fn verify<'a>(
         let mut verification = loop {
             let verification = progress(started_ms, survey::gather(node, question.clone()).await);
             // Only a leader that has passed a barrier is known to have all references.
-            if verification.is_done == question.is_confirmed && (verification.is_done || Instant::now() >= deadline) {
+            if (verification.is_done && question.is_confirmed) || (!verification.is_done && Instant::now() >= deadline) {
                 break verification;
             }
             question.is_confirmed = verification.is_done;

@@ -5,47 +5,60 @@ use super::object::{BlockSeries, ObjectReader};
 use super::{ColdError, keys_for, store};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
+use base::task;
 use objects::Store;
+use objects::format::day::DayDirectory;
+use roaring::RoaringBitmap;
 use std::sync::Arc;
-use tsdb::cold::{ColdDay, ColdObject};
+use tsdb::cold::{ColdDay, ColdDeletes, ColdObject};
+use tsdb::shard::DayVersion;
 
 /// A paced read of one object.
 #[derive(Debug)]
 pub(super) struct Blocks<'a> {
     node: &'a StorageHandle,
-    local: &'a LocalShard,
-    reader: ObjectReader,
+    pub(super) reader: ObjectReader,
+    deletes: Option<ColdDeletes>,
     paced_bytes: u64,
 }
 
 impl<'a> Blocks<'a> {
-    pub(super) async fn open(node: &'a StorageHandle, local: &'a LocalShard, store: &Store, object: &ColdObject) -> Result<Self, ColdError> {
-        let reader = Box::pin(ObjectReader::open(store, &keys_for(node, local, object.key)?, object)).await?;
-        Ok(Self { node, local, reader, paced_bytes: 0 })
+    /// Reads an object as it is stored.
+    pub(super) async fn open(node: &'a StorageHandle, local: &LocalShard, store: &Store, object: &ColdObject) -> Result<Self, ColdError> {
+        let keys = keys_for(node, local, object.key)?;
+        Ok(Self { node, reader: Box::pin(ObjectReader::open(store, &keys, object)).await?, deletes: None, paced_bytes: 0 })
     }
 
-    pub(super) fn bytes_read(&self) -> u64 {
-        self.reader.bytes_read()
+    /// Reads a cold day without the samples that were deleted since its object was written. Also returns the version that this yields.
+    pub(super) async fn without_deleted(
+        node: &'a StorageHandle,
+        local: &LocalShard,
+        store: &Store,
+        cold: &Arc<ColdDay>,
+    ) -> Result<(Self, DayVersion), ColdError> {
+        let (shard, day) = (Arc::clone(&local.shard), Arc::clone(cold));
+        let deletes = task::blocking(move || shard.cold_deletes(&day)).await.map_err(ColdError::unavailable)?.ok_or(ColdError::Changed)?;
+        let (blocks, version) = (Self::open(node, local, store, &cold.object).await?, deletes.version);
+        Ok((Self { deletes: Some(deletes).filter(|deletes| !deletes.is_empty()), ..blocks }, version))
     }
 
-    /// The next block, as it is stored.
     pub(super) async fn next(&mut self) -> Result<Option<BlockSeries>, ColdError> {
         let block = Box::pin(self.reader.next_block()).await?;
-        let bytes = self.bytes_read() - self.paced_bytes;
+        let bytes = self.reader.bytes_read() - self.paced_bytes;
         self.paced_bytes += bytes;
         store::pace(self.node, bytes).await;
-        Ok(block)
-    }
-
-    /// The next block of the object of `cold`, without the samples that were deleted since it was written.
-    pub(super) async fn next_without_deleted(&mut self, cold: &Arc<ColdDay>) -> Result<Option<BlockSeries>, ColdError> {
-        let Some(mut block) = self.next().await? else { return Ok(None) };
-        let (shard, cold) = (Arc::clone(&self.local.shard), Arc::clone(cold));
+        let Some(deletes) = self.deletes.clone() else { return Ok(block) };
+        let Some(mut block) = block else { return Ok(None) };
         compute(move || {
-            block.iter_mut().for_each(|(_, labels, samples)| shard.remove_deleted(&cold, labels, samples));
+            block.iter_mut().for_each(|(_, labels, samples)| deletes.remove_deleted(labels, samples));
             block.retain(|(.., samples)| !samples.ts.is_empty() || !samples.records.is_empty());
             Some(block)
         })
         .await
     }
+}
+
+/// The IDs of all series in an object.
+pub(super) fn series_of(directory: &DayDirectory) -> RoaringBitmap {
+    directory.segments.iter().flatten().flat_map(|block| block.series.iter().copied()).collect()
 }

@@ -7,18 +7,17 @@ use super::rpc::{self, Request, Response};
 use super::{ColdError, health, store};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
-use model::{ShardId, StoreId};
+use model::{Labels, ShardId, StoreId};
 use objects::Store;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
+use tsdb::TimeRange;
 use tsdb::chunk::Samples;
-use tsdb::cold::ColdObject;
-use tsdb::stats::series_digest;
+use tsdb::cold::{ColdObject, digest_of};
 use tsdb::store::Day;
-use tsdb::{SelectedSeries, TimeRange};
 
 /// The time for reading one day back. A node that stops answering pings is given up much earlier.
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -90,7 +89,8 @@ pub(super) async fn confirm(node: &Arc<StorageHandle>, local: &LocalShard, objec
 pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<Comparison, ColdError> {
     let Candidate { shard, day, stem, hash, bytes, samples, key } = candidate;
     let (day, no_replica) = (Day(day), || ColdError::unavailable(format_args!("shard {shard} has no running replica here")));
-    let (local, object) = (node.shards().serving(ShardId(shard)).ok_or_else(no_replica)?, ColdObject { day, stem, hash, bytes, samples, key });
+    let (local, object) =
+        (node.shards().serving(ShardId(shard)).ok_or_else(no_replica)?, ColdObject { day, stem, hash, bytes, samples, key });
     let _slot = node.cold().comparisons.acquire().await.map_err(ColdError::unavailable)?;
     catch_up(node, &local).await?;
     if !is_current(&local, &object).await {
@@ -101,7 +101,8 @@ pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<
     while let Some(block) = blocks.next().await? {
         stored = compute(move || stored.with_block(&block)).await?;
     }
-    let is_same = (stored.samples, blocks.bytes_read()) == (samples, bytes) && stored == Box::pin(own(node, &local, &store, day)).await?;
+    let is_same =
+        (stored.samples, blocks.reader.bytes_read()) == (samples, bytes) && stored == Box::pin(own(node, &local, &store, day)).await?;
     // The folder may have been unmounted since the last check, so that the object is on this node's own disk.
     store::check(node).await?;
     Ok(match (is_current(&local, &object).await, is_same) {
@@ -121,8 +122,8 @@ async fn is_current(local: &LocalShard, object: &ColdObject) -> bool {
 async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, day: Day) -> Result<Digest, ColdError> {
     let mut digest = Digest::default();
     if let Some(cold) = local.shard.cold().days.get(&day).cloned() {
-        let mut blocks = Blocks::open(node, local, store, &cold.object).await?;
-        while let Some(block) = blocks.next_without_deleted(&cold).await? {
+        let (mut blocks, _) = Blocks::without_deleted(node, local, store, &cold).await?;
+        while let Some(block) = blocks.next().await? {
             digest = compute(move || digest.with_block(&block)).await?;
         }
         return Ok(digest);
@@ -130,7 +131,7 @@ async fn own(node: &StorageHandle, local: &LocalShard, store: &Store, day: Day) 
     let (shard, range) = (Arc::clone(&local.shard), TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() });
     let read = move || {
         let selected = shard.read_view().select(&[], range, |series| {
-            digest.add(&series);
+            digest.add(series.sid, series.labels, &series.samples());
             ControlFlow::Continue(())
         });
         selected.map(|()| digest)
@@ -146,16 +147,14 @@ struct Digest {
 }
 
 impl Digest {
-    fn add(&mut self, series: &SelectedSeries<'_>) {
+    fn add(&mut self, sid: u32, labels: &Labels, samples: &Samples) {
         // An odd factor loses no bit of the sum.
-        self.hash = self.hash.wrapping_add(series_digest(series).wrapping_mul(2 * u64::from(series.sid) + 1));
-        self.samples += series.sample_count() as u64;
+        self.hash = self.hash.wrapping_add(digest_of(labels, samples).wrapping_mul(2 * u64::from(sid) + 1));
+        self.samples += (samples.ts.len() + samples.records.len()) as u64;
     }
 
     fn with_block(mut self, block: &BlockSeries) -> Self {
-        for (sid, labels, Samples { ts, values, records }) in block {
-            self.add(&SelectedSeries { sid: *sid, labels, timestamps: ts, values, start_timestamps: &[], histograms: records, places: &[] });
-        }
+        block.iter().for_each(|(sid, labels, samples)| self.add(*sid, labels, samples));
         self
     }
 }
@@ -163,7 +162,6 @@ impl Digest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::Labels;
 
     fn digest(pieces: &[(u32, &str, &[(i64, f64)])]) -> Digest {
         let piece = |(sid, name, samples): &(u32, &str, &[(i64, f64)])| {

@@ -24,7 +24,9 @@ pub(super) fn is_due<'a>(node: &StorageHandle, meta: &'a MetaState) -> impl Fn(T
     let may_remove = meta.cold_pause().is_none() && !health::is_read_only(node);
     let safe_ms = node.time().now().ok().filter(|_| may_remove).map(|now_ms| node.meta().safe_ms(now_ms));
     let until_ms = safe_ms.map(|safe_ms| safe_ms.saturating_sub(health::millis(node.config().cold.delete_after)));
-    move |since_ms| until_ms.is_some_and(|until_ms| since_ms <= until_ms) && meta.cold.as_ref().is_some_and(|cold| cold.is_held_since(since_ms))
+    move |since_ms| {
+        until_ms.is_some_and(|until_ms| since_ms <= until_ms) && meta.cold.as_ref().is_some_and(|cold| cold.is_held_since(since_ms))
+    }
 }
 
 /// Deletes the objects of stems from a shard's garbage list, and then commits that. A listed stem is never used again.

@@ -39,7 +39,8 @@ pub(super) fn millis(duration: Duration) -> i64 {
 
 /// The reports of all reachable nodes, including this one.
 pub(super) fn reports(node: &StorageHandle) -> BTreeMap<StoreId, ColdConditions> {
-    let mut known: BTreeMap<StoreId, Option<ColdConditions>> = node.conditions().all().into_iter().map(|(store, all)| (store, all.cold)).collect();
+    let mut known: BTreeMap<StoreId, Option<ColdConditions>> =
+        node.conditions().all().into_iter().map(|(store, all)| (store, all.cold)).collect();
     known.insert(node.store_id(), own(node));
     let meta = node.meta().get();
     let reachable = meta.stores.keys().filter(|store| !node.is_silent(**store)).map(|store| StoreId(*store));
@@ -109,7 +110,8 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
         damage = damage.or_else(|| Some(format!("{} of workspace {}", date(damaged.first()?.object.day), local.workspace)));
         let is_lasting = |error: &ColdError| matches!(error, ColdError::Mismatch { .. } | ColdError::NoSpace { .. });
         let failing = work.failures.iter().find(|(_, failure)| failure.since.elapsed() >= GRACE || is_lasting(&failure.error));
-        stuck = stuck.or_else(|| failing.map(|(kind, failure)| format!("cannot {} in shard {}: {}", kind.action(), local.id, failure.error)));
+        stuck =
+            stuck.or_else(|| failing.map(|(kind, failure)| format!("cannot {} in shard {}: {}", kind.action(), local.id, failure.error)));
     }
     for (state, count) in ["cold", "waiting", "thawing", "garbage", "damaged"].into_iter().zip(counts) {
         metrics::set_cold_objects(state, count);

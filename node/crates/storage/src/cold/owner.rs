@@ -20,7 +20,8 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(3);
 const TOKEN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const TOKEN_INTERVAL_MAX: Duration = Duration::from_secs(600);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
-const CONFLICT_TEXT: &str = "Two clusters have used this folder. Neither removes objects until `flotilla ctl cold resume-removal` is run.\n";
+const CONFLICT_TEXT: &str =
+    "Two clusters have used this folder. Neither removes objects until `flotilla ctl cold resume-removal` is run.\n";
 
 /// Runs until dropped, and keeps the last failure in `failure` until a round succeeds.
 pub(super) async fn run(node: &Arc<StorageHandle>, failure: &Mutex<Option<ColdError>>) {
@@ -113,7 +114,10 @@ async fn guard(node: &StorageHandle) -> Result<(), ColdError> {
         store.delete(&marker).await?;
     } else if claim.is_contested() {
         if !cold.has_conflict {
-            tracing::error!(folder = cold.store_id, "another cluster uses the same folder of the cold store; cooling and removal are paused");
+            tracing::error!(
+                folder = cold.store_id,
+                "another cluster uses the same folder of the cold store; cooling and removal are paused"
+            );
             propose(node, ColdCommand::Conflict { at: cold.token().to_owned() }).await?;
         }
         if !claim.has_marker {
@@ -155,7 +159,8 @@ impl Claim {
         // A token is committed before it is written, so this state lists the token if it is the cluster's own.
         let meta = newest(node).await?;
         // A claim that ended in between has replaced what was read.
-        let cold = meta.cold.clone().filter(|cold| cold.store_id == known.store_id && cold.owns(known.token())).ok_or(ColdError::Changed)?;
+        let cold =
+            meta.cold.clone().filter(|cold| cold.store_id == known.store_id && cold.owns(known.token())).ok_or(ColdError::Changed)?;
         if known.is_claiming && !cold.is_claiming {
             return Err(ColdError::Changed);
         }

@@ -151,7 +151,8 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
     }
     let listing = work.listing.as_ref().filter(|listing| verify_from_ms.is_some() && listing.at_ms >= since_ms);
     report.orphans = listing.map(|listing| (listing.orphan_count, listing.orphans.clone()));
-    let failures = work.failures.iter().filter(|(kind, failure)| failure.error != ColdError::Changed && (verify_from_ms.is_none() || kind.verifies()));
+    let failures =
+        work.failures.iter().filter(|(kind, failure)| failure.error != ColdError::Changed && (verify_from_ms.is_none() || kind.verifies()));
     report.errors = failures.map(|(kind, failure)| format!("cannot {} in shard {}: {}", kind.action(), local.id, failure.error)).collect();
     report
 }

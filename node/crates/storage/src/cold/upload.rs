@@ -1,6 +1,6 @@
 //! Writes the object of a day, has it read back, and commits it. The day is either local, or cold with an object that is to be replaced.
 
-use super::blocks::Blocks;
+use super::blocks::{Blocks, series_of};
 use super::leader::{Leader, compute, unreadable};
 use super::work::Read;
 use super::{ColdError, compare, health, keys, store};
@@ -8,6 +8,7 @@ use objects::format::day::{DayDirectory, directory_hash};
 use objects::format::envelope::Keys;
 use objects::format::{document, names};
 use objects::{DayEncoder, DayWriter, Segments, Store};
+use roaring::RoaringBitmap;
 use std::sync::Arc;
 use tsdb::cold::{ColdDay, ColdObject, Upload};
 use tsdb::entry;
@@ -28,12 +29,12 @@ pub(super) async fn run(leader: &Leader, day: Day, version: DayVersion) -> Resul
     }
     let transfer = Transfer { leader, store, keys, stem };
     let directory = match leader.cold_day(day) {
-        Some(cold) => Box::pin(transfer.copy(&cold)).await?,
+        Some(cold) => Box::pin(transfer.copy(&cold, version)).await?,
         None => Box::pin(transfer.encode(day)).await?,
     };
-    let object = Box::pin(transfer.finish(day, directory)).await?;
+    let (object, series) = Box::pin(transfer.finish(day, directory)).await?;
     Box::pin(compare::confirm(node, local, &object)).await?;
-    leader.propose(entry::day_cold(leader.entry_time()?, version, &object)).await?;
+    leader.propose(entry::day_cold(leader.entry_time()?, version, &object, &series)).await?;
     if leader.cold_day(day).is_none_or(|cold| cold.object.stem != object.stem) {
         return Err(ColdError::Changed);
     }
@@ -70,10 +71,13 @@ impl Transfer<'_> {
     }
 
     /// Writes the segments of a cold day again, without its deleted samples.
-    async fn copy(&self, cold: &Arc<ColdDay>) -> Result<DayDirectory, ColdError> {
-        let mut blocks = Blocks::open(&self.leader.node, &self.leader.local, &self.store, &cold.object).await?;
+    async fn copy(&self, cold: &Arc<ColdDay>, version: DayVersion) -> Result<DayDirectory, ColdError> {
+        let (mut blocks, read_version) = Blocks::without_deleted(&self.leader.node, &self.leader.local, &self.store, cold).await?;
+        if read_version != version {
+            return Err(ColdError::Changed);
+        }
         let mut writer = Box::new(DayWriter::for_cold(self.keys.clone(), self.stem.clone()));
-        while let Some(block) = blocks.next_without_deleted(cold).await? {
+        while let Some(block) = blocks.next().await? {
             let add = move || {
                 block.iter().for_each(|(sid, labels, samples)| writer.add(*sid, labels, samples));
                 writer
@@ -86,19 +90,23 @@ impl Transfer<'_> {
         Ok(directory)
     }
 
-    /// Writes the directory.
-    async fn finish(&self, day: Day, directory: DayDirectory) -> Result<ColdObject, ColdError> {
+    /// Writes the directory. Returns the reference and the series of the object.
+    async fn finish(&self, day: Day, directory: DayDirectory) -> Result<(ColdObject, RoaringBitmap), ColdError> {
         let (keys, stem) = (self.keys.clone(), self.stem.clone());
         let seal = move || {
             let name = names::directory(&stem);
             let stored = document::encode(&keys, &name, &directory);
             let sums = directory.entry(day.0, stem, stored.len() as u64);
             let (hash, key) = (directory_hash(&stored), keys.newest());
-            (ColdObject { day, stem: sums.stem, hash, bytes: sums.bytes, samples: sums.samples, key }, (name, stored))
+            (
+                ColdObject { day, stem: sums.stem, hash, bytes: sums.bytes, samples: sums.samples, key },
+                series_of(&directory),
+                (name, stored),
+            )
         };
-        let (object, stored) = compute(seal).await?;
+        let (object, series, stored) = compute(seal).await?;
         self.put(vec![stored]).await?;
-        Ok(object)
+        Ok((object, series))
     }
 
     async fn put(&self, objects: Segments) -> Result<(), ColdError> {

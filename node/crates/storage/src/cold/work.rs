@@ -31,8 +31,6 @@ pub(super) struct WorkState {
     pub(super) held: BTreeSet<Day>,
     /// The last such request, or the end of the last thaw for one.
     pub(super) held_at: Option<Instant>,
-    /// Deletes up to this log index are carried out without the usual delay.
-    pub(super) clean_until: u64,
     /// Every object is to be read, and the folder listed, at this time or later.
     pub(super) verify_from_ms: Timestamp,
     /// The last read of each object, by stem.
@@ -72,10 +70,10 @@ pub(super) struct Failure {
 }
 
 impl ShardWork {
-    /// Has cold days returned to the disks because an import or a write needs them. Only the leader acts on it.
-    pub fn request_thaw(&self, days: impl IntoIterator<Item = Day>) {
+    /// Has a cold day returned to the disks because an import or a write needs it. Only the leader acts on it.
+    pub(crate) fn request_thaw(&self, day: Day) {
         let mut state = self.lock();
-        state.held.extend(days);
+        state.held.insert(day);
         state.held_at = Some(Instant::now());
         self.wake.notify_one();
         self.thaw_requested.notify_one();
@@ -87,6 +85,11 @@ impl ShardWork {
         if !state.is_damaged(stem) {
             state.suspects.insert(stem.to_owned());
         }
+    }
+
+    /// Has the leader look for work now.
+    pub(crate) fn plan_now(&self) {
+        self.wake.notify_one();
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, WorkState> {

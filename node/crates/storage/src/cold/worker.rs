@@ -2,7 +2,8 @@
 
 use super::leader::{Leader, catch_up, version_of};
 use super::plan::{self, Job, Kind};
-use super::{ColdError, garbage, health, owner, scrub, thaw, upload};
+use super::work::WorkState;
+use super::{ColdError, garbage, health, index, owner, scrub, thaw, upload};
 use crate::shard::LocalShard;
 use crate::{StorageHandle, metrics};
 use base::task;
@@ -36,7 +37,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let store_failure = Mutex::new(None);
         if node.config().cold.location.is_some() {
-            tokio::join!(owner::run(&node, &store_failure), supervise(&node, &store_failure));
+            tokio::join!(owner::run(&node, &store_failure), index::run(&node), supervise(&node, &store_failure));
             return;
         }
         let mut changes = node.meta().watch();
@@ -88,7 +89,7 @@ async fn lead(node: &Arc<StorageHandle>, local: Arc<LocalShard>, slots: &Slots) 
         () = local.closed.cancelled() => {}
         () = work(&leader, slots) => {}
     }
-    *local.cold.lock() = Default::default();
+    *local.cold.lock() = WorkState::default();
     local.id
 }
 

@@ -21,7 +21,7 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: Part) -> Out
     if node.meta().get().level < LEVEL_IMPORT {
         return Outcome::Unavailable("some nodes of the cluster have a binary that cannot import yet".to_owned());
     }
-    if !node.head_room().is_left() || held_bytes(node) >= node.shares().heads / HEADS_SHARE {
+    if !has_memory(node) {
         return Outcome::Overloaded;
     }
     if !part.is_restore && !local.allowance.has_room_for_imports() {
@@ -37,6 +37,11 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: Part) -> Out
         Ok(Err(error)) => Outcome::Unavailable(error.to_string()),
         Err(error) => Outcome::Unavailable(error.to_string()),
     }
+}
+
+/// Whether this node has memory for another batch of an import or a thaw.
+pub(crate) fn has_memory(node: &StorageHandle) -> bool {
+    node.head_room().is_left() && held_bytes(node) < node.shares().heads / HEADS_SHARE
 }
 
 /// The memory that imports hold and that this node can free. Only the leader of a shard can have its series evicted.

@@ -3,6 +3,7 @@
 use super::allowance::Allowance;
 use super::runner::WriteQueue;
 use super::scrubber::Suspicion;
+use crate::cold::ShardWork;
 use crate::shard::desk::Desk;
 use model::{ReplicaId, ShardId, Timestamp, WorkspaceId};
 use parking_lot::RwLock;
@@ -36,6 +37,8 @@ pub struct LocalShard {
     pub allowance: Allowance,
     /// Whether reads have met damage.
     pub suspicion: Suspicion,
+    /// The requests to the cold tier, and the findings of its jobs.
+    pub cold: ShardWork,
     /// Ends the replica's tasks.
     pub closed: CancellationToken,
     recovered: AtomicBool,
@@ -57,6 +60,7 @@ impl LocalShard {
             desk: Desk::default(),
             allowance: Allowance::default(),
             suspicion: Suspicion::new(id),
+            cold: ShardWork::default(),
             closed,
             recovered,
         }

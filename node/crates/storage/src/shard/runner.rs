@@ -37,6 +37,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tsdb::entry::{Continuing, Origin, RulesVersion};
 use tsdb::resolve::{Admission, EntryBuilder, NewSeries, PartError, PartInput};
+use tsdb::store::Day;
 use tsdb::verdict::{ApplyResponse, PartVerdict, SeriesLimit};
 
 /// Own entries in flight beyond which parts are gathered.
@@ -195,11 +196,17 @@ impl Runner {
                         upkeep.reset_after(UPKEEP_ASLEEP);
                     }
                 }
-                Some((entry, result)) = in_flight.next(), if !in_flight.is_empty() => answer(entry, result, &self.head_room, &self.local.allowance),
-                Some((entry, result)) = import.next(), if !import.is_empty() => answer(entry, result, &self.head_room, &self.local.allowance),
+                Some((entry, result)) = in_flight.next(), if !in_flight.is_empty() => self.complete(entry, result),
+                Some((entry, result)) = import.next(), if !import.is_empty() => self.complete(entry, result),
                 () = self.local.queue.arrived() => {}
                 () = self.local.imports.arrived() => {}
             }
+        }
+    }
+
+    fn complete(&self, entry: Proposed, result: Result<Bytes, ProposeError>) {
+        for day in answer(entry, result, &self.head_room, &self.local.allowance) {
+            self.local.cold.request_thaw(day);
         }
     }
 
@@ -432,7 +439,13 @@ impl Drop for CloseOnDrop {
     }
 }
 
-fn answer(Proposed { replies, new_series }: Proposed, result: Result<Bytes, ProposeError>, head_room: &HeadRoom, allowance: &Allowance) {
+/// Answers the parts of an entry, and returns the cold days that they need.
+fn answer(
+    Proposed { replies, new_series }: Proposed,
+    result: Result<Bytes, ProposeError>,
+    head_room: &HeadRoom,
+    allowance: &Allowance,
+) -> Vec<Day> {
     let response = match result {
         Ok(bytes) => ApplyResponse::decode(&bytes).map_err(|e| {
             tracing::error!(error = %e, "this binary cannot decode a shard's response");
@@ -452,15 +465,18 @@ fn answer(Proposed { replies, new_series }: Proposed, result: Result<Bytes, Prop
                 head_room.put_back(refused);
                 allowance.refund(new_series.bytes * refused / new_series.count);
             }
+            let cold_days = response.parts.iter().filter_map(|verdict| verdict.cold_day).collect();
             let mut verdicts = response.parts.into_iter();
             for reply in replies {
                 let _ = reply.send(verdicts.next().map_or(Outcome::Unknown, Outcome::Applied));
             }
+            cold_days
         }
         Err(outcome) => {
             for reply in replies {
                 let _ = reply.send(outcome.clone());
             }
+            Vec::new()
         }
     }
 }
