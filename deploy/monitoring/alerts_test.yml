@@ -394,6 +394,47 @@ tests:
         summary: Notifications of workspace u are not delivered.
         runbook: docs/operate/runbooks.md#flotillanotificationfailures
 
+- name: each lasting problem of the cold tier has its alert
+  input_series:
+  - {series: 'flotilla_cold_problems{instance="a", kind="store"}', values: '1x20'}
+  - {series: 'flotilla_cold_problems{instance="b", kind="store"}', values: '0x3 1x2 0x15'}
+  - {series: 'flotilla_cold_problems{instance="a", kind="damage"}', values: '0 1x2 0x17'}
+  - {series: 'flotilla_cold_problems{instance="a", kind="stuck"}', values: '1x20'}
+  - {series: 'flotilla_cold_problems{instance="b", kind="stuck"}', values: '0x20'}
+  - {series: 'flotilla_cold_problems{instance="a", kind="paused"}', values: '1x20'}
+  - {series: 'flotilla_cold_problems{instance="b", kind="paused"}', values: '1x20'}
+  - {series: 'flotilla_cold_problems{instance="a", kind="flags"}', values: '0x20'}
+  alert_rule_test:
+  - {alertname: FlotillaColdStoreUnreachable, eval_time: 4m}
+  - alertname: FlotillaColdStoreUnreachable
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: critical, instance: a, kind: store}
+      exp_annotations:
+        summary: The node cannot use the cold store. Queries of cold days fail.
+        runbook: docs/operate/runbooks.md#flotillacoldstoreunreachable
+  - {alertname: FlotillaColdDayDamaged, eval_time: 0m}
+  - alertname: FlotillaColdDayDamaged
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: critical}
+      exp_annotations:
+        summary: Objects in the cold store are missing or damaged. Queries of their days fail.
+        runbook: docs/operate/runbooks.md#flotillacolddaydamaged
+  - {alertname: FlotillaColdDayDamaged, eval_time: 12m}
+  - {alertname: FlotillaColdTierStalled, eval_time: 14m}
+  - alertname: FlotillaColdTierStalled
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: paused}
+      exp_annotations:
+        summary: The cold tier does not move days or remove objects. The problem has the kind paused.
+        runbook: docs/operate/runbooks.md#flotillacoldtierstalled
+    - exp_labels: {severity: warning, kind: stuck}
+      exp_annotations:
+        summary: The cold tier does not move days or remove objects. The problem has the kind stuck.
+        runbook: docs/operate/runbooks.md#flotillacoldtierstalled
+
 - name: each problem of the stored backups has its alert
   input_series:
   - {series: 'flotilla_backup_last_good_lost{cluster="bad"}', values: '1x2'}

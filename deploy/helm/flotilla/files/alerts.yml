@@ -203,6 +203,28 @@ groups:
     annotations:
       summary: Notifications of workspace {{ $labels.workspace }} are not delivered.
       runbook: docs/operate/runbooks.md#flotillanotificationfailures
+  - alert: FlotillaColdStoreUnreachable
+    expr: flotilla_cold_problems{kind="store"} > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: The node cannot use the cold store. Queries of cold days fail.
+      runbook: docs/operate/runbooks.md#flotillacoldstoreunreachable
+  # Only the leader of a shard knows of damage, and a new leader needs about a minute to find it again.
+  - alert: FlotillaColdDayDamaged
+    expr: max by (cluster, namespace, job) (flotilla_cold_problems{kind="damage"}) > 0
+    keep_firing_for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: Objects in the cold store are missing or damaged. Queries of their days fail.
+      runbook: docs/operate/runbooks.md#flotillacolddaydamaged
+  - alert: FlotillaColdTierStalled
+    expr: max by (cluster, namespace, job, kind) (flotilla_cold_problems{kind=~"stuck|paused|flags"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The cold tier does not move days or remove objects. The problem has the kind {{ $labels.kind }}.
+      runbook: docs/operate/runbooks.md#flotillacoldtierstalled
   - alert: FlotillaBackupLost
     expr: max by (cluster, namespace, job) (flotilla_backup_last_good_lost) > 0
     labels: {severity: warning}

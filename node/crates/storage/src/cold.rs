@@ -12,6 +12,7 @@
 //! | [`object`], `blocks` | Reads a whole object |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
+//! | [`impact`] | The inputs of the verdict on the cluster |
 
 pub mod admin;
 mod blocks;
@@ -19,6 +20,7 @@ mod compare;
 mod error;
 mod garbage;
 pub(crate) mod health;
+pub mod impact;
 mod index;
 mod leader;
 pub mod object;

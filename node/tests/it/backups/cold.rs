@@ -68,7 +68,7 @@ async fn an_operator_turns_the_tier_on_finds_damage_and_turns_it_off() {
     let whole = fs::read(&segment).unwrap();
     fs::write(&segment, whole.iter().map(|byte| !byte).collect::<Vec<_>>()).unwrap();
     assert!(operator.ctl("cold verify").unwrap_err().contains("DAMAGED"));
-    eventually("the status shows the damage", || operator.problems().contains("damaged").then_some(()));
+    eventually("the status shows the damage", || operator.problems().contains("cold_days_unreadable").then_some(()));
     fs::write(&segment, whole).unwrap();
     operator.ctl("cold verify --workspace default").unwrap();
 

@@ -4,6 +4,7 @@ use super::leader::Leader;
 use super::work::WorkState;
 use super::{after_ms, garbage, health, newest_key};
 use crate::StorageHandle;
+use crate::shard::LocalShard;
 use meta::MetaState;
 use meta::clock::{JUMP_MS, is_ahead};
 use meta::cold::Pause;
@@ -135,8 +136,11 @@ impl Ages {
         Self { cool_before_ms: before(earliest_ms), thaw_from_ms: before(latest_ms.saturating_add(JUMP_MS)) }
     }
 
-    pub(super) fn is_old(self, day: Day) -> bool {
-        day.last_ms() < self.cool_before_ms
+    /// The days that may cool at `now_ms`, without those that a restore has yet to fill: they would have to thaw again. Blocks.
+    pub(super) fn days_to_cool(self, local: &LocalShard, workspace: &WorkspaceRecord, now_ms: Timestamp) -> Vec<(Day, DayVersion)> {
+        let is_missing =
+            |day: Day| workspace.service.missing_range.is_some_and(|(first, last)| first <= day.last_ms() && day.first_ms() <= last);
+        local.shard.days_to_cool(self.cool_before_ms, now_ms).into_iter().filter(|(day, _)| !is_missing(*day)).collect()
     }
 
     pub(super) fn is_recent(self, day: Day) -> bool {
@@ -147,10 +151,11 @@ impl Ages {
 /// Returns the most urgent job that is due and not paused after a failure. `led_for` is the age of the term. Blocks.
 pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Option<Job> {
     let (meta, now_ms) = (node.meta().get(), node.time().now().ok()?);
-    let (ages, cold) = (Ages::of(node, &meta, meta.workspaces.get(local.workspace.as_str())?)?, local.shard.cold());
+    let workspace = meta.workspaces.get(local.workspace.as_str())?;
+    let (ages, cold) = (Ages::of(node, &meta, workspace)?, local.shard.cold());
     let has_store = node.config().cold.location.is_some();
     let may_write = has_store && !health::is_read_only(node) && meta.cold_pause() != Some(Pause::Conflict);
-    let to_cool = local.shard.days_to_cool(ages.cool_before_ms, now_ms);
+    let to_cool = ages.days_to_cool(local, workspace, now_ms);
     let outdated = if local.shard.has_due_cold_deletes() { local.shard.cold_days_with_deletes() } else { Vec::new() };
     let is_due = garbage::is_due(node, &meta);
     let stems: Vec<String> =
@@ -216,7 +221,7 @@ mod tests {
     #[test]
     fn no_day_is_both_old_and_recent_and_a_provisional_jump_moves_none() {
         let (now_ms, week_ms) = (Day(100).first_ms() + 2 * JUMP_MS, Some(7 * DAY_MS));
-        let moving = |ages: Ages| [91, 92, 93, 99].map(|day| (ages.is_old(Day(day)), ages.is_recent(Day(day))));
+        let moving = |ages: Ages| [91, 92, 93, 99].map(|day| (Day(day).last_ms() < ages.cool_before_ms, ages.is_recent(Day(day))));
         let (cools, stays, thaws) = ((true, false), (false, false), (false, true));
         assert_eq!(moving(Ages::new(week_ms, now_ms, now_ms)), [cools, cools, thaws, thaws]);
         assert_eq!(moving(Ages::new(week_ms, now_ms, now_ms + 365 * DAY_MS)), [cools, cools, stays, stays]);

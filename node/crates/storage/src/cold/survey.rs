@@ -4,7 +4,7 @@ use super::admin::DamagedDay;
 use super::leader::catch_up;
 use super::plan::Ages;
 use super::rpc::{self, Request, Response};
-use super::{ColdError, date, store};
+use super::{ColdError, date, health, store};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
 use base::task;
@@ -117,12 +117,15 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
     let ages = workspace.and_then(|workspace| Ages::of(node, &meta, workspace));
     let local_days = || versions.iter().map(|(day, _)| *day).filter(|day| !cold.days.contains_key(day));
     let newest_key = workspace.map_or(0, |workspace| workspace.keys.older.len());
+    // A restore waits for these days, so they include those that only have to settle, and none that cannot cool.
+    let settled_ms = node.time().latest().saturating_add(health::millis(node.config().cold.settle + TIMEOUT));
+    let waiting = ages.zip(workspace).map(|(ages, workspace)| ages.days_to_cool(local, workspace, settled_ms));
     let mut report = ShardReport {
         shard: local.id.0,
         term: local.group.status().term,
         workspace: local.workspace.to_string(),
         local_days: local_days().map(|day| day.0).collect(),
-        waiting_days: local_days().filter(|day| ages.is_some_and(|ages| ages.is_old(*day))).map(|day| day.0).collect(),
+        waiting_days: waiting.into_iter().flatten().map(|(day, _)| day.0).collect(),
         uploading_day: cold.upload.as_ref().map(|upload| upload.day.0),
         local_bytes: local.shard.stored_bytes(),
         objects_with_deletes: local.shard.cold_days_with_deletes().len() as u64,

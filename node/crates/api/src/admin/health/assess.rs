@@ -39,6 +39,9 @@ pub(crate) fn assess(meta: &MetaState, seen: &Observations) -> Assessment {
     problems.extend(certificate_problems(meta, seen));
     problems.extend(stuck_changes(meta, seen));
     problems.extend(backup_problem(meta, seen).map(|summary| Problem::new(Kind::BackupsFailing, summary)));
+    if seen.reports.values().any(|health| health.lacks_cold_backups) {
+        problems.push(Problem::new(Kind::ColdWithoutBackups, Kind::ColdWithoutBackups.description().to_owned()));
+    }
     problems.extend(seen.warnings.iter().map(|warning| Problem::new(Kind::Warning, warning.clone())));
     problems.sort_by_key(|problem| problem.kind);
     let mut of_users = meta.workspaces.keys().filter(|id| *id != WorkspaceId::SYSTEM);
@@ -204,6 +207,7 @@ fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<It
     };
     let is_from_restore = |gap: Gap| gap.cause != GapCause::LostShard;
     let found = [
+        (Kind::ColdDaysUnreadable, Query, reported(|health| &health.unreadable_cold_days)),
         (Kind::SamplesLost, Query, workspaces_where(meta, |workspace| !workspace.service.all_gaps().all(is_from_restore))),
         (Kind::RestoreIncomplete, Query, workspaces_where(meta, |workspace| workspace.service.all_gaps().any(is_from_restore))),
         (Kind::RulesPaused, EvaluateRules, workspaces_where(meta, |workspace| workspace.service.are_rules_paused)),

@@ -16,6 +16,7 @@ use proto::node::Health;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use storage::cold::impact;
 
 const ROUND: Duration = Duration::from_secs(5);
 /// Items of each list in a ping reply.
@@ -119,6 +120,8 @@ fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
         overdue_changes: overdue.map(|change| change.shard).collect(),
         failing_rules: failing.rules.into_iter().take(REPORTED_MAX).collect(),
         failing_notifications: failing.notifications.into_iter().take(REPORTED_MAX).collect(),
+        unreadable_cold_days: impact::unreadable_workspaces(node).into_iter().take(REPORTED_MAX).collect(),
+        lacks_cold_backups: impact::lacks_backups(node),
         ..certificate_findings(node)
     }
 }

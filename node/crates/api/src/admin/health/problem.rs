@@ -98,6 +98,7 @@ kinds! {
     NoClusterTime = "no_cluster_time", "flotillaclockskew", "The nodes cannot agree on the time.";
     NoDiskSpace = "no_disk_space", "flotilladiskfull", "The disks are full.";
     DataDamaged = "data_damaged", "flotilladatadamaged", "Some stored samples are damaged.";
+    ColdDaysUnreadable = "cold_days_unreadable", "cold-days-are-unreadable", "Some samples in the cold store cannot be read.";
     SamplesLost = "samples_lost", "samples-are-lost", "A recovery has left a shard without its samples.";
     RestoreIncomplete = "restore_incomplete", "a-restore-is-incomplete", "A restore has not brought back all samples.";
     RulesPaused = "rules_paused", "rules-are-paused", "Rules are paused after a restore.";
@@ -115,6 +116,7 @@ kinds! {
     CertificateExpiring = "certificate_expiring", "flotillacertificateexpiring", "A certificate expires soon.";
     ChangeStuck = "change_stuck", "a-drain-or-move-is-stuck", "A drain or move is stuck.";
     BackupsFailing = "backups_failing", "flotillabackuptooold", "Backups are failing.";
+    ColdWithoutBackups = "cold_without_backups", "cold-days-have-no-backups", "The cold store has the only copy of old days, and no backups are scheduled.";
     NodeNotReady = "node_not_ready", "the-node-is-not-ready", "A node is not ready.";
     Warning = "warning", "the-status-has-a-warning", "There is a warning.";
 }

@@ -65,6 +65,18 @@ fn every_kind_links_a_section_of_the_runbooks_and_is_in_the_manual() {
 }
 
 #[test]
+fn unreadable_cold_days_affect_only_past_queries_and_missing_backups_only_add_risk() {
+    let (meta, unreadable_cold_days) = (cluster(3), vec!["default".to_owned()]);
+    let assessment = assess(&meta, &reporting(&[2], &Health { unreadable_cold_days, lacks_cold_backups: true, ..Health::default() }));
+    let expected = [
+        "Some samples in the cold store cannot be read. Users cannot query some past samples in workspace default.",
+        "The cold store has the only copy of old days, and no backups are scheduled.",
+    ];
+    assert_eq!((assessment.verdict, texts(&assessment)), (Verdict::Degraded, expected.map(str::to_owned).to_vec()));
+    assert_eq!(["default", "system"].map(|id| assessment.workspace_json(id)["verdict"].clone()), ["degraded", "healthy"]);
+}
+
+#[test]
 fn only_three_available_copies_are_full_redundancy() {
     let judged = |meta: &MetaState, down: &[u64]| {
         let assessment = assess(meta, &without(meta, down));

@@ -38,7 +38,7 @@ pub struct WorkspaceStatus {
     pub local_days: usize,
     /// Days that are cold in at least one shard.
     pub cold_days: usize,
-    /// Local days that are old enough to cool, including those that are being uploaded.
+    /// Local days that cool as soon as they have been unchanged for `--cold.settle`, including those that are being uploaded.
     pub waiting_days: usize,
     /// Days that are being uploaded.
     pub uploading_days: usize,
