@@ -244,7 +244,7 @@ class Benchmark:
         return float(report["request_ms"]["p99"])
 
     def cold_days(self) -> int:
-        return int(sum(one["coldDays"] for one in self.get("cluster/cold")["workspaces"] if one["workspace"] == "default"))
+        return int(sum(one["coldDays"] for one in self.get("cluster/cold")["workspaces"] if one["id"] == "default"))
 
     def cool(self) -> Json:
         """Writes in rounds until the days are cold. The last round lasts beyond that, so it counts only if there is no other."""
