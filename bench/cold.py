@@ -267,7 +267,7 @@ class Benchmark:
         local["p99_rounds_ms"] = [self.write_p99() for _ in range(4)][1:]
         local["p99_ms"] = statistics.median(local["p99_rounds_ms"])
         progress("cooling")
-        cold = self.cool() | {"store_bytes": sum(self.proxy.object_bytes.values()), "days": self.cold_days()}
+        cold: Json = self.cool() | {"store_bytes": sum(self.proxy.object_bytes.values()), "days": self.cold_days()}
         progress("measuring with cold days")
         cold |= self.state()
         return {

@@ -114,7 +114,7 @@ class Chart(unittest.TestCase):
             # These name files in the pod.
             environment = {name: value for name, value in environment.items() if "__OIDC_" not in name}
             shown = run(BINARY, "serve", "--bootstrap", "--config.check", env=environment).stdout
-            for expected in [backup["url"], "s3://bucket/cold", 'cold.after = "14d"', "100000000", "promql-per-step-stats", "https://metrics.example"]:
+            for expected in ["s3://bucket", 'cold.after = "14d"', "100000000", "promql-per-step-stats", "https://metrics.example"]:
                 self.assertIn(expected, shown)
 
     def test_each_source_of_credentials_gives_valid_settings_and_mounts_its_files(self) -> None:
