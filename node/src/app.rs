@@ -392,6 +392,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(node.storage())));
     tasks.spawn("retention rules", storage::retention::run(Arc::clone(node.storage())));
     tasks.spawn("backups", backup::jobs::run(Arc::clone(node.rules())));
+    tasks.spawn("cold cache", storage::cold::cache::run(Arc::clone(node.storage())));
     tasks.spawn("cold tier", storage::cold::run(Arc::clone(node.storage())));
     tasks.spawn("compactor", compactor::run(Arc::clone(node.storage())));
     tasks.spawn("control group leaders", rules::group::run_leaders(Arc::clone(node.rules())));

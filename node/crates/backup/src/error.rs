@@ -54,6 +54,12 @@ pub enum BackupError {
     /// The job was cancelled, or another node has ended it.
     #[error("the job has ended")]
     Ended,
+    /// The object of a cold day is missing or damaged.
+    #[error("{reason}")]
+    ColdDamage {
+        /// The object and its fault.
+        reason: String,
+    },
 }
 
 impl BackupError {

@@ -13,17 +13,20 @@ use futures::FutureExt;
 use meta::backup::{BackupCommand, Job, UploadedShard};
 use meta::state::WorkspaceRecord;
 use model::ShardId;
-use objects::DayEncoder;
 use objects::format::day::{DayDirectory, DayEntry};
 use objects::format::envelope::Keys;
+use objects::{DayEncoder, DayWriter, Segments};
 use rules::RulesHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::cold::ColdError;
+use storage::cold::export::DayReader;
 use storage::read::fragment_service::{KnownMap, ready};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 use tsdb::ReadError;
+use tsdb::cold::ColdDay;
 use tsdb::store::Day;
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,7 +79,11 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
         let version = names::day_version(&folder, day, version);
         listing.days.push(match upload.find(&present, day, &version).await {
             Some(entry) => entry,
-            None => upload.day(day, names::new_stem(&version)).await?,
+            None => match upload.day(day, names::new_stem(&version)).await {
+                // No retry helps, and the other workspaces still need their backup.
+                Err(error @ BackupError::ColdDamage { .. }) => return upload.attempt.leave_out(&workspace.id, error).await,
+                uploaded => uploaded?,
+            },
         });
         upload.count(0).await?;
     }
@@ -137,21 +144,54 @@ impl Upload {
         None
     }
 
-    /// Uploads the segments of a day, and then its directory.
-    async fn day(&mut self, day: Day, stem: String) -> Result<DayEntry> {
-        let mut encoder = Box::new(DayEncoder::new(Arc::clone(&self.local.shard), day, self.keys.clone(), stem.clone()));
+    /// Uploads the segments of a local day.
+    async fn encode(&mut self, day: Day, stem: &str) -> Result<DayDirectory> {
+        let mut encoder = Box::new(DayEncoder::new(Arc::clone(&self.local.shard), day, self.keys.clone(), stem.to_owned()));
         while !encoder.is_done() {
             let (local, began) = (Arc::clone(&self.local), Instant::now());
             encoder = compute(move || encoder.step().map(|()| encoder).map_err(|error| unreadable(&local, &error))).await?;
             // Encoding takes at most half of a core.
             tokio::time::sleep(began.elapsed()).await;
-            let mut bytes = 0;
-            for (name, segment) in encoder.take_segments() {
-                bytes += self.store.put(&name, segment).await?;
-            }
-            self.count(bytes).await?;
+            self.put(encoder.take_segments()).await?;
         }
-        let directory = encoder.into_directory();
+        Ok(encoder.into_directory())
+    }
+
+    /// Uploads the segments of a cold day, which it reads from the cold store.
+    async fn copy(&mut self, cold: &Arc<ColdDay>, stem: &str) -> Result<DayDirectory> {
+        let (node, local) = (Arc::clone(&self.attempt.node), Arc::clone(&self.local));
+        let unreadable = |error| cold_error(&local, cold, &error);
+        let mut reader = DayReader::open(&node, &local, cold).await.map_err(unreadable)?;
+        let mut writer = Box::new(DayWriter::new(self.keys.clone(), stem.to_owned()));
+        while let Some(block) = reader.next_block().await.map_err(unreadable)? {
+            let began = Instant::now();
+            let add = move || {
+                block.iter().for_each(|(sid, labels, samples)| writer.add(*sid, labels, samples));
+                Ok(writer)
+            };
+            writer = compute(add).await?;
+            tokio::time::sleep(began.elapsed()).await;
+            self.put(writer.take_segments()).await?;
+        }
+        let (segments, directory) = compute(move || Ok(writer.finish())).await?;
+        self.put(segments).await?;
+        Ok(directory)
+    }
+
+    async fn put(&mut self, segments: Segments) -> Result<()> {
+        let mut bytes = 0;
+        for (name, segment) in segments {
+            bytes += self.store.put(&name, segment).await?;
+        }
+        self.count(bytes).await
+    }
+
+    /// Uploads the segments of a day, and then its directory. If the day cools meanwhile, this fails and the next attempt copies it.
+    async fn day(&mut self, day: Day, stem: String) -> Result<DayEntry> {
+        let directory = match self.local.shard.cold().days.get(&day).cloned() {
+            Some(cold) => self.copy(&cold, &stem).boxed().await?,
+            None => self.encode(day, &stem).await?,
+        };
         let mut entry = directory.entry(day.0, stem, 0);
         let bytes = self.store.put_document(&self.keys, &names::directory(&entry.stem), directory).await?;
         entry.bytes += bytes;
@@ -191,4 +231,10 @@ impl Upload {
 fn unreadable(local: &LocalShard, error: &ReadError) -> BackupError {
     local.suspicion.note(error);
     BackupError::unavailable(format_args!("cannot read shard {}: {error}", local.id))
+}
+
+/// The error for a cold day that cannot be read. It is no error of the backup's own store.
+fn cold_error(local: &LocalShard, cold: &ColdDay, error: &ColdError) -> BackupError {
+    let reason = format!("cannot read the cold object {} of shard {}: {error}", cold.object.stem, local.id);
+    if error.is_damage() { BackupError::ColdDamage { reason } } else { BackupError::Unavailable { reason } }
 }

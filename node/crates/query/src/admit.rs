@@ -136,10 +136,15 @@ impl QuerySlots {
 
     /// Creates one slot for each `divisor` of `concurrency` query slots. Its queue is as long as theirs.
     pub(crate) fn part_of(concurrency: usize, divisor: usize) -> Self {
+        Self::with_queue_of(concurrency / divisor, concurrency)
+    }
+
+    /// Creates this many slots, with a queue as long as that of `concurrency` query slots.
+    pub(crate) fn with_queue_of(slots: usize, concurrency: usize) -> Self {
         let concurrency = concurrency.max(1);
         let queue = Queue {
             concurrency,
-            free: (concurrency / divisor).max(1),
+            free: slots.max(1),
             running: HashMap::new(),
             waiting: 0,
             next_ticket: 0,

@@ -10,10 +10,11 @@ use proto::node::{ExecuteFrame, ExecuteReport, ExecuteRequest, GenerationShards}
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use storage::read::downloads::Downloaded;
 use storage::read::execute::{ExecuteSpec, Execution, Report, Streamed};
 use storage::read::fragment_service::ReadError;
 use storage::read::memory::Claim;
-use storage::read::scatter::{attempt_deadline, error_of, rest_after};
+use storage::read::scatter::{error_of, rest_after};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 
@@ -73,11 +74,11 @@ impl Question {
     /// No replica answered in time, the shard map has changed, or a replica gave an answer that no other will better.
     pub async fn ask(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<ShardAnswer, ReadError> {
         for attempt in first.. {
-            let deadline = attempt_deadline(self.deadline);
+            let deadline = self.memory.replica_deadline(self.deadline);
             let outcome = match node.answering(shard) {
                 // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
                 Some(local) if attempt % 2 == 0 => self.ask_here(node, local, |answer| answer).await,
-                _ => self.ask_remote(node, shard, attempt, deadline).await,
+                _ => self.ask_remote(node, shard, attempt, deadline).await.inspect_err(|error| self.memory.note_error(error)),
             };
             match outcome {
                 Ok(mut answer) => {
@@ -101,14 +102,14 @@ impl Question {
         local: Arc<LocalShard>,
         then: impl FnOnce(ShardAnswer) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (shard, store, deadline) = (local.id, node.store_id(), attempt_deadline(self.deadline));
+        let (shard, store, deadline) = (local.id, node.store_id(), self.memory.replica_deadline(self.deadline));
         let execution = Execution::ready(node, local, self.spec.clone(), &self.memory, deadline, Arc::clone(&self.cancelled)).await?;
         let budget = self.budget.clone();
         // It has the query's place; the budget ends it by the deadline.
         let work = task::evaluating(move || answer_of(execution, Unfinished::new(shard, store), &budget).map(then));
         let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
         match tokio::time::timeout_at(deadline, work).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
             Ok(Err(_)) => Err(unavailable("the evaluation was aborted")),
             Err(_) => Err(unavailable("the evaluation did not end in time")),
         }
@@ -146,7 +147,12 @@ impl Question {
             Ok(None)
         };
         let outcome = match tokio::time::timeout_at(deadline, node.while_heard(store, frames)).await {
-            Ok(Some(Ok(Some(report)))) => return Ok(answer.finish(report)),
+            Ok(Some(Ok(Some(report)))) => {
+                self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.config().cold))?;
+                return Ok(answer.finish(report));
+            }
+            // The replica is not at fault, and the next attempt should find what it has cached.
+            Ok(Some(Err(error @ (ReadError::NeedsDownload | ReadError::Cold { .. } | ReadError::ColdLimit { .. })))) => return Err(error),
             Ok(Some(Ok(None))) => Err(unavailable(format!("store {store} ended its response early"))),
             Ok(Some(Err(error))) => Err(error),
             Ok(None) => Err(unavailable(format!("store {store} hangs"))),
@@ -280,13 +286,15 @@ pub fn to_wire(streamed: &Streamed) -> ExecuteFrame {
         evaluated_us: micros(report.evaluated),
         is_leader: report.is_leader,
         applied: report.applied,
+        downloaded: report.downloaded.to_wire(),
     });
     ExecuteFrame { payload: sent.frame.encode().into(), report, restart: false }
 }
 
 fn report_of(wire: &ExecuteReport) -> Report {
-    let ExecuteReport { queued_us, evaluated_us, is_leader, applied } = *wire;
-    Report { queued: Duration::from_micros(queued_us), evaluated: Duration::from_micros(evaluated_us), is_leader, applied }
+    let ExecuteReport { queued_us, evaluated_us, is_leader, applied, downloaded } = *wire;
+    let downloaded = downloaded.unwrap_or_default().into();
+    Report { queued: Duration::from_micros(queued_us), evaluated: Duration::from_micros(evaluated_us), is_leader, applied, downloaded }
 }
 
 #[cfg(test)]
@@ -328,7 +336,8 @@ mod tests {
 
     #[test]
     fn a_report_survives_the_wire_to_the_microsecond() {
-        let report = Report { queued: Duration::from_micros(3), evaluated: Duration::from_micros(70_000), is_leader: true, applied: 9 };
+        let (queued, evaluated) = (Duration::from_micros(3), Duration::from_micros(70_000));
+        let report = Report { queued, evaluated, is_leader: true, applied: 9, downloaded: Downloaded { requests: 2, bytes: 5 } };
         let expr = promql::parse("m").unwrap();
         let distributed = Distributed::new(Plan::new(&expr, QueryParams::instant(0)).unwrap());
         let mut last = None;

@@ -1,6 +1,8 @@
 //! The query slots and the memory of one request, across its attempts.
 //!
 //! A request takes a slot for large queries, a query slot and memory, in this order. It never waits for one while it holds a later one.
+//! A request that downloads from the cold store holds neither slot. A query takes a slot for cold queries instead, and rules and streams
+//! have their own limits.
 
 use crate::QueryHandle;
 use crate::active::Active;
@@ -8,7 +10,9 @@ use crate::admit::Place;
 use crate::engine::QueryError;
 use crate::federation::Federation;
 use crate::frontend;
+use parking_lot::Mutex;
 use std::time::Duration;
+use storage::read::downloads::Downloaded;
 use storage::read::memory::{Admission, Claim};
 use tokio::time::Instant;
 
@@ -27,14 +31,16 @@ pub(crate) enum Class {
 pub(crate) struct Attempts {
     class: Class,
     admission: Admission,
-    slot: Option<Place>,
+    slot: Mutex<Option<Place>>,
     large_slot: Option<Place>,
+    cold_slot: Option<Place>,
     queued: Duration,
 }
 
 impl Attempts {
     pub(crate) fn new(node: &QueryHandle, class: Class) -> Self {
-        Self { class, admission: node.admit_read(class == Class::Rule), slot: None, large_slot: None, queued: Duration::ZERO }
+        let admission = node.admit_read(class == Class::Rule);
+        Self { class, admission, slot: Mutex::default(), large_slot: None, cold_slot: None, queued: Duration::ZERO }
     }
 
     /// Waits until the next attempt may run. The caller must have dropped the previous claim.
@@ -47,13 +53,21 @@ impl Attempts {
     ) -> Result<Claim, QueryError> {
         let began = Instant::now();
         active.waits();
-        if self.class == Class::Query && self.admission.is_large() && self.large_slot.is_none() {
-            // Otherwise large queries that wait for memory could take all slots, and small ones would wait behind them.
-            self.slot = None;
-            self.large_slot = Some(frontend::wait_for_extra_slot(node.large_slots(), workspaces, active, deadline).await?);
-        }
-        if self.slot.is_none() {
-            self.slot = Some(frontend::wait(node, workspaces, active, deadline).await?);
+        if self.admission.downloads().is_allowed() {
+            (*self.slot.get_mut(), self.large_slot) = (None, None);
+            if self.class == Class::Query && self.cold_slot.is_none() {
+                self.cold_slot = Some(frontend::wait_for_extra_slot(node.cold_slots(), workspaces, active, deadline).await?);
+            }
+        } else {
+            if self.class == Class::Query && self.admission.is_large() && self.large_slot.is_none() {
+                // Otherwise large queries that wait for memory could take all slots, and small ones would wait behind them.
+                self.release_slot();
+                self.large_slot = Some(frontend::wait_for_extra_slot(node.large_slots(), workspaces, active, deadline).await?);
+            }
+            if self.slot.get_mut().is_none() {
+                let slot = frontend::wait(node, workspaces, active, deadline).await?;
+                *self.slot.get_mut() = Some(slot);
+            }
         }
         let claim = tokio::select! {
             biased;
@@ -70,10 +84,20 @@ impl Attempts {
         self.queued
     }
 
+    /// What all attempts have read from the cold store.
+    pub(crate) fn downloaded(&self) -> Downloaded {
+        self.admission.downloads().total()
+    }
+
+    /// Frees the query slot.
+    pub(crate) fn release_slot(&self) {
+        *self.slot.lock() = None;
+    }
+
     /// Frees the slots.
     pub(crate) fn finish(&mut self, node: &QueryHandle, workspaces: &Federation) {
-        self.large_slot = None;
-        if let Some(slot) = self.slot.take() {
+        (self.large_slot, self.cold_slot) = (None, None);
+        if let Some(slot) = self.slot.get_mut().take() {
             frontend::give_back(node, workspaces, slot);
         }
     }

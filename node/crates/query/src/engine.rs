@@ -18,7 +18,7 @@ use promql::plan::{Plan, QueryParams};
 use promql::source::{GatheredSource, RawSeries, SelectId};
 use promql::value::QueryOutput;
 use promql::{Distributed, Fragment, Frame, Gather, ParseErrors, Residence, Steps};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -31,6 +31,8 @@ use tokio::time::Instant;
 
 /// Slices of time into which a query that needs too much memory is cut, at most.
 const SLICES_MAX: usize = 64;
+/// Shards whose missing cold days a partial result names.
+const COLD_WARNINGS_MAX: usize = 4;
 /// How long a shard may stay silent before a query that takes partial results goes on without it.
 const PARTIAL_PATIENCE: Duration = Duration::from_secs(10);
 /// How long before its end a query stops waiting for a shard, at most: that one is silent is told before the query's own time is up.
@@ -153,6 +155,7 @@ pub async fn evaluate(node: &QueryHandle, workspaces: &Federation, job: Job<'_>)
         shards: Vec::new(),
         versions: Versions::new(),
         missing: BTreeSet::new(),
+        cold_warnings: BTreeMap::new(),
         asked: BTreeSet::new(),
     };
     let plan = &job.plan;
@@ -170,6 +173,7 @@ pub async fn evaluate(node: &QueryHandle, workspaces: &Federation, job: Job<'_>)
     };
     let is_partial = !run.missing.is_empty();
     output.warnings.extend(run.partial_warning());
+    output.warnings.extend(run.cold_warnings.into_values().take(COLD_WARNINGS_MAX));
     Ok(Answer { output, shards: run.shards, versions: run.versions, is_partial })
 }
 
@@ -184,6 +188,8 @@ struct Run<'a> {
     versions: Versions,
     /// Shards that did not answer.
     missing: BTreeSet<ShardId>,
+    /// Why those of them that lack cold days did not.
+    cold_warnings: BTreeMap<ShardId, String>,
     asked: BTreeSet<ShardId>,
 }
 
@@ -250,7 +256,8 @@ impl Run<'_> {
             let node = self.node;
             let mut asks = Vec::new();
             for (question, shards) in &questions {
-                asks.extend(shards.iter().map(|shard| async move { (*shard, question.ask(node, *shard, first_attempt).await) }));
+                let shards = shards.iter().filter(|shard| !self.cold_warnings.contains_key(shard));
+                asks.extend(shards.map(|shard| async move { (*shard, question.ask(node, *shard, first_attempt).await) }));
             }
             let mut answers = stream::iter(asks).buffer_unordered(SHARDS_PER_WORKSPACE_MAX as usize);
             while let Some((shard, answer)) = answers.next().await {
@@ -264,6 +271,7 @@ impl Run<'_> {
                     Err(ReadError::Unavailable { .. }) if self.job.partial_response => {
                         self.missing.insert(shard);
                     }
+                    Err(ReadError::Cold { reason }) if self.job.partial_response => self.leave_out(shard, reason),
                     Err(ReadError::OverBudget(error)) => return Err(error.into()),
                     Err(error) => return Err(error.into()),
                 }
@@ -296,9 +304,19 @@ impl Run<'_> {
                 Ok(Here::Done(steps?))
             }
             Err(ReadError::Unavailable { .. }) => Ok(Here::Failed),
+            Err(ReadError::Cold { reason }) if self.job.partial_response => {
+                self.leave_out(*only, reason);
+                Ok(Here::Elsewhere)
+            }
             Err(ReadError::OverBudget(error)) => Err(error.into()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Continues without a shard that lacks cold days. The query does not ask it again.
+    fn leave_out(&mut self, shard: ShardId, reason: String) {
+        self.missing.insert(shard);
+        self.cold_warnings.insert(shard, reason);
     }
 
     /// Keeps what a shard tells about its work.

@@ -21,6 +21,7 @@ use promql::{Budget, Distributed, EvalError, ExplainedNode};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::read::changes::ShardChanges;
+use storage::read::downloads::Downloaded;
 use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
 use storage::read::memory::Claim;
 use storage::read::scatter::shards_in_range;
@@ -66,6 +67,8 @@ pub struct Answer {
     pub result: QueryResult,
     /// Where the time went.
     pub timings: Timings,
+    /// What it fetched from the cold store.
+    pub downloaded: Downloaded,
     /// What each shard did, where the answer came from one evaluation.
     pub shards: Vec<ShardStats>,
     /// Whether samples of some shards are missing, which a warning tells.
@@ -154,9 +157,10 @@ async fn run_charged(
     metrics::observe_query(began.elapsed());
     let Answered { result, shards, is_partial } = answer;
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
-    log::note(node, workspaces, &request, result.stats.samples_queryable, &timings);
+    let downloaded = attempts.downloaded();
+    log::note(node, workspaces, &request, (result.stats.samples_queryable, downloaded), &timings);
     let cost_warnings = crate::cost_plan::warnings(workspaces, plan.fragments(), node.clock().now_ms());
-    Ok(Answer { result, shards, is_partial, gaps, cost_warnings, plan: explained, timings, memory })
+    Ok(Answer { result, shards, is_partial, gaps, cost_warnings, plan: explained, timings, downloaded, memory })
 }
 
 /// Takes the query from the rate of each workspace that it reads, or from none.

@@ -20,6 +20,7 @@ pub struct QueryHandle {
     slots: QuerySlots,
     stream_slots: QuerySlots,
     large_slots: QuerySlots,
+    cold_slots: QuerySlots,
     pace: Pace,
     active: ActiveQueries,
     query_log: QueryLog,
@@ -38,6 +39,7 @@ impl QueryHandle {
             slots: QuerySlots::new(config.max_concurrency),
             stream_slots: QuerySlots::new(config.max_concurrency / 2),
             large_slots: QuerySlots::part_of(config.max_concurrency, 4),
+            cold_slots: QuerySlots::with_queue_of(limits.config().cold.query_concurrency, config.max_concurrency),
             pace: Pace::default(),
             active: ActiveQueries::default(),
             query_log: QueryLog::default(),
@@ -70,6 +72,11 @@ impl QueryHandle {
     /// Slots for queries that wait for memory or have done so. They need one in addition to a query slot.
     pub(crate) fn large_slots(&self) -> &QuerySlots {
         &self.large_slots
+    }
+
+    /// Slots for queries that download from the cold store. They need one instead of a query slot.
+    pub(crate) fn cold_slots(&self) -> &QuerySlots {
+        &self.cold_slots
     }
 
     /// The compiled patterns of blocked queries.

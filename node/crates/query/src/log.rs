@@ -19,6 +19,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use storage::read::downloads::Downloaded;
 use tokio::sync::Notify;
 
 const FOLDER: &str = "query-logs";
@@ -65,10 +66,21 @@ pub struct QueryLog {
 }
 
 /// Notes a query that looked at `samples`, for each of its workspaces that wants to know.
-pub(super) fn note(node: &QueryHandle, workspaces: &Federation, request: &QueryRequest, samples: u64, timings: &Timings) {
+pub(super) fn note(
+    node: &QueryHandle,
+    workspaces: &Federation,
+    request: &QueryRequest,
+    (samples, downloaded): (u64, Downloaded),
+    timings: &Timings,
+) {
     for member in workspaces.members() {
         if let Some(logging) = member.workspace.record.service.query_logging.as_ref().filter(|logging| samples > logging.threshold) {
-            record(node, &logging.log_group_arn, &line(member.id(), request, samples, timings, node.clock().now_ms()));
+            let mut line = line(member.id(), request, samples, timings, node.clock().now_ms());
+            if !downloaded.is_empty() {
+                line["message"]["coldRequests"] = downloaded.requests.to_string().into();
+                line["message"]["coldBytes"] = downloaded.bytes.to_string().into();
+            }
+            record(node, &logging.log_group_arn, &line);
         }
     }
 }

@@ -60,6 +60,8 @@ pub struct Session {
     _stream_slot: Option<Place>,
     /// Charges the memory of the current attempt.
     budget: Budget,
+    /// The claim of the current attempt.
+    claim: Option<Claim>,
     began: Instant,
     samples_read: AtomicU64,
 }
@@ -101,6 +103,7 @@ impl Session {
             attempts: Attempts::new(node, class),
             _stream_slot: stream_slot,
             budget: Budget::new(0, 0),
+            claim: None,
             began,
             samples_read: AtomicU64::new(0),
         })
@@ -108,10 +111,11 @@ impl Session {
 
     /// Waits for a slot and for memory. The caller must have dropped the previous claim.
     pub(crate) async fn next_attempt(&mut self) -> Result<Claim, QueryError> {
-        self.budget = Budget::new(0, 0);
+        (self.budget, self.claim) = (Budget::new(0, 0), None);
         let deadline = self.deadline();
         let claim = self.attempts.next(&self.node, &self.workspaces, &self.active, deadline).await?;
         self.budget = Budget::new(0, claim.bytes_max()).with_shared_memory(claim.shared());
+        self.claim = Some(claim.clone());
         Ok(claim)
     }
 
@@ -167,7 +171,7 @@ impl Drop for Session {
         self.attempts.finish(&self.node, &self.workspaces);
         let queued = self.attempts.queued();
         let timings = Timings { queued, prepared: Duration::ZERO, evaluated: self.began.elapsed() - queued };
-        log::note(&self.node, &self.workspaces, &self.request, *self.samples_read.get_mut(), &timings);
+        log::note(&self.node, &self.workspaces, &self.request, (*self.samples_read.get_mut(), self.attempts.downloaded()), &timings);
     }
 }
 

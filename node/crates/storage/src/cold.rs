@@ -10,13 +10,21 @@
 //! | `garbage` | Deletes objects |
 //! | `scrub`, `index` | Finds damaged objects, and rebuilds damaged local indexes |
 //! | [`object`], `blocks` | Reads a whole object |
+//! | `read`, `source`, `failure` | Plans what a query needs, gives its view the pages, and names the days that it lacks |
+//! | `fetch`, `directory`, [`cache`] | Downloads blocks, finds them, and keeps them on the disk |
+//! | [`export`] | Reads a cold day for a backup |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
 
 pub mod admin;
 mod blocks;
+pub mod cache;
 mod compare;
+mod directory;
 mod error;
+pub mod export;
+mod failure;
+mod fetch;
 mod garbage;
 pub(crate) mod health;
 mod index;
@@ -24,8 +32,10 @@ mod leader;
 pub mod object;
 mod owner;
 mod plan;
+pub(crate) mod read;
 mod rpc;
 mod scrub;
+mod source;
 mod store;
 mod survey;
 mod thaw;
@@ -55,6 +65,7 @@ use tsdb::store::Day;
 /// This node's state of the cold tier.
 #[derive(Debug)]
 pub struct ColdTier {
+    cache: cache::BlockCache,
     connection: store::Connection,
     findings: health::Findings,
     /// Bounds the objects that this node reads back for leaders.
@@ -62,8 +73,9 @@ pub struct ColdTier {
 }
 
 impl ColdTier {
-    pub(crate) fn new(_config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self {
+            cache: cache::BlockCache::new(config),
             connection: store::Connection::default(),
             findings: health::Findings::default(),
             comparisons: Semaphore::new(worker::JOBS_MAX),

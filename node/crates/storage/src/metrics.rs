@@ -16,6 +16,11 @@ const COLD_PROBLEMS: &str = "flotilla_cold_problems";
 const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
 const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
 const DAMAGED_READS: &str = "flotilla_damaged_reads_total";
+const COLD_READ_REQUESTS: &str = "flotilla_cold_read_requests_total";
+const COLD_READ_BYTES: &str = "flotilla_cold_read_bytes_total";
+const COLD_CACHE_BYTES: &str = "flotilla_cold_cache_bytes";
+const COLD_CACHE_LIMIT: &str = "flotilla_cold_cache_limit_bytes";
+const COLD_CACHE_ERRORS: &str = "flotilla_cold_cache_errors_total";
 const QUERY_MEMORY_LIMIT: &str = "flotilla_query_memory_limit_bytes";
 const QUERY_MEMORY_USED: &str = "flotilla_query_memory_used_bytes";
 const QUERY_MEMORY_WAITING: &str = "flotilla_query_memory_waiting";
@@ -44,6 +49,14 @@ pub fn describe() {
     describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
     describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
     describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
+    describe_counter!(COLD_READ_REQUESTS, "Requests that queries sent to the cold store, by result: ok or failed.");
+    describe_counter!(COLD_READ_BYTES, "Bytes that queries read from the cold store.");
+    describe_gauge!(COLD_CACHE_BYTES, "Disk space that the cache of the cold tier takes.");
+    describe_gauge!(
+        COLD_CACHE_LIMIT,
+        "Disk space that the cache of the cold tier may take. Below --cold.cache if the disk is nearly full."
+    );
+    describe_counter!(COLD_CACHE_ERRORS, "Cache files of the cold tier that were damaged or could not be written, by operation.");
     describe_gauge!(QUERY_MEMORY_LIMIT, "Memory budget of all readers on this node.");
     describe_gauge!(QUERY_MEMORY_USED, "Part of the query memory budget that readers and responses hold.");
     describe_gauge!(QUERY_MEMORY_WAITING, "Readers that are waiting for query memory.");
@@ -125,6 +138,23 @@ pub fn count_key_request(provider: &'static str, is_done: bool) {
 /// Counts a read that met damaged data.
 pub fn count_damaged_read() {
     counter!(DAMAGED_READS).increment(1);
+}
+
+/// Counts a request of a query to the cold store, with the bytes of its response unless it failed.
+pub fn count_cold_read(bytes: Option<usize>) {
+    counter!(COLD_READ_REQUESTS, "result" => if bytes.is_some() { "ok" } else { "failed" }).increment(1);
+    counter!(COLD_READ_BYTES).increment(bytes.unwrap_or(0) as u64);
+}
+
+/// Sets the size and the limit of the cold tier's cache.
+pub fn set_cold_cache(used_bytes: u64, limit_bytes: u64) {
+    gauge!(COLD_CACHE_BYTES).set(used_bytes as f64);
+    gauge!(COLD_CACHE_LIMIT).set(limit_bytes as f64);
+}
+
+/// Counts a cache file of the cold tier that could not be read or written.
+pub fn count_cold_cache_error(operation: &'static str) {
+    counter!(COLD_CACHE_ERRORS, "operation" => operation).increment(1);
 }
 
 /// Counts a stored part that was read to find damage.

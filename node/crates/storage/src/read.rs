@@ -1,6 +1,7 @@
 //! Reads from shards: at the local replica, and by RPC at the replicas on other nodes.
 
 pub mod changes;
+pub mod downloads;
 mod duplicates;
 pub mod execute;
 pub mod fragment_service;

@@ -158,13 +158,17 @@ pub(super) fn api_error(error: QueryError) -> ApiError {
         QueryError::TooLong { .. } | QueryError::Blocked { .. } => ErrorType::BadData,
         QueryError::Eval(EvalError::TimedOut) | QueryError::QueueTimeout | QueryError::Read(ReadError::Cancelled) => ErrorType::Timeout,
         QueryError::Eval(EvalError::Cancelled) | QueryError::QueueCancelled => ErrorType::Canceled,
-        QueryError::Eval(_) | QueryError::Read(ReadError::TooManySamples | ReadError::OverBudget(_)) => ErrorType::Execution,
+        QueryError::Eval(_) | QueryError::Read(ReadError::TooManySamples | ReadError::OverBudget(_) | ReadError::ColdLimit { .. }) => {
+            ErrorType::Execution
+        }
         QueryError::RateExceeded | QueryError::TooMany(TooManyQueries::Workspace { .. }) => ErrorType::TooManyRequests,
         QueryError::Read(
             ReadError::Unavailable { .. }
             | ReadError::MemoryBusy
             | ReadError::StaleMap { .. }
             | ReadError::Unsupported { .. }
+            | ReadError::NeedsDownload
+            | ReadError::Cold { .. }
             | ReadError::BadAnswer { .. }
             | ReadError::Storage { .. },
         )

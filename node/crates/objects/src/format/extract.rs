@@ -61,13 +61,12 @@ fn convert(payload: &[u8], series: &[u32]) -> std::result::Result<Vec<u8>, Corru
     Ok(out)
 }
 
-/// Visits the pages of the wanted series in an extract, as one group with this number and log index.
+/// Visits the pages of the wanted series in an extract. Their log index and group are 0.
 ///
 /// # Errors
 /// The bytes are not an extract.
 pub fn visit(
     extract: &[u8],
-    (group, log_index): (u32, u64),
     is_wanted: &dyn Fn(u32) -> bool,
     visit: &mut dyn FnMut(StoredPage<'_>),
 ) -> std::result::Result<(), Corruption> {
@@ -86,7 +85,7 @@ pub fn visit(
             let column = (pages.varint_u32()? as usize).wrapping_sub(1);
             let &(count, first_ms, last_ms, times) = columns.get(column).ok_or(Corruption::new("time column of a page"))?;
             let (sid, values) = (SeriesId(sid), pages.bytes()?);
-            visit(StoredPage { sid, log_index, count, first_ms, last_ms, times, column, group, values, is_final: true });
+            visit(StoredPage { sid, log_index: 0, count, first_ms, last_ms, times, column, group: 0, values, is_final: true });
         }
     }
     Ok(())

@@ -170,7 +170,14 @@ fn sources_of(member: &Member, selection: &Selection) -> Vec<Source> {
 impl Source {
     async fn run(&self, session: &Session, range: TimeRange, step: &Step, deadline: Instant) -> Result<Scanned, ReadError> {
         let target = Target { workspace: self.member.id(), shard: self.shard, range };
-        scan::run(&session.node, target, step, patience(deadline), &session.active.handle().flag()).boxed().await
+        let (claim, cancelled) = (session.claim.as_ref().ok_or(ReadError::Cancelled)?, session.active.handle().flag());
+        loop {
+            match scan::run(&session.node, target, step, claim, patience(deadline), &cancelled).boxed().await {
+                // A stream that has begun cannot start again. It continues with its stream slot only.
+                Err(ReadError::NeedsDownload) if !claim.is_aborted() => session.attempts.release_slot(),
+                result => return result,
+            }
+        }
     }
 
     async fn list(&mut self, session: &Session, step: &Step, deadline: Instant) -> Result<(), QueryError> {

@@ -1,12 +1,12 @@
 //! Why a read lacks cold days, and what its client is told.
 
-use super::ColdError;
 use super::fetch::FetchError;
+use super::{ColdError, date};
 use crate::read::downloads::OverLimit;
 use crate::read::fragment_service::ReadError;
-use model::ShardId;
-use model::time::format_time;
+use crate::shard::LocalShard;
 use objects::ObjectError;
+use tsdb::cold::ColdObject;
 use tsdb::store::Day;
 
 /// Runs of days that an error names.
@@ -22,8 +22,8 @@ pub(super) enum Failure {
     Timeout,
     Cancelled,
     Limit(OverLimit),
-    /// The object of this day is missing or damaged.
-    Damaged(Day, ColdError),
+    /// This object is missing or damaged.
+    Damaged(Box<ColdObject>, ColdError),
     Other(ColdError),
 }
 
@@ -40,9 +40,9 @@ impl From<OverLimit> for Failure {
 }
 
 impl Failure {
-    pub(super) fn of_day(day: Day, error: FetchError) -> Self {
+    pub(super) fn of_object(object: &ColdObject, error: FetchError) -> Self {
         match error {
-            FetchError::Cold(error) if error.is_damage() => Self::Damaged(day, error),
+            FetchError::Cold(error) if error.is_damage() => Self::Damaged(Box::new(object.clone()), error),
             FetchError::Cold(error) => Self::Other(error),
             FetchError::Limit(error) => Self::Limit(error),
         }
@@ -50,7 +50,8 @@ impl Failure {
 
     /// Logs the cause, and returns the error of a read that lacks `days`, which must be in order. The error omits what the store said,
     /// because that names buckets and endpoints.
-    pub(super) fn into_read_error(self, shard: ShardId, days: &[Day]) -> ReadError {
+    pub(super) fn into_read_error(self, local: &LocalShard, days: &[Day]) -> ReadError {
+        let shard = local.id;
         let cold = |days: &[Day], cause: &str| {
             let reason = format!("cannot read {} of shard {shard} from the cold store: {cause}", describe(days));
             ReadError::Cold { reason }
@@ -61,9 +62,11 @@ impl Failure {
             Self::Cancelled => ReadError::Cancelled,
             Self::Limit(error) => error.into(),
             Self::Timeout => cold(days, "it did not answer in time"),
-            Self::Damaged(day, error) => {
-                tracing::error!(%shard, day = describe(&[day]), %error, "a read found a cold object missing or damaged");
-                cold(&[day], "the object is missing or damaged")
+            Self::Damaged(object, error) => {
+                tracing::error!(%shard, %error, "a read found a cold object missing or damaged");
+                local.cold.suspect(&object.stem);
+                local.cold.plan_now();
+                cold(&[object.day], "the object is missing or damaged")
             }
             // These are faults of this node, so another replica may answer.
             Self::Other(error @ (ColdError::Key { .. } | ColdError::Unavailable { .. } | ColdError::NotAdopted)) => {
@@ -82,10 +85,9 @@ impl Failure {
 
 /// Names days by their dates in UTC, as in "2026-01-01 to 2026-01-03, 2026-01-07".
 fn describe(days: &[Day]) -> String {
-    let date = |day: &Day| format_time(day.first_ms()).split('T').next().unwrap_or_default().to_owned();
     let text = |run: &[Day]| match run {
-        [first, .., last] => format!("{} to {}", date(first), date(last)),
-        _ => run.iter().map(date).collect(),
+        [first, .., last] => format!("{} to {}", date(*first), date(*last)),
+        _ => run.iter().copied().map(date).collect(),
     };
     let mut runs: Vec<String> = days.chunk_by(|a, b| a.0.checked_add(1) == Some(b.0)).take(RUNS_MAX + 1).map(text).collect();
     if let Some(rest) = runs.get_mut(RUNS_MAX) {

@@ -19,8 +19,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::Instant;
-use tsdb::cold::{ColdDay, ColdSource};
+use tsdb::cold::ColdDay;
 use tsdb::store::Day;
+use tsdb::view::ColdNeeds;
 use tsdb::{ReadView, TimeRange};
 
 /// Directories, or chunks of blocks, that one read fetches at once.
@@ -34,9 +35,9 @@ pub(crate) enum Needs {
     /// Those of the series that match any set of a selection, in its range.
     Selections(Vec<(Vec<Vec<Matcher>>, TimeRange)>),
     /// At most those of these series.
-    AtMost(RoaringBitmap),
-    /// Few, which only the read can tell. It fetches them as it goes.
-    Unknown,
+    AtMost(Vec<u32>),
+    /// Those that tell whether the series that match any of these sets are left after a pending delete.
+    Labels(Vec<Vec<Matcher>>),
 }
 
 /// One read of a replica.
@@ -50,8 +51,6 @@ pub(crate) struct Request<'a> {
     pub(crate) cancelled: &'a Arc<AtomicBool>,
 }
 
-type Plan = Vec<(Arc<ColdDay>, RoaringBitmap)>;
-
 /// The cold days of one read. It pins the blocks that were fetched for the read.
 #[derive(Debug, Default)]
 pub(crate) struct ColdRead(Option<Arc<Source>>);
@@ -60,17 +59,13 @@ impl ColdRead {
     /// Call this behind the read barrier. A request that may not download plans nothing: it finds all in the cache, or starts again.
     pub(crate) async fn prepare(node: &StorageHandle, request: Request<'_>, needs: impl FnOnce() -> Needs) -> Result<Self, ReadError> {
         let Request { local, range, downloads, .. } = request;
-        let state = local.shard.cold();
-        let days = state.days.iter().filter(|(day, _)| day.last_ms() > range.after_ms && day.first_ms() <= range.to_ms);
-        let mut days = days.map(|(_, cold)| Arc::clone(cold)).peekable();
-        if days.peek().is_none() {
+        if local.shard.cold().days_in(range.first_ms(), range.to_ms).next().is_none() {
             return Ok(Self(None));
         }
-        let owner = Owner { seal: node.keys().seal.clone(), workspace: local.workspace.clone(), shard: local.id };
-        let mut source = Source::new(node.cold().cache.clone(), owner, downloads.is_allowed());
+        let mut source = Source::new(node, local, downloads.is_allowed());
         if source.may_download {
-            let days: Vec<_> = days.collect();
-            source.online = connect(node, request, source.owner.clone(), days, needs()).boxed().await?;
+            let connected = connect(node, request, source.owner.clone(), needs()).boxed();
+            source.online = connected.await?;
         }
         Ok(Self(Some(Arc::new(source))))
     }
@@ -79,7 +74,7 @@ impl ColdRead {
     pub(crate) fn view(&self, local: &LocalShard) -> ReadView {
         let view = local.shard.read_view();
         match &self.0 {
-            Some(source) => view.with_cold(Arc::<Source>::clone(source) as Arc<dyn ColdSource>),
+            Some(source) => view.with_cold(Arc::<Source>::clone(source)),
             None => view,
         }
     }
@@ -112,21 +107,12 @@ impl ColdRead {
 }
 
 /// Opens the store and fetches what the read needs. Returns `None` if it needs no cold day.
-async fn connect(
-    node: &StorageHandle,
-    request: Request<'_>,
-    owner: Owner,
-    mut days: Vec<Arc<ColdDay>>,
-    needs: Needs,
-) -> Result<Option<Online>, ReadError> {
+async fn connect(node: &StorageHandle, request: Request<'_>, owner: Owner, needs: Needs) -> Result<Option<Online>, ReadError> {
     let Request { local, range, downloads, deadline, cancelled } = request;
-    let (shard, planned) = (local.id, Arc::clone(local));
-    let (is_planned, is_exact) = (!matches!(needs, Needs::Unknown), matches!(needs, Needs::Selections(_)));
-    let plan = node.compute(move || plan(&planned, range, needs)).await;
-    let plan = plan.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })??;
-    if is_planned {
-        days = plan.iter().map(|(day, _)| Arc::clone(day)).collect();
-    }
+    let is_exact = !matches!(needs, Needs::AtMost(_));
+    let plan = move |local: &LocalShard, view: &ReadView| plan(view, range, needs).map_err(|error| storage_error(&local.suspicion, &error));
+    let plan = ColdRead::default().compute(node, Arc::clone(local), plan).await?;
+    let days: Vec<_> = plan.iter().map(|(day, _)| Arc::clone(day)).collect();
     let Some(newest_key) = days.iter().map(|day| day.object.key).max() else { return Ok(None) };
     let deadline = deadline - (deadline.saturating_duration_since(Instant::now()) / 16).min(REPORT_TIME_MAX);
     let mut lacking: Vec<Day> = days.iter().map(|day| day.object.day).collect();
@@ -135,7 +121,8 @@ async fn connect(
         let (cache, limit) = (node.cold().cache.clone(), Downloaded::limit(&node.config().cold));
         let fetcher = Fetcher { cache, owner, store, keys, downloads: Arc::clone(downloads), limit, own: Arc::default() };
         let chunks = locate(&fetcher, plan).await?;
-        lacking.retain(|day| chunks.iter().any(|chunk| chunk.day.object.day == *day && !chunk.missing.is_empty()));
+        lacking = chunks.iter().filter(|chunk| !chunk.missing.is_empty()).map(|chunk| chunk.day.object.day).collect();
+        lacking.dedup();
         if is_exact {
             chunks.iter().fold(downloads.total(), |total, chunk| total.plus(cost_of(&chunk.missing))).within(limit)?;
         }
@@ -145,24 +132,23 @@ async fn connect(
         Ok(Online { fetcher, days, runtime, deadline, cancelled: Arc::clone(cancelled), _pinned: (pinned, reservation) })
     };
     let fetched = tokio::time::timeout_at(deadline, fetch).await.unwrap_or(Err(Failure::Timeout));
-    fetched.map(Some).map_err(|failure| failure.into_read_error(shard, &lacking))
+    fetched.map(Some).map_err(|failure| failure.into_read_error(local, &lacking))
 }
 
 /// The series that a read needs of each cold day. Blocks.
-fn plan(local: &LocalShard, range: TimeRange, needs: Needs) -> Result<Plan, ReadError> {
-    let (selections, among) = match needs {
-        Needs::Selections(selections) => (selections, None),
-        Needs::AtMost(sids) => (vec![(vec![Vec::new()], range)], Some(sids)),
-        Needs::Unknown => return Ok(Vec::new()),
+fn plan(view: &ReadView, range: TimeRange, needs: Needs) -> Result<ColdNeeds, tsdb::ReadError> {
+    let selections = match needs {
+        Needs::Selections(selections) => selections,
+        Needs::AtMost(ids) => return view.cold_needs_of_ids(&ids, range),
+        Needs::Labels(sets) => return view.cold_needs_of_labels(&sets, range),
     };
-    let (view, mut by_day) = (local.shard.read_view(), BTreeMap::new());
+    let mut by_day = BTreeMap::new();
     for (sets, range) in selections {
-        for (day, sids) in view.cold_needs(&sets, range).map_err(|error| storage_error(&local.suspicion, &error))? {
-            let (_, wanted) = by_day.entry(day.object.day).or_insert_with(|| (day, RoaringBitmap::new()));
-            *wanted |= if let Some(among) = &among { sids & among } else { sids };
+        for (day, sids) in view.cold_needs(&sets, range)? {
+            by_day.entry(day.object.day).or_insert_with(|| (day, RoaringBitmap::new())).1 |= sids;
         }
     }
-    Ok(by_day.into_values().filter(|(_, sids)| !sids.is_empty()).collect())
+    Ok(by_day.into_values().collect())
 }
 
 /// Some of the blocks that a read needs of one day.
@@ -181,10 +167,10 @@ impl Chunk {
 }
 
 /// Finds the blocks of a plan, which may fetch directories.
-async fn locate(fetcher: &Fetcher, plan: Plan) -> Result<Vec<Chunk>, Failure> {
+async fn locate(fetcher: &Fetcher, plan: ColdNeeds) -> Result<Vec<Chunk>, Failure> {
     let of_day = |(day, sids): (Arc<ColdDay>, RoaringBitmap)| {
         async move {
-            let directory = fetcher.directory(&day.object).await.map_err(|error| Failure::of_day(day.object.day, error))?;
+            let directory = fetcher.directory(&day.object).await.map_err(|error| Failure::of_object(&day.object, error))?;
             let blocks = task::evaluating(move || directory.blocks_of(&sids)).await.map_err(ColdError::unavailable)?;
             let is_missing = |block: &&Block| fetcher.cache.get((day.object.hash, block.number)).is_none();
             let chunk = |blocks: &[Block]| Chunk {
@@ -207,7 +193,7 @@ async fn fetch_ahead(fetcher: &Fetcher, mut chunks: Vec<Chunk>, mut space: u64) 
     let fetch = |Chunk { day, blocks, .. }: Chunk| {
         async move {
             let fetched = async { fetcher.blocks(&day.object, &*fetcher.directory(&day.object).await?, &blocks).await };
-            let mut held = fetched.await.map_err(|error: FetchError| Failure::of_day(day.object.day, error))?;
+            let mut held = fetched.await.map_err(|error: FetchError| Failure::of_object(&day.object, error))?;
             held.retain(|held| matches!(held, Held::File(_)));
             Ok(held)
         }

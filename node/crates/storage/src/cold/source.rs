@@ -1,18 +1,20 @@
 //! Gives a view the pages of cold days from the cache. What was not fetched ahead, the reading thread fetches as it goes.
 
+use super::ColdError;
 use super::cache::{BlockCache, DIRECTORY, Held, Owner, Reservation};
 use super::directory::{Block, Directory};
 use super::failure::Failure;
 use super::fetch::{FetchError, Fetcher, unreadable_cache};
-use super::ColdError;
+use crate::StorageHandle;
 use crate::read::fragment_service::ReadError;
+use crate::shard::LocalShard;
 use futures::future::join_all;
 use objects::ObjectError;
 use objects::format::extract;
 use parking_lot::Mutex;
 use roaring::RoaringBitmap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::cold::{ColdDay, ColdMiss, ColdSource};
@@ -30,12 +32,11 @@ const CANCELLATION_POLL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Source {
     cache: BlockCache,
+    local: Arc<LocalShard>,
     pub(super) owner: Owner,
     pub(super) may_download: bool,
     /// Present if the read may download, and its plan has a cold day.
     pub(super) online: Option<Online>,
-    /// Pages of one group share their numbers of columns. The groups of local parts count from 0.
-    next_group: AtomicU32,
     failure: Mutex<Option<ReadError>>,
 }
 
@@ -52,8 +53,9 @@ pub(super) struct Online {
 }
 
 impl Source {
-    pub(super) fn new(cache: BlockCache, owner: Owner, may_download: bool) -> Self {
-        Self { cache, owner, may_download, online: None, next_group: AtomicU32::new(1 << 31), failure: Mutex::default() }
+    pub(super) fn new(node: &StorageHandle, local: &Arc<LocalShard>, may_download: bool) -> Self {
+        let owner = Owner { seal: node.keys().seal.clone(), workspace: local.workspace.clone(), shard: local.id };
+        Self { cache: node.cold().cache.clone(), local: Arc::clone(local), owner, may_download, online: None, failure: Mutex::default() }
     }
 
     /// Why the first miss happened.
@@ -84,9 +86,8 @@ impl Source {
         for chunk in directory.blocks_of(sids).chunks(CHUNK_BLOCKS) {
             let cached: Option<Vec<Held>> = chunk.iter().map(|block| self.cache.get(key(block))).collect();
             for (block, held) in chunk.iter().zip(cached.map_or_else(|| fetch(chunk), Ok)?) {
-                let group = self.next_group.fetch_add(1, Ordering::Relaxed);
                 let mut read = |held: &Held| {
-                    let take = |bytes: &[u8]| extract::visit(bytes, (group, day.log_index), &|sid| sids.contains(sid), &mut *visit);
+                    let take = |bytes: &[u8]| extract::visit(bytes, &|sid| sids.contains(sid), &mut *visit);
                     self.cache.read(&self.owner, key(block), held, take)
                 };
                 let visited = match read(&held) {
@@ -107,7 +108,7 @@ impl ColdSource for Source {
             return Err(ColdMiss);
         }
         self.visit_pages(day, sids, visit).map_err(|failure| {
-            self.failure.lock().get_or_insert_with(|| failure.into_read_error(self.owner.shard, &[day.object.day]));
+            self.failure.lock().get_or_insert_with(|| failure.into_read_error(&self.local, &[day.object.day]));
             ColdMiss
         })
     }
@@ -124,7 +125,7 @@ impl Online {
         self.runtime.block_on(async {
             tokio::select! {
                 biased;
-                done = work => done.map_err(|error| Failure::of_day(day.object.day, error)),
+                done = work => done.map_err(|error| Failure::of_object(&day.object, error)),
                 () = tokio::time::sleep_until(self.deadline) => Err(Failure::Timeout),
                 () = cancelled => Err(Failure::Cancelled),
             }

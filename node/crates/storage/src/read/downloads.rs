@@ -30,6 +30,12 @@ impl Downloaded {
         self.requests == 0
     }
 
+    /// The amount as it travels. An empty one is omitted.
+    #[must_use]
+    pub fn to_wire(self) -> Option<proto::node::Downloaded> {
+        (!self.is_empty()).then_some(proto::node::Downloaded { requests: self.requests, bytes: self.bytes })
+    }
+
     pub(crate) fn plus(self, other: Self) -> Self {
         Self { requests: self.requests.saturating_add(other.requests), bytes: self.bytes.saturating_add(other.bytes) }
     }
@@ -42,6 +48,12 @@ impl Downloaded {
         } else {
             Ok(self)
         }
+    }
+}
+
+impl From<proto::node::Downloaded> for Downloaded {
+    fn from(proto::node::Downloaded { requests, bytes }: proto::node::Downloaded) -> Self {
+        Self { requests, bytes }
     }
 }
 

@@ -1,9 +1,11 @@
 //! Computes a fragment of a query on this node's replica of a shard: the frames of the answer, as they are made.
 
-use super::fragment_service::{KnownMap, ReadError, ready};
+use super::downloads::Downloaded;
+use super::fragment_service::{KnownMap, ReadError, barrier_deadline, ready};
 use super::memory::{Admission, Claim, Ticket};
-use super::storage::ShardSeries;
+use super::storage::{ShardSeries, selection_of};
 use crate::StorageHandle;
+use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
 use base::task;
 use promql::{Budget, EvalError, Fragment, Frame, Residence};
@@ -12,6 +14,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tsdb::TimeRange;
 
 /// Frames that wait to be sent; who computes them waits while there are more.
 const FRAMES_WAITING: usize = 4;
@@ -42,6 +45,8 @@ pub struct Report {
     pub is_leader: bool,
     /// Every entry of the shard's log up to this one is part of the answer.
     pub applied: u64,
+    /// What it fetched from the cold store. That time counts as queued.
+    pub downloaded: Downloaded,
 }
 
 /// A frame of the answer; the last one comes with a report.
@@ -73,16 +78,18 @@ pub struct Execution {
     is_leader: bool,
     applied: u64,
     ready_since: Instant,
+    cold: ColdRead,
 }
 
 /// Takes what a shard answers, in order; an error ends the work.
 pub type Take<'t> = &'t mut dyn FnMut(Result<Sent, ReadError>) -> Result<(), EvalError>;
 
 impl Execution {
-    /// Waits until this node's replica of a shard holds what every write acknowledged before the call left there.
+    /// Waits until this node's replica of a shard holds what every write acknowledged before the call left there, and
+    /// fetches the cold days of the fragment if the request may download.
     ///
     /// # Errors
-    /// The replica cannot be read now.
+    /// The replica or the cold store cannot be read now.
     pub async fn ready(
         node: &StorageHandle,
         local: Arc<LocalShard>,
@@ -92,7 +99,11 @@ impl Execution {
         cancelled: Arc<AtomicBool>,
     ) -> Result<Self, ReadError> {
         let range = spec.fragment.time_range().map_or((i64::MAX, i64::MIN), |(after_ms, until_ms)| (after_ms.saturating_add(1), until_ms));
-        let applied = ready(node, &local, KnownMap { revision: spec.known_revision, range }, deadline).await?;
+        let (known, downloads) = (KnownMap { revision: spec.known_revision, range }, claim.downloads());
+        let applied = ready(node, &local, known, barrier_deadline(downloads, deadline)).await?;
+        let (ready_since, range) = (Instant::now(), TimeRange { after_ms: range.0.saturating_sub(1), to_ms: range.1 });
+        let needs = || Needs::Selections(spec.fragment.selects().iter().map(selection_of).collect());
+        let cold = ColdRead::prepare(node, Request { local: &local, range, downloads, deadline, cancelled: &cancelled }, needs).await?;
         let is_leader = local.group.status().leader.is_some_and(|(_, store)| store == node.store_id());
         let ends = node.clock().monotonic() + deadline.saturating_duration_since(Instant::now());
         let budget = Budget::with_deadline(
@@ -104,23 +115,23 @@ impl Execution {
         )
         .with_shared_memory(claim.shared())
         .with_workers(node.query_workers().clone());
-        Ok(Self { local, spec, budget, cancelled, is_leader, applied, ready_since: Instant::now() })
+        Ok(Self { local, spec, budget, cancelled, is_leader, applied, ready_since, cold })
     }
 
     /// Computes the fragment. CPU-bound, and reads the store.
     pub fn run(self, take: Take<'_>) {
-        let Self { local, spec, budget, cancelled, is_leader, applied, ready_since } = self;
+        let Self { local, spec, budget, cancelled, is_leader, applied, ready_since, cold } = self;
         let began = Instant::now();
-        let mut report = Report { queued: began - ready_since, evaluated: Duration::ZERO, is_leader, applied };
+        let mut report = Report { queued: began - ready_since, is_leader, applied, ..Report::default() };
         let (budget, cancelled) = (&budget, &*cancelled);
-        let storage = ShardSeries::new(local.shard.read_view(), &local.suspicion, budget, cancelled);
+        let storage = ShardSeries::new(cold.view(&local), &local.suspicion, budget, cancelled);
         let mut send = |frame: Frame| {
             // An answer that failed because of storage is no answer: another replica may give one.
             let outcome = match storage.take_failure() {
-                Some(error) => Err(error),
+                Some(error) => Err(cold.explain(error)),
                 None => {
                     let is_last = frame.is_last();
-                    report.evaluated = began.elapsed();
+                    (report.evaluated, report.downloaded) = (began.elapsed(), cold.downloaded());
                     Ok(Sent { frame, report: is_last.then_some(report) })
                 }
             };
@@ -191,7 +202,9 @@ impl PeerFragment {
     async fn attempt(&self) -> Result<Attempt, ReadError> {
         let claim = self.admission.claim(self.deadline).await?;
         let (local, cancelled) = (Arc::clone(&self.local), Arc::clone(&self.cancelled));
-        let execution = Execution::ready(&self.node, local, self.spec.clone(), &claim, self.deadline, cancelled).await?;
+        let ready = Execution::ready(&self.node, local, self.spec.clone(), &claim, self.deadline, cancelled);
+        // A download must not keep memory from an older request.
+        let Some(execution) = claim.attempt(Box::pin(ready)).await.transpose()? else { return Ok(Attempt::Aborted) };
         let sender = self.sender.clone();
         let work = task::evaluating(move || {
             // A simulation has one thread, which must not block.

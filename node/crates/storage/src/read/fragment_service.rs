@@ -6,12 +6,14 @@ pub(super) use spec::COPIES;
 pub use spec::{Found, FoundExemplar, ReadError, ReadKind, ReadSpec, SeriesExemplars};
 
 use super::changes::ShardChanges;
+use super::downloads::Downloads;
 use super::frames::{FRAME_BYTES, put_exemplars, put_family, put_samples, put_series, put_text};
 use super::memory::{Claim, Ticket};
+use super::scatter::attempt_deadline;
+use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
 use crate::shard::scrubber::Suspicion;
 use crate::{StorageHandle, metrics};
-use base::compute::ComputeError;
 use bytes::Bytes;
 use model::planted::{self, Bug};
 use model::{Matcher, StoreId};
@@ -64,13 +66,30 @@ pub(super) async fn read_local(
     cancelled: Arc<AtomicBool>,
 ) -> Result<Found, ReadError> {
     let shard = local.id;
-    let applied = ready(node, &local, KnownMap { revision: spec.known_revision, range: spec.meets() }, deadline).await?;
+    let downloads = spec.memory.as_ref().map_or_else(Arc::default, |claim| Arc::clone(claim.downloads()));
+    let known = KnownMap { revision: spec.known_revision, range: spec.meets() };
+    let applied = ready(node, &local, known, barrier_deadline(&downloads, deadline)).await?;
     if matches!(spec.kind, ReadKind::Changes) {
         let range = TimeRange { after_ms: spec.start_ms, to_ms: spec.end_ms };
         return Ok(Found::Changes(ShardChanges { shard, applied, changes: local.shard.changes(range) }));
     }
-    let aborted = |e: ComputeError| ReadError::Unavailable { shard, reason: e.to_string() };
-    node.compute(move || read(&local, &spec, &cancelled)).await.map_err(aborted)?
+    let range = TimeRange { after_ms: known.range.0.saturating_sub(1), to_ms: known.range.1 };
+    let request = Request { local: &local, range, downloads: &downloads, deadline, cancelled: &cancelled };
+    let sets = || if spec.matcher_sets.is_empty() { vec![Vec::new()] } else { spec.matcher_sets.clone() };
+    let needs =
+        || if matches!(spec.kind, ReadKind::Samples { .. }) { Needs::Selections(vec![(sets(), range)]) } else { Needs::Labels(sets()) };
+    let cold = match spec.kind {
+        ReadKind::Samples { .. } | ReadKind::Series | ReadKind::LabelNames | ReadKind::LabelValues { .. } => {
+            ColdRead::prepare(node, request, needs).await?
+        }
+        _ => ColdRead::default(),
+    };
+    cold.compute(node, local, move |local, view| read(local, view, &spec, &cancelled)).await
+}
+
+/// Until when a replica waits for its read barrier. A request that downloads gives one replica all its time, but only for downloading.
+pub(super) fn barrier_deadline(downloads: &Downloads, deadline: Instant) -> Instant {
+    if downloads.is_allowed() { attempt_deadline(deadline) } else { deadline }
 }
 
 /// What an asker knows of the shard map, and for which time it matters.
@@ -115,14 +134,13 @@ pub async fn ready(node: &StorageHandle, local: &LocalShard, known: KnownMap, de
     Ok(index)
 }
 
-fn read(local: &LocalShard, spec: &ReadSpec, cancelled: &AtomicBool) -> Result<Found, ReadError> {
+fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &AtomicBool) -> Result<Found, ReadError> {
     let suspicion = &local.suspicion;
-    let view = local.shard.read_view();
     let all = [Vec::new()];
     let sets: &[Vec<Matcher>] = if spec.matcher_sets.is_empty() { &all } else { &spec.matcher_sets };
-    anticipate_series(&view, sets, spec)?;
+    anticipate_series(view, sets, spec)?;
     let found = match &spec.kind {
-        ReadKind::Samples { samples_max } => return samples(&view, suspicion, sets, spec, *samples_max, cancelled),
+        ReadKind::Samples { samples_max } => return samples(view, suspicion, sets, spec, *samples_max, cancelled),
         ReadKind::Series => {
             let found = each(sets, cancelled, |set| view.series(set, inclusive(spec), spec.limit.unwrap_or(usize::MAX)));
             found.map(|f| Found::Series(f.into_iter().collect::<BTreeSet<_>>().into_iter().collect()))
@@ -137,7 +155,7 @@ fn read(local: &LocalShard, spec: &ReadSpec, cancelled: &AtomicBool) -> Result<F
             let found = each(sets, cancelled, |set| view.label_values(label, set, inclusive(spec), spec.limit.unwrap_or(usize::MAX)));
             found.map(|f| Found::Texts(f.into_iter().collect()))
         }
-        ReadKind::Exemplars => exemplars(&view, sets, spec).map(Found::Exemplars),
+        ReadKind::Exemplars => exemplars(view, sets, spec).map(Found::Exemplars),
         ReadKind::Metadata { family } => {
             let mut families = Vec::new();
             local.shard.families(family.as_deref(), |family, known| families.push((family.to_owned(), known.clone())));
@@ -270,10 +288,11 @@ fn histogram_weight(record: &Record) -> usize {
     }
 }
 
-pub(super) fn storage_error(suspicion: &Suspicion, error: &StorageError) -> ReadError {
+pub(crate) fn storage_error(suspicion: &Suspicion, error: &StorageError) -> ReadError {
     let shard = suspicion.shard;
     suspicion.note(error);
-    if error.is_retriable() {
+    // A day may have cooled since the read was prepared. The next attempt prepares it again.
+    if error.is_retriable() || matches!(error, StorageError::Cold { .. }) {
         ReadError::Unavailable { shard, reason: error.to_string() }
     } else if error.is_unknown_format() {
         // Another replica may be on a binary that reads it.

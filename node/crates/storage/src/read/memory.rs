@@ -10,7 +10,9 @@ mod tests;
 
 pub use ledger::Ticket;
 
+use super::downloads::Downloads;
 use super::fragment_service::ReadError;
+use super::scatter::attempt_deadline;
 use crate::metrics;
 use futures::future::BoxFuture;
 use ledger::{Capacity, Event, Key, Ledger};
@@ -56,6 +58,7 @@ struct Signal {
     granted_bytes: AtomicU64,
     is_waiting: AtomicBool,
     is_aborted: AtomicBool,
+    is_pinned: AtomicBool,
     /// Wakes the one task that drives the attempt.
     changed: Notify,
     /// What the next attempt starts with. Shared with the admission.
@@ -111,13 +114,14 @@ impl QueryMemory {
     /// Returns the ticket of a request that arrives at this node.
     #[must_use]
     pub fn ticket(&self, arrived_ms: i64, store: u64, is_rule: bool) -> Ticket {
-        Ticket { arrived_ms, store, sequence: self.0.next_sequence.fetch_add(1, Ordering::Relaxed), is_rule }
+        Ticket { arrived_ms, store, sequence: self.0.next_sequence.fetch_add(1, Ordering::Relaxed), is_rule, may_download: false }
     }
 
     /// Begins a request, or this node's part of it.
     #[must_use]
     pub fn admit(&self, ticket: Ticket) -> Admission {
-        Admission { pool: Arc::clone(&self.0), ticket, start_bytes: Arc::default() }
+        let (downloads, ticket) = (Arc::new(Downloads::new(ticket.may_download)), Ticket { may_download: false, ..ticket });
+        Admission { pool: Arc::clone(&self.0), ticket, start_bytes: Arc::default(), downloads }
     }
 }
 
@@ -127,9 +131,16 @@ pub struct Admission {
     pool: Arc<Pool>,
     ticket: Ticket,
     start_bytes: Arc<AtomicU64>,
+    downloads: Arc<Downloads>,
 }
 
 impl Admission {
+    /// What the request reads from the cold store.
+    #[must_use]
+    pub fn downloads(&self) -> &Downloads {
+        &self.downloads
+    }
+
     /// Whether an attempt has shown that the request is too large for the reserve.
     #[must_use]
     pub fn is_large(&self) -> bool {
@@ -167,7 +178,8 @@ impl Admission {
             state.signals.insert(key, Arc::clone(&signal));
             Some(key)
         })?;
-        Some(Claim(Arc::new(Account { pool: Arc::clone(&self.pool), key, signal, used_bytes: AtomicU64::new(0) })))
+        let (pool, downloads) = (Arc::clone(&self.pool), Arc::clone(&self.downloads));
+        Some(Claim(Arc::new(Account { pool, key, signal, used_bytes: AtomicU64::new(0), downloads })))
     }
 
     /// Repeats `work` until an attempt is not aborted. Returns its result with its claim.
@@ -197,6 +209,7 @@ struct Account {
     key: Key,
     signal: Arc<Signal>,
     used_bytes: AtomicU64,
+    downloads: Arc<Downloads>,
 }
 
 impl fmt::Debug for Account {
@@ -209,7 +222,36 @@ impl Claim {
     /// The age of the request, which other nodes need.
     #[must_use]
     pub fn ticket(&self) -> Ticket {
-        self.0.key.0
+        Ticket { may_download: self.0.downloads.is_allowed(), ..self.0.key.0 }
+    }
+
+    /// What the request reads from the cold store.
+    #[must_use]
+    pub fn downloads(&self) -> &Arc<Downloads> {
+        &self.0.downloads
+    }
+
+    /// If `error` is [`ReadError::NeedsDownload`], lets the request download and aborts this attempt, unless the claim is pinned. Only the
+    /// node that received the request calls this.
+    pub fn note_error(&self, error: &ReadError) {
+        if *error != ReadError::NeedsDownload {
+            return;
+        }
+        let Account { pool, key, signal, downloads, .. } = &*self.0;
+        pool.update(|state| {
+            if !signal.is_pinned.load(Ordering::SeqCst) {
+                state.ledger.abort(*key);
+                signal.is_aborted.store(true, Ordering::SeqCst);
+                signal.changed.notify_one();
+            }
+            downloads.allow();
+        });
+    }
+
+    /// When to stop waiting for one replica. A request that downloads waits to the end, because another replica would download again.
+    #[must_use]
+    pub fn replica_deadline(&self, deadline: Instant) -> Instant {
+        if self.0.downloads.is_allowed() { deadline } else { attempt_deadline(deadline) }
     }
 
     /// The most bytes that the claim may hold.
@@ -269,6 +311,7 @@ impl Claim {
             state.ledger.pin(*key, bytes);
             signal.granted_bytes.store(bytes, Ordering::SeqCst);
             signal.is_aborted.store(false, Ordering::SeqCst);
+            signal.is_pinned.store(true, Ordering::SeqCst);
         });
     }
 
@@ -338,14 +381,14 @@ impl Drop for Account {
 }
 
 impl From<Ticket> for QueryTicket {
-    fn from(Ticket { arrived_ms, store, sequence, is_rule }: Ticket) -> Self {
-        Self { arrived_ms, store, sequence, is_rule }
+    fn from(Ticket { arrived_ms, store, sequence, is_rule, may_download }: Ticket) -> Self {
+        Self { arrived_ms, store, sequence, is_rule, may_download }
     }
 }
 
 impl From<QueryTicket> for Ticket {
-    fn from(QueryTicket { arrived_ms, store, sequence, is_rule }: QueryTicket) -> Self {
-        Self { arrived_ms, store, sequence, is_rule }
+    fn from(QueryTicket { arrived_ms, store, sequence, is_rule, may_download }: QueryTicket) -> Self {
+        Self { arrived_ms, store, sequence, is_rule, may_download }
     }
 }
 

@@ -11,16 +11,19 @@ mod tests;
 pub use page::Page;
 pub use rpc::serve;
 
-use super::fragment_service::{KnownMap, ReadError, ready, storage_error};
-use super::scatter::{attempt_deadline, rest_after};
+use super::downloads::{Downloaded, Downloads};
+use super::fragment_service::{KnownMap, ReadError, barrier_deadline, ready, storage_error};
+use super::memory::Claim;
+use super::scatter::rest_after;
 use crate::StorageHandle;
+use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
 use model::labels::LabelsBuilder;
 use model::{Labels, Matcher, ShardId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::Instant;
-use tsdb::TimeRange;
+use tsdb::{ReadView, TimeRange};
 
 /// Bytes of labels that a shard holds while it sorts a selection.
 const SORT_RUN_BYTES: usize = 16 << 20;
@@ -55,6 +58,8 @@ pub struct Scanned {
     pub ids: Vec<u32>,
     /// Samples.
     pub page: Page,
+    /// What the step fetched from the cold store. The limits of a query apply to each step, because a scan can have any size.
+    pub downloaded: Downloaded,
 }
 
 /// The part of a shard that a scan reads.
@@ -76,17 +81,24 @@ pub async fn run(
     node: &StorageHandle,
     target: Target<'_>,
     step: &Step,
+    claim: &Claim,
     deadline: Instant,
     cancelled: &Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {
     let mut attempt = 0;
     loop {
-        let until = attempt_deadline(deadline);
+        let (may_download, until) = (claim.downloads().is_allowed(), claim.replica_deadline(deadline));
         let result = match node.answering(target.shard) {
             // Every other attempt goes to another node, because the local replica may be cut off.
-            Some(local) if attempt % 2 == 0 => run_local(node, local, target.range, step.clone(), until, Arc::clone(cancelled)).await,
-            _ => rpc::call(node, target, step, attempt, until).await,
+            Some(local) if attempt % 2 == 0 => {
+                run_local(node, local, target.range, (step.clone(), may_download), until, Arc::clone(cancelled)).await
+            }
+            _ => rpc::call(node, target, (step, may_download), attempt, until).await,
         };
+        match &result {
+            Ok(scanned) => claim.downloads().add(scanned.downloaded),
+            Err(error) => claim.note_error(error),
+        }
         if !(matches!(result, Err(ReadError::Unavailable { .. })) && rest_after(node, target.workspace, attempt, deadline).await) {
             return result;
         }
@@ -98,19 +110,25 @@ async fn run_local(
     node: &StorageHandle,
     local: Arc<LocalShard>,
     range: TimeRange,
-    step: Step,
+    (step, may_download): (Step, bool),
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {
-    let shard = local.id;
+    let downloads = Arc::new(Downloads::new(may_download));
     let known = match step {
         Step::List { known_revision, .. } => KnownMap { revision: known_revision, range: (range.first_ms(), range.to_ms) },
         // A generation that was added after the list holds only samples that were written after the scan began.
         Step::Page { .. } => KnownMap::ANY,
     };
-    ready(node, &local, known, deadline).await?;
-    let work = move || {
-        let view = local.shard.read_view();
+    ready(node, &local, known, barrier_deadline(&downloads, deadline)).await?;
+    let cold = match &step {
+        Step::List { .. } => ColdRead::default(),
+        Step::Page { ids, .. } => {
+            let request = Request { local: &local, range, downloads: &downloads, deadline, cancelled: &cancelled };
+            ColdRead::prepare(node, request, || Needs::AtMost(ids.clone())).await?
+        }
+    };
+    let work = move |local: &LocalShard, view: &ReadView| {
         let scanned = match step {
             Step::List { matcher_sets, added_label, .. } => {
                 let key = |labels| (!cancelled.load(Ordering::Relaxed)).then(|| with_label(labels, added_label.as_ref()));
@@ -118,13 +136,14 @@ async fn run_local(
                 ids.map(|ids| ids.map(|ids| Scanned { ids, ..Scanned::default() }))
             }
             Step::Page { ids, bytes_max, newest_only } => {
-                let page = page::read(&view, &ids, range, page::Limits::new(bytes_max, newest_only), &cancelled);
+                let page = page::read(view, &ids, range, page::Limits::new(bytes_max, newest_only), &cancelled);
                 page.map(|page| page.map(|page| Scanned { page, ..Scanned::default() }))
             }
         };
         scanned.map_err(|error| storage_error(&local.suspicion, &error))?.ok_or(ReadError::Cancelled)
     };
-    node.compute(work).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?
+    let scanned = cold.compute(node, local, work).await?;
+    Ok(Scanned { downloaded: downloads.total(), ..scanned })
 }
 
 fn with_label(labels: Labels, added: Option<&(String, String)>) -> Labels {

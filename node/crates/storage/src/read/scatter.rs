@@ -29,6 +29,8 @@ const KEYLESS_ATTEMPTS: usize = 6;
 const SAMPLE_BYTES: u64 = 16;
 /// The metadata of a status that holds the memory limit that a read exceeded.
 const MEMORY_LIMIT_KEY: &str = "flotilla-memory-limit";
+/// The metadata of a status that tells which error of the cold tier it is.
+const COLD_KEY: &str = "flotilla-cold";
 
 /// Reads `spec` from all shards of `workspace` whose generations meet its time range; one entry of the answer per shard. Begins again
 /// by a newer shard map where a shard has one, unless the read asks for changes: what is known by an older map is of no use then.
@@ -108,13 +110,15 @@ async fn read_shard(
     cancelled: Arc<AtomicBool>,
 ) -> Result<Found, ReadError> {
     for attempt in 0.. {
+        let until = spec.memory.as_ref().map_or_else(|| attempt_deadline(deadline), |claim| claim.replica_deadline(deadline));
         let result = match node.answering(shard) {
             // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
-            Some(local) if attempt % 2 == 0 => {
-                read_local(node, local, spec.clone(), attempt_deadline(deadline), Arc::clone(&cancelled)).await
-            }
-            _ => read_remote(node, workspace, shard, &spec, attempt, attempt_deadline(deadline)).await,
+            Some(local) if attempt % 2 == 0 => read_local(node, local, spec.clone(), until, Arc::clone(&cancelled)).await,
+            _ => read_remote(node, workspace, shard, &spec, attempt, until).await,
         };
+        if let (Err(error), Some(claim)) = (&result, &spec.memory) {
+            claim.note_error(error);
+        }
         if !(matches!(result, Err(ReadError::Unavailable { .. })) && rest_after(node, workspace, attempt, deadline).await) {
             return result;
         }
@@ -246,6 +250,7 @@ fn series_sample(frame: &[u8]) -> Result<Found, tsdb::rows::RowError> {
 pub fn status_of(error: &ReadError) -> tonic::Status {
     let code = match error {
         ReadError::Unavailable { .. } | ReadError::MemoryBusy | ReadError::OverBudget(EvalError::Cancelled) => tonic::Code::Unavailable,
+        ReadError::NeedsDownload | ReadError::Cold { .. } | ReadError::ColdLimit { .. } => tonic::Code::Unavailable,
         ReadError::StaleMap { .. } => tonic::Code::FailedPrecondition,
         ReadError::TooManySamples | ReadError::OverBudget(_) => tonic::Code::ResourceExhausted,
         ReadError::Cancelled => tonic::Code::Cancelled,
@@ -256,6 +261,13 @@ pub fn status_of(error: &ReadError) -> tonic::Status {
     if let ReadError::OverBudget(EvalError::TooManyBytes { limit_bytes }) = error {
         status.metadata_mut().insert(MEMORY_LIMIT_KEY, (*limit_bytes).into());
     }
+    let cold = match error {
+        ReadError::NeedsDownload => "download",
+        ReadError::Cold { .. } => "store",
+        ReadError::ColdLimit { .. } => "limit",
+        _ => return status,
+    };
+    status.metadata_mut().insert(COLD_KEY, tonic::metadata::MetadataValue::from_static(cold));
     status
 }
 
@@ -264,6 +276,12 @@ pub fn status_of(error: &ReadError) -> tonic::Status {
 pub fn error_of(shard: ShardId, status: &tonic::Status) -> ReadError {
     if let Some(limit_bytes) = status.metadata().get(MEMORY_LIMIT_KEY).and_then(|limit| limit.to_str().ok()?.parse().ok()) {
         return ReadError::OverBudget(EvalError::TooManyBytes { limit_bytes });
+    }
+    match status.metadata().get(COLD_KEY).and_then(|kind| kind.to_str().ok()) {
+        Some("download") => return ReadError::NeedsDownload,
+        Some("store") => return ReadError::Cold { reason: status.message().to_owned() },
+        Some("limit") => return ReadError::ColdLimit { reason: status.message().to_owned() },
+        _ => {}
     }
     match status.code() {
         tonic::Code::FailedPrecondition => ReadError::StaleMap { shard },

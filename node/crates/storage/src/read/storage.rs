@@ -5,6 +5,7 @@ pub(super) mod tests;
 
 use super::fragment_service::{ReadError, histogram_sample, storage_error};
 use crate::shard::scrubber::Suspicion;
+use model::Matcher;
 use parking_lot::Mutex;
 use promql::source::{HistogramSample, Needs, RawSeries, Select, SeriesSet, SeriesSource, SeriesView, SourceError, Split, Thin, Visitor};
 use promql::{Budget, EvalError};
@@ -49,8 +50,7 @@ impl<'a> ShardSeries<'a> {
         let found = if select.within.is_empty() {
             self.view.selection(&[&select.matchers], range)
         } else {
-            let sets: Vec<_> = select.within.iter().map(|set| [select.matchers.as_slice(), set].concat()).collect();
-            self.view.selection(&sets, range)
+            self.view.selection(&selection_of(select).0, range)
         };
         found.map_err(|error| self.fail(&error))
     }
@@ -69,6 +69,15 @@ impl<'a> ShardSeries<'a> {
         ended?;
         outcome.map_err(|error| EvalError::Source(self.fail(&error)))
     }
+}
+
+/// The sets of matchers of a select, of which a series must match any, and its range.
+pub(super) fn selection_of(select: &Select) -> (Vec<Vec<Matcher>>, TimeRange) {
+    let range = TimeRange { after_ms: select.start_ms, to_ms: select.end_ms };
+    if select.within.is_empty() {
+        return (vec![select.matchers.clone()], range);
+    }
+    (select.within.iter().map(|set| [select.matchers.as_slice(), set].concat()).collect(), range)
 }
 
 fn detail<'a>(select: &Select, thin: Option<Thin<'a>>, needs: &'a Needs) -> Detail<'a> {

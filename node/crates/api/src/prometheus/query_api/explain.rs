@@ -12,7 +12,7 @@ pub(super) fn to_json(node: &ApiHandle, plan: &ExplainedNode, answer: &Answer) -
     let meta = node.meta().get();
     let shard = |stats: &ShardStats| {
         let ShardStats { shard, store, report, series, samples, bytes, attempts } = stats;
-        json!({
+        let mut value = json!({
             "shard": shard.0,
             "node": meta.stores.get(&store.0).map_or_else(|| store.to_string(), |record| record.report.name.clone()),
             "role": if report.is_leader { "leader" } else { "follower" },
@@ -22,7 +22,11 @@ pub(super) fn to_json(node: &ApiHandle, plan: &ExplainedNode, answer: &Answer) -
             "attempts": attempts,
             "queueTime": report.queued.as_secs_f64(),
             "evalTime": report.evaluated.as_secs_f64(),
-        })
+        });
+        if !report.downloaded.is_empty() {
+            value["cold"] = json!({"requests": report.downloaded.requests, "bytes": report.downloaded.bytes});
+        }
+        value
     };
     let stats = &answer.result.stats;
     let seconds = |time: Duration| time.as_secs_f64();

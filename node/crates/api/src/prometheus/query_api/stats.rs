@@ -8,6 +8,7 @@ use promql::Stats;
 use promql::plan::QueryParams;
 use query::frontend::Answer;
 use std::time::Duration;
+use storage::read::downloads::Downloaded;
 
 /// What the parameter `stats` asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +96,10 @@ pub(super) fn to_json(answer: &Answer, steps_of: Option<&QueryParams>) -> Vec<u8
     }
     out.extend_from_slice(b"},\"samples\":");
     write_samples(&mut out, &answer.result.stats, steps_of);
+    if !answer.downloaded.is_empty() {
+        let Downloaded { requests, bytes } = answer.downloaded;
+        out.extend_from_slice(format!(",\"cold\":{{\"requests\":{requests},\"bytes\":{bytes}}}").as_bytes());
+    }
     out.push(b'}');
     out
 }

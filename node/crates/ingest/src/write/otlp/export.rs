@@ -88,6 +88,7 @@ async fn end_series(
         | ReadError::StaleMap { .. }
         | ReadError::Cancelled
         | ReadError::MemoryBusy
+        | ReadError::Cold { .. }
         | ReadError::OverBudget(EvalError::Cancelled) => unavailable(format!("cannot read the series that the request ends: {error}")),
         _ => WriteError::Rejected { text: error.to_string() },
     })?;

@@ -206,6 +206,21 @@ pub enum ReadError {
     /// Other readers held the node's query memory until the deadline, or too many are waiting for it.
     #[error("other queries are using all of --query.memory")]
     MemoryBusy,
+    /// The read needs something from the cold store, and its request may not download yet. See [`Claim::note_error`].
+    #[error("the read needs days from the cold store")]
+    NeedsDownload,
+    /// The cold store failed, or an object is damaged. Another replica would read the same.
+    #[error("{reason}")]
+    Cold {
+        /// The days, the shard and the cause.
+        reason: String,
+    },
+    /// The request would read more from the cold store than it may.
+    #[error("{reason}")]
+    ColdLimit {
+        /// The amount and the setting.
+        reason: String,
+    },
     /// The answer cannot be read.
     #[error("shard {shard}: {reason}")]
     BadAnswer {

@@ -22,6 +22,8 @@ pub struct Ticket {
     pub sequence: u64,
     /// Whether it evaluates a rule.
     pub is_rule: bool,
+    /// Whether it may read from the cold store. Always false in the ledger, because it is no part of the age.
+    pub may_download: bool,
 }
 
 /// Identifies a claim. Several claims can have one ticket.

@@ -20,7 +20,7 @@ use tsdb::rows::RowError;
 pub(super) async fn call(
     node: &StorageHandle,
     target: Target<'_>,
-    step: &Step,
+    (step, may_download): (&Step, bool),
     attempt: usize,
     deadline: Instant,
 ) -> Result<Scanned, ReadError> {
@@ -42,6 +42,7 @@ pub(super) async fn call(
         after_ms: target.range.after_ms,
         to_ms: target.range.to_ms,
         step: Some(step_to_wire(step)),
+        may_download,
     };
     let reply = match tokio::time::timeout_at(deadline, node.while_heard(store, Box::pin(client.scan(request(message, left))))).await {
         Ok(Some(Ok(reply))) => reply.into_inner(),
@@ -76,7 +77,8 @@ pub async fn serve(
         }
     };
     let range = TimeRange { after_ms: request.after_ms, to_ms: request.to_ms };
-    let scanned = run_local(node, local, range, step, deadline, cancelled).await.map_err(|error| status_of(&error))?;
+    let scanned =
+        run_local(node, local, range, (step, request.may_download), deadline, cancelled).await.map_err(|error| status_of(&error))?;
     // A step has a bounded size and never waits for memory, because a stream that has begun cannot release its own.
     let bytes = size_of_val(&scanned.ids[..]) + scanned.page.series.iter().map(RawSeries::heap_bytes).sum::<usize>();
     let _memory = node.admit_read(false).pinned((COPIES * bytes) as u64);
@@ -96,10 +98,10 @@ fn step_to_wire(step: &Step) -> scan_request::Step {
     }
 }
 
-pub(super) fn encode(Scanned { ids, page }: Scanned) -> ScanReply {
+pub(super) fn encode(Scanned { ids, page, downloaded }: Scanned) -> ScanReply {
     let mut series = Vec::new();
     page.series.iter().for_each(|one| put_samples(&mut series, one));
-    ScanReply { ids, series: series.into(), complete: page.complete as u64, read_to_ms: page.read_to_ms }
+    ScanReply { ids, series: series.into(), complete: page.complete as u64, read_to_ms: page.read_to_ms, downloaded: downloaded.to_wire() }
 }
 
 pub(super) fn decode(reply: ScanReply) -> Result<Scanned, RowError> {
@@ -108,5 +110,5 @@ pub(super) fn decode(reply: ScanReply) -> Result<Scanned, RowError> {
         series.push(reader.samples()?);
     }
     let page = Page { series, complete: usize::try_from(reply.complete).unwrap_or(usize::MAX), read_to_ms: reply.read_to_ms };
-    Ok(Scanned { ids: reply.ids, page })
+    Ok(Scanned { ids: reply.ids, page, downloaded: reply.downloaded.unwrap_or_default().into() })
 }

@@ -6,7 +6,7 @@ const BUDGET: u64 = 900;
 const NODES: usize = 3;
 
 fn ticket(sequence: u64) -> Ticket {
-    Ticket { arrived_ms: 0, store: 1, sequence, is_rule: false }
+    Ticket { arrived_ms: 0, store: 1, sequence, is_rule: false, may_download: false }
 }
 
 fn ledger() -> Ledger {
@@ -161,7 +161,11 @@ fn queries() -> impl Strategy<Value = Vec<Query>> {
         let mut queries = Vec::new();
         for (sequence, (node, peak, fragments, arrived_ms, is_rule)) in (0..).zip(all) {
             let fragments = fragments.into_iter().map(|(offset, peak)| part((node + offset) % NODES, peak)).collect();
-            queries.push(Query { ticket: Ticket { arrived_ms, store: node as u64, sequence, is_rule }, root: part(node, peak), fragments });
+            queries.push(Query {
+                ticket: Ticket { arrived_ms, store: node as u64, sequence, is_rule, may_download: false },
+                root: part(node, peak),
+                fragments,
+            });
         }
         queries
     })
