@@ -15,6 +15,7 @@
 //! | [`export`] | Reads a cold day for a backup |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
+//! | [`impact`] | The inputs of the verdict on the cluster |
 
 pub mod admin;
 mod blocks;
@@ -27,6 +28,7 @@ mod failure;
 mod fetch;
 mod garbage;
 pub(crate) mod health;
+pub mod impact;
 mod index;
 mod leader;
 pub mod object;
