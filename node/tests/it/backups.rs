@@ -1,6 +1,6 @@
 //! Backups and restores, as an operator makes them.
 
-mod bucket;
+pub(crate) mod bucket;
 mod clouds;
 mod cold;
 mod disaster;
@@ -158,7 +158,7 @@ fn count(contents: &Contents) -> usize {
 }
 
 /// All files below `folder`, sorted.
-fn files(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else { return vec![folder.to_owned()] };
     let mut found: Vec<PathBuf> = entries.flat_map(|entry| files(&entry.unwrap().path())).collect();
     found.sort();
@@ -171,7 +171,7 @@ fn day_files(store: &Path, workspace: &str, time_ms: i64) -> Vec<PathBuf> {
     files(store).into_iter().filter(|path| path.to_str().is_some_and(|path| path.contains(&folder) && path.contains(&date))).collect()
 }
 
-fn has_labels(folder: &Path) -> bool {
+pub(crate) fn has_labels(folder: &Path) -> bool {
     let holds = |bytes: Vec<u8>| NEEDLES.iter().any(|needle| bytes.windows(needle.len()).any(|window| window == needle.as_bytes()));
     files(folder).iter().any(|path| fs::read(path).is_ok_and(holds))
 }
@@ -180,7 +180,7 @@ fn folder_flag(store: &TempDir) -> String {
     format!("--backup.url=file://{}", store.path().display())
 }
 
-fn key_flag(dir: &TempDir) -> String {
+pub(crate) fn key_flag(dir: &TempDir) -> String {
     fs::write(dir.path().join("key"), "5a".repeat(32)).unwrap();
     format!("--storage.encryption-key-file={}", dir.path().join("key").display())
 }

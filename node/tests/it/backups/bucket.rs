@@ -1,60 +1,75 @@
-//! An S3 bucket in memory whose listings can omit objects, and which can refuse requests.
+//! An S3 bucket in memory whose listings can omit objects, and which can refuse or delay requests.
 
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 #[derive(Default)]
-pub(super) struct Contents {
-    pub(super) objects: BTreeMap<String, Vec<u8>>,
+pub(crate) struct Contents {
+    pub(crate) objects: BTreeMap<String, Vec<u8>>,
     /// Listings omit the names that contain this.
-    pub(super) unlisted: Option<String>,
+    pub(crate) unlisted: Option<String>,
     /// Requests with this method fail, for the names that contain the text.
-    pub(super) refused: Option<(Method, String)>,
-    pub(super) is_full: bool,
+    pub(crate) refused: Option<(Method, String)>,
+    pub(crate) is_full: bool,
+    /// The name of each object that was asked for with GET.
+    pub(crate) reads: Vec<String>,
+    /// GET requests get no answer while this is set.
+    pub(crate) is_hanging: bool,
 }
 
-pub(super) struct Bucket {
-    url: String,
+pub(crate) struct Bucket {
+    pub(crate) url: String,
     contents: Arc<Mutex<Contents>>,
     _server: AbortOnDropHandle<std::io::Result<()>>,
 }
 
 impl Bucket {
     /// Needs a runtime with several threads.
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let (listener, contents) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::default());
         let url = format!("http://{}", listener.local_addr().unwrap());
         let server = axum::serve(listener, axum::Router::new().fallback(answer).with_state(Arc::clone(&contents)));
         Self { url, contents, _server: AbortOnDropHandle::new(tokio::spawn(server.into_future())) }
     }
 
-    pub(super) fn flags(&self, more: &[&str]) -> Vec<String> {
+    pub(crate) fn flags(&self, more: &[&str]) -> Vec<String> {
         let endpoint = format!("--backup.endpoint={}", self.url);
         let flags = ["--backup.url=s3://bucket", &endpoint, "--backup.access-key=key", "--backup.secret-key=long-secret"];
         flags.iter().chain(more).map(|flag| (*flag).to_owned()).collect()
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Contents> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Contents> {
         self.contents.lock().unwrap()
     }
 
     /// The names that contain `text`.
-    pub(super) fn names(&self, text: &str) -> Vec<String> {
+    pub(crate) fn names(&self, text: &str) -> Vec<String> {
         self.lock().objects.keys().filter(|name| name.contains(text)).cloned().collect()
     }
 }
 
-async fn answer(State(contents): State<Arc<Mutex<Contents>>>, method: Method, uri: Uri, body: Bytes) -> Response {
-    let mut contents = contents.lock().unwrap();
+async fn answer(State(contents): State<Arc<Mutex<Contents>>>, method: Method, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
     let name = uri.path().trim_start_matches("/bucket").trim_start_matches('/').to_owned();
+    if method == Method::GET {
+        contents.lock().unwrap().reads.push(name.clone());
+        while contents.lock().unwrap().is_hanging {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    }
+    let mut contents = contents.lock().unwrap();
+    let range = headers.get("range").and_then(|range| range.to_str().ok()?.strip_prefix("bytes=")?.split_once('-'));
     let error = |status, code| (status, format!("<Error><Code>{code}</Code></Error>")).into_response();
     if contents.refused.as_ref().is_some_and(|(refused, text)| *refused == method && name.contains(text)) {
         return error(StatusCode::FORBIDDEN, "AccessDenied");
+    }
+    if let Some(((first, last), object)) = range.zip(contents.objects.get(&name)) {
+        let (range, part) = (format!("bytes {first}-{last}/{}", object.len()), &object[first.parse().unwrap()..=last.parse().unwrap()]);
+        return (StatusCode::PARTIAL_CONTENT, [("etag", "\"0\""), ("content-range", range.as_str())], part.to_vec()).into_response();
     }
     let body = match method {
         Method::GET if name.is_empty() => list(&contents, uri.query().unwrap()).into_bytes(),

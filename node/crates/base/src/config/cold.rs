@@ -37,9 +37,9 @@ pub struct ColdConfig {
     pub read_only: bool,
     /// The size of the disk cache.
     pub cache_bytes: u64,
-    /// Bytes that one query may read from the store on this node.
+    /// Bytes that one query may read from the store.
     pub query_bytes_max: u64,
-    /// Requests that one query may send to the store from this node.
+    /// Requests that one query may send to the store.
     pub query_requests_max: u64,
     /// Queries that may read from the store at once on this node; at least 1.
     pub query_concurrency: usize,

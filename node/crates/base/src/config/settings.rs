@@ -166,8 +166,8 @@ settings! {
     COLD_READ_ONLY = "cold.read_only", "cold.read-only", "BOOL", "false", "Never write to the cold store or delete from it. Required on a cluster that was cloned from disk images.";
     COLD_RATE = "cold.rate", "cold.rate", "BYTES", "32MiB", "Bytes per second that this node transfers to and from the cold store in the background. 0 disables the limit.";
     COLD_CACHE = "cold.cache", "cold.cache", "BYTES", "1GiB", "Size of the disk cache for cold data, in the data directory.";
-    COLD_QUERY_MAX_BYTES = "cold.query_max_bytes", "cold.query-max-bytes", "BYTES", "16GiB", "Maximum bytes that one query may read from the cold store on one node.";
-    COLD_QUERY_MAX_REQUESTS = "cold.query_max_requests", "cold.query-max-requests", "N", "50000", "Maximum number of requests that one query may send to the cold store from one node.";
+    COLD_QUERY_MAX_BYTES = "cold.query_max_bytes", "cold.query-max-bytes", "BYTES", "16GiB", "Maximum bytes that one query may read from the cold store. Cached data does not count.";
+    COLD_QUERY_MAX_REQUESTS = "cold.query_max_requests", "cold.query-max-requests", "N", "50000", "Maximum number of requests that one query may send to the cold store.";
     COLD_QUERY_CONCURRENCY = "cold.query_concurrency", "cold.query-concurrency", "N", "4", "Maximum number of queries that read from the cold store at once on this node.";
     COLD_ENDPOINT = "cold.endpoint", "cold.endpoint", "URL", "", "URL of the object store's server. Default: the endpoint of AWS, Google or Azure.";
     COLD_REGION = "cold.region", "cold.region", "REGION", "us-east-1", "Region of the S3 bucket.";

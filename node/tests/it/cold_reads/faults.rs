@@ -1,0 +1,121 @@
+//! The requests that reads send to the cold store, their limits, and stores that fail.
+
+use super::{DAY_MS, DAY_SAMPLES, DAYS, METRIC, SERIES, Site, responses, send, succeed};
+use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::local::eventually;
+use crate::single::metric;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+impl Site {
+    fn date(&self, day: i64) -> String {
+        model::time::format_time(self.first_ms + day * DAY_MS)[..10].to_owned()
+    }
+
+    /// The path of a query for the number of samples that match.
+    fn count(&self, matchers: &str) -> String {
+        self.instant(&format!("sum(count_over_time({METRIC}{{{matchers}}}[3d]))"))
+    }
+
+    async fn error(&self, path: &str, expected: StatusCode) -> String {
+        let (status, body) = self.get(path).await;
+        assert_eq!(status, expected, "{body}");
+        body["error"].as_str().unwrap().to_owned()
+    }
+}
+
+fn value(body: &Value) -> i64 {
+    body["data"]["result"][0]["value"][1].as_str().unwrap_or_else(|| panic!("{body}")).parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
+    let mut site = Site::start(&["--cold.query-max-bytes=1000KiB", "--query.max-concurrency=1"]).await;
+    let group = "arn:aws:logs:us-east-1:000000000000:log-group:cold:*";
+    let logging = json!({"destinations": [{"cloudWatchLogs": {"logGroupArn": group}, "filters": {"qspThreshold": 1}}]});
+    succeed(Method::POST, site.url("/workspaces/default/logging/query"), logging.to_string()).await;
+    site.cool("default").await;
+    assert!(site.error(&site.count(""), StatusCode::UNPROCESSABLE_ENTITY).await.contains("more than --cold.query-max-bytes (1024000)"));
+    assert_eq!(site.take_reads(), (3, 0));
+
+    // Three queries wait for the same blocks. The only query slot stays free, and writes go on.
+    site.bucket.lock().is_hanging = true;
+    let path = site.count("id=\"narwhal-5\"") + "&stats=true";
+    let meanwhile = async {
+        let are_waiting = || async { (site.bucket.lock().reads.iter().filter(|name| name.ends_with(".0")).count() >= 3).then_some(()) };
+        eventually_async("the requests have arrived", are_waiting).await;
+        let (caller, t) = (Caller::new(&site.up), now_ms());
+        assert_eq!(caller.write(0, "/api/v1/write", vec![series(&[("__name__", "live")], &[(t, 7.0)])]).await.0, StatusCode::NO_CONTENT);
+        assert_eq!(caller.result(0, "live", t).await[0]["value"][1], "7");
+        site.bucket.lock().is_hanging = false;
+    };
+    let (answers, ()) = tokio::join!(futures::future::join_all([&path; 3].map(|path| site.get(path))), meanwhile);
+    assert!(answers.iter().all(|(_, body)| value(body) == DAYS * DAY_SAMPLES));
+    assert_eq!(site.take_reads(), (0, 3));
+    let total = |field: &str| answers.iter().filter_map(|(_, body)| body["data"]["stats"]["cold"][field].as_u64()).sum::<u64>();
+    assert!(total("requests") == 3 && total("bytes") <= 3 * 270_000, "{answers:?}");
+    assert_eq!(metric(site.up.port, "flotilla_cold_read_requests_total{result=\"ok\"}"), Some(6));
+    let log = site.up.data.join("node-1/query-logs/cold.jsonl");
+    eventually("the requests are logged", || std::fs::read_to_string(&log).ok()?.contains("coldRequests").then_some(()));
+
+    // The limit counts only what is not cached.
+    assert_eq!(value(&site.get(&site.count("")).await.1), SERIES * DAYS * DAY_SAMPLES);
+    assert_eq!(site.take_reads(), (0, 3));
+    site.bucket.lock().is_hanging = true;
+    let (_, cached) = site.get(&path).await;
+    assert_eq!((value(&cached), &cached["data"]["stats"]["cold"]), (DAYS * DAY_SAMPLES, &Value::Null));
+    site.bucket.lock().is_hanging = false;
+
+    std::fs::write(site.cache().join("left-by-a-crash"), "").unwrap();
+    site.up.kill(1..=1);
+    eventually("the cache is emptied", || (!site.cache().join("left-by-a-crash").exists()).then_some(()));
+    let again = succeed(Method::GET, site.url(&path), "").await;
+    assert_eq!(value(&serde_json::from_slice(&again).unwrap()), DAYS * DAY_SAMPLES);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_and_names_the_days() {
+    let backups = tempfile::tempdir().unwrap();
+    let site = Site::start(&["--query.cache-min-time=0s", &format!("--backup.url=file://{}", backups.path().display())]).await;
+    let (first, last) = (site.first_ms / 1000, (site.first_ms + DAYS * DAY_MS) / 1000);
+    let range = format!("/api/v1/query_range?query=sum({METRIC})&start={first}&end={last}&step=3600");
+    let expected = site.get(&format!("{range}&nocache=1")).await;
+    let stream = responses(&site.url(""), &site.remote_reads(), || ()).await;
+    site.cool("default").await;
+    let (all, days) = (site.count(""), format!("cannot read {} to {} of shard", site.date(0), site.date(2)));
+
+    site.bucket.lock().refused = Some((Method::GET, "_".to_owned()));
+    let error = site.error(&all, StatusCode::SERVICE_UNAVAILABLE).await;
+    assert!(error.starts_with(&days) && !error.contains("bucket"), "{error}");
+    assert!(site.error(&range, StatusCode::SERVICE_UNAVAILABLE).await.contains("from the cold store"));
+    for (path, body) in site.remote_reads() {
+        let (status, text) = send(Method::POST, site.url(&path), body).await;
+        assert!(status == 503 && String::from_utf8_lossy(&text).contains(&days), "{status} {}", String::from_utf8_lossy(&text));
+    }
+    let (status, partial) = site.get(&format!("{all}&partial_response=true")).await;
+    assert!(status == 200 && partial["warnings"].to_string().contains(&days), "{partial}");
+    assert_eq!(site.get(&format!("/api/v1/label/id/values?start={first}")).await.1["data"].as_array().unwrap().len(), SERIES as usize + 1);
+    site.bucket.lock().refused = None;
+
+    site.take_reads();
+    site.bucket.lock().is_hanging = true;
+    let error = site.error(&format!("{all}&timeout=8s"), StatusCode::SERVICE_UNAVAILABLE).await;
+    assert!(error.starts_with(&days) && error.ends_with("did not answer in time"), "{error}");
+    assert!(site.take_reads().0 <= 3, "no request is repeated");
+    site.bucket.lock().is_hanging = false;
+
+    let segment = site.bucket.names(&format!("{}_", site.date(1))).into_iter().find(|name| name.ends_with(".0")).unwrap();
+    let flip = || site.bucket.lock().objects.get_mut(&segment).unwrap()[100_000] ^= 1;
+    flip();
+    let error = site.error(&all, StatusCode::SERVICE_UNAVAILABLE).await;
+    assert!(error.starts_with(&format!("cannot read {} of shard", site.date(1))) && error.ends_with("missing or damaged"), "{error}");
+    assert_eq!(site.get(&site.instant(METRIC)).await.1["data"]["result"].as_array().unwrap().len(), SERIES as usize);
+    eventually("the status has the damage", || site.ctl("cold status")?.to_string().contains("wrong checksum").then_some(()));
+    assert_eq!(metric(site.up.port, "flotilla_damaged_reads_total").unwrap_or(0), 0);
+    assert_eq!(site.ctl("backup create --wait"), None);
+    assert!(site.ctl("backup status").unwrap().to_string().contains("cannot read the cold object"));
+
+    flip();
+    assert_eq!(site.get(&range).await, expected);
+    assert!(responses(&site.url(""), &site.remote_reads(), || ()).await == stream);
+}
