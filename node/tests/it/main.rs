@@ -16,6 +16,7 @@ mod browsers;
 mod clients;
 mod clock_jump;
 mod cluster;
+mod cold;
 mod conditional;
 mod confirmations;
 mod connections;

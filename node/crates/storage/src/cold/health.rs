@@ -89,7 +89,7 @@ pub(crate) fn pause(meta: &MetaState) -> Option<String> {
         Pause::Conflict => ("another cluster uses the same folder of the cold store, so no day cools", "stop it or make it read-only"),
         Pause::Recovery => ("the cluster was recovered", "run `flotilla ctl cold verify`"),
     };
-    Some(format!("{cause} and no cold object is removed: {action}, then run `flotilla ctl cold resume-removal`"))
+    Some(format!("{cause} and no cold object is removed: {action}, then run `flotilla ctl cold resume`"))
 }
 
 /// Updates this node's problems and metrics. `store_failure` is why its last work on the store as a whole failed.

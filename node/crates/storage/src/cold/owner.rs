@@ -20,8 +20,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(3);
 const TOKEN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const TOKEN_INTERVAL_MAX: Duration = Duration::from_secs(600);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
-const CONFLICT_TEXT: &str =
-    "Two clusters have used this folder. Neither removes objects until `flotilla ctl cold resume-removal` is run.\n";
+const CONFLICT_TEXT: &str = "Two clusters have used this folder. Neither removes objects until `flotilla ctl cold resume` is run.\n";
 
 /// Runs until dropped, and keeps the last failure in `failure` until a round succeeds.
 pub(super) async fn run(node: &Arc<StorageHandle>, failure: &Mutex<Option<ColdError>>) {

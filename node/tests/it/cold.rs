@@ -1,0 +1,185 @@
+//! Days move to the cold store and back, and every sample stays readable.
+
+mod mistakes;
+mod site;
+
+use crate::cluster::{Caller, eventually_async, series};
+use crate::local::eventually;
+use crate::members::{caller, ctl, id_of, wait_placed};
+use reqwest::{Method, StatusCode};
+use serde_json::json;
+use site::{DAY_MS, NEEDLE, SERIES, Site, await_tokens, files, objects};
+use std::fs;
+use std::process::Command;
+use tempfile::tempdir;
+
+#[tokio::test]
+async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(3, &store, &[]);
+    site.import(SERIES, 3..9).await;
+    site.import(SERIES, 1..2).await;
+    let status = site.await_cold(6).await;
+    assert_eq!((&status["localDays"], &status["coldSamples"], &status["objects"]), (&json!(1), &json!(576), &json!(objects(&store).len())));
+    site.check().await;
+
+    let before = objects(&store);
+    site.delete(3).await;
+    site.check().await;
+    assert_eq!(objects(&store), before, "a delete hides samples at once, and waits a day to replace objects");
+    site.post(&site.path("api/v1/admin/tsdb/clean_tombstones")).await;
+    let status = site.status().await;
+    assert_eq!((&status["coldSamples"], &status["objectsWithDeletes"]), (&json!(504), &json!(0)));
+    site.await_cold(6).await;
+    assert_eq!(objects(&store).intersection(&before).count(), 6, "the other shard keeps its objects");
+    site.check().await;
+
+    site.import(20..28, 4..5).await;
+    assert_eq!(site.status().await["coldDays"], 5, "the day stays local for further imports");
+    site.check().await;
+
+    site.configure(json!({"retentionPeriodInDays": 6})).await;
+    let kept_from_ms = site.today_ms - 6 * DAY_MS;
+    site.expected.values_mut().for_each(|samples| samples.retain(|t, _| *t >= kept_from_ms));
+    let status = site.await_cold(4).await;
+    assert_eq!(status["objects"], objects(&store).len());
+    site.check().await;
+    site.check_store().await;
+}
+
+#[tokio::test]
+async fn a_long_history_cools_and_leaves_the_store_with_its_workspace() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(1, &store, &["--cluster.initial-shards=1"]);
+    site.import(0..2, 3..4).await;
+    site.await_cold(1).await;
+    let (of_default, expected) = (objects(&store), std::mem::take(&mut site.expected));
+    site.workspace = site.ctl("workspace create --id team").map(|_| "team".to_owned()).unwrap();
+    site.import(0..2, 3..149).await;
+    site.await_cold(146).await;
+    site.check().await;
+
+    site.send(0, Method::DELETE, "/workspaces/team", Vec::new()).await;
+    (site.workspace, site.expected) = ("default".to_owned(), expected);
+    site.await_status(json!({"retiredShards": 0})).await;
+    assert_eq!(objects(&store), of_default);
+    site.check().await;
+    site.check_store().await;
+}
+
+#[tokio::test]
+async fn a_retention_rule_and_a_late_write_reach_cold_days() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(1, &store, &["--cluster.initial-shards=1"]);
+    site.import(SERIES, 3..7).await;
+    site.await_cold(4).await;
+    site.ctl(&format!("retention default --keep 4d {{id='{NEEDLE}-1'}}")).unwrap();
+    let kept_from_ms = site.today_ms - 4 * DAY_MS;
+    site.expected.get_mut(&format!("{NEEDLE}-1")).unwrap().retain(|t, _| *t >= kept_from_ms);
+    site.await_status(json!({"objectsWithDeletes": 2})).await;
+    site.post("/api/v1/admin/tsdb/clean_tombstones").await;
+    assert_eq!(site.await_cold(4).await["coldSamples"], 4 * 96 - 24);
+    site.check().await;
+
+    site.ctl("windows default --late 4d").unwrap();
+    let (t, writer): (i64, Caller) = (site.today_ms - 3 * DAY_MS + 1000, caller(&[&site.nodes[0].url]));
+    let (status, text) = writer.write(0, "/api/v1/write", vec![series(&[("__name__", "m"), ("id", "late")], &[(t, 1.0)])]).await;
+    assert_eq!(status, StatusCode::NO_CONTENT, "{text}");
+    site.expected.insert("late".to_owned(), [(t, 1.0)].into());
+    assert_eq!(site.status().await["coldDays"], 3);
+    site.check().await;
+}
+
+#[tokio::test]
+async fn new_replicas_and_new_shards_read_cold_days_and_change_no_object() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(3, &store, &["--cluster.scale-lead=2s"]);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    let (before, url) = (objects(&store), site.nodes[0].url.clone());
+    site.join();
+    eventually("the drain starts", || site.ctl("drain node-2").ok());
+    wait_placed(&url, &["node-0", "node-1", "node-3"].map(|name| id_of(&url, name)));
+    crate::scale::scale(&url, 3);
+    site.check().await;
+    await_tokens(&store);
+    assert_eq!(objects(&store), before);
+
+    site.configure(json!({"coldAfterDays": 0})).await;
+    site.await_cold(0).await;
+    assert!(objects(&store).is_empty());
+    site.check().await;
+}
+
+#[tokio::test]
+async fn c11_objects_are_encrypted_keep_their_key_and_can_be_rewritten_with_a_new_one() {
+    let (store, keys) = (tempdir().unwrap(), tempdir().unwrap());
+    fs::write(keys.path().join("key"), "5a".repeat(32)).unwrap();
+    let mut site = Site::start(1, &store, &[&format!("--storage.encryption-key-file={}", keys.path().join("key").display())]);
+    site.import(SERIES, 3..5).await;
+    site.await_cold(2).await;
+    let before = objects(&store);
+    site.ctl("rotate-key default").unwrap();
+    site.ctl("rewrap-key default").unwrap();
+    site.import(SERIES, 5..6).await;
+    assert_eq!(site.await_cold(3).await["objectsWithOldKey"], before.len());
+    site.restart(0, &[]);
+    site.check().await;
+
+    site.post("/cluster/workspaces/default/cold/rewrite").await;
+    site.await_status(json!({"objectsWithOldKey": 0, "garbageObjects": 0})).await;
+    assert!(objects(&store).is_disjoint(&before));
+    site.check().await;
+    site.check_store().await;
+    let has_labels = |path| fs::read(path).is_ok_and(|bytes| bytes.windows(NEEDLE.len()).any(|window| window == NEEDLE.as_bytes()));
+    assert!(!files(store.path()).into_iter().any(has_labels));
+}
+
+#[tokio::test]
+async fn c12_a_recovered_cluster_reads_its_cold_days_and_removes_nothing_until_it_is_told_to() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(3, &store, &[]);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    site.check().await;
+    site.nodes.iter_mut().for_each(|node| drop(node.kill()));
+    site.nodes.truncate(1);
+    let mut recover = Command::new(crate::launcher::FLOTILLA);
+    assert!(recover.args(["ctl", "recover", "--accept-loss", "--data"]).arg(site.data(0)).output().unwrap().status.success());
+    site.restart(0, &[]);
+    site.await_warning("no cold object is removed").await;
+    site.check().await;
+
+    let before = objects(&store);
+    site.configure(json!({"coldAfterDays": 0})).await;
+    site.await_status(json!({"coldDays": 0, "garbageObjects": before.len()})).await;
+    site.check_store().await;
+    assert_eq!(objects(&store), before);
+    assert!(site.post("/cluster/cold/resume").await["wasPaused"].is_string());
+    site.await_cold(0).await;
+    assert!(objects(&store).is_empty());
+    site.check().await;
+}
+
+#[tokio::test]
+async fn the_tier_is_turned_off_once_all_nodes_agree_and_the_store_is_then_not_needed() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(3, &store, &[]);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    let before = objects(&store);
+    site.restart(0, &["--cold.after=off"]);
+    site.restart(1, &["--cold.after=off"]);
+    let differs = || async { site.status().await["problems"].to_string().contains("the nodes differ").then_some(()) };
+    eventually_async("the status shows the difference", differs).await;
+    await_tokens(&store);
+    site.await_cold(3).await;
+    assert_eq!(objects(&store), before);
+
+    site.restart(2, &["--cold.after=off"]);
+    site.await_cold(0).await;
+    assert!(objects(&store).is_empty());
+    (0..3).for_each(|node| site.restart(node, &["--cold.url="]));
+    site.check().await;
+    eventually("the cluster is healthy", || ctl(&site.nodes[0].url, &["status"]).ok().filter(|status| status["warnings"] == json!([])));
+}

@@ -1,0 +1,203 @@
+//! No mistake of an operator destroys the only copy of a day.
+
+use super::site::{DAY_MS, SERIES, Site, await_tokens, files, objects, url_flag};
+use crate::cluster::{eventually_async, now_ms, series};
+use crate::local::eventually;
+use crate::members::caller;
+use reqwest::{Method, StatusCode};
+use serde_json::json;
+use std::fs;
+use std::process::Command;
+use tempfile::{TempDir, tempdir};
+
+/// A single node with three cold days.
+async fn cooled(store: &TempDir, flags: &[&str]) -> Site {
+    let mut site = Site::start(1, store, flags);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    site
+}
+
+#[tokio::test]
+async fn forgetting_all_backups_leaves_the_cold_days() {
+    let (store, backups) = (tempdir().unwrap(), tempdir().unwrap());
+    let mut site = Site::start(1, &store, &[&format!("--backup.url=file://{}", backups.path().display())]);
+    site.configure(json!({"coldAfterDays": 0})).await;
+    site.import(SERIES, 3..6).await;
+    let backup = eventually("a backup is made", || site.ctl("backup create --wait").ok());
+    site.configure(json!({"coldAfterDays": 2})).await;
+    site.await_cold(3).await;
+    assert!(!objects(&backups).is_empty());
+    site.ctl(&format!("backup forget {} --wait", backup["id"].as_str().unwrap())).unwrap();
+    assert!(objects(&backups).is_empty());
+    site.restart(0, &[]);
+    site.check().await;
+    site.check_store().await;
+}
+
+#[tokio::test]
+async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
+    let (store, other) = (tempdir().unwrap(), tempdir().unwrap());
+    let mut site = cooled(&store, &[]).await;
+    let folder = site.status().await["storeId"].as_str().unwrap().to_owned();
+    site.restart(0, &["--cold.url="]);
+    site.await_warning("set --cold.url again").await;
+    assert!(site.refusal().await.contains("--cold.url"));
+
+    site.restart(0, &[&url_flag(other.path())]);
+    site.await_warning("names another or an emptied store").await;
+    site.refusal().await;
+    site.import(SERIES, 6..7).await;
+    site.delete(1).await;
+    let (status, answer) = site.once(0, Method::POST, "/api/v1/admin/tsdb/clean_tombstones", Vec::new()).await;
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{answer}");
+    let (writer, t) = (caller(&[&site.nodes[0].url]), now_ms());
+    assert_eq!(writer.write(0, "/api/v1/write", vec![series(&[("__name__", "live")], &[(t, 1.0)])]).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(writer.result(0, "live", t).await[0]["value"][1], "1");
+    assert!(site.await_status(json!({"coldDays": 3, "waitingDays": 1})).await["lastError"].is_string());
+    assert!(files(other.path()).is_empty());
+
+    site.restart(0, &[]);
+    site.await_cold(4).await;
+    fs::rename(store.path().join(&folder), other.path().join(&folder)).unwrap();
+    site.await_warning("names another or an emptied store").await;
+    site.import(SERIES, 7..8).await;
+    eventually_async("cooling fails", || async { site.status().await["lastError"].is_string().then_some(()) }).await;
+    assert!(files(store.path()).is_empty());
+
+    // The store has moved.
+    site.restart(0, &[&url_flag(other.path())]);
+    site.await_cold(5).await;
+    site.check().await;
+    site.check_store().await;
+}
+
+#[tokio::test]
+async fn a_folder_that_is_not_shared_takes_no_day_until_it_is_corrected() {
+    let (store, own) = (tempdir().unwrap(), [(); 3].map(|()| tempdir().unwrap()));
+    let (mut site, flags) = (Site::plan(3, &store, &[]), own.each_ref().map(|folder| url_flag(folder.path())));
+    site.launch(&[&[&flags[0]], &[&flags[1]], &[&flags[2]]]);
+    site.import(SERIES, 3..6).await;
+    site.await_warning("a folder that is not shared").await;
+    eventually_async("cooling fails", || async { site.status().await["lastError"].is_string().then_some(()) }).await;
+    site.await_status(json!({"coldDays": 0, "waitingDays": 3})).await;
+    assert!(own.iter().all(|folder| objects(folder).is_empty()));
+    site.check().await;
+
+    (0..3).for_each(|node| site.restart(node, &[]));
+    site.await_cold(3).await;
+    site.check().await;
+    site.check_store().await;
+}
+
+#[tokio::test]
+async fn two_clusters_on_one_prefix_leave_each_other_alone() {
+    let store = tempdir().unwrap();
+    let mut first = cooled(&store, &[]).await;
+    let of_first = objects(&store);
+    let second = cooled(&store, &[]).await;
+    second.configure(json!({"coldAfterDays": 0})).await;
+    second.await_cold(0).await;
+    assert_eq!(objects(&store), of_first);
+    first.restart(0, &[]);
+    first.check().await;
+    first.check_store().await;
+}
+
+#[tokio::test]
+async fn a_clone_from_a_disk_image_pauses_removal_in_both_clusters_unless_it_is_read_only() {
+    let store = tempdir().unwrap();
+    let mut original = cooled(&store, &[]).await;
+    let (before, mut reader, mut clone) = (objects(&store), original.image(&store), original.image(&store));
+    reader.launch(&[&["--cold.read-only"]]);
+    reader.check().await;
+    reader.configure(json!({"coldAfterDays": 0})).await;
+    reader.await_status(json!({"coldDays": 0, "garbageObjects": before.len()})).await;
+    await_tokens(&store);
+    assert_eq!((objects(&store), original.status().await["removalPaused"].is_null()), (before.clone(), true));
+    drop(reader);
+
+    clone.launch(&[&[]]);
+    clone.configure(json!({"coldAfterDays": 0})).await;
+    clone.await_status(json!({"coldDays": 0, "garbageObjects": before.len(), "removalPaused": "conflict"})).await;
+    original.await_warning("another cluster uses the same folder").await;
+    // For as long as the clone runs, the pause returns.
+    original.post("/cluster/cold/resume").await;
+    original.await_status(json!({"removalPaused": "conflict"})).await;
+    clone.check().await;
+    assert_eq!(objects(&store), before);
+
+    drop(clone);
+    original.post("/cluster/cold/resume").await;
+    await_tokens(&store);
+    original.restart(0, &[]);
+    original.check().await;
+    original.check_store().await;
+    assert!(original.status().await["removalPaused"].is_null());
+}
+
+#[tokio::test]
+async fn c5_a_clock_a_year_ahead_moves_and_removes_nothing_and_days_return_after_a_wrong_confirmation() {
+    let store = tempdir().unwrap();
+    let mut site = Site::plan(1, &store, &["--cold.after=5d", "--cold.delete-after=7d"]);
+    let (library, shift) = (site.dir.path().join("shift.so"), site.dir.path().join("shift"));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../jepsen/src/cluster/clock/shift.c");
+    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
+    let restart_at = |site: &mut Site, days: i64| {
+        site.nodes.iter_mut().for_each(|node| drop(node.kill()));
+        fs::write(&shift, [(days * DAY_MS).to_ne_bytes(), [0; 8]].concat()).unwrap();
+        site.launch(&[&[]]);
+    };
+    site.env = vec![("LD_PRELOAD", library), ("CLOCK_SHIFT_FILE", shift.clone())];
+    restart_at(&mut site, 0);
+    site.import(SERIES, 7..9).await;
+    site.import(SERIES, 2..4).await;
+    site.await_cold(2).await;
+    site.delete(1).await;
+    site.post("/api/v1/admin/tsdb/clean_tombstones").await;
+    let (status, before) = (site.await_status(json!({"garbageObjects": 2})).await, objects(&store));
+
+    restart_at(&mut site, 365);
+    site.await_warning("jumped forward").await;
+    site.check_store().await;
+    site.check().await;
+    site.await_status(json!({"coldDays": 2, "localDays": status["localDays"], "waitingDays": 0, "garbageObjects": 2})).await;
+    assert_eq!(objects(&store), before);
+
+    restart_at(&mut site, 30);
+    eventually("the jump is confirmed", || site.ctl("confirm-time").ok());
+    site.await_status(json!({"coldDays": 4, "waitingDays": 0})).await;
+    restart_at(&mut site, 0);
+    site.await_status(json!({"coldDays": 2, "thawingDays": 0})).await;
+    site.check().await;
+    site.check_store().await;
+}
+
+#[tokio::test]
+async fn damage_is_reported_until_it_is_repaired_and_an_orphan_is_kept() {
+    let store = tempdir().unwrap();
+    let mut site = cooled(&store, &["--cluster.initial-shards=1"]).await;
+    let directory = objects(&store).pop_first().unwrap();
+    let (segment, orphan) = (directory.with_extension("0"), directory.with_file_name("unknown.0"));
+    let intact = fs::read(&segment).unwrap();
+    let mut flipped = intact.clone();
+    flipped[intact.len() / 2] ^= 1;
+    fs::write(&segment, flipped).unwrap();
+    fs::write(&orphan, "kept").unwrap();
+    let report = site.verify().await;
+    let day = &model::time::format_time(site.today_ms - 5 * DAY_MS)[..10];
+    assert_eq!((&report["damaged"][0]["day"], &report["damaged"][1], &report["orphanCount"]), (&json!(day), &json!(null), &json!(1)));
+    site.await_warning("missing or damaged").await;
+    site.restart(0, &[]);
+    assert!(site.refusal().await.contains(day));
+
+    // The other days return, and the damaged one keeps its object.
+    site.configure(json!({"coldAfterDays": 0})).await;
+    site.await_status(json!({"coldDays": 1, "garbageObjects": 0})).await;
+    site.await_warning("missing or damaged").await;
+    fs::write(&segment, intact).unwrap();
+    assert_eq!(site.verify().await["damaged"], json!([]));
+    site.await_cold(0).await;
+    site.check().await;
+    assert_eq!(files(orphan.parent().unwrap()), [orphan].into());
+}
