@@ -145,7 +145,7 @@ fn progress(started_ms: Timestamp, Survey { shards, unanswered, .. }: Survey) ->
 /// The workspace does not exist, or the cluster cannot write to the store.
 pub fn rewrite<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Rewrite, ColdError>> {
     Box::pin(async move {
-        store::store(node).await?;
+        store(node).await?;
         health::check_writable(node)?;
         owner::propose(node, ColdCommand::Rewrite { id: workspace.to_owned() }).await?;
         let survey = survey::gather(node, Question { workspace: Some(workspace.to_owned()), ..Question::default() }).await;

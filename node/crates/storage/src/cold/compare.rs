@@ -96,7 +96,7 @@ pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<
     if !is_current(&local, &object).await {
         return Ok(Comparison::Outdated);
     }
-    let store = store::store(node).await?;
+    let store = store(node).await?;
     let (mut blocks, mut stored) = (Blocks::open(node, &local, &store, &object).await?, Digest::default());
     while let Some(block) = blocks.next().await? {
         stored = compute(move || stored.with_block(&block)).await?;

@@ -28,7 +28,7 @@ pub(super) async fn run(node: &StorageHandle) {
 async fn repair(node: &StorageHandle, local: &LocalShard) -> Result<(), ColdError> {
     let shard = Arc::clone(&local.shard);
     for cold in task::blocking(move || shard.cold_days_without_index()).await.map_err(ColdError::unavailable)? {
-        let store = store::store(node).await?;
+        let store = store(node).await?;
         let (blocks, shard) = (Blocks::open(node, local, &store, &cold.object).await?, Arc::clone(&local.shard));
         let series = series_of(blocks.reader.directory());
         task::blocking(move || shard.repair_cold_index(&cold, series)).await.map_err(ColdError::unavailable)?;

@@ -54,7 +54,7 @@ pub(super) async fn list(leader: &Leader) -> Result<(), ColdError> {
 
 /// Reads a whole object, and records whether it is damaged.
 pub(super) async fn read(leader: &Leader, object: &ColdObject) -> Result<(), ColdError> {
-    let (at_ms, store) = (check_time(leader), store::store(&leader.node).await?);
+    let (at_ms, store) = (check_time(leader), store(&leader.node).await?);
     let damage = match Box::pin(read_all(leader, &store, object)).await {
         Ok(()) => None,
         Err(error) if error.is_damage() => Some(error.to_string()),

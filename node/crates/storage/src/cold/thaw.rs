@@ -20,7 +20,7 @@ const MEMORY_POLL: Duration = Duration::from_millis(200);
 pub(super) async fn run(leader: &Leader, cold: &Arc<ColdDay>) -> Result<(), ColdError> {
     let (Leader { node, local, .. }, object) = (leader, &cold.object);
     check_space(leader, object.bytes.saturating_mul(SPACE_FACTOR))?;
-    let store = store::store(node).await?;
+    let store = store(node).await?;
     let (mut blocks, version) = Blocks::without_deleted(node, local, &store, cold).await?;
     let (mut builder, mut thaw) = (Box::new(ThawBuilder::new(object.day)), Thaw { leader, cold, version, position: 0 });
     while let Some(block) = blocks.next().await? {

@@ -19,7 +19,7 @@ use tsdb::store::Day;
 pub(super) async fn run(leader: &Leader, day: Day, version: DayVersion) -> Result<(), ColdError> {
     let Leader { node, local, .. } = leader;
     health::check_writable(node)?;
-    let (store, keys) = (store::store(node).await?, keys(node, local)?);
+    let (store, keys) = (store(node).await?, keys(node, local)?);
     // Without a replica to read it back, the upload would only become garbage.
     compare::readers(node, local)?;
     let (began_ms, stem) = (node.time().latest(), names::new_stem(&names::day_version(&leader.folder()?, day, version)));
