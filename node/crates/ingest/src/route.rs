@@ -174,6 +174,10 @@ async fn send(
                     outcomes[part.index] = Some(PartOutcome::StaleMap(verdict));
                     continue;
                 }
+                Outcome::Applied(PartVerdict { cold_day: Some(day), .. }) => {
+                    let reason = format!("shard {} is bringing {} back from the cold store", part.shard, storage::cold::date(day));
+                    (part.met, part.reason) = ("unavailable", reason);
+                }
                 // Nothing of it was applied.
                 Outcome::Applied(_) => (part.met, part.reason) = ("unresolved", format!("shard {} did not know a series", part.shard)),
                 Outcome::NotLeader(leader) => {

@@ -8,7 +8,7 @@
 //! | `upload`, `compare` | Writes an object, and has another replica read it back |
 //! | `thaw` | Brings a day back to the disks |
 //! | `garbage` | Deletes objects |
-//! | `scrub`, `index` | Finds damaged objects, and rebuilds damaged local indexes |
+//! | `scrub`, `replica` | Finds damaged objects; reports them from followers, and rebuilds damaged local indexes |
 //! | [`object`], `blocks` | Reads a whole object |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
@@ -21,11 +21,11 @@ mod error;
 mod garbage;
 pub(crate) mod health;
 pub mod impact;
-mod index;
 mod leader;
 pub mod object;
 mod owner;
 mod plan;
+mod replica;
 mod rpc;
 mod scrub;
 mod store;
@@ -111,6 +111,7 @@ fn newest_key(node: &StorageHandle, local: &LocalShard) -> u32 {
 }
 
 /// Formats a day as `YYYY-MM-DD`.
-pub(crate) fn date(day: Day) -> String {
+#[must_use]
+pub fn date(day: Day) -> String {
     format_time(day.first_ms()).split('T').next().unwrap_or_default().to_owned()
 }

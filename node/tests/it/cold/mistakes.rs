@@ -201,3 +201,19 @@ async fn damage_is_reported_until_it_is_repaired_and_an_orphan_is_kept() {
     site.check().await;
     assert_eq!(files(orphan.parent().unwrap()), [orphan].into());
 }
+
+#[tokio::test]
+async fn a_query_on_any_replica_reports_a_missing_object() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    for (node, directory) in objects(&store).into_iter().enumerate() {
+        fs::remove_file(directory).unwrap();
+        let end_ms = site.today_ms + (node as i64 - 4) * DAY_MS - 1000;
+        let (status, answer) =
+            site.once(node, Method::GET, &format!("/api/v1/query?query=m[12h]&time={}", end_ms / 1000), Vec::new()).await;
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{answer}");
+    }
+    eventually_async("all are known", || async { (site.status().await["damaged"].as_array()?.len() == 3).then_some(()) }).await;
+}

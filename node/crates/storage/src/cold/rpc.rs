@@ -9,9 +9,10 @@ use cluster::peers::{header, request};
 use futures::future::BoxFuture;
 use meta::LEVEL_COLD;
 use meta::command::{decode, encode};
-use model::StoreId;
+use model::{ShardId, StoreId};
 use proto::node::RulesRequest;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +20,18 @@ use std::time::Duration;
 pub(super) enum Request {
     Compare(Candidate),
     Survey(Question),
+    /// Has the leader read objects in which a read on a follower has met damage.
+    Suspect {
+        shard: u64,
+        stems: BTreeSet<String>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Response {
     Compared(Comparison),
     Surveyed(NodeReport),
+    Noted,
 }
 
 /// Sends a request to a store, which may be this one. Every failure is [`ColdError::Unavailable`].
@@ -63,6 +70,12 @@ fn answer(node: &Arc<StorageHandle>, asked: Request) -> BoxFuture<'_, Result<Res
         match asked {
             Request::Compare(candidate) => compare::serve(node, candidate).await.map(Response::Compared),
             Request::Survey(question) => survey::serve(node, question).await.map(Response::Surveyed),
+            Request::Suspect { shard, stems } => {
+                let local = node.shards().get(ShardId(shard)).ok_or(ColdError::Changed)?;
+                stems.iter().for_each(|stem| local.cold.suspect(stem));
+                local.cold.plan_now();
+                Ok(Response::Noted)
+            }
         }
     })
 }

@@ -79,7 +79,7 @@ impl ShardWork {
         self.thaw_requested.notify_one();
     }
 
-    /// Has an object read soon because a query found damage in it. Only the leader acts on it.
+    /// Has an object read soon because a query found damage in it. A follower passes it on to the leader.
     pub fn suspect(&self, stem: &str) {
         let mut state = self.lock();
         if !state.is_damaged(stem) {

@@ -3,7 +3,7 @@
 use super::leader::{Leader, catch_up, version_of};
 use super::plan::{self, Job, Kind};
 use super::work::WorkState;
-use super::{ColdError, garbage, health, index, owner, scrub, thaw, upload};
+use super::{ColdError, garbage, health, owner, replica, scrub, thaw, upload};
 use crate::shard::LocalShard;
 use crate::{StorageHandle, metrics};
 use base::task;
@@ -37,7 +37,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let store_failure = Mutex::new(None);
         if node.config().cold.location.is_some() {
-            tokio::join!(owner::run(&node, &store_failure), index::run(&node), supervise(&node, &store_failure));
+            tokio::join!(owner::run(&node, &store_failure), replica::run(&node), supervise(&node, &store_failure));
             return;
         }
         let mut changes = node.meta().watch();

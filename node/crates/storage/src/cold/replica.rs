@@ -1,6 +1,7 @@
-//! Rebuilds the damaged index of a cold day. Each replica does it for itself, from the series IDs in the directory of the object.
+//! What every replica does, whether or not it leads: it reports the damage that its reads have met, and rebuilds damaged indexes.
 
 use super::blocks::{Blocks, series_of};
+use super::rpc::{self, Request};
 use super::{ColdError, store};
 use crate::StorageHandle;
 use crate::shard::LocalShard;
@@ -8,13 +9,14 @@ use base::task;
 use std::sync::Arc;
 use std::time::Duration;
 
-const ROUND: Duration = Duration::from_secs(10);
+const ROUND: Duration = Duration::from_secs(5);
 
 /// Runs until dropped.
-pub(super) async fn run(node: &StorageHandle) {
+pub(super) async fn run(node: &Arc<StorageHandle>) {
     loop {
         tokio::time::sleep(ROUND).await;
         for local in node.shards().all() {
+            Box::pin(report_suspects(node, &local)).await;
             if !local.shard.cold().days.is_empty()
                 && !local.shard.damaged_days().is_empty()
                 && let Err(error) = Box::pin(repair(node, &local)).await
@@ -25,6 +27,19 @@ pub(super) async fn run(node: &StorageHandle) {
     }
 }
 
+/// Passes the objects in which reads have met damage on to the leader. If that fails, the next such read tries again.
+async fn report_suspects(node: &Arc<StorageHandle>, local: &LocalShard) {
+    if local.cold.lock().suspects.is_empty() {
+        return;
+    }
+    let Some((_, leader)) = local.group.status().leader.filter(|(_, store)| *store != node.store_id()) else { return };
+    let stems = std::mem::take(&mut local.cold.lock().suspects);
+    if let Err(error) = rpc::call(node, leader, Request::Suspect { shard: local.id.0, stems }, ROUND).await {
+        tracing::debug!(shard = %local.id, %error, "cannot report damaged cold objects to the leader");
+    }
+}
+
+/// Rebuilds the damaged indexes of cold days from the series IDs in the directories of their objects.
 async fn repair(node: &StorageHandle, local: &LocalShard) -> Result<(), ColdError> {
     let shard = Arc::clone(&local.shard);
     for cold in task::blocking(move || shard.cold_days_without_index()).await.map_err(ColdError::unavailable)? {
