@@ -8,7 +8,7 @@
 //! | `upload`, `compare` | Writes an object, and has another replica read it back |
 //! | `thaw` | Brings a day back to the disks |
 //! | `garbage` | Deletes objects |
-//! | `scrub`, `index` | Finds damaged objects, and rebuilds damaged local indexes |
+//! | `scrub`, `replica` | Finds damaged objects; reports them from followers, and rebuilds damaged local indexes |
 //! | [`object`], `blocks` | Reads a whole object |
 //! | `read`, `source`, `failure` | Plans what a query needs, gives its view the pages, and names the days that it lacks |
 //! | `fetch`, `directory`, [`cache`] | Downloads blocks, finds them, and keeps them on the disk |
@@ -29,12 +29,12 @@ mod fetch;
 mod garbage;
 pub(crate) mod health;
 pub mod impact;
-mod index;
 mod leader;
 pub mod object;
 mod owner;
 mod plan;
 pub(crate) mod read;
+mod replica;
 mod rpc;
 mod scrub;
 mod source;
@@ -123,6 +123,7 @@ fn newest_key(node: &StorageHandle, local: &LocalShard) -> u32 {
 }
 
 /// Formats a day as `YYYY-MM-DD`.
-pub(crate) fn date(day: Day) -> String {
+#[must_use]
+pub fn date(day: Day) -> String {
     format_time(day.first_ms()).split('T').next().unwrap_or_default().to_owned()
 }
