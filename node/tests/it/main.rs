@@ -16,6 +16,8 @@ mod browsers;
 mod clients;
 mod clock_jump;
 mod cluster;
+mod cold;
+mod cold_reads;
 mod conditional;
 mod confirmations;
 mod connections;

@@ -8,26 +8,36 @@
 //! | `upload`, `compare` | Writes an object, and has another replica read it back |
 //! | `thaw` | Brings a day back to the disks |
 //! | `garbage` | Deletes objects |
-//! | `scrub`, `index` | Finds damaged objects, and rebuilds damaged local indexes |
+//! | `scrub`, `replica` | Finds damaged objects; reports them from followers, and rebuilds damaged local indexes |
 //! | [`object`], `blocks` | Reads a whole object |
+//! | `read`, `source`, `failure` | Plans what a query needs, gives its view the pages, and names the days that it lacks |
+//! | `fetch`, `directory`, [`cache`] | Downloads blocks, finds them, and keeps them on the disk |
+//! | [`export`] | Reads a cold day for a backup |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
 //! | [`impact`] | The inputs of the verdict on the cluster |
 
 pub mod admin;
 mod blocks;
+pub mod cache;
 mod compare;
+mod directory;
 mod error;
+pub mod export;
+mod failure;
+mod fetch;
 mod garbage;
 pub(crate) mod health;
 pub mod impact;
-mod index;
 mod leader;
 pub mod object;
 mod owner;
 mod plan;
+pub(crate) mod read;
+mod replica;
 mod rpc;
 mod scrub;
+mod source;
 mod store;
 mod survey;
 mod thaw;
@@ -57,6 +67,7 @@ use tsdb::store::Day;
 /// This node's state of the cold tier.
 #[derive(Debug)]
 pub struct ColdTier {
+    cache: cache::BlockCache,
     connection: store::Connection,
     findings: health::Findings,
     /// Bounds the objects that this node reads back for leaders.
@@ -64,8 +75,9 @@ pub struct ColdTier {
 }
 
 impl ColdTier {
-    pub(crate) fn new(_config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self {
+            cache: cache::BlockCache::new(config),
             connection: store::Connection::default(),
             findings: health::Findings::default(),
             comparisons: Semaphore::new(worker::JOBS_MAX),
@@ -111,6 +123,7 @@ fn newest_key(node: &StorageHandle, local: &LocalShard) -> u32 {
 }
 
 /// Formats a day as `YYYY-MM-DD`.
-pub(crate) fn date(day: Day) -> String {
+#[must_use]
+pub fn date(day: Day) -> String {
     format_time(day.first_ms()).split('T').next().unwrap_or_default().to_owned()
 }
