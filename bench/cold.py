@@ -5,6 +5,7 @@ The store is SeaweedFS behind a proxy that delays each request. `weed` and `curl
 
 disk_ratio          The data directory of a node, without the cache. The target is at most 0.15.
 replace_ratio       The time from the start of an empty node until it has all replicas. The target is at most 0.15.
+replace_copy_ratio  The same without the time that this takes in an empty cluster, which matters only for a small history.
 store_ratio         The bytes in the store, divided by the table files of one replica. The target is at most 1.1.
 panel_first_extra_s How much longer the first 30-day query takes, without the result cache. The target is at most 2.
 panel_cached_ratio  The same query from the disk cache. The target is at most 1.2.
@@ -259,6 +260,7 @@ class Benchmark:
 
     def measure(self) -> Json:
         self.configure(retentionPeriodInDays=self.args.days + 2)
+        empty_s = self.replace_node()
         progress("importing")
         samples = self.import_history()
         progress("measuring with all days local")
@@ -273,12 +275,14 @@ class Benchmark:
         return {
             "disk_ratio": cold["disk_bytes"] / local["disk_bytes"],
             "replace_ratio": cold["replace_s"] / local["replace_s"],
+            "replace_copy_ratio": (cold["replace_s"] - empty_s) / (local["replace_s"] - empty_s),
             # The store has only the cold days.
             "store_ratio": cold["store_bytes"] / (local["table_bytes"] * cold["days"] / self.args.days),
             "panel_first_extra_s": cold["panel_first"]["seconds"] - local["panel_again"]["seconds"],
             "panel_cached_ratio": cold["panel_again"]["seconds"] / local["panel_again"]["seconds"],
             "p99_ratio": cold["p99_ms"] / local["p99_ms"],
             "samples": samples,
+            "empty_replace_s": empty_s,
             "local": local,
             "cold": cold,
         }

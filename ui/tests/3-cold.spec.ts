@@ -14,7 +14,7 @@ const test = base.extend<{ tiered: Cluster }>({
       await cluster.start(`--cold.url=file://${store}`, "--cold.after=off", "--cold.settle=1s");
       await signInAsRoot(page);
       await provide(cluster);
-      await page.goto("about:blank");
+      await page.close();
     } finally {
       await cluster.stop();
       rmSync(store, { recursive: true });
