@@ -19,6 +19,7 @@
 //! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
 //! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
+//! | [`cold`] | the ID and the owner of the cold store |
 //! | [`gap`] | time ranges in which a workspace lacks samples |
 //! | [`observation`] | the time from which all queries are recorded |
 //! | [`audit`], [`usage`] | the audit log and the usage counters, which are stored beside the state |
@@ -30,6 +31,7 @@ pub mod blocked;
 pub mod ceilings;
 pub mod chosen;
 pub mod clock;
+pub mod cold;
 pub mod command;
 pub mod conditional;
 pub mod content;
@@ -193,6 +195,9 @@ pub const LEVEL_GAPS: u32 = 9;
 
 /// The level from which a restore keeps the session keys of the backup, so that the sessions of senders stay valid.
 pub const LEVEL_RESTORED_SESSIONS: u32 = 9;
+
+/// The level from which shards can keep old days in the cold store, and workspaces have a setting for it.
+pub const LEVEL_COLD: u32 = 9;
 
 /// The level from which the meta group keeps a catalog of backups, and a backup can leave out workspaces.
 pub const LEVEL_BACKUP_CATALOG: u32 = 9;

@@ -12,11 +12,12 @@ use proto::node::{ExecuteFrame, ExecuteReport, ExecuteRequest, GenerationShards}
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use storage::read::downloads::Downloaded;
 use storage::read::execute::{ExecuteSpec, Execution, Report, Streamed};
 use storage::read::fragment_service::ReadError;
 use storage::read::memory::Claim;
 use storage::read::route::Route;
-use storage::read::scatter::{attempt_deadline, error_of, rest_after, wait_for};
+use storage::read::scatter::{error_of, rest_after, wait_for};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 
@@ -77,11 +78,11 @@ impl Question {
     pub async fn ask(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<ShardAnswer, ReadError> {
         let mut route = self.route(node, shard);
         for attempt in first.. {
-            let deadline = attempt_deadline(self.deadline);
+            let deadline = self.memory.replica_deadline(self.deadline);
             let outcome = match node.answering(shard) {
                 // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
                 Some(local) if attempt % 2 == 0 => self.ask_here(node, local, |answer| answer).await,
-                _ => self.ask_remote(node, shard, &mut route, deadline).await,
+                _ => self.ask_remote(node, shard, &mut route, deadline).await.inspect_err(|error| self.memory.note_error(error)),
             };
             match outcome {
                 Ok(mut answer) => {
@@ -106,7 +107,7 @@ impl Question {
         local: Arc<LocalShard>,
         then: impl FnOnce(ShardAnswer) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (shard, store, deadline) = (local.id, node.store_id(), attempt_deadline(self.deadline));
+        let (shard, store, deadline) = (local.id, node.store_id(), self.memory.replica_deadline(self.deadline));
         let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
         let here = Box::pin(Execution::ready(node, local, self.spec.clone(), &self.memory, deadline, Arc::clone(&self.cancelled)));
         let elsewhere = |other| self.open(node, shard, other, deadline).map_ok(Either::Right);
@@ -121,7 +122,7 @@ impl Question {
         // It has the query's place; the budget ends it by the deadline.
         let work = task::evaluating(move || answer_of(execution, Unfinished::new(shard, store), &budget).map(then));
         match tokio::time::timeout_at(deadline, work).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
             Ok(Err(_)) => Err(unavailable("the evaluation was aborted")),
             Err(_) => Err(unavailable("the evaluation did not end in time")),
         }
@@ -197,6 +198,19 @@ impl Question {
                     return Ok(answer.finish(report_of(&report)));
                 }
             }
+            Ok(None)
+        };
+        let outcome = match tokio::time::timeout_at(deadline, node.while_heard(store, frames)).await {
+            Ok(Some(Ok(Some(report)))) => {
+                self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.config().cold))?;
+                return Ok(answer.finish(report));
+            }
+            // The replica is not at fault, and the next attempt should find what it has cached.
+            Ok(Some(Err(error @ (ReadError::NeedsDownload | ReadError::Cold { .. } | ReadError::ColdLimit { .. })))) => return Err(error),
+            Ok(Some(Ok(None))) => Err(unavailable(format!("store {store} ended its response early"))),
+            Ok(Some(Err(error))) => Err(error),
+            Ok(None) => Err(unavailable(format!("store {store} hangs"))),
+            Err(_) => Err(unavailable(format!("store {store} did not respond in time"))),
         };
         wait_for(node, shard, store, deadline, frames).await
     }
@@ -320,13 +334,15 @@ pub fn to_wire(streamed: &Streamed) -> ExecuteFrame {
         evaluated_us: micros(report.evaluated),
         is_leader: report.is_leader,
         applied: report.applied,
+        downloaded: report.downloaded.to_wire(),
     });
     ExecuteFrame { payload: sent.frame.encode().into(), report, restart: false }
 }
 
 fn report_of(wire: &ExecuteReport) -> Report {
-    let ExecuteReport { queued_us, evaluated_us, is_leader, applied } = *wire;
-    Report { queued: Duration::from_micros(queued_us), evaluated: Duration::from_micros(evaluated_us), is_leader, applied }
+    let ExecuteReport { queued_us, evaluated_us, is_leader, applied, downloaded } = *wire;
+    let downloaded = downloaded.unwrap_or_default().into();
+    Report { queued: Duration::from_micros(queued_us), evaluated: Duration::from_micros(evaluated_us), is_leader, applied, downloaded }
 }
 
 #[cfg(test)]
@@ -368,7 +384,8 @@ mod tests {
 
     #[test]
     fn a_report_survives_the_wire_to_the_microsecond() {
-        let report = Report { queued: Duration::from_micros(3), evaluated: Duration::from_micros(70_000), is_leader: true, applied: 9 };
+        let (queued, evaluated) = (Duration::from_micros(3), Duration::from_micros(70_000));
+        let report = Report { queued, evaluated, is_leader: true, applied: 9, downloaded: Downloaded { requests: 2, bytes: 5 } };
         let expr = promql::parse("m").unwrap();
         let distributed = Distributed::new(Plan::new(&expr, QueryParams::instant(0)).unwrap());
         let mut last = None;

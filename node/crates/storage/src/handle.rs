@@ -1,5 +1,6 @@
 //! The handle that the functions of this crate take.
 
+use crate::cold::ColdTier;
 use crate::horizon::Horizon;
 use crate::keys::NodeKeys;
 use crate::leaders::LeaderHints;
@@ -66,6 +67,7 @@ pub struct StorageHandle {
     idle: AtomicBool,
     query_workers: promql::Workers,
     query_memory: QueryMemory,
+    cold: ColdTier,
 }
 
 impl StorageHandle {
@@ -74,6 +76,7 @@ impl StorageHandle {
     pub fn new(cluster: Arc<ClusterHandle>, StorageParts { keys, db, horizon, control_machines }: StorageParts) -> Self {
         Self {
             query_memory: QueryMemory::new(cluster.config().query.memory_bytes),
+            cold: ColdTier::new(cluster.config()),
             cluster,
             keys,
             db,
@@ -105,6 +108,12 @@ impl StorageHandle {
     /// What reads from other nodes share.
     pub(crate) fn routing(&self) -> &Routing {
         &self.routing
+    }
+
+    /// This node's state of the cold tier.
+    #[must_use]
+    pub fn cold(&self) -> &ColdTier {
+        &self.cold
     }
 
     /// The cores that queries share.

@@ -8,11 +8,21 @@ const SERIES_MEMORY_RATIO: &str = "flotilla_series_memory_fair_share_ratio";
 const WORKSPACES_WITHOUT_KEY: &str = "flotilla_workspaces_without_key";
 const KEY_REQUESTS: &str = "flotilla_key_requests_total";
 const FAILED_KEY_PROBES: &str = "flotilla_failed_key_probes";
+const COLD_OBJECTS: &str = "flotilla_cold_objects";
+const COLD_BYTES: &str = "flotilla_cold_bytes";
+const COLD_JOBS: &str = "flotilla_cold_jobs_total";
+const COLD_UPLOADED_BYTES: &str = "flotilla_cold_uploaded_bytes_total";
+const COLD_PROBLEMS: &str = "flotilla_cold_problems";
 const CHECKPOINT_SECONDS: &str = "flotilla_checkpoint_seconds";
 const REWRITE_SECONDS: &str = "flotilla_rewrite_seconds";
 const DAMAGED_READS: &str = "flotilla_damaged_reads_total";
 const REMOTE_READS: &str = "flotilla_remote_shard_reads_total";
 const HEDGED_READS: &str = "flotilla_hedged_reads_total";
+const COLD_READ_REQUESTS: &str = "flotilla_cold_read_requests_total";
+const COLD_READ_BYTES: &str = "flotilla_cold_read_bytes_total";
+const COLD_CACHE_BYTES: &str = "flotilla_cold_cache_bytes";
+const COLD_CACHE_LIMIT: &str = "flotilla_cold_cache_limit_bytes";
+const COLD_CACHE_ERRORS: &str = "flotilla_cold_cache_errors_total";
 const QUERY_MEMORY_LIMIT: &str = "flotilla_query_memory_limit_bytes";
 const QUERY_MEMORY_USED: &str = "flotilla_query_memory_used_bytes";
 const QUERY_MEMORY_WAITING: &str = "flotilla_query_memory_waiting";
@@ -33,11 +43,24 @@ pub fn describe() {
     describe_gauge!(WORKSPACES_WITHOUT_KEY, "Workspaces with replicas on this node whose data key the node cannot unwrap.");
     describe_counter!(KEY_REQUESTS, "Requests to wrap or unwrap data keys, by provider and outcome.");
     describe_gauge!(FAILED_KEY_PROBES, "Workspaces whose data key is in memory but could not be unwrapped by the last probe. Should be 0.");
+    describe_gauge!(COLD_OBJECTS, "Day objects of the shards that this node leads, by state: cold, waiting, thawing, garbage or damaged.");
+    describe_gauge!(COLD_BYTES, "Bytes in the cold store of the shards that this node leads, without garbage.");
+    describe_counter!(COLD_JOBS, "Background jobs of the cold tier, by kind and by result: ok or failed.");
+    describe_counter!(COLD_UPLOADED_BYTES, "Bytes written to the cold store.");
+    describe_gauge!(COLD_PROBLEMS, "1 if this node has a problem with the cold tier, by kind: store, damage, stuck, paused or flags.");
     describe_histogram!(CHECKPOINT_SECONDS, "Time to write a shard's checkpoint.");
     describe_histogram!(REWRITE_SECONDS, "Time to compact parts of a day into one.");
     describe_counter!(DAMAGED_READS, "Reads that found damaged data on this node and went to another replica.");
     describe_counter!(REMOTE_READS, "Reads sent to replicas on other nodes, by their zone: same or other.");
     describe_counter!(HEDGED_READS, "Slow reads, by the outcome of asking a second replica: won, lost or denied.");
+    describe_counter!(COLD_READ_REQUESTS, "Requests that queries sent to the cold store, by result: ok or failed.");
+    describe_counter!(COLD_READ_BYTES, "Bytes that queries read from the cold store.");
+    describe_gauge!(COLD_CACHE_BYTES, "Disk space that the cache of the cold tier takes.");
+    describe_gauge!(
+        COLD_CACHE_LIMIT,
+        "Disk space that the cache of the cold tier may take. Below --cold.cache if the disk is nearly full."
+    );
+    describe_counter!(COLD_CACHE_ERRORS, "Cache files of the cold tier that were damaged or could not be written, by operation.");
     describe_gauge!(QUERY_MEMORY_LIMIT, "Memory budget of all readers on this node.");
     describe_gauge!(QUERY_MEMORY_USED, "Part of the query memory budget that readers and responses hold.");
     describe_gauge!(QUERY_MEMORY_WAITING, "Readers that are waiting for query memory.");
@@ -53,6 +76,31 @@ pub fn describe() {
 /// Sets the number of workspaces whose last key probe failed.
 pub fn set_failed_key_probes(workspaces: usize) {
     gauge!(FAILED_KEY_PROBES).set(workspaces as f64);
+}
+
+/// Sets the number of day objects in a state.
+pub fn set_cold_objects(state: &'static str, objects: u64) {
+    gauge!(COLD_OBJECTS, "state" => state).set(objects as f64);
+}
+
+/// Sets the bytes of the cold days of the shards that this node leads.
+pub fn set_cold_bytes(bytes: u64) {
+    gauge!(COLD_BYTES).set(bytes as f64);
+}
+
+/// Counts a background job of the cold tier.
+pub fn count_cold_job(kind: &'static str, is_done: bool) {
+    counter!(COLD_JOBS, "kind" => kind, "result" => if is_done { "ok" } else { "failed" }).increment(1);
+}
+
+/// Counts bytes that were written to the cold store.
+pub fn count_cold_uploaded(bytes: u64) {
+    counter!(COLD_UPLOADED_BYTES).increment(bytes);
+}
+
+/// Shows whether this node has a problem of one kind with the cold tier.
+pub fn set_cold_problem(kind: &'static str, is_present: bool) {
+    gauge!(COLD_PROBLEMS, "kind" => kind).set(f64::from(u8::from(is_present)));
 }
 
 /// Sets the active series of a workspace in the shards this node leads.
@@ -104,6 +152,23 @@ pub fn count_hedge(outcome: &'static str) {
 /// Counts a read that met damaged data.
 pub fn count_damaged_read() {
     counter!(DAMAGED_READS).increment(1);
+}
+
+/// Counts a request of a query to the cold store, with the bytes of its response unless it failed.
+pub fn count_cold_read(bytes: Option<usize>) {
+    counter!(COLD_READ_REQUESTS, "result" => if bytes.is_some() { "ok" } else { "failed" }).increment(1);
+    counter!(COLD_READ_BYTES).increment(bytes.unwrap_or(0) as u64);
+}
+
+/// Sets the size and the limit of the cold tier's cache.
+pub fn set_cold_cache(used_bytes: u64, limit_bytes: u64) {
+    gauge!(COLD_CACHE_BYTES).set(used_bytes as f64);
+    gauge!(COLD_CACHE_LIMIT).set(limit_bytes as f64);
+}
+
+/// Counts a cache file of the cold tier that could not be read or written.
+pub fn count_cold_cache_error(operation: &'static str) {
+    counter!(COLD_CACHE_ERRORS, "operation" => operation).increment(1);
 }
 
 /// Counts a stored part that was read to find damage.

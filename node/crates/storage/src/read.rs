@@ -2,6 +2,7 @@
 
 pub mod barriers;
 pub mod changes;
+pub mod downloads;
 mod duplicates;
 pub mod execute;
 pub mod fragment_service;
