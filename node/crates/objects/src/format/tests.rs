@@ -1,11 +1,14 @@
 use super::block::{self, BlockWriter};
+use super::day::DayDirectory;
 use super::envelope::Keys;
-use super::names;
+use super::{extract, names};
+use crate::DayWriter;
 use crate::error::{Fault, ObjectError};
 use model::seal::DataKey;
 use model::{FloatHistogram, Labels};
 use std::sync::Arc;
 use tsdb::SelectedSeries;
+use tsdb::chunk::{PageCoder, Samples};
 use tsdb::record::{Record, Value};
 use tsdb::shard::DayVersion;
 use tsdb::store::Day;
@@ -91,6 +94,50 @@ fn a_long_series_continues_in_the_next_block() {
     assert_eq!(writer.finished.len(), 2);
     let read = writer.finished.iter().flat_map(|(payload, _)| block::read(payload).unwrap());
     assert!(read.flat_map(|(_, samples)| samples.ts).eq(times));
+}
+
+#[test]
+fn a_cold_directory_has_its_golden_series_and_that_of_a_backup_has_none() {
+    let json_of = |mut writer: DayWriter| {
+        let samples = Samples { ts: vec![1], values: vec![1.0], records: Vec::new() };
+        [7, 300, 2].into_iter().for_each(|sid| writer.add(sid, &Labels::from_sorted([("__name__", "a")]), &samples));
+        serde_json::to_string(&writer.finish().1).unwrap()
+    };
+    let cold = json_of(DayWriter::for_cold(keys(0), "stem".into()));
+    assert!(cold.contains(r#""series":"B6UC1v3//w8""#), "{cold}");
+    assert_eq!(serde_json::from_str::<DayDirectory>(&cold).unwrap().segments[0][0].series, [7, 300, 2]);
+    assert!(!json_of(DayWriter::new(keys(0), "stem".into())).contains("series"));
+}
+
+#[test]
+fn the_extracts_of_a_block_have_each_page_once_with_its_time_span() {
+    let samples = |sid: u32| {
+        let ts: Vec<i64> = (0..1000).map(|n| n * n + i64::from(sid % 3)).collect();
+        Samples { values: ts.iter().map(|t| (*t as f64 + f64::from(sid)).sin()).collect(), ts, records: Vec::new() }
+    };
+    let mut writer = DayWriter::for_cold(keys(1), "stem".into());
+    (0..40).rev().for_each(|sid| writer.add(sid, &Labels::from_sorted([("__name__", "a")]), &samples(sid)));
+    let (segments, directory) = writer.finish();
+    let ((name, segment), mut found, mut coder) = (&segments[0], vec![Samples::default(); 40], PageCoder::default());
+    assert_eq!(directory.segments[0].len(), 2);
+    for block in &directory.segments[0] {
+        let sealed = &segment[block.offset as usize..][..block.bytes as usize];
+        assert!(extract::of_block(&keys(1), name, block.offset, sealed, &block.series[1..]).unwrap_err().is_damage());
+        for one in extract::of_block(&keys(1), name, block.offset, sealed, &block.series).unwrap() {
+            assert!(one.ids.clone().count() <= 4);
+            let visited = extract::visit(&one.bytes, &|sid| sid != 5, &mut |page| {
+                let mut times = Vec::new();
+                coder.decode_times(page.times, page.count, &mut times).unwrap();
+                assert!(one.ids.contains(&page.sid.0) && (page.first_ms, page.last_ms) == (times[0], times[page.count - 1]));
+                coder.decode_samples(&times, page.values, &mut found[page.sid.0 as usize]).unwrap();
+            });
+            visited.unwrap();
+        }
+    }
+    for (sid, found) in (0..).zip(found) {
+        let expected = if sid == 5 { Samples::default() } else { samples(sid) };
+        assert_eq!((found.ts, found.values), (expected.ts, expected.values));
+    }
 }
 
 #[test]

@@ -1,34 +1,35 @@
 //! The disk cache of cold blocks and directories.
 //!
-//! Each entry is one file, sealed with the key of its workspace. The list of entries and their checksums are only in memory, and the
-//! folder is emptied at startup. So no file is synced, and a crash leaves nothing that is read again.
+//! Each entry is one file. The list of entries and their checksums are only in memory, and the folder is emptied at
+//! startup. So no file is synced, and a crash leaves nothing that is read again.
 
+mod file;
 #[cfg(test)]
 mod tests;
+
+pub(super) use file::{Held, Owner, space_of};
 
 use super::directory::Directory;
 use super::fetch::Transfers;
 use crate::{StorageHandle, metrics};
 use base::config::Config;
 use base::task;
+use file::{File, Sealed};
 use futures::future::BoxFuture;
 use model::lru::ByteLru;
-use model::seal::{Seal, SealClass, SealContext};
-use model::{ShardId, WorkspaceId};
+use objects::format::extract::Extract;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
-use std::io::{self, Read};
+use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use xxhash_rust::xxh3::xxh3_64;
 
 const FOLDER: &str = "cold-cache";
 const ROUND: Duration = Duration::from_secs(2);
-/// Files count in multiples of this size, which covers the file system's overhead and bounds the number of entries.
-const FILE_UNIT_BYTES: u64 = 16 << 10;
 /// Pinned entries that one eviction skips before it gives up.
 const SKIPPED_MAX: usize = 1024;
 /// Decoded directories take at most this fraction of `--query.memory`, in addition to it.
@@ -42,54 +43,6 @@ pub(super) type Key = (ObjectId, u32);
 
 /// The number under which the directory of an object is cached.
 pub(super) const DIRECTORY: u32 = u32::MAX;
-
-/// Whose key seals an entry.
-#[derive(Clone, Debug)]
-pub(super) struct Owner {
-    pub(super) seal: Seal,
-    pub(super) workspace: WorkspaceId,
-    pub(super) shard: ShardId,
-}
-
-impl Owner {
-    fn context<'a>(&'a self, key: &'a [u8]) -> SealContext<'a> {
-        SealContext { column_family: FOLDER, shard: self.shard, key, class: SealClass::Workspace(&self.workspace) }
-    }
-}
-
-fn key_bytes((object, number): Key) -> Vec<u8> {
-    [&object[..], &number.to_le_bytes()].concat()
-}
-
-/// The contents of an entry. A file is not evicted while it is held.
-#[derive(Clone, Debug)]
-pub(super) enum Held {
-    File(Arc<File>),
-    /// The cache had no room.
-    Memory(Arc<Vec<u8>>),
-}
-
-/// A file of the cache. Dropping it removes the file.
-#[derive(Debug)]
-pub(super) struct File {
-    path: PathBuf,
-    checksum: u64,
-    length: u64,
-    used_bytes: Arc<AtomicU64>,
-}
-
-/// The space that an entry of this length takes.
-pub(super) fn space_of(length: u64) -> u64 {
-    length.next_multiple_of(FILE_UNIT_BYTES)
-}
-
-impl Drop for File {
-    fn drop(&mut self) {
-        // A file that cannot be removed now is removed at the next start.
-        let _ = fs::remove_file(&self.path);
-        self.used_bytes.fetch_sub(space_of(self.length), Ordering::Relaxed);
-    }
-}
 
 /// The cache of a node. Clones share it.
 #[derive(Clone, Debug)]
@@ -211,25 +164,19 @@ impl BlockCache {
     }
 
     /// Stores an entry if there is room for it. Blocks.
-    pub(super) fn insert(&self, owner: &Owner, key: Key, contents: Vec<u8>) -> Held {
+    pub(super) fn insert(&self, owner: &Owner, key: Key, contents: Vec<Extract>) -> Held {
         let Some(file) = self.write(owner, key, &contents) else { return Held::Memory(Arc::new(contents)) };
         let _replaced = self.0.entries.lock().insert(key, Arc::clone(&file));
         Held::File(file)
     }
 
-    fn write(&self, owner: &Owner, key: Key, contents: &[u8]) -> Option<Arc<File>> {
-        let mut sealed = Vec::new();
-        owner.seal.seal(owner.context(&key_bytes(key)), contents, &mut sealed).ok()?;
-        let length = sealed.len() as u64;
-        if space_of(length) > self.limit_bytes() || !self.take_space(space_of(length)) {
+    fn write(&self, owner: &Owner, key: Key, contents: &[Extract]) -> Option<Arc<File>> {
+        let sealed = Sealed::new(owner, key, contents)?;
+        if sealed.space() > self.limit_bytes() || !self.take_space(sealed.space()) {
             return None;
         }
         let path = self.0.folder.join(self.0.next_file.fetch_add(1, Ordering::Relaxed).to_string());
-        let file = File { path, checksum: xxh3_64(&sealed), length, used_bytes: Arc::clone(&self.0.used_bytes) };
-        let write = || fs::write(&file.path, &sealed);
-        let written = write().or_else(|_| fs::create_dir_all(&self.0.folder).and_then(|()| write()));
-        written.inspect_err(|_| metrics::count_cold_cache_error("write")).ok()?;
-        Some(Arc::new(file))
+        sealed.write(path, Arc::clone(&self.0.used_bytes)).inspect_err(|_| metrics::count_cold_cache_error("write")).ok().map(Arc::new)
     }
 
     /// Evicts entries until `bytes` more are within the limit, and counts them as used. Blocks.
@@ -244,19 +191,23 @@ impl BlockCache {
         true
     }
 
-    /// Passes the contents of an entry to `take`. If its file is unreadable, removes the entry and returns `None`. Blocks.
-    pub(super) fn read<T>(&self, owner: &Owner, key: Key, held: &Held, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    /// Passes the extracts of an entry whose IDs are wanted to `take`, in one call. If its file is unreadable, removes the entry and returns
+    /// `None`. Blocks.
+    pub(super) fn read<T>(
+        &self,
+        owner: &Owner,
+        (key, held): (Key, &Held),
+        is_wanted: impl Fn(&RangeInclusive<u32>) -> bool,
+        take: impl FnOnce(&[&[u8]]) -> T,
+    ) -> Option<T> {
         let file = match held {
-            Held::Memory(contents) => return Some(take(contents)),
+            Held::Memory(all) => {
+                return Some(take(&all.iter().filter(|one| is_wanted(&one.ids)).map(|one| &one.bytes[..]).collect::<Vec<_>>()));
+            }
             Held::File(file) => file,
         };
-        let mut sealed = Vec::with_capacity(file.length as usize);
-        let read = fs::File::open(&file.path).and_then(|opened| opened.take(file.length).read_to_end(&mut sealed));
-        if read.is_ok()
-            && xxh3_64(&sealed) == file.checksum
-            && let Ok(contents) = owner.seal.open(owner.context(&key_bytes(key)), &sealed)
-        {
-            return Some(take(&contents));
+        if let Some(taken) = file.read(owner, key, is_wanted, take) {
+            return Some(taken);
         }
         metrics::count_cold_cache_error("read");
         let mut entries = self.0.entries.lock();
@@ -273,7 +224,8 @@ impl BlockCache {
 
     /// Reads a directory from its entry, and keeps it in memory. Blocks.
     pub(super) fn read_directory(&self, owner: &Owner, object: ObjectId, held: &Held) -> Option<Arc<Directory>> {
-        let directory = Arc::new(self.read(owner, (object, DIRECTORY), held, Directory::from_bytes)?);
+        let directory =
+            Arc::new(self.read(owner, ((object, DIRECTORY), held), |_| true, |all| all.first().copied().map(Directory::from_bytes))??);
         self.0.directories.lock().insert(object, Arc::clone(&directory), directory.heap_bytes());
         Some(directory)
     }

@@ -10,7 +10,8 @@ use base::task;
 use futures::future::{BoxFuture, Shared, WeakShared, try_join_all};
 use futures::{FutureExt, TryFutureExt};
 use objects::format::envelope::Keys;
-use objects::format::{extract, names};
+use objects::format::extract::{self, Extract};
+use objects::format::names;
 use objects::{ObjectError, Store};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -118,7 +119,8 @@ impl Fetcher {
         let directory = decode_directory(&self.keys, &object, stored).await?;
         let store = move || -> Loaded {
             let encoded = Directory::encode(&directory).ok_or_else(|| ObjectError::malformed(&name, "not a cold directory"))?;
-            Ok(vec![(DIRECTORY, self.cache.insert(&self.owner, (object.hash, DIRECTORY), encoded))])
+            let contents = vec![Extract { ids: 0..=u32::MAX, bytes: encoded }];
+            Ok(vec![(DIRECTORY, self.cache.insert(&self.owner, (object.hash, DIRECTORY), contents))])
         };
         task::evaluating(store).await.map_err(ColdError::unavailable)?
     }
@@ -162,8 +164,8 @@ impl Fetcher {
         let bytes = bytes?;
         let store = move |(block, series): (Block, Vec<u32>)| -> Result<(u32, Held), ColdError> {
             let sealed = &bytes[(block.range.start - start) as usize..(block.range.end - start) as usize];
-            let extract = extract::of_block(&self.keys, &name, block.range.start, sealed, &series)?;
-            Ok((block.number, self.cache.insert(&self.owner, (object.hash, block.number), extract)))
+            let extracts = extract::of_block(&self.keys, &name, block.range.start, sealed, &series)?;
+            Ok((block.number, self.cache.insert(&self.owner, (object.hash, block.number), extracts)))
         };
         task::evaluating(move || run.into_iter().map(store).collect::<Loaded>()).map_err(ColdError::unavailable).await?
     }

@@ -160,7 +160,7 @@ struct Chunk {
 }
 
 impl Chunk {
-    /// Estimates the space that it takes in the cache. An entry has no labels, but 16 more bytes for each column of times.
+    /// Estimates the space that it takes in the cache. An entry has no labels, but may repeat columns of times.
     fn space(&self) -> u64 {
         self.blocks.iter().map(|block| space_of(block.bytes())).sum()
     }

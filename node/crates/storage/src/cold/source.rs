@@ -87,8 +87,8 @@ impl Source {
             let cached: Option<Vec<Held>> = chunk.iter().map(|block| self.cache.get(key(block))).collect();
             for (block, held) in chunk.iter().zip(cached.map_or_else(|| fetch(chunk), Ok)?) {
                 let mut read = |held: &Held| {
-                    let take = |bytes: &[u8]| extract::visit(bytes, &|sid| sids.contains(sid), &mut *visit);
-                    self.cache.read(&self.owner, key(block), held, take)
+                    let take = |all: &[&[u8]]| all.iter().try_for_each(|one| extract::visit(one, &|sid| sids.contains(sid), &mut *visit));
+                    self.cache.read(&self.owner, (key(block), held), |ids| sids.range(ids.clone()).next().is_some(), take)
                 };
                 let visited = match read(&held) {
                     Some(visited) => visited,

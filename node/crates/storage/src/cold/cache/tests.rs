@@ -1,17 +1,29 @@
+use super::file::UNIT_BYTES;
 use super::*;
-use model::seal::{DataKey, StoreKeys};
+use model::seal::{DataKey, Seal, StoreKeys};
+use model::{ShardId, WorkspaceId};
 
 const OBJECT: ObjectId = [1; 32];
 
 /// A cache with room for four small entries.
 fn cache(dir: &tempfile::TempDir) -> BlockCache {
     let cache = BlockCache::in_folder(dir.path().join(FOLDER), 0);
-    cache.trim(&HashSet::new(), 4 * FILE_UNIT_BYTES);
+    cache.trim(&HashSet::new(), 4 * UNIT_BYTES);
     cache
 }
 
 fn owner(seal: Seal) -> Owner {
     Owner { seal, workspace: WorkspaceId::new("w"), shard: ShardId(1) }
+}
+
+/// The bytes in two extracts, and between them an extract that [`read`] does not want.
+fn contents(bytes: &[u8]) -> Vec<Extract> {
+    let (first, second) = bytes.split_at(1);
+    [(1, first), (2, &b"other"[..]), (3, second)].map(|(id, bytes)| Extract { ids: id..=id, bytes: bytes.to_vec() }).into()
+}
+
+fn read(cache: &BlockCache, owner: &Owner, entry: (Key, &Held)) -> Option<Vec<u8>> {
+    cache.read(owner, entry, |ids| !ids.contains(&2), |all| all.concat())
 }
 
 fn files(cache: &BlockCache) -> Vec<PathBuf> {
@@ -28,7 +40,7 @@ fn cached(cache: &BlockCache) -> Vec<u32> {
 fn the_least_recently_used_entry_that_is_not_pinned_is_evicted() {
     let (dir, owner) = (tempfile::tempdir().unwrap(), owner(Seal::identity()));
     let cache = cache(&dir);
-    let insert = |number: u32| cache.insert(&owner, (OBJECT, number), vec![number as u8; 100]);
+    let insert = |number: u32| cache.insert(&owner, (OBJECT, number), contents(&[number as u8; 100]));
     let pinned = insert(0);
     (1..4).for_each(|number| drop(insert(number)));
     cache.get((OBJECT, 1)).unwrap();
@@ -38,10 +50,10 @@ fn the_least_recently_used_entry_that_is_not_pinned_is_evicted() {
     let all = [pinned, insert(5), insert(6), insert(7)];
     let beyond = insert(8);
     assert!(matches!(beyond, Held::Memory(_)));
-    assert_eq!(cache.read(&owner, (OBJECT, 8), &beyond, <[u8]>::to_vec), Some(vec![8; 100]));
+    assert_eq!(read(&cache, &owner, ((OBJECT, 8), &beyond)), Some(vec![8; 100]));
 
-    cache.trim(&HashSet::new(), 4 * FILE_UNIT_BYTES);
-    assert_eq!(cache.read(&owner, (OBJECT, 5), &all[1], <[u8]>::to_vec), Some(vec![5; 100]), "a held file outlives its entry");
+    cache.trim(&HashSet::new(), 4 * UNIT_BYTES);
+    assert_eq!(read(&cache, &owner, ((OBJECT, 5), &all[1])), Some(vec![5; 100]), "a held file outlives its entry");
     drop(all);
     assert_eq!((cache.used_bytes(), files(&cache).len()), (0, 0));
 }
@@ -50,12 +62,12 @@ fn the_least_recently_used_entry_that_is_not_pinned_is_evicted() {
 fn a_lower_limit_shrinks_the_cache_and_reservations_leave_a_quarter() {
     let (dir, owner) = (tempfile::tempdir().unwrap(), owner(Seal::identity()));
     let cache = cache(&dir);
-    (0..4).for_each(|number| drop(cache.insert(&owner, (OBJECT, number), vec![0; 100])));
-    let first = cache.reserve(FILE_UNIT_BYTES);
-    assert_eq!(cache.reserve(u64::MAX).bytes, 2 * FILE_UNIT_BYTES);
+    (0..4).for_each(|number| drop(cache.insert(&owner, (OBJECT, number), contents(&[0; 100]))));
+    let first = cache.reserve(UNIT_BYTES);
+    assert_eq!(cache.reserve(u64::MAX).bytes, 2 * UNIT_BYTES);
     drop(first);
-    assert_eq!(cache.reserve(u64::MAX).bytes, 3 * FILE_UNIT_BYTES);
-    cache.trim(&HashSet::from([OBJECT]), FILE_UNIT_BYTES);
+    assert_eq!(cache.reserve(u64::MAX).bytes, 3 * UNIT_BYTES);
+    cache.trim(&HashSet::from([OBJECT]), UNIT_BYTES);
     assert_eq!((cached(&cache), files(&cache).len()), (vec![3], 1));
 }
 
@@ -72,12 +84,12 @@ fn a_file_is_encrypted_and_is_dropped_if_it_changes_or_its_key_is_gone() {
         &|_| owner.seal.forget_workspace(&owner.workspace),
     ];
     for fault in faults {
-        let held = cache.insert(&owner, key, b"secret".to_vec());
+        let held = cache.insert(&owner, key, contents(b"secret"));
         let [path] = &files(&cache)[..] else { panic!("one file") };
-        assert!(!fs::read(path).unwrap().windows(6).any(|text| text == b"secret"));
-        assert_eq!(cache.read(&owner, key, &held, <[u8]>::to_vec).unwrap(), b"secret");
+        assert!(!fs::read(path).unwrap().windows(5).any(|text| text == b"ecret"));
+        assert_eq!(read(&cache, &owner, (key, &held)).unwrap(), b"secret");
         fault(path);
-        assert_eq!(cache.read(&owner, key, &held, <[u8]>::to_vec), None);
+        assert_eq!(read(&cache, &owner, (key, &held)), None);
         assert!(cache.get(key).is_none());
     }
 }
