@@ -34,7 +34,9 @@ impl From<BackupError> for ApiError {
             E::Object(ObjectError::Damaged { .. } | ObjectError::UnknownFormat { .. }) | E::Incomplete { .. } | E::Key { .. } => {
                 ErrorType::Execution
             }
-            E::Object(ObjectError::Store { .. } | ObjectError::Aborted { .. }) | E::Unavailable { .. } => ErrorType::Unavailable,
+            E::Object(ObjectError::Store { .. } | ObjectError::Aborted { .. }) | E::Unavailable { .. } | E::ColdDamage { .. } => {
+                ErrorType::Unavailable
+            }
         };
         Self::new(error_type, error)
     }
