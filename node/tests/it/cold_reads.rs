@@ -5,7 +5,7 @@ mod faults;
 use crate::backups::bucket::Bucket;
 use crate::backups::{files, has_labels, key_flag};
 use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::launcher::FLOTILLA;
+use crate::launcher::{FLOTILLA, get};
 use crate::local::{Up, eventually};
 use crate::members::Joined;
 use crate::scale::scale;
@@ -196,7 +196,7 @@ async fn every_route_returns_the_same_bytes_after_cooling_on_any_node_and_no_fil
     // Two nodes keep a single replica, so the second reads by RPC.
     let flags: Vec<&str> = site.flags.iter().map(String::as_str).collect();
     let other = Joined::start_with(crate::local::free_ports(2), "other", &site.dir, site.up.port + 1, &flags);
-    succeed(Method::GET, format!("{}/api/v1/labels", other.url), "").await;
+    eventually("the second node answers", || get(other.port, "/api/v1/labels").filter(|(status, _)| *status == 200));
 
     let mut reads = site.reads(from_ms + 2000);
     let both =

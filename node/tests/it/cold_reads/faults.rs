@@ -30,12 +30,12 @@ fn value(body: &Value) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
-    let mut site = Site::start(&["--cold.query-max-bytes=1000KiB", "--query.max-concurrency=1"]).await;
+    let mut site = Site::start(&["--cold.query-max-bytes=800KiB", "--query.max-concurrency=1"]).await;
     let group = "arn:aws:logs:us-east-1:000000000000:log-group:cold:*";
     let logging = json!({"destinations": [{"cloudWatchLogs": {"logGroupArn": group}, "filters": {"qspThreshold": 1}}]});
     succeed(Method::POST, site.url("/workspaces/default/logging/query"), logging.to_string()).await;
     site.cool("default").await;
-    assert!(site.error(&site.count(""), StatusCode::UNPROCESSABLE_ENTITY).await.contains("more than --cold.query-max-bytes (1024000)"));
+    assert!(site.error(&site.count(""), StatusCode::UNPROCESSABLE_ENTITY).await.contains("more than --cold.query-max-bytes (819200)"));
     assert_eq!(site.take_reads(), (3, 0));
 
     // Three queries wait for the same blocks. The only query slot stays free, and writes go on.
