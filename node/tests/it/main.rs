@@ -17,6 +17,7 @@ mod clients;
 mod clock_jump;
 mod cluster;
 mod cold;
+mod cold_reads;
 mod conditional;
 mod confirmations;
 mod connections;

@@ -10,14 +10,22 @@
 //! | `garbage` | Deletes objects |
 //! | `scrub`, `replica` | Finds damaged objects; reports them from followers, and rebuilds damaged local indexes |
 //! | [`object`], `blocks` | Reads a whole object |
+//! | `read`, `source`, `failure` | Plans what a query needs, gives its view the pages, and names the days that it lacks |
+//! | `fetch`, `directory`, [`cache`] | Downloads blocks, finds them, and keeps them on the disk |
+//! | [`export`] | Reads a cold day for a backup |
 //! | `health`, `survey`, `rpc` | What nodes tell each other |
 //! | [`admin`] | The status, verification and other requests of operators |
 //! | [`impact`] | The inputs of the verdict on the cluster |
 
 pub mod admin;
 mod blocks;
+pub mod cache;
 mod compare;
+mod directory;
 mod error;
+pub mod export;
+mod failure;
+mod fetch;
 mod garbage;
 pub(crate) mod health;
 pub mod impact;
@@ -25,9 +33,11 @@ mod leader;
 pub mod object;
 mod owner;
 mod plan;
+pub(crate) mod read;
 mod replica;
 mod rpc;
 mod scrub;
+mod source;
 mod store;
 mod survey;
 mod thaw;
@@ -57,6 +67,7 @@ use tsdb::store::Day;
 /// This node's state of the cold tier.
 #[derive(Debug)]
 pub struct ColdTier {
+    cache: cache::BlockCache,
     connection: store::Connection,
     findings: health::Findings,
     /// Bounds the objects that this node reads back for leaders.
@@ -64,8 +75,9 @@ pub struct ColdTier {
 }
 
 impl ColdTier {
-    pub(crate) fn new(_config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self {
+            cache: cache::BlockCache::new(config),
             connection: store::Connection::default(),
             findings: health::Findings::default(),
             comparisons: Semaphore::new(worker::JOBS_MAX),
