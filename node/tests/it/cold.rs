@@ -20,7 +20,10 @@ async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     site.import(SERIES, 3..9).await;
     site.import(SERIES, 1..2).await;
     let status = site.await_cold(6).await;
-    assert_eq!((&status["localDays"], &status["coldSamples"], &status["objects"]), (&json!(1), &json!(576), &json!(objects(&store).len())));
+    assert_eq!(
+        (&status["localDays"], &status["coldSamples"], &status["objects"]),
+        (&json!(1), &json!(1728), &json!(objects(&store).len()))
+    );
     site.check().await;
 
     let before = objects(&store);
@@ -29,12 +32,12 @@ async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     assert_eq!(objects(&store), before, "a delete hides samples at once, and waits a day to replace objects");
     site.post(&site.path("api/v1/admin/tsdb/clean_tombstones")).await;
     let status = site.status().await;
-    assert_eq!((&status["coldSamples"], &status["objectsWithDeletes"]), (&json!(504), &json!(0)));
+    assert_eq!((&status["coldSamples"], &status["objectsWithDeletes"]), (&json!(1656), &json!(0)));
     site.await_cold(6).await;
     assert_eq!(objects(&store).intersection(&before).count(), 6, "the other shard keeps its objects");
     site.check().await;
 
-    site.import(20..28, 4..5).await;
+    site.import(30..54, 4..5).await;
     assert_eq!(site.status().await["coldDays"], 5, "the day stays local for further imports");
     site.check().await;
 
@@ -78,7 +81,7 @@ async fn a_retention_rule_and_a_late_write_reach_cold_days() {
     site.expected.get_mut(&format!("{NEEDLE}-1")).unwrap().retain(|t, _| *t >= kept_from_ms);
     site.await_status(json!({"objectsWithDeletes": 2})).await;
     site.post("/api/v1/admin/tsdb/clean_tombstones").await;
-    assert_eq!(site.await_cold(4).await["coldSamples"], 4 * 96 - 24);
+    assert_eq!(site.await_cold(4).await["coldSamples"], 4 * 288 - 24);
     site.check().await;
 
     site.ctl("windows default --late 4d").unwrap();

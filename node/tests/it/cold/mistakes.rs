@@ -63,7 +63,7 @@ async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
     site.await_warning("names another or an emptied store").await;
     site.import(SERIES, 7..8).await;
     eventually_async("cooling fails", || async { site.status().await["lastError"].is_string().then_some(()) }).await;
-    assert!(files(store.path()).is_empty());
+    assert!(objects(&store).is_empty());
 
     // The store has moved.
     site.restart(0, &[&url_flag(other.path())]);

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 pub(super) const DAY_MS: i64 = 86_400_000;
 /// Part of every series' label `id`. No other text of the product has this word.
 pub(super) const NEEDLE: &str = "narwhal";
-pub(super) const SERIES: Range<u32> = 0..8;
+pub(super) const SERIES: Range<u32> = 0..24;
 const SAMPLES_PER_DAY: i64 = 12;
 /// A later flag of the same name replaces one of these.
 const FLAGS: [&str; 8] = [

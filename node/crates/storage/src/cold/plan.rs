@@ -185,7 +185,10 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     ];
     work.due_days =
         (to_cool.len() as u64, cold.days.values().filter(|day| must_thaw(day) || work.held.contains(&day.object.day)).count() as u64);
-    work.failures.retain(|kind, _| jobs.iter().flatten().any(|job| job.kind() == *kind));
+    // A job that has met damage is due again once the object has been read, and must keep its pause.
+    if work.suspects.is_empty() {
+        work.failures.retain(|kind, _| jobs.iter().flatten().any(|job| job.kind() == *kind));
+    }
     jobs.into_iter().flatten().find(|job| work.failures.get(&job.kind()).is_none_or(|failure| failure.retry_at <= Instant::now()))
 }
 

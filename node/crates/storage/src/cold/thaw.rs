@@ -8,6 +8,7 @@ use bytes::Bytes;
 use objects::ObjectError;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use tsdb::cold::{ColdDay, ThawBuilder};
 use tsdb::entry;
 use tsdb::shard::DayVersion;
@@ -15,6 +16,8 @@ use tsdb::shard::DayVersion;
 /// The disk space that a thaw needs, in times of the object's size: for the log, the flushed parts and their rewrite.
 const SPACE_FACTOR: u64 = 3;
 const MEMORY_POLL: Duration = Duration::from_millis(200);
+/// How long a thaw waits for memory before it gives up its job slot.
+const MEMORY_WAIT: Duration = Duration::from_secs(600);
 
 /// Thaws a day from its beginning. The object stays the day's copy until the last entry.
 pub(super) async fn run(leader: &Leader, cold: &Arc<ColdDay>) -> Result<(), ColdError> {
@@ -49,7 +52,11 @@ impl Thaw<'_> {
     async fn propose(&mut self, batches: Vec<Bytes>) -> Result<(), ColdError> {
         let (leader, day) = (self.leader, self.cold.object.day);
         for batch in batches {
+            let deadline = Instant::now() + MEMORY_WAIT;
             while !import::has_memory(&leader.node) {
+                if Instant::now() >= deadline {
+                    return Err(ColdError::unavailable("the node has no memory for imported samples (--storage.memory)"));
+                }
                 tokio::time::sleep(MEMORY_POLL).await;
             }
             // Other thaws and writes take space too.
