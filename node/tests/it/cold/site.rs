@@ -97,6 +97,9 @@ impl Site {
     pub(super) fn image(&self, store: &TempDir) -> Self {
         let copy = Self { expected: self.expected.clone(), today_ms: self.today_ms, ..Self::plan(1, store, &[]) };
         self.nodes[0].frozen(|| assert!(Command::new("cp").arg("-a").args([self.data(0), copy.data(0)]).status().unwrap().success()));
+        // A real clone is in another network, where the remembered address does not lead to the original.
+        let (identity, address) = (copy.data(0).join("identity.json"), |site: &Self| format!("127.0.0.1:{}", site.founders[0] + 1));
+        fs::write(&identity, fs::read_to_string(&identity).unwrap().replace(&address(self), &address(&copy))).unwrap();
         copy
     }
 
