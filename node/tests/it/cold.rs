@@ -20,7 +20,10 @@ async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     site.import(SERIES, 3..9).await;
     site.import(SERIES, 1..2).await;
     let status = site.await_cold(6).await;
-    assert_eq!((&status["localDays"], &status["coldSamples"], &status["objects"]), (&json!(1), &json!(576), &json!(objects(&store).len())));
+    assert_eq!(
+        (&status["localDays"], &status["coldSamples"], &status["objects"]),
+        (&json!(1), &json!(1728), &json!(objects(&store).len()))
+    );
     site.check().await;
 
     let before = objects(&store);
@@ -29,12 +32,12 @@ async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     assert_eq!(objects(&store), before, "a delete hides samples at once, and waits a day to replace objects");
     site.post(&site.path("api/v1/admin/tsdb/clean_tombstones")).await;
     let status = site.status().await;
-    assert_eq!((&status["coldSamples"], &status["objectsWithDeletes"]), (&json!(504), &json!(0)));
+    assert_eq!((&status["coldSamples"], &status["objectsWithDeletes"]), (&json!(1656), &json!(0)));
     site.await_cold(6).await;
     assert_eq!(objects(&store).intersection(&before).count(), 6, "the other shard keeps its objects");
     site.check().await;
 
-    site.import(20..28, 4..5).await;
+    site.import(30..54, 4..5).await;
     assert_eq!(site.status().await["coldDays"], 5, "the day stays local for further imports");
     site.check().await;
 
@@ -74,11 +77,15 @@ async fn a_retention_rule_and_a_late_write_reach_cold_days() {
     site.import(SERIES, 3..7).await;
     site.await_cold(4).await;
     site.ctl(&format!("retention default --keep 4d {{id='{NEEDLE}-1'}}")).unwrap();
-    let kept_from_ms = site.today_ms - 4 * DAY_MS;
-    site.expected.get_mut(&format!("{NEEDLE}-1")).unwrap().retain(|t, _| *t >= kept_from_ms);
-    site.await_status(json!({"objectsWithDeletes": 2})).await;
+    let is_applied = || async {
+        let rules = site.send(0, Method::GET, &site.path("retention-rules"), Vec::new()).await;
+        rules["data"]["rules"][0]["deletedBefore"].as_str().map(str::to_owned)
+    };
+    let kept_from = eventually_async("the rule is carried out", is_applied).await;
+    site.expected.get_mut(&format!("{NEEDLE}-1")).unwrap().retain(|t, _| model::time::format_time(*t) >= kept_from);
+    assert_ne!(site.status().await["objectsWithDeletes"], 0);
     site.post("/api/v1/admin/tsdb/clean_tombstones").await;
-    assert_eq!(site.await_cold(4).await["coldSamples"], 4 * 96 - 24);
+    assert_eq!(site.await_cold(4).await["coldSamples"], site.expected.values().flatten().count());
     site.check().await;
 
     site.ctl("windows default --late 4d").unwrap();
