@@ -195,22 +195,11 @@ impl Question {
                 })?;
                 answer.push(frame, &self.budget)?;
                 if let Some(report) = report {
-                    return Ok(answer.finish(report_of(&report)));
+                    let report = report_of(&report);
+                    self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.config().cold))?;
+                    return Ok(answer.finish(report));
                 }
             }
-            Ok(None)
-        };
-        let outcome = match tokio::time::timeout_at(deadline, node.while_heard(store, frames)).await {
-            Ok(Some(Ok(Some(report)))) => {
-                self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.config().cold))?;
-                return Ok(answer.finish(report));
-            }
-            // The replica is not at fault, and the next attempt should find what it has cached.
-            Ok(Some(Err(error @ (ReadError::NeedsDownload | ReadError::Cold { .. } | ReadError::ColdLimit { .. })))) => return Err(error),
-            Ok(Some(Ok(None))) => Err(unavailable(format!("store {store} ended its response early"))),
-            Ok(Some(Err(error))) => Err(error),
-            Ok(None) => Err(unavailable(format!("store {store} hangs"))),
-            Err(_) => Err(unavailable(format!("store {store} did not respond in time"))),
         };
         wait_for(node, shard, store, deadline, frames).await
     }

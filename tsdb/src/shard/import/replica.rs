@@ -59,8 +59,7 @@ impl Importer<'_> {
         let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder)?;
         self.replay += REPLAY_PER_TIMESTAMP * (imported.len() + found.len()) as u32;
         let (mut stored, mut foreign_hours) = (Vec::new(), Vec::new());
-        for samples in =
-            found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
+        for samples in found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
             let hour = hour_of(samples[0].0);
             if replica_of(series).is_none_or(|replica| state.import_sources.replica(sid, hour) != Some(replica)) {
                 foreign_hours.push(hour);

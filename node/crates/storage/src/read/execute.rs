@@ -1,7 +1,8 @@
 //! Computes a fragment of a query on this node's replica of a shard: the frames of the answer, as they are made.
 
-use super::barriers::Barriersdownloads::Downloaded;
-use super::fragment_service::{KnownMap, ReadError, caught_upbarrier_deadline, ready};
+use super::barriers::Barriers;
+use super::downloads::Downloaded;
+use super::fragment_service::{KnownMap, ReadError, barrier_deadline, caught_up, ready};
 use super::memory::{Admission, Claim, Ticket};
 use super::storage::{ShardSeries, selection_of};
 use crate::StorageHandle;
@@ -101,17 +102,18 @@ impl Execution {
         cancelled: Arc<AtomicBool>,
     ) -> Result<Self, ReadError> {
         let range = spec.fragment.time_range().map_or((i64::MAX, i64::MIN), |(after_ms, until_ms)| (after_ms.saturating_add(1), until_ms));
-        let known = KnownMap(known, downloads) = (KnownMap { revision: spec.known_revision, range }, claim.downloads());
-        let applied = ready(node, &local, known, barrier_deadline(downloads, deadline)).await?;
-        let (ready_since, range) = (Instant::now(), TimeRange { after_ms: range.0.saturating_sub(1), to_ms: range.1 });
+        let (known, downloads) = (KnownMap { revision: spec.known_revision, range }, claim.downloads());
+        let until = barrier_deadline(downloads, deadline);
         let applied = match spec.barriers.as_ref().and_then(|barriers| barriers.get(local.id)) {
-            Some(index) => caught_up(needs = || Needs::Selections(spec.fragment.selects().iter().map(selection_of).collect());
-        let cold = ColdRead::prepare(node, Request { local: &local, index, knownrange, downloads, deadline, cancelled: &cancelled }, needs).await?,
-            None => ready(node, &local, known, deadline).await?,
+            Some(index) => caught_up(&local, index, known, until).await?,
+            None => ready(node, &local, known, until).await?,
         };
         if let Some(barriers) = &spec.barriers {
             barriers.set(local.id, applied);
         }
+        let (ready_since, range) = (Instant::now(), TimeRange { after_ms: range.0.saturating_sub(1), to_ms: range.1 });
+        let needs = || Needs::Selections(spec.fragment.selects().iter().map(selection_of).collect());
+        let cold = ColdRead::prepare(node, Request { local: &local, range, downloads, deadline, cancelled: &cancelled }, needs).await?;
         let is_leader = local.group.status().leader.is_some_and(|(_, store)| store == node.store_id());
         let ends = node.clock().monotonic() + deadline.saturating_duration_since(Instant::now());
         let budget = Budget::with_deadline(

@@ -13,8 +13,8 @@ pub use rpc::serve;
 
 use super::downloads::{Downloaded, Downloads};
 use super::fragment_service::{KnownMap, ReadError, barrier_deadline, ready, storage_error};
+use super::memory::Claim;
 use super::route::Route;
-use super::scattermemory::Claim;
 use super::scatter::rest_after;
 use crate::StorageHandle;
 use crate::cold::read::{ColdRead, Needs, Request};
@@ -94,7 +94,7 @@ pub async fn run(
             Some(local) if attempt % 2 == 0 => {
                 run_local(node, local, target.range, (step.clone(), may_download), until, Arc::clone(cancelled)).await
             }
-            _ => rpc::call(node, target, (step, &mut routemay_download), attempt, until).await,
+            _ => rpc::call(node, target, (step, may_download), &mut route, until).await,
         };
         match &result {
             Ok(scanned) => claim.downloads().add(scanned.downloaded),

@@ -28,7 +28,7 @@ pub(super) async fn call(
 ) -> Result<Scanned, ReadError> {
     let shard = target.shard;
     let store = route.next_store().ok_or_else(|| ReadError::Unavailable { shard, reason: "no replica can be read".to_owned() })?;
-    let ask = |store| Box::pin(request_step(node, target, step, store, deadline));
+    let ask = |store| Box::pin(request_step(node, target, (step, may_download), store, deadline));
     let reply = route.respond(store, ask(store), ask).await?;
     let decoded = node.compute(move || decode(reply)).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
     decoded.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
@@ -37,7 +37,7 @@ pub(super) async fn call(
 async fn request_step(
     node: &StorageHandle,
     target: Target<'_>,
-    step: &Step,
+    (step, may_download): (&Step, bool),
     store: StoreId,
     deadline: Instant,
 ) -> Result<ScanReply, ReadError> {
