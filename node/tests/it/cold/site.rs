@@ -143,7 +143,7 @@ impl Site {
     }
 
     pub(super) async fn post(&self, path: &str) -> Value {
-        self.send(0, Method::POST, path, Vec::new()).await["data"].take()
+        self.send(0, Method::POST, path, Vec::new()).await["data"].clone()
     }
 
     pub(super) fn path(&self, rest: &str) -> String {
