@@ -144,21 +144,18 @@ async fn send(
     deadline: Instant,
 ) -> Vec<PartOutcome> {
     let mut outcomes: Vec<Option<PartOutcome>> = vec![None; parts.len()];
-    let mut open: Vec<Open> = parts
-        .iter()
-        .enumerate()
-        .map(|(index, part)| Open {
-            index,
-            shard: part.shard,
-            batch_id: request_id.wrapping_add(index as u128),
-            generation: part.generation,
-            rows: part.rows.clone(),
-            kind,
-            met: "not_sent",
-            twin: part.twin.clone(),
-            reason: "not sent".to_owned(),
-        })
-        .collect();
+    let open_part = |(index, part): (usize, &Part)| Open {
+        index,
+        shard: part.shard,
+        batch_id: request_id.wrapping_add(index as u128),
+        generation: part.generation,
+        rows: part.rows.clone(),
+        kind,
+        met: "not_sent",
+        twin: part.twin.clone(),
+        reason: "not sent".to_owned(),
+    };
+    let mut open: Vec<Open> = parts.iter().enumerate().map(open_part).collect();
     let mut backoff = BACKOFF.first();
     for attempt in 0.. {
         let left = deadline.saturating_duration_since(Instant::now());

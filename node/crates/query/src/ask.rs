@@ -114,7 +114,8 @@ impl Question {
         let execution = match self.route(node, shard).respond(store, here.map_ok(Either::Left), elsewhere).await? {
             Either::Left(execution) => execution,
             Either::Right(response) => {
-                let answer = Box::pin(self.receive(node, shard, response, deadline)).await?;
+                let answer =
+                    Box::pin(self.receive(node, shard, response, deadline)).await.inspect_err(|error| self.memory.note_error(error))?;
                 return node.compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
             }
         };
@@ -129,7 +130,8 @@ impl Question {
     }
 
     fn route<'a>(&self, node: &'a QueryHandle, shard: ShardId) -> Route<'a> {
-        Route::new(node, shard, self.spec.fragment.time_range().map_or(i64::MIN, |(after_ms, _)| after_ms))
+        let start_ms = self.spec.fragment.time_range().map_or(i64::MIN, |(after_ms, _)| after_ms);
+        Route::new(node, shard, start_ms, Some(&self.memory))
     }
 
     async fn ask_remote(

@@ -222,7 +222,7 @@ impl Site {
         let ask = || async {
             let status = self.status().await;
             if last.replace(status.clone()) != status {
-                println!("{status}");
+                eprintln!("{status}");
             }
             let has_fields = fields.as_object().unwrap().iter().all(|(name, value)| status[name] == *value);
             (has_fields && status["unansweredShards"].as_array().is_none_or(Vec::is_empty)).then_some(status)

@@ -163,8 +163,10 @@ impl Digest {
 mod tests {
     use super::*;
 
-    fn digest(pieces: &[(u32, &str, &[(i64, f64)])]) -> Digest {
-        let piece = |(sid, name, samples): &(u32, &str, &[(i64, f64)])| {
+    type Piece<'a> = (u32, &'a str, &'a [(i64, f64)]);
+
+    fn digest(pieces: &[Piece<'_>]) -> Digest {
+        let piece = |(sid, name, samples): &Piece<'_>| {
             let (ts, values) = samples.iter().copied().unzip();
             (*sid, Labels::from_pairs([("__name__", *name)]), Samples { ts, values, records: Vec::new() })
         };

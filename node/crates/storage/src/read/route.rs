@@ -4,6 +4,7 @@
 
 use super::fragment_service::ReadError;
 use super::hedge::{self, Outcome};
+use super::memory::Claim;
 use crate::{StorageHandle, metrics};
 use meta::MetaState;
 use model::{ShardId, StoreId, Timestamp};
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A read that begins longer ago is not hedged. It is slow on every replica, and a second one might have to download the same data.
+/// A read that begins longer ago is not hedged. It is slow on every replica.
 const HEDGED_AGE_MS_MAX: i64 = 2 * 86_400_000;
 /// How long a replica that has failed, or was overtaken by a hedge, is asked last.
 const AVOID_FOR: Duration = Duration::from_secs(10);
@@ -50,11 +51,12 @@ pub struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    /// Creates the route of a read whose time range begins at `start_ms`.
+    /// Creates the route of a read whose time range begins at `start_ms`. A read whose claim may download is not hedged.
     #[must_use]
-    pub fn new(node: &'a StorageHandle, shard: ShardId, start_ms: Timestamp) -> Self {
+    pub fn new(node: &'a StorageHandle, shard: ShardId, start_ms: Timestamp, claim: Option<&Claim>) -> Self {
         let is_recent = start_ms >= node.clock().now_ms().saturating_sub(HEDGED_AGE_MS_MAX);
-        Self { node, shard, is_hedged: is_recent && !node.config().query.hedge_after.is_zero(), waiting: VecDeque::new() }
+        let may_download = claim.is_some_and(|claim| claim.downloads().is_allowed());
+        Self { node, shard, is_hedged: is_recent && !may_download && !node.config().query.hedge_after.is_zero(), waiting: VecDeque::new() }
     }
 
     /// Returns the store to ask now, or `None` if no other node has a replica. Every replica gets a turn before one gets a second.

@@ -86,7 +86,7 @@ pub async fn run(
     deadline: Instant,
     cancelled: &Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {
-    let (mut attempt, mut route) = (0, Route::new(node, target.shard, target.range.after_ms));
+    let (mut attempt, mut route) = (0, Route::new(node, target.shard, target.range.after_ms, Some(claim)));
     loop {
         let (may_download, until) = (claim.downloads().is_allowed(), claim.replica_deadline(deadline));
         let result = match node.answering(target.shard) {

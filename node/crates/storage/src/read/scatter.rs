@@ -110,7 +110,7 @@ async fn read_shard(
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> Result<Found, ReadError> {
-    let mut route = Route::new(node, shard, spec.start_ms);
+    let mut route = Route::new(node, shard, spec.start_ms, spec.memory.as_ref());
     for attempt in 0.. {
         let until = spec.memory.as_ref().map_or_else(|| attempt_deadline(deadline), |claim| claim.replica_deadline(deadline));
         let result = match node.answering(shard) {
@@ -217,7 +217,12 @@ pub async fn wait_for<T>(
         Ok(None) => unavailable(format!("store {store} hangs")),
         Err(_) => unavailable(format!("store {store} did not respond in time")),
     };
-    result.inspect_err(|_| node.leaders().note(shard, None))
+    // The next attempt of a read that needs the cold store should go to the same replica, which caches the blocks.
+    if result.as_ref().is_err_and(|error| !matches!(error, ReadError::NeedsDownload | ReadError::Cold { .. } | ReadError::ColdLimit { .. }))
+    {
+        node.leaders().note(shard, None);
+    }
+    result
 }
 
 async fn receive(node: &StorageHandle, shard: ShardId, response: Response, spec: &ReadSpec, deadline: Instant) -> Result<Found, ReadError> {

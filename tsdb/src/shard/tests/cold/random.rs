@@ -109,7 +109,7 @@ fn action() -> impl Strategy<Value = Action> {
 
 struct Story {
     /// A view of the leader, with what it had when it was opened.
-    held: Option<(ReadView, BTreeMap<String, Vec<(i64, u64)>>)>,
+    held: Option<(ReadView, SeriesSamples)>,
     world: World,
     queue: VecDeque<Bytes>,
     delivered: Vec<Bytes>,
@@ -297,3 +297,5 @@ fn the_model_test_finds_every_bug_that_is_planted_for_it() {
         assert!((1..=20).any(|seed| fails(name, seed)), "{name} is not found");
     }
 }
+
+type SeriesSamples = BTreeMap<String, Vec<(i64, u64)>>;

@@ -127,7 +127,7 @@ async fn imports_are_proposed_after_live_writes_that_came_later() {
     let (identity, mut encoded) = (model::hash::Identifier::new(1).identify(&labels), Vec::new());
     tsdb::rows::push_label(&mut encoded, b"__name__", b"m");
     let import = |batch_id: u128| {
-        let mut writer = tsdb::import::BatchWriter::new(tsdb::store::Day::of(now_ms).unwrap());
+        let mut writer = tsdb::import::BatchWriter::new(Day::of(now_ms).unwrap());
         writer.add(&mut tsdb::chunk::PageCoder::default(), identity, &encoded, tsdb::import::Run::Floats(&[now_ms], &[2.0]));
         local.imports.write(Part { rows: writer.finish().remove(0), ..part(batch_id) })
     };
