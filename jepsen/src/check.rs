@@ -83,11 +83,13 @@ pub enum Breach {
     Copies,
     /// The cluster accepted no writes after all of its clocks had jumped.
     Clock,
+    /// A read of cold days differs from its model, an object is damaged, or days do not cool or return without faults.
+    Cold,
 }
 
 impl Breach {
     /// All kinds.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::Missing,
         Self::Wrong,
         Self::Duplicated,
@@ -116,6 +118,7 @@ impl Breach {
         Self::Damaged,
         Self::Copies,
         Self::Clock,
+        Self::Cold,
     ];
 }
 

@@ -18,6 +18,7 @@
 //! - [`workloads::erase`], [`workloads::histograms`], [`workloads::rivals`]: workloads of deletes,
 //!   of native histograms and exemplars, of two values for one place.
 //! - [`workloads::backups`], [`check::history`]: imports, backups and restores, and their model; [`workloads::clocks`]: all clocks jump.
+//! - [`workloads::cold`]: the cold tier; [`workloads::history`]: the client that it shares with the backups.
 //! - [`workloads::quotas`]: the workload of a workspace that is offered more than it may be sent.
 //! - [`workloads::meta`], [`util::wgl`]: the workload of workspaces and the check of its linearizability; [`workloads::watch`]: leaders.
 //! - [`cluster`], [`nemesis`], [`client::admin`]: processes, what is done to them, and what the cluster is asked.
@@ -61,6 +62,7 @@
 //! | I29 drains and cancelled moves | [`nemesis`] (`cancel`) |
 //! | I30 all clocks jump | [`workloads::clocks`] with [`workloads::audit`] |
 //! | I31 scraping | [`workloads::scrapes`] with [`check::scrapes`] |
+//! | I32 cold days | [`workloads::cold`] against [`check::history`] |
 
 #![allow(clippy::disallowed_methods, reason = "a client of real processes, outside of any simulation")]
 

@@ -13,6 +13,7 @@ use crate::report::availability::Availability;
 use crate::report::property::Verdict;
 use crate::report::tally::{Tally, name_of, spread};
 use crate::workloads::backups::BackupFigures;
+use crate::workloads::cold::ColdFigures;
 use crate::workloads::erase::EraseFigures;
 use crate::workloads::load::Shared;
 use crate::workloads::meta::MetaFigures;
@@ -61,6 +62,8 @@ pub struct Figures {
     pub alerts: crate::workloads::alerts::scenario::Outcome,
     /// What the scraping workload found.
     pub scrapes: crate::workloads::scrapes::scenario::Outcome,
+    /// What the workload of the cold tier did.
+    pub cold: ColdFigures,
     /// Changes that the audit log had to tell.
     pub recorded: u64,
     /// Digests of replicas that were compared.
@@ -176,8 +179,16 @@ fn workloads(shared: &Shared, figures: &Figures) -> String {
     line("writes p99", availability.latency_checks(), format_args!("{with} ms beside faults of a minority, {without} ms without faults"));
     let MetaFigures { objects, known, unknown, stale } = meta;
     line("workspaces", *known, format_args!("{objects} objects, {known} answers, {unknown} unknown, {stale} objects with a stale read"));
-    let BackupFigures { backups, reshards, forgotten, restores, .. } = shared.source.figures();
+    let BackupFigures { backups, reshards, forgotten, restores, .. } = *shared.backups.lock();
     line("backups", backups, format_args!("{backups} made, {reshards} during a reshard, {forgotten} forgotten, {restores} restored"));
+    let ColdFigures { outages, cleanups, verified, points_returned } = figures.cold;
+    line(
+        "cold tier",
+        verified,
+        format_args!(
+            "{outages} outages, {cleanups} cleanups, {verified} objects verified, {points_returned} points read without the store"
+        ),
+    );
     text
 }
 

@@ -22,6 +22,7 @@ use crate::workloads::alerts::{self, Alerts};
 use crate::workloads::audit;
 use crate::workloads::backups::{self, Operator};
 use crate::workloads::clocks;
+use crate::workloads::cold::{self, Cold};
 use crate::workloads::digests;
 use crate::workloads::load::{self, Beside, Shared};
 use crate::workloads::meta;
@@ -91,10 +92,11 @@ impl Options {
         // An earlier version of the binary does not know the flag, and starts workspaces with three shards by itself.
         let has_three_shards = self.nodes >= 3 && self.new_binary.is_none();
         let scale = [flag(scales, "--cluster.scale-lead", SCALE_LEAD), flag(has_three_shards, "--cluster.initial-shards", "3")];
-        let deletes = (beside.deletes || beside.backups).then(|| "--web.enable-admin-api=true".to_string());
+        let deletes = (beside.deletes || beside.backups || beside.cold).then(|| "--web.enable-admin-api=true".to_string());
         let egress = beside.alerts.then(|| "--egress.allow=127.0.0.0/8".to_string());
         let store = beside.backups.then(|| format!("--backup.url=file://{}", self.store().display()));
         let scraping = beside.scrapes.then(|| scrapes::flags(&self.out)).into_iter().flatten();
+        let stores = store.into_iter().chain(beside.cold.then(|| cold::flags(&self.out)).into_iter().flatten());
         let flags = [flag(disks, "--storage.min-free", MIN_FREE), flag(changes, "--cluster.replace-after", REPLACE_AFTER)];
         Setup {
             nodes: self.nodes,
@@ -106,13 +108,13 @@ impl Options {
             direct: false,
             disks,
             clocks: (has(Class::Clock) || beside.clocks || self.nemesis.kinds.contains(&Fault::DiskSlow)) && self.machine.clocks.is_ok(),
-            flags: flags.into_iter().chain(scale).flatten().flatten().chain(deletes).chain(egress).chain(store).chain(scraping).collect(),
+            flags: flags.into_iter().chain(scale).flatten().flatten().chain(deletes).chain(egress).chain(stores).chain(scraping).collect(),
         }
     }
 
     /// The workloads that run. With two binaries, those are left out that the earlier one may not support.
     fn workloads(&self) -> Beside {
-        let common = Beside { alerts: false, scrapes: false, backups: false, cancels: false, clocks: false, ..self.beside };
+        let common = Beside { alerts: false, scrapes: false, backups: false, cancels: false, cold: false, clocks: false, ..self.beside };
         if self.new_binary.is_some() { common } else { self.beside }
     }
 
@@ -171,6 +173,9 @@ pub enum RunError {
     /// The scraping workload did not start.
     #[error(transparent)]
     Scrapes(#[from] scrapes::StartError),
+    /// The harness cannot create or hide the cold store.
+    #[error("cold store: {0}")]
+    Cold(std::io::Error),
     /// Somebody stopped the run.
     #[error("stopped by {0}")]
     Interrupted(&'static str),
@@ -192,6 +197,9 @@ pub async fn run(options: Options) -> Result<Report, RunError> {
     if options.workloads().scrapes {
         let path = scrapes::file(&options.out);
         scrapes::scenario::prepare(&path).map_err(|source| RunError::File { path, source })?;
+    }
+    if options.workloads().cold {
+        cold::prepare(&options.out).map_err(RunError::Cold)?;
     }
     let client = Client::new(&cluster.addresses())?;
     start_all(&cluster).await?;
@@ -243,6 +251,11 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
         let id = shared.client.create_workspace(0, &format!("jepsen-backups-{}", shared.workload.run())).await?;
         operator.spawn(backups::prepare(shared, id, options.store(), stopped.clone()).await);
     }
+    let mut tier = JoinSet::new();
+    if shared.beside.cold {
+        let id = shared.client.create_workspace(0, &format!("jepsen-cold-{}", shared.workload.run())).await?;
+        tier.spawn(Cold::start(shared, id, options.out.clone(), stopped.clone()).await);
+    }
     let load = load::start(shared, &stopped);
     let nemesis = Nemesis::new(Arc::clone(shared), Arc::clone(cluster), &options.nemesis);
     let end = Instant::now() + options.time;
@@ -258,6 +271,7 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     figures.final_recovery = healed.elapsed();
     load.join_all().await;
     let operator = operator.join_all().await.pop();
+    let tier = tier.join_all().await.pop().transpose().map_err(RunError::Cold)?;
     figures.meta = meta::examine(shared);
     figures.erased = shared.erasures.figures();
     figures.final_whole = if ready { whole(shared, healed).await } else { None };
@@ -268,6 +282,9 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
         let cuts = figures.faults.bands.iter().filter(|band| band.fault == Fault::Clients).map(|band| band.began_us..band.ended_us);
         figures.scrapes = Box::pin(scrapes.check(shared, cuts, async || kill_one(options, cluster, shared).await)).await;
     }
+    if let Some(tier) = tier.as_ref().filter(|_| ready) {
+        tier.await_cold("after the last heal").await;
+    }
     if ready && examine(cluster, shared, &mut figures).await? {
         figures.limited = quotas::check(shared).await;
         figures.metered = metering::check(shared).await;
@@ -277,7 +294,7 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
         }
         // A cluster that is stuck at the wrong time would only run into more timeouts.
         if shared.findings.count(Breach::Clock) == 0 {
-            last_checks(shared, operator, &mut figures).await?;
+            last_checks(shared, operator, tier, &mut figures).await?;
         }
     }
     cluster.reap(&shared.findings).await;
@@ -299,10 +316,13 @@ async fn kill_one(options: &Options, cluster: &Cluster, shared: &Shared) -> bool
     all_ready(cluster, shared, "after the death of a scraping node").await
 }
 
-/// Runs the checks that also show that backups, the audit log and the samples have survived a jump of all clocks.
-async fn last_checks(shared: &Shared, operator: Option<Operator>, figures: &mut Figures) -> Result<(), RunError> {
+/// Runs the checks that also show that backups, cold days, the audit log and the samples have survived a jump of all clocks.
+async fn last_checks(shared: &Shared, operator: Option<Operator>, tier: Option<Cold>, figures: &mut Figures) -> Result<(), RunError> {
     if let Some(operator) = operator {
         operator.finish().await.map_err(|error| RunError::Harness(format!("backup store: {error}")))?;
+    }
+    if let Some(tier) = tier {
+        figures.cold = tier.finish().await.map_err(RunError::Cold)?;
     }
     figures.recorded = records::check(shared).await;
     figures.probed = audit::probe_nans(shared).await;

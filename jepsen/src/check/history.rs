@@ -1,4 +1,4 @@
-//! The model of the workspace that is backed up: which samples it held, or may have held, during any period of the run.
+//! The model of a workspace with old days: which samples it held, or may have held, during any period of the run.
 //!
 //! Samples come in batches. A batch is written once and deleted at most once, so the times of those two changes decide what a read or a
 //! backup must contain.

@@ -203,7 +203,8 @@ impl Client {
         Ok(())
     }
 
-    async fn first(&self, path: &str) -> Option<Value> {
+    /// The data of the first node that answers a GET.
+    pub(crate) async fn first(&self, path: &str) -> Option<Value> {
         for node in 0..self.nodes() {
             if let Ok(data) = self.data(node, path).await {
                 return Some(data);

@@ -73,8 +73,8 @@ fn of_faults(shared: &Shared, figures: &Figures) -> Vec<Property> {
 
 fn of_operations(shared: &Shared, figures: &Figures) -> Vec<Property> {
     let row = |ids, what, checks, breaches: &[Breach]| Property::new(ids, what, checks, breaches, &shared.findings);
-    let (beside, backups) = (&shared.beside, shared.source.figures());
-    let imported = if backups.compared > 0 { backups.imported } else { 0 };
+    let (beside, backups) = (&shared.beside, *shared.backups.lock());
+    let imported = shared.source.checked_imports();
     vec![
         row("I25", "acknowledged imports and deletes in old days are durable", imported, &[Breach::Import]).required(beside.backups),
         row("I26", "a successful restore returns exactly what its backup had to hold", backups.restores, &[Breach::Backup])
@@ -87,5 +87,7 @@ fn of_operations(shared: &Shared, figures: &Figures) -> Vec<Property> {
             .required(beside.clocks),
         row("I31", "each slot of a target has one sample, and no failure is false", figures.scrapes.scrapes, &[Breach::Scraping])
             .required(beside.scrapes),
+        row("I32", "days cool and return, and a read of them is complete or an error", figures.cold.points_returned, &[Breach::Cold])
+            .required(beside.cold),
     ]
 }

@@ -5,7 +5,6 @@ use crate::check::{Answer, Breach, SeriesPoints, is_shown};
 use crate::client::{DUPLICATE, QueryAnswer};
 use crate::util::dice::Dice;
 use crate::util::history::Outcome;
-use crate::workloads::backups;
 use crate::workloads::erase;
 use crate::workloads::histograms;
 use crate::workloads::load::Shared;
@@ -26,7 +25,7 @@ const STALE_PROBES_MAX: usize = 40;
 
 /// Reads every step of every lane from every node and compares; returns how many points were read.
 pub async fn read_all(shared: &Shared, stage: &str) -> u64 {
-    let mut points = backups::read_all(shared, stage).await;
+    let mut points = shared.source.read_all(shared, stage).await + shared.cold.read_all(shared, stage).await;
     if shared.beside.deletes {
         points += erase::read_all(shared, stage).await;
     }

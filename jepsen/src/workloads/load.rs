@@ -7,18 +7,21 @@ mod write;
 pub(crate) use errand::{Change, Errand, Shown, pause};
 pub use write::{RETRY_BUDGET, canary, canary_step};
 
-use crate::check::Findings;
 use crate::check::ledger::Ledger;
 use crate::check::workload::Workload;
+use crate::check::{Breach, Findings};
 use crate::client::Client;
 use crate::util::history::History;
-use crate::workloads::backups::Source;
+use crate::workloads::backups::{self, BackupFigures};
+use crate::workloads::cold;
 use crate::workloads::erase::{self, Erasures};
 use crate::workloads::histograms::{self, Histograms};
+use crate::workloads::history::Source;
 use crate::workloads::meta::{self, MetaLog};
 use crate::workloads::quotas::{self, Limited};
 use crate::workloads::rivals::{self, Contests};
 use crate::workloads::watch::{self, Watch};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::watch::Receiver;
@@ -77,13 +80,15 @@ pub struct Beside {
     pub backups: bool,
     /// Some of those backups and restores are cancelled.
     pub cancels: bool,
+    /// Old days move to a cold store that has outages, and back.
+    pub cold: bool,
     /// At the end, all clocks jump a year ahead and back.
     pub clocks: bool,
 }
 
 impl Beside {
     /// Each workload with its name on the command line.
-    fn named(&mut self) -> [(&'static str, &mut bool); 11] {
+    fn named(&mut self) -> [(&'static str, &mut bool); 12] {
         [
             ("meta", &mut self.meta),
             ("sessions", &mut self.sessions),
@@ -95,6 +100,7 @@ impl Beside {
             ("scrapes", &mut self.scrapes),
             ("backups", &mut self.backups),
             ("cancels", &mut self.cancels),
+            ("cold", &mut self.cold),
             ("clocks", &mut self.clocks),
         ]
     }
@@ -154,7 +160,11 @@ pub struct Shared {
     /// What came into the workspace with a limit.
     pub limited: Limited,
     /// The workspace that is backed up.
-    pub source: Source,
+    pub source: Arc<Source>,
+    /// What was checked of its backups.
+    pub backups: Mutex<BackupFigures>,
+    /// The workspace whose days move to the cold store and back.
+    pub cold: Arc<Source>,
     /// The canary's next step.
     canary_next: AtomicU64,
 }
@@ -165,7 +175,9 @@ impl Shared {
     pub fn new(workload: Workload, client: Client, history: History) -> Self {
         let ledger = Ledger::new(workload.lanes.len());
         Self {
-            source: Source::new(&workload),
+            source: Source::new(&workload, backups::CLIENT, Breach::Import),
+            backups: Mutex::default(),
+            cold: Source::new(&workload, cold::CLIENT, Breach::Cold),
             workload,
             ledger,
             client,

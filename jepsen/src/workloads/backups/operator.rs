@@ -2,15 +2,16 @@
 //!
 //! While faults go on, a job may fail or time out, and only what reports success is checked. In the last round every job must succeed.
 
+use super::CLIENT;
 use super::jobs::{Jobs, StepError, succeeded};
 use super::restore::Interruption;
-use super::{CLIENT, Writer};
 use crate::check::Breach;
 use crate::check::history::Period;
 use crate::client::admin::Asked;
 use crate::client::backups::{Job, Listed};
 use crate::util::dice::Dice;
 use crate::util::history::{Op, Outcome};
+use crate::workloads::history::Writer;
 use crate::workloads::load::{Shared, pause};
 use reqwest::Method;
 use serde_json::json;
@@ -96,7 +97,7 @@ impl Operator {
 
     async fn last_round(&mut self) -> Result<(), StepError> {
         self.jobs.clean_up().await?;
-        let mut writer = Writer::new(&self.shared, 1);
+        let mut writer = Writer::new(&self.shared, &self.shared.source, 9001);
         writer.add(1).await;
         self.back_up(false, false).await?;
         writer.delete().await;
@@ -107,7 +108,7 @@ impl Operator {
             self.verify(backup).await?;
         }
         let Some(newest) = self.kept.last() else { return Ok(()) };
-        let figures = self.shared.source.figures();
+        let figures = *self.shared.backups.lock();
         if self.shared.beside.cancels && figures.cancelled == 0 {
             self.restore(newest, Some(Interruption::CancelFailed)).await?;
         }
@@ -127,7 +128,7 @@ impl Operator {
             Ok(entry) => {
                 let samples = Some(entry.samples).filter(|_| !is_whole_cluster);
                 self.kept.push(Backup { id: started.id, during, samples, has_outlived_another: false });
-                let mut figures = self.shared.source.figures.lock();
+                let mut figures = self.shared.backups.lock();
                 figures.backups += 1;
                 figures.reshards += u64::from(is_resharded);
             }
@@ -152,7 +153,7 @@ impl Operator {
         let started = self.jobs.start(&Method::DELETE, &format!("{BACKUPS}/{}", backup.id)).await?;
         succeeded(self.jobs.end(&started).await?)?;
         self.kept.iter_mut().for_each(|other| other.has_outlived_another = true);
-        self.shared.source.figures.lock().forgotten += 1;
+        self.shared.backups.lock().forgotten += 1;
         Ok(())
     }
 
@@ -166,7 +167,7 @@ impl Operator {
         let job = self.jobs.end(&started.inspect_err(|error| self.note_if_gone(backup, error))?).await?;
         self.note_if_damaged(backup, &job);
         succeeded(job)?;
-        self.shared.source.figures.lock().verified += u64::from(backup.has_outlived_another);
+        self.shared.backups.lock().verified += u64::from(backup.has_outlived_another);
         Ok(())
     }
 

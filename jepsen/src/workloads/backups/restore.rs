@@ -2,7 +2,6 @@
 
 use super::jobs::{COPY, Started, StepError, succeeded};
 use super::operator::{Backup, Operator};
-use super::query;
 use crate::check::history::{DAYS, Reading};
 use crate::check::{Breach, SeriesPoints};
 use crate::client::QueryAnswer;
@@ -85,7 +84,7 @@ impl Operator {
             self.note(Breach::Backup, &format!("{source} succeeded without a workspace"));
             return Ok(());
         };
-        let (client, (expr, time)) = (&self.shared.client.of_workspace(copy), &query(&self.shared));
+        let (client, (expr, time)) = (&self.shared.client.of_workspace(copy), &self.shared.source.query(&self.shared));
         let complete = |node| async move {
             let QueryAnswer::Rows { rows, flagged: false } = client.query(node, expr, time).await else { return None };
             Some(rows)
@@ -95,14 +94,14 @@ impl Operator {
         if let Some(samples) = backup.samples.filter(|samples| *samples != points) {
             self.note(Breach::Backup, &format!("{source} has {points} samples, but the backup has {samples}"));
         }
-        self.shared.source.figures.lock().restores += 1;
+        self.shared.backups.lock().restores += 1;
         Ok(())
     }
 
     /// Reads the workspace of a restore that did not complete. Every result must be an error, have a warning, or lack nothing.
     async fn read_gap(&self, backup: &Backup, job: &Job) -> Result<(), StepError> {
         let Some(copy) = job.workspaces.first() else { return Ok(()) };
-        let (client, (expr, time)) = (&self.shared.client.of_workspace(copy), &query(&self.shared));
+        let (client, (expr, time)) = (&self.shared.client.of_workspace(copy), &self.shared.source.query(&self.shared));
         let breach = if job.state == JobState::Cancelled { Breach::CancelledGap } else { Breach::FailedGap };
         let check = &|node: usize, answer| {
             let QueryAnswer::Rows { rows, flagged } = answer else { return None };
@@ -115,7 +114,7 @@ impl Operator {
         for node in 0..client.nodes() {
             check(node, client.query(node, expr, time).await);
         }
-        let mut figures = self.shared.source.figures.lock();
+        let mut figures = self.shared.backups.lock();
         figures.failed += u64::from(job.state == JobState::Failed);
         figures.cancelled += u64::from(job.state == JobState::Cancelled);
         Ok(())
