@@ -47,8 +47,11 @@ struct Scene {
     /// With whole nodes: scrape targets too, and kill one node after the faults
     #[arg(long, requires = "nodes")]
     scrapes: bool,
+    /// With whole nodes: move old days to an object store that fails too
+    #[arg(long, requires = "nodes")]
+    cold: bool,
     /// With whole nodes: instead of random faults, fail one node at one step of a bootstrap or a move, which the seed selects
-    #[arg(long, requires = "nodes", conflicts_with_all = ["exits", "alerts", "scrapes"])]
+    #[arg(long, requires = "nodes", conflicts_with_all = ["exits", "alerts", "scrapes", "cold"])]
     steps: bool,
 }
 
@@ -127,6 +130,7 @@ fn arguments(scene: &Scene) -> Vec<String> {
         (scene.exits, "--exits"),
         (scene.alerts, "--alerts"),
         (scene.scrapes, "--scrapes"),
+        (scene.cold, "--cold"),
         (scene.steps, "--steps"),
     ];
     let flags = flags.into_iter().filter(|(is_on, _)| *is_on);
@@ -188,6 +192,7 @@ fn run(options: &Run) -> ExitCode {
     let (scene, storm) = (&options.scene, Duration::from_secs(options.scene.storm));
     let mut plan = match (scene.nodes, scene.steps) {
         (true, true) => Plan::of_steps(options.seed),
+        (true, false) if scene.cold => Plan::of_cold(options.seed, storm),
         (true, false) => Plan::of_nodes(options.seed, storm),
         (false, _) => Plan::new(options.seed, storm),
     };

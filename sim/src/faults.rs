@@ -23,7 +23,8 @@ pub trait Cluster {
     fn crash(&mut self, store: StoreId);
     /// Starts a store that is down.
     fn start(&mut self, store: StoreId);
-    /// Does a piece of the work that faults meet: a checkpoint, a transfer, a change of members. True if there was something to do.
+    /// Does a piece of the work that faults meet: a checkpoint, a transfer, a change of members. It also begins an outage of the cold
+    /// store. True if there was something to do.
     fn work(&mut self, kind: Fault, random: &mut Random) -> bool;
 }
 
@@ -193,7 +194,7 @@ impl Faults {
             }
             Fault::SlowDisk => self.on_disk(control, store, true),
             Fault::WriteError => self.on_disk(control, store, false),
-            Fault::Checkpoint | Fault::Transfer | Fault::Membership => control.work(kind, &mut self.random),
+            Fault::Checkpoint | Fault::Transfer | Fault::Membership | Fault::Outage => control.work(kind, &mut self.random),
             Fault::Clock => {
                 // More than one would be a majority of three.
                 if self.mends.iter().any(|(_, mend)| matches!(mend, Mend::Clock(_))) {

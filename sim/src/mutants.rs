@@ -36,6 +36,7 @@ pub fn hunt(many: &Many, only: &[String], out: &mut dyn Write) -> io::Result<Vec
         arguments.extend((*level != Level::Groups).then(|| "--nodes".to_owned()));
         arguments.extend((*level == Level::Alerts).then(|| "--alerts".to_owned()));
         arguments.extend((*level == Level::Scrapes).then(|| "--scrapes".to_owned()));
+        arguments.extend((*level == Level::Cold).then(|| "--cold".to_owned()));
         arguments.extend(FOUND_BY_STEPS.contains(name).then(|| "--steps".to_owned()));
         let planted = Many { arguments, planted: Some(name), stop_at_first: true, ..many.clone() };
         let ended = planted.run(|_| ())?;

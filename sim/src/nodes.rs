@@ -2,7 +2,9 @@
 
 mod agreement;
 mod alerts;
+mod bucket;
 mod client;
+mod cold;
 mod control;
 mod host;
 mod http;

@@ -38,9 +38,11 @@ pub enum Fault {
     Membership,
     /// A store's clock jumps.
     Clock,
+    /// The cold store fails for one node or for all.
+    Outage,
 }
 
-/// All of them.
+/// Those that any run can have.
 pub const FAULTS: [Fault; 15] = [
     Fault::Crash,
     Fault::CrashAll,
@@ -96,6 +98,8 @@ pub struct Plan {
     pub has_alerts: bool,
     /// Whether targets are scraped.
     pub has_scrapes: bool,
+    /// Whether old days move to an object store.
+    pub has_cold: bool,
     /// The one failure of a run without random faults.
     pub case: Option<Case>,
     /// How far ahead of the present another number of shards begins to hold.
@@ -135,6 +139,7 @@ impl Plan {
             has_exits: false,
             has_alerts: false,
             has_scrapes: false,
+            has_cold: false,
             case: None,
             scale_lead: Duration::from_secs(900),
             hibernate_after: random.chance(50).then(|| random.millis(60, 400)),
@@ -150,6 +155,17 @@ impl Plan {
         plan.has_scaling = random.chance(70);
         plan.scale_lead = random.millis(500, 3000);
         plan.has_imports = random.chance(60);
+        plan
+    }
+
+    /// The plan of a seed for whole nodes with a cold store. Days take seconds to move, so faults and requests are further apart.
+    #[must_use]
+    pub fn of_cold(seed: u64, storm: Duration) -> Self {
+        let mut plan = Self::of_nodes(seed, storm);
+        plan.has_cold = true;
+        plan.faults.insert(Fault::Outage);
+        plan.fault_interval += Duration::from_millis(300);
+        plan.op_interval += Duration::from_millis(40);
         plan
     }
 

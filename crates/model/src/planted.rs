@@ -17,6 +17,8 @@ pub enum Level {
     Alerts,
     /// Whole nodes that scrape.
     Scrapes,
+    /// Whole nodes with a cold store.
+    Cold,
     /// No simulation: the random histories of shard maps among the tests of `node`.
     Histories,
     /// No simulation: the model test of cold days in `tsdb`.
@@ -150,6 +152,16 @@ bugs! {
     ScrapeFailureUnconfirmed = "scrape-failure-unconfirmed", Scrapes, "a node that is cut off records its failed scrapes";
     /// See [`BUGS`].
     HandoverEndsSeries = "handover-ends-series", Scrapes, "a node that hands a target over writes stale markers for it";
+    /// See [`BUGS`].
+    ColdRemovesLive = "cold-removes-live", Cold, "the removal of an unused object also deletes the other objects of its day";
+    /// See [`BUGS`].
+    ColdGraceIgnored = "cold-grace-ignored", Cold, "an unused object is removed before its grace period is over";
+    /// See [`BUGS`].
+    ColdUploadUnchecked = "cold-upload-unchecked", Cold, "an upload ignores a failed write of a segment, and is not read back";
+    /// See [`BUGS`].
+    ColdMissAsEmpty = "cold-miss-as-empty", Cold, "a read treats a block that it could not download as empty";
+    /// See [`BUGS`].
+    ColdThawSkipsSeries = "cold-thaw-skips-series", Cold, "a thaw omits the first series of each block";
     /// See [`BUGS`].
     BackupKeepsStaleDay = "backup-keeps-stale-day", Processes, "a backup reuses the object of a day that has changed since";
     /// See [`BUGS`].

@@ -110,6 +110,7 @@ const TABLE: &[Row] = &[
             "base",
             "meta",
             "cluster",
+            "objects",
             "storage",
             "alerting",
             "exchange",

@@ -23,6 +23,8 @@ pub(super) enum Ask {
     Import(Arc<[SampleId]>),
     Points,
     Count,
+    /// Sets `coldAfterDays` of the workspace.
+    ColdAfter(u32),
     /// Any request that only its status matters of.
     Operate(&'static str, String, String),
 }
@@ -86,6 +88,12 @@ fn request(seed: u64, ask: &Ask) -> Request {
         },
         Ask::Points => query(&format!("{METRIC}[4d]")),
         Ask::Count => query(&format!("sum(count_over_time({METRIC}[4d]))")),
+        Ask::ColdAfter(days) => Request {
+            method: "PATCH",
+            path: "/workspaces/default/configuration".to_owned(),
+            headers: vec![("content-type", "application/json")],
+            body: format!(r#"{{"coldAfterDays":{days}}}"#).into_bytes(),
+        },
         Ask::Operate(method, path, form) => Request {
             method,
             path: path.clone(),

@@ -2,6 +2,7 @@
 
 use super::agreement;
 use super::alerts::{Alerts, Phase};
+use super::cold::Cold;
 use super::requests::Requests;
 use super::rest;
 use super::scrapes::{self, Scrapes};
@@ -41,6 +42,7 @@ pub(super) struct Control {
     pub(super) stage: Stage,
     pub(super) stores: BTreeMap<StoreId, Arc<Store>>,
     pub(super) requests: Requests,
+    pub(super) cold: Option<Cold>,
     alerts: Option<Arc<Alerts>>,
     scrapes: Option<Arc<Scrapes>>,
 }
@@ -51,9 +53,11 @@ impl Control {
         let alerts = plan.has_alerts.then(|| Alerts::new(plan.stores));
         let scrapes = plan.has_scrapes.then(|| Scrapes::new(plan.stores, directory)).transpose()?;
         let stage = Stage::new(plan, Watch::new(keep_trace));
-        let mut control = Self { stage, stores: BTreeMap::new(), requests, alerts, scrapes };
+        let cold = stage.plan.has_cold.then(|| Cold::new(stage.plan.seed, stage.watch.clone()));
+        let mut control = Self { stage, stores: BTreeMap::new(), requests, cold, alerts, scrapes };
         for id in (1..=control.stage.plan.stores).map(StoreId) {
-            let store = Arc::new(Store::new(id, &control.stage.plan, control.stage.watch.clone(), directory)?);
+            let bucket = control.cold.as_ref().map(|cold| Arc::clone(&cold.bucket));
+            let store = Arc::new(Store::new(id, &control.stage.plan, control.stage.watch.clone(), directory, bucket)?);
             control.stores.insert(id, Arc::clone(&store));
             let (alerts, scrapes) = (control.alerts.clone(), control.scrapes.clone());
             control.stage.sim.host(host_of(id), move || Arc::clone(&store).run(alerts.clone(), scrapes.clone()));
@@ -232,6 +236,9 @@ impl Scenario for Control {
             self.look();
             self.replace_removed();
         }
+        if let Some(cold) = &mut self.cold {
+            cold.step(&self.stores, self.stage.is_time_to_look());
+        }
         self.stage.take_panic();
         let failed: Vec<StoreId> = self.stores.iter().filter(|(_, store)| store.is_fatal()).map(|(id, _)| *id).collect();
         for store in failed {
@@ -245,6 +252,9 @@ impl Scenario for Control {
     }
 
     fn converge(&mut self, faults: u64) {
+        if let Some(cold) = &self.cold {
+            cold.bucket.set_flaky(false);
+        }
         self.finish_alerts(faults);
         self.finish_scrapes();
         rest::converge(self);
@@ -272,6 +282,7 @@ pub fn run(plan: Plan, keep_trace: bool) -> Report {
     let report = match Control::new(plan, &directory, keep_trace) {
         Ok(mut control) => {
             control.found();
+            super::cold::prepare(&mut control);
             control.start_alerts();
             control.start_scrapes();
             if let Some(case) = control.stage.plan.case {

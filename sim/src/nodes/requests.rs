@@ -1,5 +1,7 @@
 //! What clients ask of whole nodes, how they go on, and what they make of the answers.
 
+mod history;
+
 use super::client::{Answered, Ask, Clients, Job, encoded};
 use super::oracle::{Least, SampleOracle};
 use super::samples::{self, DELETED_SERIES, HISTORY_SERIES, SERIES, SampleId};
@@ -83,6 +85,8 @@ pub(super) struct Requests {
     has_deletes: bool,
     has_imports: bool,
     has_scaling: bool,
+    /// When clients next change old days, in a run with a cold store.
+    next_history_at: Option<Duration>,
     /// Samples that a leap leaves out at most.
     leap_max: u64,
     clients: Arc<Clients>,
@@ -108,6 +112,7 @@ impl Requests {
             has_deletes: plan.has_deletes,
             has_imports: plan.has_imports,
             has_scaling: plan.has_scaling,
+            next_history_at: plan.has_cold.then_some(Duration::ZERO),
             leap_max: samples::steps_of(plan.scale_lead * 2),
             clients: Arc::new(Clients { seed: plan.seed, jobs: Mutex::new(Some(queue)), answers: Mutex::default() }),
             jobs,
@@ -235,6 +240,7 @@ impl Requests {
     /// Clients act: mostly new writes, some queries, now and then a delete or another number of shards.
     pub(super) fn act(&mut self, now: Duration) {
         self.resend(now);
+        self.change_history(now);
         while now >= self.next_ask_at {
             self.next_ask_at = now + self.random.around(self.interval);
             if self.waiting.len() >= IN_FLIGHT_MAX {
@@ -284,8 +290,9 @@ impl Requests {
         self.send_samples(store, samples.into(), 1);
     }
 
+    /// The old series that any write may include. With a cold store there are none, because such days would never settle.
     fn history_series(&self) -> u64 {
-        if self.has_imports { HISTORY_SERIES } else { 0 }
+        if self.has_imports && self.next_history_at.is_none() { HISTORY_SERIES } else { 0 }
     }
 
     /// Asks a store for everything.
@@ -311,7 +318,11 @@ impl Requests {
             series if series > DELETED_SERIES => SERIES + 1,
             series => series,
         };
-        let most = self.random.within(1..=DELETED_AT_ONCE_MAX);
+        self.delete_of(series, DELETED_AT_ONCE_MAX);
+    }
+
+    fn delete_of(&mut self, series: u64, count_max: u64) {
+        let most = self.random.within(1..=count_max);
         let open = self.open_writes();
         let is_settled = |number: &u64| {
             let sample = SampleId { series, number: *number };

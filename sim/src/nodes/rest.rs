@@ -1,6 +1,7 @@
 //! After the storm: every write and delete is acknowledged in the end, every store answers for everything, and all replicas hold the same;
 //! and so it is again when all of them come back from their checkpoints.
 
+use super::cold;
 use super::control::Control;
 use super::store::Inside;
 use crate::faults::Cluster;
@@ -21,6 +22,7 @@ pub(super) fn converge(control: &mut Control) {
     rest(control);
     if !control.stage.has_failed() {
         restart(control);
+        cold::await_rest(control);
         rest(control);
     }
 }

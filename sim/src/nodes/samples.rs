@@ -9,6 +9,8 @@ pub const SERIES: u64 = 24;
 pub const DELETED_SERIES: u64 = 6;
 /// Series that only imports can write, because their samples are one day old, two days old, and so on. They follow the others.
 pub const HISTORY_SERIES: u64 = 3;
+/// Their number in a run with a cold store. The ages repeat, so that an object has several series.
+pub const COLD_SERIES: u64 = 18;
 /// Time between two samples of a series, in milliseconds.
 const STEP_MS: i64 = 250;
 /// The first sample is this long before the simulation's beginning, in milliseconds: samples soon reach what new numbers of shards put
@@ -40,7 +42,8 @@ impl SampleId {
     #[must_use]
     pub fn timestamp_ms(self) -> i64 {
         let began = i64::try_from(EPOCH.as_millis()).unwrap_or(0) - BEFORE_MS;
-        let began = began - 86_400_000 * i64::try_from(self.series.saturating_sub(SERIES)).unwrap_or(0);
+        let age = self.series.checked_sub(SERIES + 1).map_or(0, |index| index % HISTORY_SERIES + 1);
+        let began = began - 86_400_000 * i64::try_from(age).unwrap_or(0);
         began + STEP_MS * i64::try_from(self.number).unwrap_or(0)
     }
 

@@ -1,6 +1,8 @@
 //! One store of whole nodes: what survives its process, its process, and work done inside it.
 
 use super::alerts::Alerts;
+use super::bucket::Bucket;
+use super::cold;
 use super::host::SimHost;
 use super::scrapes::{self, Scrapes};
 use crate::clock::SimClock;
@@ -49,11 +51,12 @@ pub(super) struct Store {
     /// What the cluster calls the store that its disk is, once its node was ready.
     known_as: Arc<Mutex<Option<StoreId>>>,
     config: Config,
+    bucket: Option<Arc<Bucket>>,
 }
 
 impl Store {
     /// One with empty disks; its database of chunks is below `directory`.
-    pub(super) fn new(id: StoreId, plan: &Plan, watch: Watch, directory: &Path) -> Result<Self, String> {
+    pub(super) fn new(id: StoreId, plan: &Plan, watch: Watch, directory: &Path, bucket: Option<Arc<Bucket>>) -> Result<Self, String> {
         let pace = Random::new(plan.seed, &format!("disk {id}"));
         Ok(Self {
             clock: SimClock::default(),
@@ -63,6 +66,7 @@ impl Store {
             boots: Mutex::default(),
             known_as: Arc::default(),
             config: config(directory, id, plan)?,
+            bucket,
         })
     }
 
@@ -78,8 +82,11 @@ impl Store {
         };
         let host = SimHost { clock: self.clock.clone(), log: self.log(), fatal: Arc::clone(&self.fatal) };
         let (running, known_as) = (Arc::clone(&self.running), Arc::clone(&self.known_as));
-        let log = self.log();
+        let (log, bucket) = (self.log(), self.bucket.clone());
         let ready = move |node: Arc<ApiHandle>| {
+            if let Some(bucket) = bucket {
+                node.storage().cold().intercept(bucket.connect(log.store));
+            }
             log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta().clone()));
             if let Some(alerts) = alerts {
                 alerts.intercept(&node);
@@ -205,7 +212,7 @@ fn config(directory: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> 
         "--web.enable-admin-api=true".to_owned(),
     ];
     let scraping = plan.has_scrapes.then(|| format!("--scrape.config-file={}", scrapes::file(directory).display()));
-    let arguments = arguments.into_iter().chain(scraping);
+    let arguments = arguments.into_iter().chain(scraping).chain(plan.has_cold.then(cold::flags).into_iter().flatten());
     let matches = Flags::augment_args(clap::Command::new("sim")).try_get_matches_from(arguments).map_err(|error| error.to_string())?;
     let flags = Flags::from_arg_matches(&matches).map_err(|error| error.to_string())?;
     Config::load(&flags, &FileArgs { path: None, check: false }).map(|(config, _)| config).map_err(|error| error.to_string())

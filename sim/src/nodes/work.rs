@@ -14,6 +14,7 @@ pub(super) fn work(control: &mut Control, kind: Fault, random: &mut Random) -> b
         Fault::Membership if control.stage.plan.has_exits && random.chance(60) => exchange(control, random),
         Fault::Membership => change(control, random),
         Fault::Transfer => transfer(control, random),
+        Fault::Outage => control.cold.as_ref().is_some_and(|cold| cold.bucket.begin_outage(control.stage.plan.stores, random)),
         _ => checkpoint(control, random),
     }
 }

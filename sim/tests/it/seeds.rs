@@ -94,6 +94,17 @@ fn scrapes_survive_faults_in_every_seed() {
 }
 
 #[test]
+fn cold_days_survive_faults_in_every_seed() {
+    hold(1, 8, &["--storm", "30", "--nodes", "--cold"]);
+}
+
+#[test]
+fn one_seed_with_a_cold_store_always_gives_the_same_trace() {
+    let of = || line(&["--storm", "10", "--nodes", "--cold"], 1);
+    assert_eq!(of(), of());
+}
+
+#[test]
 fn groups_keep_their_promises_in_every_seed() {
     hold(1, 150, &["--storm", "20"]);
 }

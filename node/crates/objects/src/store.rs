@@ -81,6 +81,12 @@ impl Store {
         opened.map_err(|_| failed(name, "open", "the store", no_answer(name, timeout)))?.map_err(ObjectError::aborted)?
     }
 
+    /// Wraps a store that a simulation provides. Its operations are not retried.
+    #[must_use]
+    pub fn simulated(name: &'static str, objects: Arc<dyn ObjectStore>, timeout: Duration) -> Self {
+        Self { name, objects, folder: String::new(), timeout, retries: Retries::new(Duration::ZERO), count_written: drop, directory: None }
+    }
+
     fn open_at(location: &BackupLocation, config: &StoreConfig, retries: &Retries) -> Result<Self> {
         let root = |objects: Arc<dyn ObjectStore>| Self {
             name: config.name,

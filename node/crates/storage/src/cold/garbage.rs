@@ -7,6 +7,7 @@ use crate::StorageHandle;
 use meta::MetaState;
 use meta::cold::ColdCommand;
 use model::Timestamp;
+use model::planted::{self, Bug};
 use objects::Store;
 use objects::format::names;
 use std::collections::BTreeSet;
@@ -25,6 +26,9 @@ pub(super) fn is_due<'a>(node: &StorageHandle, meta: &'a MetaState) -> impl Fn(T
     let safe_ms = node.time().now().ok().filter(|_| may_remove).map(|now_ms| node.meta().safe_ms(now_ms));
     let until_ms = safe_ms.map(|safe_ms| safe_ms.saturating_sub(health::millis(node.config().cold.delete_after)));
     move |since_ms| {
+        if planted::is(Bug::ColdGraceIgnored) {
+            return true;
+        }
         until_ms.is_some_and(|until_ms| since_ms <= until_ms) && meta.cold.as_ref().is_some_and(|cold| cold.is_held_since(since_ms))
     }
 }
@@ -33,11 +37,18 @@ pub(super) fn is_due<'a>(node: &StorageHandle, meta: &'a MetaState) -> impl Fn(T
 pub(super) async fn remove(leader: &Leader, stems: &[String]) -> Result<(), ColdError> {
     let store = removable_store(&leader.node).await?;
     for folder in stems.iter().filter_map(|stem| Some(stem.rsplit_once('/')?.0)).collect::<BTreeSet<&str>>() {
-        delete_where(&store, folder, |name| stems.iter().any(|stem| stem == names::stem_of(name))).await?;
+        delete_where(&store, folder, |name| stems.iter().any(|stem| is_file_of(stem, name))).await?;
     }
     leader.propose(entry::cold_removed(stems)).await?;
     tracing::info!(shard = %leader.local.id, objects = stems.len(), "unused cold objects removed");
     Ok(())
+}
+
+fn is_file_of(stem: &str, name: &str) -> bool {
+    if planted::is(Bug::ColdRemovesLive) {
+        return stem.split('_').next() == name.split('_').next();
+    }
+    stem == names::stem_of(name)
 }
 
 /// Empties the folders of shards that no longer exist, once their grace period is over.

@@ -13,6 +13,7 @@ use crate::shard::LocalShard;
 use base::task;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use model::Matcher;
+use model::planted::{self, Bug};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +66,10 @@ impl ColdRead {
         let mut source = Source::new(node, local, downloads.is_allowed());
         if source.may_download {
             let connected = connect(node, request, source.owner.clone(), needs()).boxed();
-            source.online = connected.await?;
+            source.online = match connected.await {
+                Err(_) if planted::is(Bug::ColdMissAsEmpty) => None,
+                connected => connected?,
+            };
         }
         Ok(Self(Some(Arc::new(source))))
     }

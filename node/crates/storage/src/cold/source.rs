@@ -9,6 +9,7 @@ use crate::StorageHandle;
 use crate::read::fragment_service::ReadError;
 use crate::shard::LocalShard;
 use futures::future::join_all;
+use model::planted::{self, Bug};
 use objects::ObjectError;
 use objects::format::extract;
 use parking_lot::Mutex;
@@ -107,7 +108,11 @@ impl ColdSource for Source {
         if self.failure.lock().is_some() {
             return Err(ColdMiss);
         }
-        self.visit_pages(day, sids, visit).map_err(|failure| {
+        let visited = self.visit_pages(day, sids, visit);
+        if planted::is(Bug::ColdMissAsEmpty) && self.may_download {
+            return Ok(());
+        }
+        visited.map_err(|failure| {
             self.failure.lock().get_or_insert_with(|| failure.into_read_error(&self.local, &[day.object.day]));
             ColdMiss
         })

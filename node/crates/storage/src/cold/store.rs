@@ -30,6 +30,13 @@ pub(super) struct Connection {
     paced_until: Mutex<Option<Instant>>,
 }
 
+impl super::ColdTier {
+    /// Makes this node use `store` in place of the one that `--cold.url` names. For simulations.
+    pub fn intercept(&self, store: Store) {
+        *self.connection.opened.lock() = Some(store);
+    }
+}
+
 /// The outcome of a check of the store ID.
 #[derive(Clone, Debug)]
 pub(super) struct Check {

@@ -5,6 +5,7 @@ use super::leader::{Leader, compute};
 use super::{ColdError, health, store};
 use crate::shard::import;
 use bytes::Bytes;
+use model::planted::{self, Bug};
 use objects::ObjectError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,8 @@ pub(super) async fn run(leader: &Leader, cold: &Arc<ColdDay>) -> Result<(), Cold
     let (mut blocks, version) = Blocks::without_deleted(node, local, &store, cold).await?;
     let (mut builder, mut thaw) = (Box::new(ThawBuilder::new(object.day)), Thaw { leader, cold, version, position: 0 });
     while let Some(block) = blocks.next().await? {
-        let add = move || block.iter().try_for_each(|(sid, _, samples)| builder.add(*sid, samples)).map(|()| builder);
+        let skipped = usize::from(planted::is(Bug::ColdThawSkipsSeries));
+        let add = move || block.iter().skip(skipped).try_for_each(|(sid, _, samples)| builder.add(*sid, samples)).map(|()| builder);
         builder = compute(add).await?.map_err(|error| ObjectError::malformed(&object.stem, error))?;
         thaw.propose(builder.take()).await?;
     }

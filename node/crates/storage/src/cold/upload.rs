@@ -4,6 +4,7 @@ use super::blocks::{Blocks, series_of};
 use super::leader::{Leader, compute, unreadable};
 use super::work::Read;
 use super::{ColdError, compare, health, keys, store};
+use model::planted::{self, Bug};
 use objects::format::day::{DayDirectory, directory_hash};
 use objects::format::envelope::Keys;
 use objects::format::{document, names};
@@ -33,7 +34,9 @@ pub(super) async fn run(leader: &Leader, day: Day, version: DayVersion) -> Resul
         None => Box::pin(transfer.encode(day)).await?,
     };
     let (object, series) = Box::pin(transfer.finish(day, directory)).await?;
-    Box::pin(compare::confirm(node, local, &object)).await?;
+    if !planted::is(Bug::ColdUploadUnchecked) {
+        Box::pin(compare::confirm(node, local, &object)).await?;
+    }
     leader.propose(entry::day_cold(leader.entry_time()?, version, &object, &series)).await?;
     if leader.cold_day(day).is_none_or(|cold| cold.object.stem != object.stem) {
         return Err(ColdError::Changed);
@@ -111,7 +114,10 @@ impl Transfer<'_> {
 
     async fn put(&self, objects: Segments) -> Result<(), ColdError> {
         for (name, bytes) in objects {
-            let bytes = self.store.put(&name, bytes).await?;
+            let bytes = match self.store.put(&name, bytes).await {
+                Err(_) if planted::is(Bug::ColdUploadUnchecked) && name != names::directory(&self.stem) => 0,
+                written => written?,
+            };
             store::pace(&self.leader.node, bytes).await;
         }
         Ok(())

@@ -1,0 +1,226 @@
+//! An object store in memory, with latency, outages, lost answers and changes that arrive after their sender has given up.
+
+use crate::interposed::elapsed;
+use crate::random::Random;
+use crate::watch::Watch;
+use async_trait::async_trait;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use model::StoreId;
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions,
+    PutOptions, PutPayload, PutResult, Result,
+};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long a node waits for an answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The latest arrival of a request, in milliseconds.
+const LATE_MS_MAX: u64 = 3000;
+
+/// What happens to one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Answered,
+    /// It fails and has no effect.
+    Refused,
+    /// It has no effect and no answer.
+    Dropped,
+    /// It takes effect, and its sender gets an error.
+    AnswerLost,
+    /// It takes effect up to a second after its sender has given up.
+    Late,
+}
+
+const FAILURES: [Fate; 5] = [Fate::Refused, Fate::Refused, Fate::Dropped, Fate::AnswerLost, Fate::Late];
+
+#[derive(Debug)]
+struct Outage {
+    until: Duration,
+    /// `None` for all nodes.
+    node: Option<StoreId>,
+    fate: Fate,
+}
+
+/// A write, or without contents a delete. It arrives even if its sender has crashed.
+#[derive(Debug)]
+struct Change {
+    at: Duration,
+    path: Path,
+    contents: Option<PutPayload>,
+}
+
+#[derive(Debug)]
+struct State {
+    random: Random,
+    latency_ms_max: u64,
+    /// Requests in a hundred that fail outside of outages.
+    failing_percent: u64,
+    outages: Vec<Outage>,
+    under_way: Vec<Change>,
+}
+
+/// The store that all nodes share.
+#[derive(Debug)]
+pub(super) struct Bucket {
+    objects: InMemory,
+    state: Mutex<State>,
+    watch: Watch,
+}
+
+impl Bucket {
+    pub(super) fn new(seed: u64, watch: Watch) -> Arc<Self> {
+        let mut random = Random::new(seed, "bucket");
+        let latency_ms_max = random.within(5..=80);
+        let state = State { random, latency_ms_max, failing_percent: 0, outages: Vec::new(), under_way: Vec::new() };
+        Arc::new(Self { objects: InMemory::new(), state: Mutex::new(state), watch })
+    }
+
+    /// The store as one node reaches it.
+    pub(super) fn connect(self: Arc<Self>, node: StoreId) -> objects::Store {
+        objects::Store::simulated("cold", Arc::new(Connection { bucket: self, node }), TIMEOUT)
+    }
+
+    /// Starts or ends the failures of single requests. Either ends all outages.
+    pub(super) fn set_flaky(&self, is_flaky: bool) {
+        let mut state = self.state.lock();
+        state.failing_percent = if is_flaky { state.random.within(1..=12) } else { 0 };
+        state.outages.clear();
+    }
+
+    /// Fails all requests of one of `nodes`, or of all, for a while. Returns whether an outage began.
+    pub(super) fn begin_outage(&self, nodes: u64, random: &mut Random) -> bool {
+        let node = random.chance(40).then(|| StoreId(random.within(1..=nodes)));
+        let Some(fate) = random.pick(&FAILURES).copied() else { return false };
+        let (now, mut state) = (elapsed(), self.state.lock());
+        state.outages.retain(|outage| now < outage.until);
+        state.outages.push(Outage { until: now + random.millis(200, 4000), node, fate });
+        true
+    }
+
+    /// Carries out the changes that have arrived. Returns whether there were any.
+    pub(super) fn deliver(&self) -> bool {
+        let now = elapsed();
+        let arrived: Vec<Change> = self.state.lock().under_way.extract_if(.., |change| change.at <= now).collect();
+        for Change { path, contents, .. } in &arrived {
+            let size = contents.as_ref().map(PutPayload::content_length);
+            self.watch.with(|watcher| watcher.trace.line(|| format!("object {path} now has {size:?} bytes")));
+            let done = match contents {
+                Some(contents) => self.objects.put(path, contents.clone()).map(|put| put.is_ok()).now_or_never(),
+                None => self.objects.delete(path).map(|deleted| deleted.is_ok()).now_or_never(),
+            };
+            if done != Some(true) {
+                self.watch.fail(format!("the simulated store did not change {path}"));
+            }
+        }
+        !arrived.is_empty()
+    }
+
+    /// The size of every object.
+    pub(super) fn sizes(&self) -> BTreeMap<String, u64> {
+        let listed = self.objects.list(None).map_ok(|object| (object.location.to_string(), object.size)).try_collect();
+        listed.now_or_never().and_then(Result::ok).unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Connection {
+    bucket: Arc<Bucket>,
+    node: StoreId,
+}
+
+impl Connection {
+    /// Decides the fate of a request, the time until it arrives, and the time that its answer takes.
+    fn draw(&self) -> (Fate, Duration, Duration) {
+        let (now, mut state) = (elapsed(), self.bucket.state.lock());
+        let State { random, latency_ms_max, failing_percent, outages, .. } = &mut *state;
+        let outage = outages.iter().find(|outage| now < outage.until && outage.node.is_none_or(|node| node == self.node));
+        let failure = random.pick(&FAILURES).copied().filter(|_| random.chance(*failing_percent));
+        let fate = outage.map(|outage| outage.fate).or(failure).unwrap_or(Fate::Answered);
+        let there = random.millis(1, if fate == Fate::Late { LATE_MS_MAX } else { *latency_ms_max });
+        // The answer to a change must not overtake the step that delivers it.
+        (fate, there, random.millis(3, *latency_ms_max))
+    }
+
+    async fn change(&self, path: Path, contents: Option<PutPayload>) -> Result<()> {
+        let (fate, there, back) = self.draw();
+        if !matches!(fate, Fate::Refused | Fate::Dropped) {
+            self.bucket.state.lock().under_way.push(Change { at: elapsed() + there, path, contents });
+        }
+        answer(fate, there + back).await
+    }
+
+    /// `read` sees the store as it is when the request arrives.
+    async fn read<T>(&self, read: impl Future<Output = Result<T>>) -> Result<T> {
+        let (fate, there, back) = self.draw();
+        sleep(there).await;
+        let result = read.await;
+        answer(fate, back).await.and(result)
+    }
+}
+
+async fn answer(fate: Fate, after: Duration) -> Result<()> {
+    sleep(after).await;
+    match fate {
+        Fate::Answered => Ok(()),
+        Fate::Refused | Fate::AnswerLost => Err(failure("the request failed")),
+        Fate::Dropped | Fate::Late => std::future::pending().await,
+    }
+}
+
+fn failure(text: &str) -> Error {
+    Error::Generic { store: "simulated", source: text.into() }
+}
+
+impl fmt::Display for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the simulated store of node {}", self.node)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Connection {
+    async fn put_opts(&self, location: &Path, payload: PutPayload, _: PutOptions) -> Result<PutResult> {
+        self.change(location.clone(), Some(payload)).await?;
+        Ok(PutResult { e_tag: None, version: None, extensions: object_store::Extensions::default() })
+    }
+
+    async fn put_multipart_opts(&self, _: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        Err(failure("nodes do not upload in parts"))
+    }
+
+    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        self.read(self.bucket.objects.get_opts(location, options)).await
+    }
+
+    fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let connection = self.clone();
+        let delete = move |path: Path| {
+            let connection = connection.clone();
+            async move { connection.change(path.clone(), None).await.map(|()| path) }
+        };
+        locations.and_then(delete).boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let (connection, prefix) = (self.clone(), prefix.cloned());
+        stream::once(async move { connection.read(async { Ok(connection.bucket.objects.list(prefix.as_ref())) }).await })
+            .try_flatten()
+            .boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.read(self.bucket.objects.list_with_delimiter(prefix)).await
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        Err(failure("nodes do not copy objects"))
+    }
+}
