@@ -39,6 +39,8 @@ pub(super) async fn remove(leader: &Leader, stems: &[String]) -> Result<(), Cold
     for folder in stems.iter().filter_map(|stem| Some(stem.rsplit_once('/')?.0)).collect::<BTreeSet<&str>>() {
         delete_where(&store, folder, |name| stems.iter().any(|stem| is_file_of(stem, name))).await?;
     }
+    // A folder that was unmounted meanwhile has appeared empty.
+    store::check(&leader.node).await?;
     leader.propose(entry::cold_removed(stems)).await?;
     tracing::info!(shard = %leader.local.id, objects = stems.len(), "unused cold objects removed");
     Ok(())
@@ -66,6 +68,7 @@ pub(super) async fn remove_retired(node: &StorageHandle) -> Result<(), ColdError
     for shard in &shards {
         delete_where(&removable_store(node).await?, &store::shard_folder(&cold.store_id, *shard), |_| true).await?;
     }
+    store::check(node).await?;
     tracing::info!(?shards, "cold objects of retired shards removed");
     owner::propose(node, ColdCommand::Removed { shards }).await
 }
