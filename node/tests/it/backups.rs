@@ -7,7 +7,7 @@ mod disaster;
 mod faults;
 mod pages;
 mod restores;
-mod s3;
+pub(crate) mod s3;
 mod store;
 
 use crate::cluster::{eventually_async, now_ms};

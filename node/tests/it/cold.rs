@@ -3,6 +3,7 @@
 mod mistakes;
 mod site;
 
+use crate::backups::s3::Seaweed;
 use crate::cluster::{Caller, eventually_async, series};
 use crate::local::eventually;
 use crate::members::{caller, ctl, id_of, wait_placed};
@@ -48,6 +49,30 @@ async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     assert_eq!(status["objects"], objects(&store).len());
     site.check().await;
     site.check_store().await;
+}
+
+#[tokio::test]
+#[ignore = "needs SeaweedFS"]
+async fn days_cool_in_an_s3_server_are_replaced_and_return() {
+    let (server, unused) = (Seaweed::start(), tempdir().unwrap());
+    let endpoint = format!("--cold.endpoint={}", server.url);
+    let flags = ["--cold.url=s3://backups/some/prefix", &endpoint, "--cold.access-key=backup-key", "--cold.secret-key=backup-secret"];
+    let mut site = Site::start(3, &unused, &flags);
+    site.import(SERIES, 3..6).await;
+    assert_eq!(site.await_cold(3).await["coldSamples"], 864);
+    site.check().await;
+
+    site.delete(3).await;
+    site.post(&site.path("api/v1/admin/tsdb/clean_tombstones")).await;
+    assert_eq!(site.await_cold(3).await["coldSamples"], 828);
+    site.check().await;
+    site.check_store().await;
+
+    site.configure(json!({"coldAfterDays": 0})).await;
+    site.await_cold(0).await;
+    site.check_store().await;
+    drop(server);
+    site.check().await;
 }
 
 #[tokio::test]

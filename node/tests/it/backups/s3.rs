@@ -10,14 +10,14 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 /// SeaweedFS with all its ports on loopback, and the bucket `backups`.
-struct Seaweed {
+pub(crate) struct Seaweed {
     child: Child,
-    url: String,
+    pub(crate) url: String,
     dir: TempDir,
 }
 
 impl Seaweed {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         #[allow(clippy::disallowed_methods, reason = "the test runner names the program")]
         let program = std::env::var("SEAWEEDFS_PROGRAM").unwrap();
         let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(8));
