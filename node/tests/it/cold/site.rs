@@ -218,12 +218,8 @@ impl Site {
 
     /// Waits until all shards answer and the status has these fields.
     pub(super) async fn await_status(&self, fields: Value) -> Value {
-        let last = std::cell::RefCell::new(Value::Null);
         let ask = || async {
             let status = self.status().await;
-            if last.replace(status.clone()) != status {
-                eprintln!("{status}");
-            }
             let has_fields = fields.as_object().unwrap().iter().all(|(name, value)| status[name] == *value);
             (has_fields && status["unansweredShards"].as_array().is_none_or(Vec::is_empty)).then_some(status)
         };
