@@ -25,6 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The latest arrival of a request, in milliseconds.
 const LATE_MS_MAX: u64 = 3000;
 
+/// Writes of day objects in a hundred that a flaky store acknowledges and forgets. Only reading an upload back reveals that.
+const FORGOTTEN_PERCENT: u64 = 8;
+
 /// What happens to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
@@ -151,10 +154,16 @@ impl Connection {
 
     async fn change(&self, path: Path, contents: Option<PutPayload>) -> Result<()> {
         let (fate, there, back) = self.draw();
-        if !matches!(fate, Fate::Refused | Fate::Dropped) {
+        let is_forgotten = contents.is_some() && path.extension().is_some() && self.forgets();
+        if !is_forgotten && !matches!(fate, Fate::Refused | Fate::Dropped) {
             self.bucket.state.lock().under_way.push(Change { at: elapsed() + there, path, contents });
         }
         answer(fate, there + back).await
+    }
+
+    fn forgets(&self) -> bool {
+        let mut state = self.bucket.state.lock();
+        state.failing_percent > 0 && state.random.chance(FORGOTTEN_PERCENT)
     }
 
     /// `read` sees the store as it is when the request arrives.
