@@ -211,7 +211,9 @@ impl Loads {
         let shards: Vec<&Known> = current.iter().map(|shard| self.shards.get(shard)).collect::<Option<_>>()?;
         let mean = |known: &&Known| known.window.mean(now, known.last.0);
         let over = shards.iter().map(|known| mean(known).0).min()?;
-        if workspace.pending.is_some() {
+        // Without a threshold, the load would count as zero and even a busy workspace would lose shards.
+        let has_threshold = thresholds.samples > 0.0 || thresholds.series > 0.0;
+        if workspace.pending.is_some() || !has_threshold {
             return None;
         }
         let n = current.len() as f64;

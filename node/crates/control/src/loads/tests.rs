@@ -78,6 +78,14 @@ fn c8_resharding_follows_the_load_within_two_hours_at_any_age() {
 }
 
 #[test]
+fn c8_workspace_keeps_its_shards_if_both_thresholds_are_disabled() {
+    let thresholds = Thresholds { samples: 0.0, series: 0.0, over: WINDOW, shards_min: 3 };
+    for rate in [0, 9999] {
+        assert_eq!(loads(8, rate, 7200).wanted_shards(&workspace(8), thresholds, seconds(7200)), None);
+    }
+}
+
+#[test]
 fn c8_series_that_have_moved_away_are_no_reason_to_grow() {
     let thresholds = Thresholds { samples: 0.0, series: 100.0, over: WINDOW, shards_min: 1 };
     let mut loads = Loads::default();
