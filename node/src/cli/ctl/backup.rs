@@ -8,6 +8,7 @@ use base::client::escape;
 use clap::{Args, Subcommand};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::time::Duration;
@@ -187,7 +188,7 @@ async fn wait(caller: &Caller, mut job: Value, bar: &ProgressBar) -> Result<Valu
     bar.set_style(
         ProgressStyle::with_template("{elapsed_precise} {wide_bar} {percent}% {msg}").unwrap_or_else(|_| ProgressStyle::default_bar()),
     );
-    let mut heard_at = Instant::now();
+    let (mut heard_at, mut reported) = (Instant::now(), BTreeSet::new());
     while job["state"] == "running" {
         let (done, total) =
             if job["shards"].is_null() { (&job["bytes"], &job["totalBytes"]) } else { (&job["shards"]["done"], &job["shards"]["total"]) };
@@ -206,12 +207,17 @@ async fn wait(caller: &Caller, mut job: Value, bar: &ProgressBar) -> Result<Valu
             }
             return Err(CtlError::Refused(format!("job {} is not listed any more", text(&job["id"]))));
         };
-        if newer["state"] == "running" && newer["error"].is_string() && newer["error"] != job["error"] {
-            bar.suspend(|| writeln!(std::io::stderr().lock(), "retrying: {}", text(&newer["error"])))?;
+        if let Some(error) = unreported_error(newer, &mut reported) {
+            bar.suspend(|| writeln!(std::io::stderr().lock(), "retrying: {error}"))?;
         }
         (job, heard_at) = (newer.clone(), Instant::now());
     }
     Ok(job)
+}
+
+/// Returns the error of a running job the first time that it appears. The errors of several shards replace each other in turn.
+fn unreported_error<'a>(job: &'a Value, reported: &mut BTreeSet<String>) -> Option<&'a str> {
+    job["error"].as_str().filter(|error| job["state"] == "running" && reported.insert((*error).to_owned()))
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -313,4 +319,19 @@ fn describe(job: &Value) -> String {
         line("continue with `flotilla ctl backup resume [--skip-damaged]`, or give up with `flotilla ctl backup cancel`".to_owned());
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn alternating_errors_are_reported_once() {
+        let jobs = ["shard 1", "shard 4", "shard 1", "shard 4"].map(|error| json!({"state": "running", "error": error}));
+        let mut reported = BTreeSet::new();
+        let errors: Vec<&str> = jobs.iter().filter_map(|job| unreported_error(job, &mut reported)).collect();
+        assert_eq!(errors, ["shard 1", "shard 4"]);
+        assert_eq!(unreported_error(&json!({"state": "failed", "error": "shard 5"}), &mut reported), None);
+    }
 }
