@@ -13,6 +13,7 @@ use crate::error::Corruption;
 use crate::record::Item;
 use crate::state::{DayVersion, Replicated, Tombstones};
 use crate::store::Day;
+use crate::view::TimeRange;
 use model::Timestamp;
 use roaring::RoaringBitmap;
 use std::sync::Arc;
@@ -69,7 +70,8 @@ impl Shard {
             return Vec::new();
         }
         let has_samples = |day: Day, version: DayVersion| {
-            let may_be_in_head = version.index > durable && state.meter.as_ref().is_none_or(|meter| meter.stored.contains_key(&day.0));
+            let is_unflushed = version.index > durable || state.cold.thawed_ms.contains_key(&day);
+            let may_be_in_head = is_unflushed && state.meter.as_ref().is_none_or(|meter| meter.stored.contains_key(&day.0));
             may_be_in_head || view.parts().iter().any(|part| part.day == day && part.kind.has_samples())
         };
         let old = state.day_versions.iter().take_while(|(day, _)| day.last_ms() < before_ms && self.is_over(*day, now_ms));
@@ -119,6 +121,16 @@ impl Shard {
         let mut tombstones: Tombstones = state.tombstones.meeting(day.first_ms(), day.last_ms());
         tombstones.retain(|tombstone| tombstone.log_index > log_index);
         Some(ColdDeletes { version: state.day_versions.get(day)?, log_index, tombstones })
+    }
+
+    /// Whether the index and the deletes show that nothing is left of a cold day, so that its object need not be read. Waits for an entry
+    /// that is being applied.
+    #[must_use]
+    pub fn is_wholly_deleted(self: &Arc<Self>, day: Day) -> bool {
+        // A delete reaches only as far as the shard's samples do.
+        let Some((first_ms, last_ms)) = self.replicated.lock().bounds else { return false };
+        let range = TimeRange { after_ms: first_ms.max(day.first_ms()) - 1, to_ms: last_ms.min(day.last_ms()) };
+        range.after_ms < range.to_ms && self.read_view().series(&[], range, 1).is_ok_and(|series| series.is_empty())
     }
 
     /// The cold days with a damaged index that only [`Shard::repair_cold_index`] can rebuild. Waits for an entry that is being applied.

@@ -203,6 +203,34 @@ async fn damage_is_reported_until_it_is_repaired_and_an_orphan_is_kept() {
 }
 
 #[tokio::test]
+async fn a_lost_day_can_be_deleted_and_imported_again() {
+    let store = tempdir().unwrap();
+    let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    fs::remove_file(objects(&store).pop_first().unwrap()).unwrap();
+    assert_eq!(site.verify().await["damaged"].as_array().unwrap().len(), 1);
+    let (start_s, end_s) = ((site.today_ms - 5 * DAY_MS) / 1000, (site.today_ms - 4 * DAY_MS) / 1000 - 1);
+    site.post(&site.path(&format!("api/v1/admin/tsdb/delete_series?match[]=m&start={start_s}&end={end_s}.999"))).await;
+    site.post(&site.path("api/v1/admin/tsdb/clean_tombstones")).await;
+    assert_eq!(site.verify().await["damaged"], json!([]));
+    assert!(site.contents(1).await.values().all(|samples| samples.keys().all(|t| *t > end_s * 1000)));
+    site.import(SERIES, 5..6).await;
+    site.check().await;
+}
+
+#[tokio::test]
+async fn a_node_with_an_old_copy_of_the_store_is_reported() {
+    let (store, copy) = (tempdir().unwrap(), tempdir().unwrap());
+    let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
+    site.import(SERIES, 3..6).await;
+    site.await_cold(3).await;
+    assert!(Command::new("cp").arg("-a").arg(store.path().join(".")).arg(copy.path()).status().unwrap().success());
+    site.restart(2, &[&url_flag(copy.path())]);
+    site.await_warning("an old copy").await;
+}
+
+#[tokio::test]
 async fn a_query_on_any_replica_reports_a_missing_object() {
     let store = tempdir().unwrap();
     let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);

@@ -17,7 +17,8 @@ use tsdb::shard::DayVersion;
 #[derive(Debug)]
 pub(super) struct Blocks<'a> {
     node: &'a StorageHandle,
-    pub(super) reader: ObjectReader,
+    /// `None` if all samples are deleted.
+    reader: Option<ObjectReader>,
     deletes: Option<ColdDeletes>,
     paced_bytes: u64,
 }
@@ -26,10 +27,11 @@ impl<'a> Blocks<'a> {
     /// Reads an object as it is stored.
     pub(super) async fn open(node: &'a StorageHandle, local: &LocalShard, store: &Store, object: &ColdObject) -> Result<Self, ColdError> {
         let keys = keys_for(node, local, object.key)?;
-        Ok(Self { node, reader: Box::pin(ObjectReader::open(store, &keys, object)).await?, deletes: None, paced_bytes: 0 })
+        Ok(Self { node, reader: Some(Box::pin(ObjectReader::open(store, &keys, object)).await?), deletes: None, paced_bytes: 0 })
     }
 
     /// Reads a cold day without the samples that were deleted since its object was written. Also returns the version that this yields.
+    /// If nothing is left, it does not read the object, which may be lost.
     pub(super) async fn without_deleted(
         node: &'a StorageHandle,
         local: &LocalShard,
@@ -37,14 +39,29 @@ impl<'a> Blocks<'a> {
         cold: &Arc<ColdDay>,
     ) -> Result<(Self, DayVersion), ColdError> {
         let (shard, day) = (Arc::clone(&local.shard), Arc::clone(cold));
-        let deletes = task::blocking(move || shard.cold_deletes(&day)).await.map_err(ColdError::unavailable)?.ok_or(ColdError::Changed)?;
+        let read = move || (shard.is_wholly_deleted(day.object.day), shard.cold_deletes(&day));
+        let (is_wholly_deleted, deletes) = task::blocking(read).await.map_err(ColdError::unavailable)?;
+        let deletes = deletes.ok_or(ColdError::Changed)?;
+        if is_wholly_deleted && !deletes.is_empty() {
+            return Ok((Self { node, reader: None, deletes: None, paced_bytes: 0 }, deletes.version));
+        }
         let (blocks, version) = (Self::open(node, local, store, &cold.object).await?, deletes.version);
         Ok((Self { deletes: Some(deletes).filter(|deletes| !deletes.is_empty()), ..blocks }, version))
     }
 
+    pub(super) fn bytes_read(&self) -> u64 {
+        self.reader.as_ref().map_or(0, ObjectReader::bytes_read)
+    }
+
+    /// The IDs of all series in the object.
+    pub(super) fn series(&self) -> RoaringBitmap {
+        self.reader.as_ref().map(|reader| series_of(reader.directory())).unwrap_or_default()
+    }
+
     pub(super) async fn next(&mut self) -> Result<Option<BlockSeries>, ColdError> {
-        let block = Box::pin(self.reader.next_block()).await?;
-        let bytes = self.reader.bytes_read() - self.paced_bytes;
+        let Some(reader) = &mut self.reader else { return Ok(None) };
+        let block = Box::pin(reader.next_block()).await?;
+        let bytes = reader.bytes_read() - self.paced_bytes;
         self.paced_bytes += bytes;
         store::pace(self.node, bytes).await;
         let Some(deletes) = self.deletes.clone() else { return Ok(block) };

@@ -101,8 +101,7 @@ pub(super) async fn serve(node: &StorageHandle, candidate: Candidate) -> Result<
     while let Some(block) = blocks.next().await? {
         stored = compute(move || stored.with_block(&block)).await?;
     }
-    let is_same =
-        (stored.samples, blocks.reader.bytes_read()) == (samples, bytes) && stored == Box::pin(own(node, &local, &store, day)).await?;
+    let is_same = (stored.samples, blocks.bytes_read()) == (samples, bytes) && stored == Box::pin(own(node, &local, &store, day)).await?;
     // The folder may have been unmounted since the last check, so that the object is on this node's own disk.
     store::check(node).await?;
     Ok(match (is_current(&local, &object).await, is_same) {

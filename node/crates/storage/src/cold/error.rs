@@ -22,6 +22,9 @@ pub enum ColdError {
         /// The object with the ID.
         object: String,
     },
+    /// The store has the cluster's ID, but not its recent tokens.
+    #[error("the cold store lacks the cluster's recent changes: --cold.url of this node names an old copy, or the store refuses writes")]
+    Outdated,
     /// A node has `--cold.read-only`.
     #[error("the cold store is read-only (--cold.read-only)")]
     ReadOnly,

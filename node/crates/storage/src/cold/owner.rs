@@ -20,16 +20,22 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(3);
 const TOKEN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const TOKEN_INTERVAL_MAX: Duration = Duration::from_secs(600);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// How long a committed token may take to reach the store.
+const TOKEN_DELAY_MS: i64 = 60_000;
 const CONFLICT_TEXT: &str = "Two clusters have used this folder. Neither removes objects until `flotilla ctl cold resume` is run.\n";
 
 /// Runs until dropped, and keeps the last failure in `failure` until a round succeeds.
 pub(super) async fn run(node: &Arc<StorageHandle>, failure: &Mutex<Option<ColdError>>) {
     // The ID for an adoption. Attempts share it, so that they leave one object at most.
-    let (mut new_id, mut guarded_at) = (random_id(), None);
+    let (mut new_id, mut guarded_at, mut compared_at) = (random_id(), None, None);
     loop {
-        let error = Box::pin(tend(node, &mut new_id, &mut guarded_at)).await.err();
+        let error = match Box::pin(tend(node, &mut new_id, &mut guarded_at)).await {
+            Ok(()) => Box::pin(compare_token(node, &mut compared_at)).await.err(),
+            Err(error) => Some(error),
+        };
         // A missing leader or clock has its own report.
-        let shown = error.clone().filter(|error| matches!(error, ColdError::Object(_) | ColdError::WrongStore { .. }));
+        let shown =
+            error.clone().filter(|error| matches!(error, ColdError::Object(_) | ColdError::WrongStore { .. } | ColdError::Outdated));
         if let (None, Some(error)) = (std::mem::replace(&mut *failure.lock(), shown.clone()), shown) {
             tracing::error!(%error, "cannot use the cold store");
         }
@@ -69,6 +75,23 @@ async fn tend(node: &Arc<StorageHandle>, new_id: &mut String, guarded_at: &mut O
         *guarded_at = Some(Instant::now());
         Box::pin(garbage::remove_retired(node)).await?;
     }
+    Ok(())
+}
+
+/// Fails if this node's store is an old copy of the one that the leader of the meta group writes tokens to.
+async fn compare_token(node: &StorageHandle, compared_at: &mut Option<Instant>) -> Result<(), ColdError> {
+    let is_settled = node.meta().get().cold.as_ref().is_some_and(|cold| !cold.is_claiming && !cold.has_conflict);
+    if !is_settled || node.leads_meta_group() || compared_at.is_some_and(|at| at.elapsed() < token_interval(node).min(CHECK_INTERVAL_MAX)) {
+        return Ok(());
+    }
+    let Claim { cold, token, .. } = Claim::read(node, &store::store(node).await?).await?;
+    // A read-only clone finds the tokens of its original.
+    let is_expected = cold.is_claiming || cold.has_conflict || health::is_read_only(node);
+    let is_recent = |position: usize| cold.tokens.get(position + 1).is_none_or(|(_, at_ms)| node.time().latest() - at_ms < TOKEN_DELAY_MS);
+    if !is_expected && !cold.tokens.iter().position(|(own, _)| Some(own) == token.as_ref()).is_some_and(is_recent) {
+        return Err(ColdError::Outdated);
+    }
+    *compared_at = Some(Instant::now());
     Ok(())
 }
 

@@ -157,6 +157,10 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     let may_write = has_store && !health::is_read_only(node) && meta.cold_pause() != Some(Pause::Conflict);
     let to_cool = ages.days_to_cool(local, workspace, now_ms);
     let outdated = if local.shard.has_due_cold_deletes() { local.shard.cold_days_with_deletes() } else { Vec::new() };
+    let is_damaged = |cold: &&Arc<ColdDay>| local.cold.lock().is_damaged(&cold.object.stem);
+    let mut damaged =
+        outdated.iter().filter(|day| day.is_due && day.may_match).filter_map(|day| cold.days.get(&day.day)).filter(is_damaged);
+    let given_up = damaged.find(|cold| local.shard.is_wholly_deleted(cold.object.day));
     let is_due = garbage::is_due(node, &meta);
     let stems: Vec<String> =
         cold.garbage.iter().filter(|one| is_due(one.since_ms)).take(garbage::STEMS_MAX).map(|one| one.stem.clone()).collect();
@@ -174,7 +178,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
         cold.upload.as_ref().map(|upload| Job::Abandon(upload.stem.clone())),
         intact().find(|day| work.held.contains(&day.object.day)).map(|day| Job::Thaw { cold: Arc::clone(day), is_requested: true }),
         due.find(|day| !day.may_match).map(|day| Job::Advance(day.day, day.version)),
-        to_replace.filter(|_| may_write).cloned().map(Job::Replace),
+        to_replace.or(given_up).filter(|_| may_write).cloned().map(Job::Replace),
         (may_write && !stems.is_empty()).then_some(Job::Remove(stems)),
         // Recent days are queried most.
         intact().rfind(must_thaw).map(|day| Job::Thaw { cold: Arc::clone(day), is_requested: false }),

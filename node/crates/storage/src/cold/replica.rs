@@ -1,6 +1,6 @@
 //! What every replica does, whether or not it leads: it reports the damage that its reads have met, and rebuilds damaged indexes.
 
-use super::blocks::{Blocks, series_of};
+use super::blocks::Blocks;
 use super::rpc::{self, Request};
 use super::{ColdError, store};
 use crate::StorageHandle;
@@ -45,7 +45,7 @@ async fn repair(node: &StorageHandle, local: &LocalShard) -> Result<(), ColdErro
     for cold in task::blocking(move || shard.cold_days_without_index()).await.map_err(ColdError::unavailable)? {
         let store = store(node).await?;
         let (blocks, shard) = (Blocks::open(node, local, &store, &cold.object).await?, Arc::clone(&local.shard));
-        let series = series_of(blocks.reader.directory());
+        let series = blocks.series();
         task::blocking(move || shard.repair_cold_index(&cold, series)).await.map_err(ColdError::unavailable)?;
     }
     Ok(())

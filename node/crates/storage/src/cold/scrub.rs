@@ -80,7 +80,7 @@ pub(super) async fn read(leader: &Leader, object: &ColdObject) -> Result<(), Col
 async fn read_all(leader: &Leader, store: &Store, object: &ColdObject) -> Result<(), ColdError> {
     let mut blocks = Blocks::open(&leader.node, &leader.local, store, object).await?;
     while blocks.next().await?.is_some() {}
-    match blocks.reader.bytes_read() {
+    match blocks.bytes_read() {
         bytes if bytes == object.bytes => Ok(()),
         bytes => Err(ObjectError::malformed(&object.stem, format_args!("{bytes} bytes instead of {}", object.bytes)).into()),
     }
