@@ -284,8 +284,9 @@ impl Shard {
         if left_out.is_some_and(|left_out| is_taken || left_out.seen_rev != replicated.map.seen_rev) {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
         }
+        let writer = Writer::new(self, log_index, &created, is_taken).with_origin(origin, replicated.map.placement_key);
         let Written { mut verdict, shortest_distance_ms } =
-            Writer::new(self, log_index, &created, is_taken).with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
+            writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
         if let (Origin::Twin(twin), Some(distance_ms)) = (origin, shortest_distance_ms)
             && replicated.rules_version >= RulesVersion::V2
         {

@@ -6,12 +6,12 @@ use super::Shard;
 use super::apply::Fault;
 use super::cold::admitting_cold_day;
 use super::judge::{Decision, Newest, judge, newest_of, settled};
-use crate::entry::{Continuing, Created, EntryError, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
+use crate::entry::{Continuing, Created, EntryError, Origin, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
 use crate::head::{Decoded, Head, Line, join};
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
-use crate::state::{Replicated, Stored};
+use crate::state::{Replicated, Stored, hour_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use model::hash::fp128;
@@ -22,6 +22,7 @@ use model::{Labels, Timestamp};
 use parking_lot::RwLockWriteGuard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Rows after which waiting readers get their turn.
 const ROWS_PER_SECTION: usize = 1024;
@@ -56,6 +57,10 @@ pub(super) struct Writer<'a> {
     checks_known: bool,
     /// Whether samples are taken: those of a sender that the shard does not follow are passed over.
     is_taken: bool,
+    /// The hash of the sender's HA replica, as imports name it.
+    replica: Option<u64>,
+    /// Whether a sample has changed [`Replicated::import_sources`].
+    has_changed_sources: bool,
     verdict: PartVerdict,
     /// First and last timestamp written.
     written: Option<(Timestamp, Timestamp)>,
@@ -78,6 +83,8 @@ impl<'a> Writer<'a> {
             continuing: Continuing::default(),
             checks_known: true,
             is_taken,
+            replica: None,
+            has_changed_sources: false,
             verdict: PartVerdict::default(),
             written: None,
             in_day: None,
@@ -90,6 +97,12 @@ impl<'a> Writer<'a> {
     /// Starts the result with the rows that the leader removed from the part, and exempts its continuing rows from the series limits.
     pub(super) fn with_admission(self, rejected: Option<RejectedRows>, continuing: Continuing) -> Self {
         Self { verdict: rejected.map(|rows| rows.into_verdict(self.is_taken)).unwrap_or_default(), continuing, ..self }
+    }
+
+    /// Names the sender of the part.
+    pub(super) fn with_origin(self, origin: Origin<'_>, placement_key: u64) -> Self {
+        let Origin::Twin(twin) = origin else { return self };
+        Self { replica: Some(xxh3_64_with_seed(twin.replica.as_bytes(), placement_key)), ..self }
     }
 
     /// Applies a part; nothing of it if it names a series that the shard never had, or needs a cold day.
@@ -141,6 +154,9 @@ impl<'a> Writer<'a> {
         }
         drop(head);
         self.end_day(state);
+        if self.has_changed_sources {
+            Arc::make_mut(&mut state.import_sources).shrink();
+        }
         if let Some((first_ms, last_ms)) = self.written {
             state.version_days(first_ms, last_ms, self.log_index);
             self.shard.changes.lock().note(first_ms, last_ms, self.log_index);
@@ -227,6 +243,19 @@ impl<'a> Writer<'a> {
         state.count(timestamp_ms);
     }
 
+    /// Records that the hour of a written sample is no longer from one imported replica, unless that replica is the sender.
+    #[inline]
+    fn note_source(&mut self, state: &mut Replicated, head: &Head, slot: u32, timestamp_ms: Timestamp) {
+        let hour = hour_of(timestamp_ms);
+        if state.import_sources.has_hour(hour)
+            && let Some(sid) = head.series(slot).map(|series| series.sid)
+            && state.import_sources.replica(sid, hour).is_some_and(|imported| Some(imported) != self.replica)
+        {
+            Arc::make_mut(&mut state.import_sources).set(sid, hour, None, self.log_index);
+            self.has_changed_sources = true;
+        }
+    }
+
     /// Has the samples of a day counted as stored.
     fn end_day(&mut self, state: &mut Replicated) {
         if let (Some((day, samples)), Some(meter)) = (self.in_day.take(), &mut state.meter) {
@@ -307,6 +336,7 @@ impl<'a> Writer<'a> {
             }
             if matches!(decision, Decision::Append | Decision::Insert) {
                 self.count(state, sample.timestamp_ms);
+                self.note_source(state, head, slot, sample.timestamp_ms);
             }
         }
         for _ in 0..row.records {
@@ -348,6 +378,7 @@ impl<'a> Writer<'a> {
         self.verdict.histograms += u32::from(content.is_histogram());
         if decision != Decision::Unchanged {
             self.count(state, timestamp_ms);
+            self.note_source(state, head, slot, timestamp_ms);
         }
         Ok(())
     }

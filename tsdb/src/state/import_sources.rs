@@ -61,6 +61,11 @@ impl ImportSources {
         self.0.is_empty()
     }
 
+    /// Whether the replica of any series is known in an hour.
+    pub(crate) fn has_hour(&self, hour: i64) -> bool {
+        self.0.contains_key(&hour)
+    }
+
     /// Returns the replica that all stored samples of a series in an hour are from, if that is known.
     pub(crate) fn replica(&self, sid: u32, hour: i64) -> Option<u64> {
         self.0.get(&hour)?.range_of(sid).map(|(.., replica)| replica)

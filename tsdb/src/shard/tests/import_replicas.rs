@@ -80,6 +80,22 @@ fn live_samples_cover_their_time_and_deleted_ones_do_not() {
 }
 
 #[test]
+fn live_samples_after_an_import_cover_their_time_unless_they_are_of_its_replica() {
+    let hash = xxhash_rust::xxh3::xxh3_64_with_seed(b"a", KEY);
+    let a = HaReplica { name: Some(ReplicaName { cluster: 1, replica: hash }) };
+    for (sender, counts) in [("a", [9, 0, 0]), ("b", [0, 0, 9])] {
+        let mut replica = Replica::new();
+        assert_eq!(replica.import_of(a, 0, &scrapes(T0, -30..-20), 1.0), [10, 0, 0]);
+        let live: Vec<_> = scrapes(T0, -10..0).into_iter().map(|t| (series(0), t, 2.0)).collect();
+        let origin = Origin::Twin(entry::Twin { cluster: "eu", replica: sender });
+        let payload = replica.entry_by(origin, T0, 1000, &encode_rows(&live));
+        replica.apply(payload);
+        assert_eq!(replica.import_of(a, 0, &scrapes(T0 + 7000, -10..-1), 1.0), counts, "{sender}");
+        assert_eq!(replica.full_replay().contents(&[]), replica.contents(&[]));
+    }
+}
+
+#[test]
 fn c1_a_dropped_day_covers_nothing_while_its_parts_remain() {
     let mut replica = Replica::new();
     replica.import_of(UNNAMED, 0, &scrapes(MIDNIGHT - 1000, -5..1), 1.0);
