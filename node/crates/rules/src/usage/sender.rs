@@ -50,8 +50,8 @@ pub(crate) struct Outbox {
     /// The workspaces whose batch has new facts, as opposed to counts only.
     with_news: Mutex<BTreeSet<String>>,
     sequence: AtomicU64,
-    /// The contents of [`UNSENT_FILE`]. Locked while it is written.
-    listed: tokio::sync::Mutex<BTreeSet<String>>,
+    /// The contents of [`UNSENT_FILE`], once it was read. Locked while it is read or written.
+    listed: tokio::sync::Mutex<Option<BTreeSet<String>>>,
 }
 
 type Slot = tokio::sync::Mutex<Option<(u64, Batch)>>;
@@ -77,13 +77,21 @@ pub(super) fn expired_before_ms(node: &RulesHandle) -> Timestamp {
 /// Reports whether this node records queries, and sends its facts. Runs until dropped.
 pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
+        note_losses(&node).await;
+        tokio::join!(follow_meta(&node), list_news(&node), send_rounds(&node));
+    })
+}
+
+/// Notes the losses that [`UNSENT_FILE`] lists, once. A node serves other nodes before [`run`] starts, so a flush calls this too.
+async fn note_losses(node: &RulesHandle) {
+    let mut listed = node.usage_outbox().listed.lock().await;
+    if listed.is_none() {
         let path = node.config().node.data.join(UNSENT_FILE);
         let file = task::blocking(move || std::fs::read(path).unwrap_or_default()).await.unwrap_or_default();
         let lost: BTreeSet<String> = serde_json::from_slice(&file).unwrap_or_default();
         lost.iter().for_each(|workspace| node.query().usage().note_loss(workspace));
-        *node.usage_outbox().listed.lock().await = lost;
-        tokio::join!(follow_meta(&node), list_news(&node), send_rounds(&node));
-    })
+        *listed = Some(lost);
+    }
 }
 
 async fn list_news(node: &RulesHandle) {
@@ -162,15 +170,16 @@ fn unsent(node: &RulesHandle) -> BTreeSet<String> {
 
 /// Brings [`UNSENT_FILE`] up to date.
 async fn list_unsent(node: &RulesHandle) {
+    note_losses(node).await;
     let mut listed = node.usage_outbox().listed.lock().await;
     let (directory, workspaces) = (node.config().node.data.clone(), unsent(node));
     // Until the meta state is known, nothing counts as unsent.
-    if workspaces == *listed || node.meta().get().level < LEVEL_QUERY_USAGE {
+    if listed.as_ref() == Some(&workspaces) || node.meta().get().level < LEVEL_QUERY_USAGE {
         return;
     }
     let store = move || identity::replace_json(&directory, UNSENT_FILE, &workspaces).map(|()| workspaces);
     match task::blocking(store).await {
-        Ok(Ok(workspaces)) => *listed = workspaces,
+        Ok(Ok(workspaces)) => *listed = Some(workspaces),
         Ok(Err(error)) => tracing::warn!(%error, file = UNSENT_FILE, "cannot update the list of workspaces with unsent usage"),
         Err(_) => {}
     }
@@ -232,6 +241,7 @@ pub(crate) fn serve<'a>(
     Box::pin(async move {
         match request {
             Request::Flush => {
+                note_losses(node).await;
                 send(node, workspace, false).await?;
                 list_unsent(node).await;
                 Ok(None)
