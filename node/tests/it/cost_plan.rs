@@ -136,10 +136,10 @@ async fn a_plan_is_checked_again_applied_once_and_undone() {
 
     let mut edited = ctl(url, &["cost", "plan"]).unwrap();
     (edited["drop"], edited["retention"]) = (json!([{"metrics": [odd]}]), json!([{"metrics": ["idle"], "days": 2}]));
-    edited["record"] = json!([{"record": "all:panel:sum", "expr": "sum(panel"}]);
+    edited["record"] = json!([{"record": "all:panel{}", "expr": "sum(panel)"}]);
     let error = apply(&file("broken.json", &edited.to_string())).unwrap_err();
     assert!(error.contains("only partly done") && error.contains("Already changed: the retention rules"), "{error}");
-    edited["record"][0]["expr"] = json!("sum(panel)");
+    edited["record"][0]["record"] = json!("all:panel:sum");
     let edited = file("edited.json", &edited.to_string());
     let applied = apply(&edited).unwrap();
     assert_eq!([&applied["drop"], &applied["retention"], &applied["record"]], [&json!([odd]), &json!([]), &json!(["all:panel:sum"])]);
@@ -176,4 +176,12 @@ fn the_plan_for_a_node_exporter_saves_the_predicted_series_and_changes_no_panel_
     let [planned, control] = dirs.each_ref().map(|dir| start(1, dir, &[&flag, "--web.enable-admin-api"]));
     let (port, control_url) = (port.to_string(), control.urls().remove(0));
     crate::amp::run("cost_plan.py", &planned, &[("PORT", &port), ("CONTROL", &control_url), ("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"))]);
+}
+
+#[test]
+fn a_node_that_does_not_answer_fails_the_command_early() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let started = std::time::Instant::now();
+    assert!(ctl(&format!("http://{}", silent.local_addr().unwrap()), &["cost"]).is_err());
+    assert!(started.elapsed() < std::time::Duration::from_secs(30));
 }

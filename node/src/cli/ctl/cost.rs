@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// The first report of a day reads the directories of all its samples.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a node may take to show that it answers at all.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Arguments of `flotilla ctl cost`.
@@ -107,7 +109,11 @@ struct Workspace<'a> {
 }
 
 impl<'a> Workspace<'a> {
-    fn new(args: &CtlArgs, command: &'a CostArgs) -> Result<Self, CtlError> {
+    /// Fails early if the node does not answer, because [`TIMEOUT`] is long. Any status counts as an answer.
+    async fn connect(args: &CtlArgs, command: &'a CostArgs) -> Result<Self, CtlError> {
+        let probe = Caller::of(&args.url, &args.trust.trust(), args.credentials(), PROBE_TIMEOUT)?;
+        let no_query: [(&str, String); 0] = [];
+        probe.client.ask(super::Method::GET, &format!("{}/-/healthy", probe.url), &no_query, &probe.credentials).await?;
         Ok(Self { caller: Caller::of(&args.url, &args.trust.trust(), args.credentials(), TIMEOUT)?, id: &command.workspace })
     }
 
@@ -126,7 +132,7 @@ pub(super) async fn run(args: &CtlArgs, command: &CostArgs) -> Result<String, Ct
     if command.command.is_some() && command.filter.is_set() {
         return Err(CtlError::Refused("--match, --state and --limit apply only to `ctl cost` without a subcommand".to_owned()));
     }
-    let workspace = Workspace::new(args, command)?;
+    let workspace = Workspace::connect(args, command).await?;
     let Output { data, text } = match &command.command {
         None => report::run(&workspace, &command.filter).await,
         Some(CostCommand::Dashboards(dashboards)) => readers::dashboards(&workspace, dashboards).await,
@@ -143,7 +149,7 @@ pub(super) async fn run(args: &CtlArgs, command: &CostArgs) -> Result<String, Ct
 /// Describes the samples that the command would discard.
 pub(super) async fn loss(args: &CtlArgs, command: &CostArgs) -> Result<Option<String>, CtlError> {
     let Some(CostCommand::Apply(apply)) = &command.command else { return Ok(None) };
-    apply::loss(&Workspace::new(args, command)?, apply).await
+    apply::loss(&Workspace::connect(args, command).await?, apply).await
 }
 
 fn decode<T: DeserializeOwned>(data: &Value) -> Result<T, CostError> {

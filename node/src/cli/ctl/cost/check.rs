@@ -51,6 +51,9 @@ pub(super) fn merge(plan: &Plan, report: &Report, stored: &Stored, is_acknowledg
         } else if check.metrics.get(record.as_str()).is_some_and(|metric| metric.series > 0) {
             check.refuse(record, "a metric of this name exists; choose another name");
         }
+        if let Err(error) = promql::parse_with(expr, promql::Options::ALL) {
+            check.refuse(record, &format!("its expression is not valid: {error}"));
+        }
         let mut words = expr.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '_' | ':'));
         if let Some(dropped) = words.find(|word| wanted.drops.contains_key(*word)) {
             check.refuse(record, &format!("its expression names {dropped}, which is dropped"));
@@ -176,6 +179,7 @@ pub(super) mod tests {
             ("drop: [{metrics: [new]}]", Some("unknown")),
             ("retention: [{metrics: [new], days: 99}]", Some("unknown")),
             ("drop: [{metrics: [gone]}]", Some("no such metric")),
+            ("record: [{record: r, expr: sum(up}]", Some("not valid")),
             ("record: [{record: idle, expr: up}]", Some("exists")),
         ] {
             let error = merged(rest, &sample(), &Stored::default(), false).err();
