@@ -120,6 +120,20 @@ mod tests {
     }
 
     #[test]
+    fn removing_an_unreachable_store_restarts_the_observation() {
+        let mut state = cluster(LEVEL_QUERY_USAGE);
+        report(&mut state, 1, true, T0);
+        for store in 4..=5 {
+            crate::testing::register(&mut state, store, "");
+        }
+        state.silent.insert(5);
+        state.apply(MetaCommand::RemoveStore { store_id: 4 });
+        assert_eq!(since_ms(&state), Some(T0));
+        state.apply(MetaCommand::RemoveStore { store_id: 5 });
+        assert_eq!((since_ms(&state), report(&mut state, 5, true, T0 + 9)), (None, Some(T0 + 9)));
+    }
+
+    #[test]
     fn a_jump_of_the_clocks_restarts_the_observation() {
         let mut state = cluster(LEVEL_QUERY_USAGE);
         report(&mut state, 1, true, T0);

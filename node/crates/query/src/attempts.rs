@@ -13,6 +13,7 @@ use crate::frontend;
 use parking_lot::Mutex;
 use std::time::Duration;
 use storage::read::downloads::Downloaded;
+use storage::read::fragment_service::ReadError;
 use storage::read::memory::{Admission, Claim};
 use tokio::time::Instant;
 
@@ -21,7 +22,10 @@ use tokio::time::Instant;
 pub(crate) enum Class {
     Query,
     /// Has a larger part of the reserve. The rule evaluator limits how many slots rules take.
-    Rule,
+    Rule {
+        /// Without this, a rule that needs the cold store fails with [`ReadError::NeedsDownload`].
+        may_download: bool,
+    },
     /// A streamed remote read, which has a stream slot.
     Stream,
 }
@@ -39,7 +43,7 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub(crate) fn new(node: &QueryHandle, class: Class) -> Self {
-        let admission = node.admit_read(class == Class::Rule);
+        let admission = node.admit_read(matches!(class, Class::Rule { .. }));
         Self { class, admission, slot: Mutex::default(), large_slot: None, cold_slot: None, queued: Duration::ZERO }
     }
 
@@ -55,6 +59,9 @@ impl Attempts {
         active.waits();
         if self.admission.downloads().is_allowed() {
             (*self.slot.get_mut(), self.large_slot) = (None, None);
+            if self.class == (Class::Rule { may_download: false }) {
+                return Err(ReadError::NeedsDownload.into());
+            }
             if self.class == Class::Query && self.cold_slot.is_none() {
                 self.cold_slot = Some(frontend::wait_for_extra_slot(node.cold_slots(), workspaces, active, deadline).await?);
             }

@@ -100,17 +100,18 @@ pub fn run<'a>(node: &'a QueryHandle, workspaces: &'a Federation, request: Query
 /// As [`run`], for a rule, whose text is already parsed. Rules have a reserve of memory, and blocked queries do not apply to them.
 ///
 /// # Errors
-/// See [`QueryError`].
+/// See [`QueryError`]. Without `may_download`, a rule fails if it needs the cold store.
 pub fn run_parsed<'a>(
     node: &'a QueryHandle,
     workspaces: &'a Federation,
     request: QueryRequest,
     expr: &'a Expr,
+    may_download: bool,
 ) -> BoxFuture<'a, Result<Answer, QueryError>> {
     Box::pin(async move {
         let began = Instant::now();
         charge(node, workspaces).await?;
-        run_charged(node, workspaces, request, expr, began, Class::Rule).await
+        run_charged(node, workspaces, request, expr, began, Class::Rule { may_download }).await
     })
 }
 
@@ -123,7 +124,7 @@ async fn run_charged(
     class: Class,
 ) -> Result<Answer, QueryError> {
     let plan = Plan::new(expr, request.params)?;
-    if class != Class::Rule {
+    if !matches!(class, Class::Rule { .. }) {
         crate::usage::note_query(node, workspaces, &request.text, &plan);
     }
     check_length(workspaces, &plan)?;

@@ -102,6 +102,12 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
     let error = site.error(&format!("{all}&timeout=8s"), StatusCode::SERVICE_UNAVAILABLE).await;
     assert!(error.starts_with(&days) && error.ends_with("did not answer in time"), "{error}");
     assert!(site.take_reads().0 <= 3, "no request is repeated");
+    let cold_rule = format!("{{record: cold, expr: 'sum(count_over_time({METRIC}[9d]))'}}");
+    let group = format!("name: g\ninterval: 1s\nrules: [{cold_rule}, {cold_rule}, {{record: recent, expr: vector(1)}}]");
+    succeed(Method::POST, site.url("/prometheus/config/v1/rules/n"), group).await;
+    let is_recorded = || async { site.get("/api/v1/query?query=recent").await.1["data"]["result"].get(0).map(drop) };
+    eventually_async("a rule behind the cold ones is evaluated", is_recorded).await;
+    succeed(Method::DELETE, site.url("/prometheus/config/v1/rules/n"), "").await;
     site.bucket.lock().is_hanging = false;
 
     let segment = site.bucket.names(&format!("{}_", site.date(1))).into_iter().find(|name| name.ends_with(".0")).unwrap();

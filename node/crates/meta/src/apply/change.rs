@@ -203,6 +203,10 @@ impl MetaState {
         }
         self.removed_stores.insert(store_id, store.report.incarnation.clone());
         self.stores.remove(&store_id);
+        if self.silent.contains(&store_id) && !self.observation.is_empty() {
+            // It may have had unsent queries. Another node withdraws this, which restarts the observation.
+            self.observation.untracked.insert(store_id);
+        }
         self.revision += 1;
         MetaResponse::Done
     }

@@ -66,6 +66,8 @@ impl From<QueryError> for Failure {
 pub(super) struct Lanes {
     fast: Semaphore,
     slow: Semaphore,
+    /// For rules that wait for the cold store.
+    cold: Semaphore,
 }
 
 /// What a query returned and cost.
@@ -88,14 +90,18 @@ pub(super) struct Querier<'a> {
     params: QueryParams,
     /// Until when a query waits for the workspace's query rate.
     throttle_deadline: Instant,
+    /// Until when queries wait for the cold store. It leaves half of the time to the other rules of the slot.
+    download_deadline: Instant,
 }
 
 impl<'a> Querier<'a> {
     pub(super) fn new(node: &'a RulesHandle, workspace: &Arc<Workspace>, time_ms: Timestamp, throttle_deadline: Instant) -> Self {
         let config = &node.config().query;
         let slots = config.max_concurrency;
-        let new_lanes =
-            || Arc::new(Lanes { fast: Semaphore::new(slots.div_ceil(2)), slow: Semaphore::new(slots.div_ceil(4).min(cores())) });
+        let new_lanes = || {
+            let (fast, slow) = (Semaphore::new(slots.div_ceil(2)), Semaphore::new(slots.div_ceil(4).min(cores())));
+            Arc::new(Lanes { fast, slow, cold: Semaphore::new(node.config().cold.query_concurrency) })
+        };
         let lanes = node.rule_cache().with(&workspace.record.id, |cache| Arc::clone(cache.lanes.get_or_insert_with(new_lanes)));
         let params = QueryParams {
             lookback_ms: super::slots::millis(config.lookback_delta),
@@ -105,7 +111,9 @@ impl<'a> Querier<'a> {
             ..QueryParams::instant(time_ms)
         };
         let workspaces = Federation::new(vec![(Arc::clone(workspace), Scope::default())]);
-        Self { node, workspaces, refusal: None, lanes, params, throttle_deadline }
+        let now = Instant::now();
+        let download_deadline = now + throttle_deadline.saturating_duration_since(now) / 2;
+        Self { node, workspaces, refusal: None, lanes, params, throttle_deadline, download_deadline }
     }
 
     /// Reads the `source_tenants` of `group`, if it has any, in place of its own workspace.
@@ -190,13 +198,32 @@ impl<'a> Querier<'a> {
         loop {
             let permit = lane.acquire().await;
             let (began, request) = (Instant::now(), self.request(text, params));
-            match Box::pin(frontend::run_parsed(self.node.query(), &self.workspaces, request, expr)).await {
+            match Box::pin(frontend::run_parsed(self.node.query(), &self.workspaces, request, expr, false)).await {
                 Ok(answer) => return (Ok(answer.result.into_output()), answer.timings.prepared + answer.timings.evaluated),
+                Err(QueryError::Read(ReadError::NeedsDownload)) => {
+                    drop(permit);
+                    return (Box::pin(self.answer_from_cold_store(text, expr, params)).await, began.elapsed());
+                }
                 Err(QueryError::RateExceeded) if Instant::now() < self.throttle_deadline => drop(permit),
                 Err(error) => return (Err(error), began.elapsed()),
             }
             tokio::time::sleep(RATE_LIMIT_PAUSE).await;
         }
+    }
+
+    /// Runs a query that must download. A store that hangs fails the rule, and delays neither other groups nor the next slot.
+    async fn answer_from_cold_store(&self, text: &Arc<str>, expr: &Expr, params: QueryParams) -> Result<QueryOutput, QueryError> {
+        let answer = async {
+            let _permit = self.lanes.cold.acquire().await;
+            loop {
+                match frontend::run_parsed(self.node.query(), &self.workspaces, self.request(text, params), expr, true).await {
+                    Err(QueryError::RateExceeded) => tokio::time::sleep(RATE_LIMIT_PAUSE).await,
+                    answer => return answer,
+                }
+            }
+        };
+        let too_late = |_| ReadError::Cold { reason: "the cold days of the rule were not read within half of its interval".to_owned() };
+        Ok(tokio::time::timeout_at(self.download_deadline, answer).await.map_err(too_late)??.result.into_output())
     }
 
     /// Evaluates the argument of the template function `query`.
