@@ -87,7 +87,7 @@ fn live_samples_after_an_import_cover_their_time_unless_they_are_of_its_replica(
         let mut replica = Replica::new();
         assert_eq!(replica.import_of(a, 0, &scrapes(T0, -30..-20), 1.0), [10, 0, 0]);
         let live: Vec<_> = scrapes(T0, -10..0).into_iter().map(|t| (series(0), t, 2.0)).collect();
-        let origin = Origin::Twin(entry::Twin { cluster: "eu", replica: sender });
+        let origin = Origin::Twin(Twin { cluster: "eu", replica: sender });
         let payload = replica.entry_by(origin, T0, 1000, &encode_rows(&live));
         replica.apply(payload);
         assert_eq!(replica.import_of(a, 0, &scrapes(T0 + 7000, -10..-1), 1.0), counts, "{sender}");

@@ -84,7 +84,7 @@ async fn compare_token(node: &StorageHandle, compared_at: &mut Option<Instant>) 
     if !is_settled || node.leads_meta_group() || compared_at.is_some_and(|at| at.elapsed() < token_interval(node).min(CHECK_INTERVAL_MAX)) {
         return Ok(());
     }
-    let Claim { cold, token, .. } = Claim::read(node, &store::store(node).await?).await?;
+    let Claim { cold, token, .. } = Claim::read(node, &store(node).await?).await?;
     // A read-only clone finds the tokens of its original.
     let is_expected = cold.is_claiming || cold.has_conflict || health::is_read_only(node);
     let is_recent = |position: usize| cold.tokens.get(position + 1).is_none_or(|(_, at_ms)| node.time().latest() - at_ms < TOKEN_DELAY_MS);
