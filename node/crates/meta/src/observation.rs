@@ -121,16 +121,18 @@ mod tests {
 
     #[test]
     fn removing_an_unreachable_store_restarts_the_observation() {
-        let mut state = cluster(LEVEL_QUERY_USAGE);
-        report(&mut state, 1, true, T0);
-        for store in 4..=5 {
-            crate::testing::register(&mut state, store, "");
+        let mut state = cluster(1);
+        for disk in ["disk-4", "disk-5"] {
+            crate::testing::make_known(&mut state, disk, None);
         }
-        state.silent.insert(5);
-        state.apply(MetaCommand::RemoveStore { store_id: 4 });
+        state.level = LEVEL_QUERY_USAGE;
+        report(&mut state, 1, true, T0);
+        let [reachable, unreachable] = [3, 4].map(|position| *state.stores.keys().nth(position).unwrap());
+        state.silent.insert(unreachable);
+        state.apply(MetaCommand::RemoveStore { store_id: reachable });
         assert_eq!(since_ms(&state), Some(T0));
-        state.apply(MetaCommand::RemoveStore { store_id: 5 });
-        assert_eq!((since_ms(&state), report(&mut state, 5, true, T0 + 9)), (None, Some(T0 + 9)));
+        state.apply(MetaCommand::RemoveStore { store_id: unreachable });
+        assert_eq!((since_ms(&state), report(&mut state, unreachable, true, T0 + 9)), (None, Some(T0 + 9)));
     }
 
     #[test]

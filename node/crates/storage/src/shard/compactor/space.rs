@@ -9,9 +9,13 @@ use model::ShardId;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::db::Allowance;
 use tsdb::error::StoreError;
+
+/// How long RocksDB may need to notice that a full disk has room again. It looks every five seconds.
+const RECOVERY: Duration = Duration::from_secs(10);
 
 /// What the compactor remembers between rounds.
 #[derive(Debug, Default)]
@@ -22,6 +26,8 @@ pub(super) struct Space {
     paused: HashMap<ShardId, Instant>,
     /// Whether the files of the Raft log may hold purged entries with the labels of forgotten series.
     is_log_due: bool,
+    /// The failed flushes and compactions as of the last round.
+    background_errors: u64,
 }
 
 impl Space {
@@ -29,6 +35,11 @@ impl Space {
     pub(super) async fn free(&mut self, node: &Arc<StorageHandle>) -> bool {
         self.measured.retain(|shard| node.shards().get(*shard).is_some());
         self.paused.retain(|_, until| *until > Instant::now());
+        let errors = node.db().background_errors();
+        if std::mem::replace(&mut self.background_errors, errors) < errors {
+            // RocksDB refuses writes until it has recovered, and a change of a manifest that fails stops the process.
+            self.paused.extend(node.shards().all().iter().map(|local| (local.id, Instant::now() + RECOVERY)));
+        }
         // The other half is for the log and for checkpoints.
         let room_bytes = node.disk_state().free_bytes() / 2;
         let is_ready =
