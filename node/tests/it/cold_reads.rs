@@ -116,6 +116,10 @@ impl Site {
         eventually_async("the workspace has a cold tier", configure).await;
         let is_cold = |one: &Value| one["id"] == workspace && one["coldDays"] == DAYS;
         eventually("the days are cold", || self.ctl("cold status")?["workspaces"].as_array()?.iter().any(is_cold).then_some(()));
+        // Until a checkpoint, which this forces, imported samples are still read from the head.
+        let url = self.url(&format!("/workspaces/{workspace}/api/v1/admin/tsdb/clean_tombstones"));
+        let flush = || async { send(Method::POST, url.clone(), Vec::new()).await.0.is_success().then_some(()) };
+        eventually_async("the head is flushed", flush).await;
         self.take_reads();
     }
 

@@ -15,6 +15,7 @@ async fn cooled(store: &TempDir, flags: &[&str]) -> Site {
     let mut site = Site::start(1, store, flags);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
+    site.flush().await;
     site
 }
 
@@ -208,6 +209,7 @@ async fn a_lost_day_can_be_deleted_and_imported_again() {
     let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
+    site.flush().await;
     fs::remove_file(objects(&store).pop_first().unwrap()).unwrap();
     assert_eq!(site.verify().await["damaged"].as_array().unwrap().len(), 1);
     let (start_s, end_s) = ((site.today_ms - 5 * DAY_MS) / 1000, (site.today_ms - 4 * DAY_MS) / 1000 - 1);
@@ -236,6 +238,7 @@ async fn a_query_on_any_replica_reports_a_missing_object() {
     let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
+    site.flush().await;
     for (node, directory) in objects(&store).into_iter().enumerate() {
         fs::remove_file(directory).unwrap();
         let end_ms = site.today_ms + (node as i64 - 4) * DAY_MS - 1000;

@@ -232,6 +232,11 @@ impl Site {
     }
 
     /// Waits until the cluster is unhealthy for this reason.
+    /// Forces a checkpoint on all replicas. Until one, imported samples of a cold day are still read from the head.
+    pub(super) async fn flush(&self) {
+        self.post(&self.path("api/v1/admin/tsdb/clean_tombstones")).await;
+    }
+
     pub(super) async fn await_warning(&self, text: &str) {
         let ask = || async {
             let status = self.send(0, Method::GET, "/cluster/status", Vec::new()).await;
