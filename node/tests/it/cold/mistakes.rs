@@ -228,6 +228,9 @@ async fn a_node_with_an_old_copy_of_the_store_is_reported() {
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     assert!(Command::new("cp").arg("-a").arg(store.path().join(".")).arg(copy.path()).status().unwrap().success());
+    // Another node must lead the meta group. The leader would report a second cluster.
+    site.nodes[2].kill();
+    site.configure(json!({"coldAfterDays": 2})).await;
     site.restart(2, &[&url_flag(copy.path())]);
     site.await_warning("an old copy").await;
 }
