@@ -168,9 +168,9 @@ pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T
 }
 
 /// Ports of one test process, the one that it holds its block by included.
-const BLOCK: u16 = 1280;
+const BLOCK: u16 = 1536;
 /// Blocks lie below the range from which the system gives out ports, so that no connection takes one between a look and a node's start.
-const BLOCKS: std::ops::Range<u16> = 0..9;
+const BLOCKS: std::ops::Range<u16> = 0..8;
 const FIRST_BLOCK: u16 = 20_000;
 
 /// The first of `count` ports in a row that nothing listens on and no other test is given, of this process or of another: a node that
