@@ -6,7 +6,7 @@
 //! batch:   day u16 | columns n, column* | series*                       (fixed-size integers are little-endian)
 //! column:  samples n | first_ms - start of the day n | last_ms - first_ms n | length n, times
 //! series:  fp128 u128 | placement u64 | length n, labels | [replica] | page+ | 0
-//! replica: 0 | 0, or 0 | 1 | cluster u64 | replica u64                 (from feature level 9 on)
+//! replica: 0 | 0 | replica u64, or 0 | 1 | cluster u64 | replica u64   (from feature level 9 on)
 //! page:    column number + 1 n | length n, values
 //! ```
 //!
@@ -38,29 +38,19 @@ const PAGE_HISTOGRAMS_MAX: usize = 120;
 /// Weight at which a page of histograms ends.
 const PAGE_WEIGHT_MAX: usize = 1 << 16;
 
-/// Marks a series as scraped by one replica of an HA pair. Its samples do not interleave with stored ones.
+/// Marks a series as scraped by one replica of an HA pair. Its samples do not interleave with those of other sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HaReplica {
-    /// `None` if the client has removed the labels that name it.
-    pub name: Option<ReplicaName>,
-}
-
-/// The hashes of the labels that name an HA replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaName {
-    /// The same for all replicas of a pair.
-    pub cluster: u64,
-    /// Distinguishes them.
+    /// The hash of the name of the pair. `None` if the request names the replica, and not the labels of the series.
+    pub cluster: Option<u64>,
+    /// The hash of the name of the replica.
     pub replica: u64,
 }
 
 impl HaReplica {
     fn write(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&[0, u8::from(self.name.is_some())]);
-        if let Some(ReplicaName { cluster, replica }) = self.name {
-            out.extend_from_slice(&cluster.to_le_bytes());
-            out.extend_from_slice(&replica.to_le_bytes());
-        }
+        out.extend_from_slice(&[0, u8::from(self.cluster.is_some())]);
+        out.extend(self.cluster.into_iter().chain([self.replica]).flat_map(u64::to_le_bytes));
     }
 }
 

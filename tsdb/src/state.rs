@@ -21,7 +21,7 @@ pub(crate) use day_versions::DayVersions;
 pub(crate) use elections::{Elections, Heard, Probe};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
 pub(crate) use import_elections::{IMPORT_FAILOVER_MS, ImportElections};
-pub(crate) use import_sources::{ImportSources, hour_of};
+pub(crate) use import_sources::{ImportSources, Minutes, Source as ImportSource, hour_of, minute_of};
 pub(crate) use lines::LineReader;
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
 pub(crate) use meter::{Active, Meter};

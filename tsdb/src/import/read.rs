@@ -2,7 +2,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
-use super::{HaReplica, ReplicaName};
+use super::HaReplica;
 use crate::chunk::{PAGE_SAMPLES, PageCoder, Samples};
 use crate::error::Corruption;
 use crate::rows::labels_of;
@@ -141,10 +141,10 @@ fn read_replica(r: &mut Reader<'_>) -> Result<Option<HaReplica>, Corruption> {
     if r.rest().first() != Some(&0) {
         return Ok(None);
     }
-    let name = match r.array::<2>()? {
+    let cluster = match r.array::<2>()? {
         [_, 0] => None,
-        [_, 1] => Some(ReplicaName { cluster: r.u64_le()?, replica: r.u64_le()? }),
+        [_, 1] => Some(r.u64_le()?),
         _ => return Err(Corruption::new("HA replica of an imported series")),
     };
-    Ok(Some(HaReplica { name }))
+    Ok(Some(HaReplica { cluster, replica: r.u64_le()? }))
 }

@@ -44,8 +44,8 @@ fn marks_of_ha_replicas_have_golden_bytes() {
     let labels = [1, b'a', 1, b'b'];
     let (head, pages) = plain.split_at(plain.windows(4).position(|bytes| bytes == labels).unwrap() + 4);
     let named = [0, 1, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
-    for (name, mark) in [(None, &[0u8, 0][..]), (Some(ReplicaName { cluster: 3, replica: 4 }), &named[..])] {
-        let (mut writer, ha_replica) = (BatchWriter::new(DAY), Some(HaReplica { name }));
+    for (cluster, mark) in [(None, &[0u8, 0, 4, 0, 0, 0, 0, 0, 0, 0][..]), (Some(3), &named[..])] {
+        let (mut writer, ha_replica) = (BatchWriter::new(DAY), Some(HaReplica { cluster, replica: 4 }));
         writer.add_marked(&mut PageCoder::default(), Identity { fp128: 0, placement: 2 }, &labels, ha_replica, Run::Floats(&times, &[1.0]));
         let marked = writer.finish().remove(0);
         assert_eq!(marked.to_vec(), [head, mark, pages].concat());

@@ -21,7 +21,7 @@ use crate::head::{EncodedPage, Line, Series, content_at, join};
 use crate::import::{Batch, BatchPage, BatchSeries, Run};
 use crate::record::{Content, Record};
 use crate::rows::labels_of;
-use crate::state::{Deleted, Replicated, hour_of, is_on};
+use crate::state::{Deleted, Replicated, is_on};
 use crate::store::Day;
 use crate::verdict::{Excess, FirstError, PartVerdict, Refusal, SeriesLimit};
 use duplicates::REACH_MS;
@@ -70,7 +70,7 @@ impl Shard {
             for series in section {
                 let existing = Existing::of(self, series, &stored, 0);
                 let mut comparison = Comparison::default();
-                if replica::needs_comparison(series, &existing) {
+                if series.ha_replica.is_some() && existing.slot.is_some() {
                     let around = match &mut around {
                         Some(around) => around,
                         unread @ None => unread.insert(store.read(section, REACH_MS)?),
@@ -144,7 +144,7 @@ impl<'a> Importer<'a> {
         state: &mut Replicated,
         series: &BatchSeries<'_>,
         mut existing: Existing<'_>,
-        Comparison { duplicates, foreign_hours }: &Comparison,
+        Comparison { duplicates, foreign }: &Comparison,
     ) -> Result<(), Fault> {
         let labels = labels_of(series.labels)?;
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
@@ -166,10 +166,10 @@ impl<'a> Importer<'a> {
             self.pending.add_series(series.labels);
         }
         let (sid, accepted) = (existing.sid.unwrap_or(state.next_sid), self.verdict.accepted);
-        let hours = pages.first().zip(pages.last()).map(|(first, last)| hour_of(first.first_ms)..=hour_of(last.last_ms));
+        let hours = self.hours_of(state, (series, sid), &pages)?;
         self.store(state, (series, existing.slot), labels, pages)?;
-        if let Some(hours) = hours.filter(|_| self.verdict.accepted > accepted) {
-            self.note_source(state, (series, sid), hours, foreign_hours);
+        if self.verdict.accepted > accepted {
+            self.note_source(state, (series, sid), hours, foreign);
         }
         self.ordinal += 1;
         Ok(())

@@ -11,7 +11,7 @@ use crate::head::{Decoded, Head, Line, join};
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
-use crate::state::{Replicated, Stored, hour_of};
+use crate::state::{Replicated, Stored, hour_of, minute_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
 use model::hash::fp128;
@@ -243,15 +243,16 @@ impl<'a> Writer<'a> {
         state.count(timestamp_ms);
     }
 
-    /// Records that the hour of a written sample is no longer from one imported replica, unless that replica is the sender.
+    /// Records a written sample as foreign to the imported replicas of its series, except to its sender.
     #[inline]
     fn note_source(&mut self, state: &mut Replicated, head: &Head, slot: u32, timestamp_ms: Timestamp) {
         let hour = hour_of(timestamp_ms);
         if state.import_sources.has_hour(hour)
             && let Some(sid) = head.series(slot).map(|series| series.sid)
-            && state.import_sources.replica(sid, hour).is_some_and(|imported| Some(imported) != self.replica)
+            && let minute = minute_of(timestamp_ms)
+            && state.import_sources.of(sid, hour).iter().any(|source| Some(source.replica) != self.replica && source.foreign & minute == 0)
         {
-            Arc::make_mut(&mut state.import_sources).set(sid, hour, None, self.log_index);
+            Arc::make_mut(&mut state.import_sources).add_samples((sid, hour), minute, self.replica, self.log_index);
             self.has_changed_sources = true;
         }
     }

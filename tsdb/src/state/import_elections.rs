@@ -8,7 +8,7 @@
 //! ```
 
 use crate::error::Corruption;
-use crate::import::ReplicaName;
+use crate::import::HaReplica;
 use crate::wire::Reader;
 use model::Timestamp;
 use std::collections::BTreeMap;
@@ -31,20 +31,21 @@ pub(crate) struct ImportElections(BTreeMap<u64, Elected>);
 
 impl ImportElections {
     /// Whether another replica of the cluster is elected at `timestamp_ms`.
-    pub(crate) fn is_standby(&self, name: ReplicaName, timestamp_ms: Timestamp) -> bool {
-        let other = self.0.get(&name.cluster).filter(|elected| elected.replica != name.replica);
+    pub(crate) fn is_standby(&self, name: HaReplica, timestamp_ms: Timestamp) -> bool {
+        let other = name.cluster.and_then(|cluster| self.0.get(&cluster)).filter(|elected| elected.replica != name.replica);
         other.is_some_and(|elected| elected.last_ms.abs_diff(timestamp_ms) <= IMPORT_FAILOVER_MS)
     }
 
     /// Records that the entry `log_index` stored samples of a replica up to `last_ms`.
-    pub(crate) fn elect(&mut self, name: ReplicaName, last_ms: Timestamp, log_index: u64) {
+    pub(crate) fn elect(&mut self, name: HaReplica, last_ms: Timestamp, log_index: u64) {
+        let Some(cluster) = name.cluster else { return };
         if self.0.len() >= CLUSTERS_MAX
-            && !self.0.contains_key(&name.cluster)
+            && !self.0.contains_key(&cluster)
             && let Some(oldest) = self.0.iter().min_by_key(|(_, elected)| elected.log_index).map(|(cluster, _)| *cluster)
         {
             self.0.remove(&oldest);
         }
-        self.0.insert(name.cluster, Elected { replica: name.replica, last_ms, log_index });
+        self.0.insert(cluster, Elected { replica: name.replica, last_ms, log_index });
     }
 
     pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
@@ -67,7 +68,7 @@ mod tests {
     #[test]
     fn record_has_golden_bytes() {
         let (mut elections, mut read, mut bytes) = (ImportElections::default(), ImportElections::default(), Vec::new());
-        elections.elect(ReplicaName { cluster: 1, replica: 2 }, 3, 4);
+        elections.elect(HaReplica { cluster: Some(1), replica: 2 }, 3, 4);
         elections.write(|record| bytes.extend_from_slice(record));
         assert_eq!(bytes, [1, 2, 3, 4].map(|n: u8| [n, 0, 0, 0, 0, 0, 0, 0]).concat());
         read.read(&mut Reader::new(&bytes)).unwrap();
@@ -78,9 +79,9 @@ mod tests {
     fn the_cluster_that_was_imported_longest_ago_is_forgotten() {
         let mut elections = ImportElections::default();
         for (log_index, cluster) in (0..).zip((0..CLUSTERS_MAX as u64).chain([0, 5000])) {
-            elections.elect(ReplicaName { cluster, replica: 1 }, 0, log_index);
+            elections.elect(HaReplica { cluster: Some(cluster), replica: 1 }, 0, log_index);
         }
-        let is_known = [0, 1, 2, 5000].map(|cluster| elections.is_standby(ReplicaName { cluster, replica: 2 }, 0));
+        let is_known = [0, 1, 2, 5000].map(|cluster| elections.is_standby(HaReplica { cluster: Some(cluster), replica: 2 }, 0));
         assert_eq!((is_known, elections.0.len()), ([true, false, true, true], CLUSTERS_MAX));
     }
 }

@@ -1,9 +1,9 @@
-//! The hours in which all stored samples of a series were imported from one named HA replica.
+//! The minutes in which all stored samples of a series were imported from one HA replica.
 //!
 //! Stored samples do not name their replica. Without this state, the even and the odd samples of one replica would look like two replicas.
 //!
 //! ```text
-//! record: hour i64 | log index u64 | first series ID n | last series ID n | replica u64
+//! record: hour i64 | log index u64 | first series ID n | last series ID n | replicas n, (replica u64 | foreign minutes n)*
 //! ```
 
 use crate::error::Corruption;
@@ -11,44 +11,63 @@ use crate::wire::{Reader, put_varint};
 use model::Timestamp;
 use std::collections::BTreeMap;
 
-const HOUR_MS: i64 = 3_600_000;
+const MINUTE_MS: i64 = 60_000;
+const HOUR_MS: i64 = 60 * MINUTE_MS;
 /// The ranges of series IDs of a shard. With more, the hours that were imported longest ago are forgotten.
 const RANGES_MAX: usize = 1 << 16;
+/// The replicas of a series in an hour. One more replaces the first.
+const REPLICAS_MAX: usize = 4;
+
+/// A set of the minutes of an hour, with a bit for each.
+pub(crate) type Minutes = u64;
 
 /// Returns the number of the hour that contains a timestamp.
 pub(crate) fn hour_of(timestamp_ms: Timestamp) -> i64 {
     timestamp_ms.div_euclid(HOUR_MS)
 }
 
+/// Returns the minute of its hour that contains a timestamp.
+pub(crate) fn minute_of(timestamp_ms: Timestamp) -> Minutes {
+    1 << (timestamp_ms.rem_euclid(HOUR_MS) / MINUTE_MS)
+}
+
+/// A replica that has imported samples of a series in an hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) replica: u64,
+    /// The minutes with samples that may be from elsewhere.
+    pub(crate) foreign: Minutes,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Hour {
     /// The last entry that changed the ranges.
     log_index: u64,
-    /// The last series ID and the replica of each range, by its first ID. Adjacent ranges have different replicas.
-    ranges: BTreeMap<u32, (u32, u64)>,
+    /// The last series ID and the sources of each range, by its first ID. Adjacent ranges have different sources.
+    ranges: BTreeMap<u32, (u32, Vec<Source>)>,
 }
 
 impl Hour {
-    fn range_of(&self, sid: u32) -> Option<(u32, u32, u64)> {
-        let (first, (last, replica)) = self.ranges.range(..=sid).next_back()?;
-        (sid <= *last).then_some((*first, *last, *replica))
+    fn range_of(&self, sid: u32) -> Option<(u32, u32, &[Source])> {
+        let (first, (last, sources)) = self.ranges.range(..=sid).next_back()?;
+        (sid <= *last).then_some((*first, *last, sources))
     }
 
     fn remove(&mut self, sid: u32) {
-        let Some((first, last, replica)) = self.range_of(sid) else { return };
-        self.ranges.remove(&first);
-        self.ranges.extend((first < sid).then(|| (first, (sid - 1, replica))));
-        self.ranges.extend((sid < last).then(|| (sid + 1, (last, replica))));
+        let Some((first, ..)) = self.range_of(sid) else { return };
+        let Some((last, sources)) = self.ranges.remove(&first) else { return };
+        self.ranges.extend((first < sid).then(|| (first, (sid - 1, sources.clone()))));
+        self.ranges.extend((sid < last).then(|| (sid + 1, (last, sources))));
     }
 
     /// Adds a series that is in no range.
-    fn insert(&mut self, sid: u32, replica: u64) {
-        let neighbor = |sid: Option<u32>| self.range_of(sid?).filter(|(_, _, other)| *other == replica);
+    fn insert(&mut self, sid: u32, sources: Vec<Source>) {
+        let neighbor = |sid: Option<u32>| self.range_of(sid?).filter(|(.., other)| *other == sources).map(|(first, last, _)| (first, last));
         let (before, after) = (neighbor(sid.checked_sub(1)), neighbor(sid.checked_add(1)));
-        if let Some((first, ..)) = after {
+        if let Some((first, _)) = after {
             self.ranges.remove(&first);
         }
-        self.ranges.insert(before.map_or(sid, |(first, ..)| first), (after.map_or(sid, |(_, last, _)| last), replica));
+        self.ranges.insert(before.map_or(sid, |(first, _)| first), (after.map_or(sid, |(_, last)| last), sources));
     }
 }
 
@@ -57,33 +76,41 @@ impl Hour {
 pub(crate) struct ImportSources(BTreeMap<i64, Hour>);
 
 impl ImportSources {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Whether the replica of any series is known in an hour.
+    /// Whether a replica of any series is known in an hour.
     pub(crate) fn has_hour(&self, hour: i64) -> bool {
         self.0.contains_key(&hour)
     }
 
-    /// Returns the replica that all stored samples of a series in an hour are from, if that is known.
-    pub(crate) fn replica(&self, sid: u32, hour: i64) -> Option<u64> {
-        self.0.get(&hour)?.range_of(sid).map(|(.., replica)| replica)
+    /// Returns the replicas that have imported samples of a series in an hour, as far as they are known.
+    pub(crate) fn of(&self, sid: u32, hour: i64) -> &[Source] {
+        self.0.get(&hour).and_then(|hour| hour.range_of(sid)).map_or(&[], |(.., sources)| sources)
     }
 
-    /// Sets what [`Self::replica`] returns. Call [`Self::shrink`] at the end of the entry.
-    pub(crate) fn set(&mut self, sid: u32, hour: i64, replica: Option<u64>, log_index: u64) {
-        if self.replica(sid, hour) == replica {
-            return;
+    /// Records that a series got samples in `minutes` of an hour, from `sender` if that is a replica. Call [`Self::shrink`] at the end of
+    /// the entry.
+    pub(crate) fn add_samples(&mut self, (sid, hour): (u32, i64), minutes: Minutes, sender: Option<u64>, log_index: u64) {
+        let mut sources = self.of(sid, hour).to_vec();
+        sources.iter_mut().filter(|source| Some(source.replica) != sender).for_each(|source| source.foreign |= minutes);
+        self.set((sid, hour), sources, log_index);
+    }
+
+    /// Adds or replaces a source of a series in an hour. Call [`Self::shrink`] at the end of the entry.
+    pub(crate) fn add_source(&mut self, (sid, hour): (u32, i64), source: Source, log_index: u64) {
+        let mut sources = self.of(sid, hour).to_vec();
+        match sources.iter_mut().find(|known| known.replica == source.replica) {
+            Some(known) => *known = source,
+            None => sources.push(source),
         }
-        let known = self.0.entry(hour).or_default();
-        known.log_index = log_index;
-        known.remove(sid);
-        if let Some(replica) = replica {
-            known.insert(sid, replica);
-        }
-        if known.ranges.is_empty() {
-            self.0.remove(&hour);
+        sources.drain(..sources.len().saturating_sub(REPLICAS_MAX));
+        self.set((sid, hour), sources, log_index);
+    }
+
+    fn set(&mut self, (sid, hour): (u32, i64), sources: Vec<Source>, log_index: u64) {
+        if self.of(sid, hour) != sources {
+            let known = self.0.entry(hour).or_default();
+            known.log_index = log_index;
+            known.remove(sid);
+            known.insert(sid, sources);
         }
     }
 
@@ -108,11 +135,15 @@ impl ImportSources {
 
     pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
         for (number, Hour { log_index, ranges }) in &self.0 {
-            for (first, (last, replica)) in ranges {
+            for (first, (last, sources)) in ranges {
                 let mut out = [number.to_le_bytes(), log_index.to_le_bytes()].concat();
                 put_varint(&mut out, u64::from(*first));
                 put_varint(&mut out, u64::from(*last));
-                out.extend_from_slice(&replica.to_le_bytes());
+                put_varint(&mut out, sources.len() as u64);
+                for Source { replica, foreign } in sources {
+                    out.extend_from_slice(&replica.to_le_bytes());
+                    put_varint(&mut out, *foreign);
+                }
                 record(&out);
             }
         }
@@ -121,7 +152,9 @@ impl ImportSources {
     pub(super) fn read(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
         let hour = self.0.entry(i64::from_le_bytes(r.array()?)).or_default();
         hour.log_index = r.u64_le()?;
-        hour.ranges.insert(r.varint_u32()?, (r.varint_u32()?, r.u64_le()?));
+        let (first, last, count) = (r.varint_u32()?, r.varint_u32()?, r.varint_u32()?);
+        let sources = (0..count).map(|_| Ok(Source { replica: r.u64_le()?, foreign: r.varint()? })).collect::<Result<_, Corruption>>()?;
+        hour.ranges.insert(first, (last, sources));
         Ok(())
     }
 }
@@ -131,14 +164,16 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    const ONE: Source = Source { replica: 1, foreign: 0 };
+
     #[test]
     fn record_has_golden_bytes() {
         let (mut sources, mut read, mut bytes) = (ImportSources::default(), ImportSources::default(), Vec::new());
         for sid in [3, 5, 4] {
-            sources.set(sid, 1, Some(9), 2);
+            sources.add_source((sid, 1), Source { replica: 9, foreign: minute_of(HOUR_MS + 2 * MINUTE_MS) }, 2);
         }
         sources.write(|record| bytes.extend_from_slice(record));
-        assert_eq!(bytes, [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 5, 9, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(bytes, [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 5, 1, 9, 0, 0, 0, 0, 0, 0, 0, 4]);
         read.read(&mut Reader::new(&bytes)).unwrap();
         assert_eq!(read, sources);
     }
@@ -146,23 +181,35 @@ mod tests {
     #[test]
     fn the_hour_that_was_imported_longest_ago_is_forgotten() {
         let mut sources = ImportSources::default();
-        sources.set(0, 7, Some(1), 1);
-        (0..RANGES_MAX as u32).for_each(|n| sources.set(2 * n, 6, Some(1), 2));
+        sources.add_source((0, 7), ONE, 1);
+        (0..RANGES_MAX as u32).for_each(|n| sources.add_source((2 * n, 6), ONE, 2));
         sources.shrink();
-        assert_eq!([7, 6].map(|hour| sources.replica(0, hour)), [None, Some(1)]);
+        assert_eq!([7, 6].map(|hour| sources.of(0, hour)), [&[][..], &[ONE]]);
         sources.drop_before(7 * HOUR_MS);
-        assert!(sources.is_empty());
+        assert!(!sources.has_hour(6));
+    }
+
+    #[test]
+    fn the_first_of_too_many_replicas_is_forgotten() {
+        let mut sources = ImportSources::default();
+        (0..5).for_each(|replica| sources.add_source((0, 0), Source { replica, foreign: 0 }, 1));
+        assert_eq!(sources.of(0, 0).iter().map(|source| source.replica).collect::<Vec<_>>(), [1, 2, 3, 4]);
     }
 
     proptest! {
         #[test]
-        fn ranges_equal_a_map(changes in prop::collection::vec((0u32..12, prop::option::of(0u64..2)), 0..60)) {
+        fn ranges_equal_a_map(changes in prop::collection::vec((0u32..12, any::<bool>(), 0u64..4), 0..60)) {
             let (mut sources, mut model) = (ImportSources::default(), [None; 12]);
-            for (sid, replica) in changes {
-                sources.set(sid, 0, replica, 1);
-                model[sid as usize] = replica;
+            for (sid, is_own, foreign) in changes {
+                if is_own {
+                    sources.add_source((sid, 0), Source { foreign, ..ONE }, 1);
+                    model[sid as usize] = Some(foreign);
+                } else {
+                    sources.add_samples((sid, 0), foreign, None, 1);
+                    model[sid as usize] = model[sid as usize].map(|before| before | foreign);
+                }
             }
-            prop_assert_eq!((0..12).map(|sid| sources.replica(sid, 0)).collect::<Vec<_>>(), model);
+            prop_assert_eq!((0..12).map(|sid| sources.of(sid, 0).first().map(|source| source.foreign)).collect::<Vec<_>>(), model);
         }
     }
 }

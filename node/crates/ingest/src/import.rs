@@ -101,8 +101,8 @@ pub struct Importer<'a> {
     stall_max: Duration,
     /// Whether the samples come from a backup.
     is_restore: bool,
-    /// Whether all series come from an HA replica, whatever their labels.
-    is_ha_replica: bool,
+    /// The name of the HA replica of the series whose labels name none.
+    ha_replica: Option<Arc<str>>,
     /// Batches that are encoded and not sent yet.
     pending: Vec<Routed>,
     /// What the shards reported.
@@ -135,7 +135,7 @@ impl<'a> Importer<'a> {
             scope,
             stall_max,
             is_restore: false,
-            is_ha_replica: false,
+            ha_replica: None,
             pending: Vec::new(),
             applied: Summary::default(),
             filtered: Summary::default(),
@@ -143,10 +143,10 @@ impl<'a> Importer<'a> {
         })
     }
 
-    /// Declares whether all series come from an HA replica, also those without a label that names it.
+    /// Names the HA replica of the series whose labels name none. An empty name means that they are of no replica.
     #[must_use]
-    pub fn with_ha_replica(self, is_ha_replica: bool) -> Self {
-        Self { is_ha_replica, ..self }
+    pub fn with_ha_replica(self, name: &str) -> Self {
+        Self { ha_replica: (!name.is_empty()).then(|| name.into()), ..self }
     }
 
     /// Imports a source that is in memory.
@@ -266,7 +266,7 @@ impl<'a> Importer<'a> {
             workspace,
             scope: self.scope.clone(),
             marks_replicas: self.node.meta().get().level >= LEVEL_IMPORT_REPLICAS,
-            is_ha_replica: self.is_ha_replica,
+            ha_replica: self.ha_replica.clone(),
             now_ms,
             confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)),
         })

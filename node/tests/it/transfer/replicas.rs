@@ -57,13 +57,24 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
     }
     own_block(&tools[0], "a", &text("snapshots", &first));
     own_block(&tools[0], "b", &text("snapshots", &second));
-    assert_eq!(import(&tools[0], &["a", "b", "--ha-replica"]), [29, 0, 21]);
+    assert_eq!(import(&tools[0], &["a", "b", "--ha-replica-name=both"]), [29, 0, 21]);
     // A series without a replica label is stored whole, also beside one that has such a label.
     for (node, times) in [(0, &first), (1, &second)] {
-        fs::write(tools[node].path("mixed"), text("plain", times) + &text("mixed{ha=\"x\"}", times) + "# EOF\n").unwrap();
+        fs::write(tools[node].path("mixed"), text("plain", times) + &text(&format!("mixed{{ha=\"{node}\"}}"), times) + "# EOF\n").unwrap();
         import(&tools[node], &["mixed", "--replica-label=ha"]);
     }
     assert_eq!(stored_times(&tools[2], "plain").len(), 50);
+
+    // The even and the odd samples of one replica arrive in separate commands, and then another replica.
+    let all = minutes(t, 0..20);
+    for (metric, labels, option) in [("by_label", "{ha=\"@\"}", "--replica-label=ha"), ("by_option", "", "--ha-replica-name=@")] {
+        let halves = [0, 1].map(|from| ("a", all.iter().copied().skip(from).step_by(2).collect(), [10, 0, 0]));
+        for (tool, (name, times, counts)) in tools.iter().zip(halves.into_iter().chain([("b", minutes(t + 20_000, 0..19), [0, 0, 19])])) {
+            fs::write(tool.path("half"), text(&format!("{metric}{}", labels.replace('@', name)), &times) + "# EOF\n").unwrap();
+            assert_eq!(import(tool, &["half", &option.replace('@', name)]), counts, "{metric}");
+        }
+        assert_eq!(stored_times(&tools[0], metric), all);
+    }
 
     // The samples arrive one at a time, and the replicas take turns.
     for (step, (a, b)) in first.iter().zip(&second).take(4).enumerate() {
@@ -77,7 +88,7 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
     assert_eq!(caller.write(0, "/api/v1/write", vec![written]).await.0, 204);
     let snapshot = minutes(live[0] + 20_000, -10..9);
     own_block(&tools[1], "snapshot", &text("live", &snapshot));
-    let [stored, _, deduplicated] = import(&tools[1], &["snapshot", "--label=cluster=c", "--ha-replica"]);
+    let [stored, _, deduplicated] = import(&tools[1], &["snapshot", "--label=cluster=c", "--ha-replica-name=b"]);
     // Midnight may cut the snapshot just before the live samples. Then its last sample before them is stored too.
     assert!(matches!((stored, deduplicated), (9, 10) | (10, 9)), "{stored} {deduplicated}");
     assert_eq!(stored_times(&tools[2], "live"), [&snapshot[..stored as usize], &live[..]].concat());
@@ -88,6 +99,4 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
     for (node, metric) in ["posted", "external", "labeled", "snapshots", "mixed"].into_iter().enumerate() {
         assert_eq!(stored_times(&tools[node % 3], metric), merged, "{metric}");
     }
-    let response = caller.client.post(format!("{}/api/v1/import/chunks?ha_replica=yes", caller.urls[0])).send().await.unwrap();
-    assert!(response.status() == 400 && response.text().await.unwrap().contains("expected true or false"));
 }

@@ -3,89 +3,108 @@
 use super::Importer;
 use super::duplicates::{REACH_MS, Times};
 use super::existing::{Existing, extended};
+use crate::head::EncodedPage;
 use crate::import::BatchSeries;
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
-use crate::state::{IMPORT_FAILOVER_MS, Replicated, hour_of};
+use crate::state::{IMPORT_FAILOVER_MS, ImportSource, Minutes, Replicated, hour_of, minute_of};
 use model::Timestamp;
-use std::ops::RangeInclusive;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Estimated replay time of a timestamp that is compared with its neighbors.
 const REPLAY_PER_TIMESTAMP: Duration = Duration::from_nanos(60);
 
-/// Whether the series must be compared with the stored samples around it. Several samples have no duplicates unless a stored sample lies
-/// between them, so it does not matter that [`Existing::is_empty`] depends on how this replica has cut its pages (`invariants.md` C1).
-pub(super) fn needs_comparison(series: &BatchSeries<'_>, existing: &Existing<'_>) -> bool {
-    series.ha_replica.is_some() && existing.slot.is_some() && (replica_of(series).is_some() || series.is_single() || !existing.is_empty())
-}
-
 /// Whether the series has a single sample, and another replica is elected at its time.
 fn is_standby(state: &Replicated, series: &BatchSeries<'_>) -> bool {
-    let name = series.ha_replica.and_then(|replica| replica.name).filter(|_| series.is_single());
-    name.is_some_and(|name| state.import_elections.is_standby(name, series.range().0))
+    series.ha_replica.is_some_and(|replica| series.is_single() && state.import_elections.is_standby(replica, series.range().0))
 }
 
 /// Records that samples of the series up to `last_ms` were stored.
 pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: Timestamp, log_index: u64) {
-    if let Some(name) = series.ha_replica.and_then(|replica| replica.name).filter(|_| !is_standby(state, series)) {
-        state.import_elections.elect(name, last_ms, log_index);
+    if let Some(replica) = series.ha_replica.filter(|_| !is_standby(state, series)) {
+        state.import_elections.elect(replica, last_ms, log_index);
     }
 }
+
+/// Minutes by the number of their hour.
+pub(super) type Hours = BTreeMap<i64, Minutes>;
 
 /// The result of comparing a series with its stored samples.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     /// The timestamps that another replica covers, in order.
     pub(super) duplicates: Vec<Timestamp>,
-    /// The hours with stored samples that may be from elsewhere, in order.
-    pub(super) foreign_hours: Vec<i64>,
+    /// The minutes with stored samples that may be from elsewhere.
+    pub(super) foreign: Hours,
 }
 
 fn replica_of(series: &BatchSeries<'_>) -> Option<u64> {
-    series.ha_replica.and_then(|replica| replica.name).map(|name| name.replica)
+    series.ha_replica.map(|name| name.replica)
 }
 
 impl Importer<'_> {
     /// Compares a series with the stored samples that are not known to be of its own replica. `around` was read with [`REACH_MS`].
     pub(super) fn compare(&mut self, state: &Replicated, series: &BatchSeries<'_>, mut around: Existing<'_>) -> Result<Comparison, Fault> {
         let Some(sid) = around.sid.filter(|_| !around.is_empty()) else { return Ok(Comparison::default()) };
-        let mut imported = Vec::new();
-        series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut imported))?;
         let deleted = state.tombstones.of(&labels_of(series.labels)?);
         let (first_ms, last_ms) = extended(series, REACH_MS);
         // Each replica of the shard removes the parts of a dropped or cold day at its own time.
         let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder)?;
-        self.replay += REPLAY_PER_TIMESTAMP * (imported.len() + found.len()) as u32;
-        let (mut stored, mut foreign_hours) = (Vec::new(), Vec::new());
+        self.replay += REPLAY_PER_TIMESTAMP * found.len() as u32;
+        let (mut stored, mut foreign) = (Vec::new(), Hours::new());
         for samples in found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
             let hour = hour_of(samples[0].0);
-            if replica_of(series).is_none_or(|replica| state.import_sources.replica(sid, hour) != Some(replica)) {
-                foreign_hours.push(hour);
-                stored.extend(samples.iter().map(|(t, _)| *t).filter(|t| !state.cold.holds(*t) && imported.binary_search(t).is_err()));
-            }
+            let own = state.import_sources.of(sid, hour).iter().find(|source| Some(source.replica) == replica_of(series));
+            let (minutes, before) = (own.map_or(Minutes::MAX, |own| own.foreign), stored.len());
+            stored.extend(samples.iter().map(|(t, _)| *t).filter(|t| minutes & minute_of(*t) != 0 && !state.cold.holds(*t)));
+            foreign.insert(hour, stored[before..].iter().fold(0, |minutes, t| minutes | minute_of(*t)));
         }
+        if stored.is_empty() {
+            return Ok(Comparison::default());
+        }
+        let mut imported = Vec::new();
+        series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut imported))?;
+        self.replay += REPLAY_PER_TIMESTAMP * imported.len() as u32;
         stored.dedup();
+        stored.retain(|t| imported.binary_search(t).is_err());
         let times = Times { imported: &imported, stored: &stored };
         let is_covered = is_standby(state, series) && times.distance_ms(series.range().0) <= IMPORT_FAILOVER_MS;
-        Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign_hours })
+        Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign })
     }
 
-    /// Records which replica the samples of the series `sid` are from, after it got samples in `hours`.
-    pub(super) fn note_source(
-        &self,
-        state: &mut Replicated,
+    /// Returns the hours from the first of `pages` to the last. They have their minutes only if another replica has imported the series
+    /// `sid` in one of them, so that pages are usually not decoded.
+    pub(super) fn hours_of(
+        &mut self,
+        state: &Replicated,
         (series, sid): (&BatchSeries<'_>, u32),
-        hours: RangeInclusive<i64>,
-        foreign_hours: &[i64],
-    ) {
-        if replica_of(series).is_none() && state.import_sources.is_empty() {
-            return;
+        pages: &[EncodedPage],
+    ) -> Result<Hours, Fault> {
+        let Some((first, last)) = pages.first().zip(pages.last()) else { return Ok(Hours::new()) };
+        let range = hour_of(first.first_ms)..=hour_of(last.last_ms);
+        let is_shared = |hour| state.import_sources.of(sid, hour).iter().any(|source| Some(source.replica) != replica_of(series));
+        let mut times = Vec::new();
+        if range.clone().any(is_shared) {
+            pages.iter().map(EncodedPage::borrowed).try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut times))?;
         }
-        let sources = Arc::make_mut(&mut state.import_sources);
-        for hour in hours {
-            sources.set(sid, hour, replica_of(series).filter(|_| !foreign_hours.contains(&hour)), self.log_index);
+        let mut hours: Hours = range.filter(|_| series.ha_replica.is_some()).map(|hour| (hour, 0)).collect();
+        times.into_iter().for_each(|t| *hours.entry(hour_of(t)).or_default() |= minute_of(t));
+        Ok(hours)
+    }
+
+    /// Records which replica the samples are from that the series `sid` got in `added`.
+    pub(super) fn note_source(&self, state: &mut Replicated, (series, sid): (&BatchSeries<'_>, u32), added: Hours, foreign: &Hours) {
+        for (hour, minutes) in added {
+            let sources = Arc::make_mut(&mut state.import_sources);
+            if minutes != 0 {
+                sources.add_samples((sid, hour), minutes, replica_of(series), self.log_index);
+            }
+            if let Some(replica) = replica_of(series) {
+                let foreign = foreign.get(&hour).copied().unwrap_or(0);
+                sources.add_source((sid, hour), ImportSource { replica, foreign }, self.log_index);
+            }
         }
     }
 }

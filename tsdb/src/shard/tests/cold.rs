@@ -153,7 +153,7 @@ fn c1_an_import_of_an_ha_replica_ignores_a_cold_day_beside_it() {
     world.cool(OLD);
     world.leader().checkpoint().unwrap();
     let between = [(series(0), mixed_run(OLD.last_ms() + 7000, 1, 0))];
-    let payload = marked_imports(T0, 1, Some(HaReplica { name: None }), &between).remove(0);
+    let payload = marked_imports(T0, 1, Some(HaReplica { cluster: None, replica: 1 }), &between).remove(0);
     assert_eq!(world.apply(&payload).unwrap().0.accepted, 1);
 }
 

@@ -3,16 +3,18 @@
 use super::import::marked_imports;
 use super::life::delete;
 use super::*;
-use crate::import::{HaReplica, ReplicaName};
+use crate::import::HaReplica;
 use crate::record::Record;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 const DAY_MS: i64 = 24 * HOUR;
 const MIDNIGHT: i64 = (T0 / DAY_MS - 3) * DAY_MS;
-const UNNAMED: HaReplica = HaReplica { name: None };
-const A: HaReplica = HaReplica { name: Some(ReplicaName { cluster: 1, replica: 1 }) };
-const B: HaReplica = HaReplica { name: Some(ReplicaName { cluster: 1, replica: 2 }) };
+const A: HaReplica = HaReplica { cluster: Some(1), replica: 1 };
+const B: HaReplica = HaReplica { cluster: Some(1), replica: 2 };
+/// Replicas that a request names.
+const FIRST: HaReplica = HaReplica { cluster: None, replica: 3 };
+const SECOND: HaReplica = HaReplica { cluster: None, replica: 4 };
 
 fn scrapes(from_ms: i64, steps: std::ops::Range<i64>) -> Vec<i64> {
     steps.map(|step| from_ms + step * 15_000).collect()
@@ -56,12 +58,12 @@ fn c1_a_second_replica_fills_only_gaps_wherever_the_first_is_stored() {
     expected.sort_unstable();
     for how in 0..5 {
         let mut replica = Replica::new();
-        assert_eq!(replica.import_of(UNNAMED, 0, &first, 1.0), [31, 0, 0]);
+        assert_eq!(replica.import_of(FIRST, 0, &first, 1.0), [31, 0, 0]);
         for counts in [[13, 0, 32], [0, 13, 32]] {
             replica = replica.disturbed(how);
-            assert_eq!(replica.import_of(UNNAMED, 0, &second, 2.0), counts, "{how}");
+            assert_eq!(replica.import_of(SECOND, 0, &second, 2.0), counts, "{how}");
         }
-        assert_eq!(replica.import_of(UNNAMED, 0, &first, 1.0), [0, 31, 0]);
+        assert_eq!(replica.import_of(FIRST, 0, &first, 1.0), [0, 31, 0]);
         assert_eq!(replica.times_of(0), expected, "{how}");
     }
 }
@@ -73,7 +75,7 @@ fn live_samples_cover_their_time_and_deleted_ones_do_not() {
     replica.write(T0, 1000, &live.iter().map(|t| (series(0), *t, 1.0)).collect::<Vec<_>>());
     let other = scrapes(T0 + 4000, -20..0);
     assert_eq!(replica.import_of(B, 0, &other, 2.0), [9, 0, 11]);
-    assert_eq!(replica.import_of(UNNAMED, 0, &other[15..16], 2.0), [0, 0, 1]);
+    assert_eq!(replica.import_of(SECOND, 0, &other[15..16], 2.0), [0, 0, 1]);
     assert_eq!(replica.import_of(B, 0, &live, 2.0), [0, 0, 10], "another value at the same time is no conflict");
     replica.apply(delete(i64::MIN, i64::MAX, vec![Matcher::equal("__name__", "up")]));
     assert_eq!(replica.import_of(B, 0, &other, 2.0), [20, 0, 0]);
@@ -82,7 +84,7 @@ fn live_samples_cover_their_time_and_deleted_ones_do_not() {
 #[test]
 fn live_samples_after_an_import_cover_their_time_unless_they_are_of_its_replica() {
     let hash = xxhash_rust::xxh3::xxh3_64_with_seed(b"a", KEY);
-    let a = HaReplica { name: Some(ReplicaName { cluster: 1, replica: hash }) };
+    let a = HaReplica { cluster: Some(1), replica: hash };
     for (sender, counts) in [("a", [9, 0, 0]), ("b", [0, 0, 9])] {
         let mut replica = Replica::new();
         assert_eq!(replica.import_of(a, 0, &scrapes(T0, -30..-20), 1.0), [10, 0, 0]);
@@ -98,11 +100,11 @@ fn live_samples_after_an_import_cover_their_time_unless_they_are_of_its_replica(
 #[test]
 fn c1_a_dropped_day_covers_nothing_while_its_parts_remain() {
     let mut replica = Replica::new();
-    replica.import_of(UNNAMED, 0, &scrapes(MIDNIGHT - 1000, -5..1), 1.0);
-    replica.import_of(UNNAMED, 0, &scrapes(MIDNIGHT - 1000, 5..10), 1.0);
+    replica.import_of(FIRST, 0, &scrapes(MIDNIGHT - 1000, -5..1), 1.0);
+    replica.import_of(FIRST, 0, &scrapes(MIDNIGHT - 1000, 5..10), 1.0);
     replica.shard.checkpoint().unwrap();
     replica.apply(entry::drop_day(MIDNIGHT + Limits::default().retention_ms, MIDNIGHT));
-    assert_eq!(replica.import_of(UNNAMED, 0, &scrapes(MIDNIGHT + 2000, 0..10), 2.0), [4, 0, 6]);
+    assert_eq!(replica.import_of(SECOND, 0, &scrapes(MIDNIGHT + 2000, 0..10), 2.0), [4, 0, 6]);
 }
 
 #[test]
@@ -118,6 +120,32 @@ fn c2_single_samples_follow_one_replica_until_it_ends() {
     }
     assert_eq!(replica.times_of(0), [first, scrapes(MIDNIGHT + 9000, 13..16)].concat());
     assert_eq!(replica.full_replay().contents(&[]), replica.contents(&[]));
+}
+
+#[test]
+fn c2_scattered_samples_of_a_replica_are_stored_beside_those_of_other_sources_in_the_same_hour() {
+    let hour_ms = MIDNIGHT + HOUR;
+    let (own, other) = (scrapes(hour_ms, 0..80), scrapes(hour_ms + 7000, 0..200));
+    let half = |times: &[i64], from: usize| times.iter().copied().skip(from).step_by(2).collect::<Vec<_>>();
+    for how in 0..5 {
+        let mut replica = Replica::new();
+        // The other source comes first for one series, and between the halves for the other.
+        assert_eq!(replica.import_of(SECOND, 0, &other[100..], 2.0), [100, 0, 0]);
+        for n in 0..2 {
+            assert_eq!(replica.import_of(FIRST, n, &half(&own, 0), 1.0), [40, 0, 0]);
+        }
+        assert_eq!(replica.import_of(SECOND, 1, &half(&other[100..], 0), 2.0), [50, 0, 0]);
+        replica = replica.disturbed(how);
+        assert_eq!(replica.import_of(SECOND, 1, &half(&other[100..], 1), 2.0), [50, 0, 0], "{how}");
+        for n in 0..2 {
+            assert_eq!(replica.import_of(FIRST, n, &half(&own, 1), 1.0), [40, 0, 0], "{how}");
+            // Each still yields to the other.
+            assert_eq!(replica.import_of(SECOND, n, &other[..79], 2.0), [0, 0, 79]);
+            assert_eq!(replica.import_of(FIRST, n, &scrapes(hour_ms, 101..200), 1.0), [0, 0, 99]);
+            assert_eq!(replica.times_of(n), [&own[..], &other[100..]].concat());
+        }
+        assert_eq!(replica.full_replay().contents(&[]), replica.contents(&[]));
+    }
 }
 
 /// Cuts `times` into pieces with these lengths, and orders them by the keys.
@@ -174,10 +202,10 @@ proptest! {
     fn c1_pieces_of_a_second_replica_never_interleave(offset_ms in 1i64..15_000, cuts in vec((1usize..12, any::<u8>()), 1..12)) {
         let (first, second) = (scrapes(MIDNIGHT, -30..31), scrapes(MIDNIGHT + offset_ms, -30..30));
         let mut replica = Replica::new();
-        replica.import_of(UNNAMED, 0, &first, 1.0);
+        replica.import_of(FIRST, 0, &first, 1.0);
         for (key, piece) in pieces(&second, &cuts) {
             replica = replica.disturbed(key % 16);
-            replica.import_of(UNNAMED, 0, piece, 2.0);
+            replica.import_of(SECOND, 0, piece, 2.0);
         }
         prop_assert_eq!(replica.times_of(0), first);
         prop_assert_eq!(replica.full_replay().contents(&[]), replica.contents(&[]));

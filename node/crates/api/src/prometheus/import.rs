@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The parameter that declares all series of a request to come from an HA replica.
-const HA_REPLICA: &str = "ha_replica";
+const HA_REPLICA: &str = "ha_replica_name";
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -105,8 +105,8 @@ async fn chunks(
     if announced > BODY_BYTES_MAX {
         return Err(BodyError::TooLarge { limit: BODY_BYTES_MAX }.into());
     }
-    let is_ha_replica = Params::new(head.uri.query().unwrap_or(""), None)?.flag(HA_REPLICA)?;
-    let importer = Importer::begin(node.ingest(), workspace, scope, announced, STALL_MAX).await?.with_ha_replica(is_ha_replica);
+    let params = Params::new(head.uri.query().unwrap_or(""), None)?;
+    let importer = Importer::begin(node.ingest(), workspace, scope, announced, STALL_MAX).await?.with_ha_replica(params.get(HA_REPLICA));
     let frames = read_frames::<Failure>(&head.headers, body, ReadLimits::IMPORT, |_| Ok(())).await?;
     Ok(success(&json!(importer.run(Source::Frames(frames)).await?)))
 }
@@ -124,9 +124,10 @@ async fn lines(
         encoding => encoding.is_some(),
     };
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
-    let (extra_labels, is_ha_replica) = (extra_labels(&params)?, params.flag(HA_REPLICA)?);
-    let importer =
-        Importer::begin(node.ingest(), workspace, scope, STREAM_BUFFER_BYTES, STREAM_STALL_MAX).await?.with_ha_replica(is_ha_replica);
+    let extra_labels = extra_labels(&params)?;
+    let importer = Importer::begin(node.ingest(), workspace, scope, STREAM_BUFFER_BYTES, STREAM_STALL_MAX)
+        .await?
+        .with_ha_replica(params.get(HA_REPLICA));
     let summary = importer.run_lines(body, LineOptions { is_gzip, extra_labels }).await?;
     let mut response = match summary.refused_within_retention() {
         Some((samples, example)) => {

@@ -21,7 +21,7 @@ use model::{FloatHistogram, Labels, Matcher, Sample, ShardId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tsdb::chunk::{PageCoder, Samples};
-use tsdb::import::{BatchWriter, HaReplica, ReplicaName, Run};
+use tsdb::import::{BatchWriter, HaReplica, Run};
 use tsdb::record::{Record, Value};
 use tsdb::rows::push_label;
 use tsdb::store::Day;
@@ -44,8 +44,8 @@ pub(super) struct Plan {
     pub(super) scope: Scope,
     /// Whether all shards can read the mark of an HA replica.
     pub(super) marks_replicas: bool,
-    /// Whether all series come from an HA replica.
-    pub(super) is_ha_replica: bool,
+    /// The name of the HA replica that all series come from.
+    pub(super) ha_replica: Option<Arc<str>>,
     pub(super) now_ms: Timestamp,
     /// The time that a majority has reached. Only this expires samples under the workspace's retention (`invariants.md` C5).
     pub(super) confirmed_ms: Option<Timestamp>,
@@ -155,15 +155,15 @@ impl<'a> Encoder<'a> {
         let follows_twins = !is_internal && self.plan.workspace.record.service.ingest.ha_deduplication;
         let twin = if follows_twins { twins::take_from(&mut stored) } else { None };
         let hash = |value: &str| xxh3_64_with_seed(value.as_bytes(), self.plan.workspace.record.placement_key);
-        let name = twin.map(|(cluster, replica)| ReplicaName { cluster: hash(cluster), replica: hash(replica) });
-        let is_marked = self.plan.marks_replicas && (name.is_some() || self.plan.is_ha_replica);
+        let labeled = twin.map(|(cluster, replica)| HaReplica { cluster: Some(hash(cluster)), replica: hash(replica) });
+        let replica = labeled.or_else(|| Some(HaReplica { cluster: None, replica: hash(self.plan.ha_replica.as_deref()?) }));
         let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
         let labels = Labels::from_sorted(stored.iter().map(|(name, value)| (text(name), text(value))));
         let scope = &self.plan.scope;
         if !is_internal && !scope.is_all() && !scope.sets().iter().any(|set| matches_all(set, &labels)) {
             return Err(ImportError::Forbidden { series: crate::admit::series_text(&stored), scope: scope.to_string() });
         }
-        Ok(Fate::Kept(labels, is_marked.then_some(HaReplica { name })))
+        Ok(Fate::Kept(labels, replica.filter(|_| self.plan.marks_replicas)))
     }
 
     /// Takes samples of a series in any order, and leaves `samples` empty.

@@ -25,7 +25,7 @@ fn plan(change: impl FnOnce(&mut WorkspaceRecord)) -> Plan {
     change(&mut record);
     let relabel = Arc::new(LazyRelabel::new(record.service.ingest.write_relabel_configs.clone()));
     let workspace = Arc::new(Workspace { generations: record.generation_list(), record, relabel });
-    Plan { workspace, scope: Scope::default(), marks_replicas: true, is_ha_replica: false, now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
+    Plan { workspace, scope: Scope::default(), marks_replicas: true, ha_replica: None, now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
 }
 
 #[derive(Debug, Default)]
@@ -174,13 +174,13 @@ fn series_of_ha_replicas_are_marked_once_all_shards_can_read_the_mark() {
     let body = frames_of(&[(&of("c", "a"), times), (&of("c", "b"), times), (&of("d", "a"), times), (M, times)]);
     let marks = |plan: &Plan| -> Vec<_> {
         let output = Output::of(plan, Reencoded(Output::of(plan, Frames::new(body.clone().into())).batches));
-        Batch::read(&output.batches[0].batch).unwrap().series.iter().map(|series| series.ha_replica.map(|mark| mark.name)).collect()
+        Batch::read(&output.batches[0].batch).unwrap().series.iter().map(|series| series.ha_replica).collect()
     };
     let mut current = plan(|_| {});
-    let [Some(Some(a)), Some(Some(b)), Some(Some(other)), None] = marks(&current)[..] else { panic!("{:?}", marks(&current)) };
+    let [Some(a), Some(b), Some(other), None] = marks(&current)[..] else { panic!("{:?}", marks(&current)) };
     assert!(a.cluster == b.cluster && a.replica != b.replica && a.cluster != other.cluster);
-    current.is_ha_replica = true;
-    assert_eq!(marks(&current), [Some(Some(a)), Some(Some(b)), Some(Some(other)), Some(None)]);
+    current.ha_replica = Some("a".into());
+    assert_eq!(marks(&current), [a, b, other, tsdb::import::HaReplica { cluster: None, ..a }].map(Some));
     current.marks_replicas = false;
     assert_eq!(marks(&current), [None; 4]);
     assert_eq!(marks(&plan(|record| record.service.ingest.ha_deduplication = false)), [None; 4]);

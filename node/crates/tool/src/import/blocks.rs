@@ -19,6 +19,8 @@ use crate::transfer::{DAY_MS, Merge, Selection, Series, TimeRange, TransferError
 
 /// A longer time range in `meta.json` is taken as damage, because each of its days would be read.
 const BLOCK_DURATION_MS_MAX: i64 = 100 * 366 * DAY_MS;
+/// The label under which the directory of a block stands in for its replica labels.
+const DIRECTORY: &str = "__directory__";
 
 #[derive(Debug, Args, Hash)]
 #[command(next_help_heading = "Blocks")]
@@ -34,7 +36,7 @@ struct Block {
     /// The selected part of the block's time range.
     range: TimeRange,
     samples_per_ms: f64,
-    /// The external labels that distinguish HA replicas. With `--ha-replica`, its directory stands in for them.
+    /// The external labels that distinguish HA replicas. With `--ha-replica-name`, its directory stands in for them.
     replica: Labels,
     /// Thanos requires external labels on its blocks. Prometheus writes none, and Mimir only internal ones.
     is_thanos: bool,
@@ -117,9 +119,9 @@ impl Blocks {
         let (external, mut replica) = split_labels(meta, survey.labels);
         let samples_per_ms = meta.stats.num_samples as f64 / (meta.max_time - meta.min_time) as f64;
         let is_thanos = !replica.is_empty() || all.iter().any(|(name, _)| !name.starts_with("__"));
-        if survey.labels.ha_replica && replica.is_empty() {
+        if survey.labels.ha_replica.is_some() && replica.is_empty() {
             let directory = path.parent().unwrap_or(path).display().to_string();
-            replica = Labels::from_pairs([("directory", directory.as_str())]);
+            replica = Labels::from_pairs([(DIRECTORY, directory.as_str())]);
         }
         let block = Block { path: path.to_owned(), range, samples_per_ms, replica, is_thanos };
         self.groups.entry(external).or_default().push(block);
@@ -211,8 +213,9 @@ impl Blocks {
                 let labels = self.with_external(&own, external, sender);
                 if selected.matches(&labels) && sender.start_series([external.clone(), own.clone()]) {
                     let series = read_series(labels, &entries, &mut readers, &range, sender)?;
-                    let has_replica = entries.iter().any(|(position, _)| !readers[*position].replica.is_empty());
-                    sender.push(series, Some(BlockSeries { own: &own, external, is_thanos, has_replica }))?;
+                    let names = entries.iter().flat_map(|(position, _)| readers[*position].replica);
+                    let replica = replicas::join_names(names.filter(|(name, _)| *name != DIRECTORY).map(|(_, value)| value));
+                    sender.push(series, Some(BlockSeries { own: &own, external, is_thanos, replica: &replica }))?;
                 }
             }
         }
@@ -243,7 +246,7 @@ fn warn_overlapping_directories(group: &[Block], survey: &Survey<'_>) {
     if let Some([first, second]) = group.windows(2).find(overlaps) {
         survey.progress.warn(format_args!(
             "{} and {} cover the same time, and their series with equal labels become one; if they come from different servers or \
-             tenants, import each with its own --label or --workspace, and pass --ha-replica for the servers of an HA pair",
+             tenants, import each with its own --label or --workspace, and pass --ha-replica-name for the servers of an HA pair",
             first.path.display(),
             second.path.display()
         ));

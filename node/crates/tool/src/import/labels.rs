@@ -1,6 +1,7 @@
 //! The labels that an import adds and removes.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use model::{Labels, LabelsBuilder};
 
 /// The replica labels without `--replica-label`.
@@ -21,10 +22,10 @@ pub(super) struct LabelArgs {
     /// label replica. If the workspace deduplicates HA pairs, __replica__ always counts on series that have a cluster label.
     #[arg(long = "replica-label", value_name = "A,B,C", value_delimiter = ',')]
     pub(super) replica_labels: Vec<String>,
-    /// The sources come from an HA pair, although no label says so, as with a snapshot of Prometheus. Their samples only fill the gaps
-    /// of those that the workspace has from another replica.
-    #[arg(long)]
-    pub(super) ha_replica: bool,
+    /// Name the server of an HA pair that the sources come from, if no label does, as with a snapshot of Prometheus. Their samples only
+    /// fill the gaps of those that the workspace has from elsewhere. Use the same name in every import from that server.
+    #[arg(long = "ha-replica-name", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) ha_replica: Option<String>,
     /// Import only the blocks that have this external label, and do not add it to their series. Can be repeated; a block needs all.
     #[arg(long = "block-label", value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "Blocks")]
     pub(super) block_labels: Vec<(String, String)>,

@@ -14,8 +14,6 @@ use crate::transfer::{Series, TransferError};
 /// Two labels that are appended to the final labels for sorting. Their names sort after all others.
 const ORIGIN: &str = "\u{10ffff}1";
 const REPLICA: &str = "\u{10ffff}2";
-/// The value of [`REPLICA`] for a series that is of no HA replica.
-const NO_REPLICA: &str = "none";
 
 /// The series of one day.
 #[derive(Debug)]
@@ -32,7 +30,8 @@ pub(super) struct Part {
     pub(super) origin: String,
     /// It has the final labels.
     pub(super) series: Series,
-    pub(super) is_ha_replica: bool,
+    /// The names of its HA replicas; empty if it is of none.
+    pub(super) replica: String,
     pub(super) deduplicated: u64,
 }
 
@@ -41,9 +40,10 @@ impl Regrouper {
         Ok(Self { runs: Runs::create(directory)?, buffer: Vec::new(), bytes: 0 })
     }
 
-    /// Adds a series that has its final labels. If it is of an HA replica, `replica` has the labels that name it, if any.
-    pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: Option<&Labels>) -> Result<(), TransferError> {
-        let replica = replica.map_or_else(|| NO_REPLICA.to_owned(), Labels::to_string);
+    /// Adds a series that has its final labels. `replica` is the name of its HA replica, or empty.
+    pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: &str) -> Result<(), TransferError> {
+        // A label must not be empty.
+        let replica = format!("={replica}");
         let labels = Labels::from_pairs(labels.iter().chain([(ORIGIN, origin), (REPLICA, replica.as_str())]));
         self.bytes +=
             size_of::<Series>() + labels.heap_bytes() + chunks.iter().map(|chunk| size_of_val(chunk) + chunk.data.len()).sum::<usize>();
@@ -63,16 +63,17 @@ impl Regrouper {
         let mut current: Option<Part> = None;
         for sorted in self.runs.series(0) {
             let Series { labels: key, chunks } = sorted?;
-            let (origin, is_ha_replica) = (key.get(ORIGIN).unwrap_or_default(), key.get(REPLICA) != Some(NO_REPLICA));
+            let origin = key.get(ORIGIN).unwrap_or_default();
+            let replica = key.get(REPLICA).and_then(|name| name.strip_prefix('=')).unwrap_or_default();
             let series = Series { labels: key.filtered(|name| name != ORIGIN && name != REPLICA), chunks };
             match current.as_mut().filter(|part| part.origin == origin && part.series.labels == series.labels) {
                 Some(part) => {
-                    part.is_ha_replica |= is_ha_replica;
+                    part.replica = replicas::join_names([part.replica.as_str(), replica]);
                     part.deduplicated += replicas::fill_gaps(&mut part.series, series)?;
                 }
-                None => {
-                    current.replace(Part { origin: origin.to_owned(), series, is_ha_replica, deduplicated: 0 }).map_or(Ok(()), &mut each)?
-                }
+                None => current
+                    .replace(Part { origin: origin.to_owned(), series, replica: replica.to_owned(), deduplicated: 0 })
+                    .map_or(Ok(()), &mut each)?,
             }
         }
         current.map_or(Ok(()), each)
@@ -110,15 +111,14 @@ mod tests {
         let (short, long) = (&[("a", "1")], &[("a", "1"), ("b", "2")]);
         let mut regrouper = Regrouper::create(std::env::temp_dir()).unwrap();
         for (replica, times) in [("p1", &[1, 11, 21, 31, 41][..]), ("p0", &[0, 10, 40])] {
-            let replica = Labels::from_pairs([("replica", replica)]);
-            regrouper.add(series(long, times, 1.0), "long", Some(&replica)).unwrap();
-            regrouper.add(series(short, times, 1.0), "short", Some(&replica)).unwrap();
+            regrouper.add(series(long, times, 1.0), "long", replica).unwrap();
+            regrouper.add(series(short, times, 1.0), "short", replica).unwrap();
             regrouper.flush().unwrap();
         }
-        regrouper.add(series(short, &[5], 1.0), "other", None).unwrap();
+        regrouper.add(series(short, &[5], 1.0), "other", "").unwrap();
         let mut parts = Vec::new();
         let each = |part: Part| {
-            assert_eq!(part.is_ha_replica, part.origin != "other");
+            assert_eq!(part.replica, if part.origin == "other" { "" } else { "p0,p1" });
             parts.push((part.origin, part.series.labels.len(), part.series.sample_count(), part.deduplicated));
             Ok(())
         };

@@ -1,9 +1,26 @@
 //! Merges the samples that HA replicas scraped from the same target.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use crate::transfer::{Series, TransferError};
 
 /// The scrape interval that is assumed where a replica has only one sample.
 const DEFAULT_INTERVAL_MS: u64 = 60_000;
+/// The length from which a name is replaced by its hash, so that it fits into a URL.
+const NAME_BYTES_MAX: usize = 512;
+
+/// Joins the names of replicas, or the parts of one name. The result is empty if all of them are.
+pub(super) fn join_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names: Vec<&str> = names.into_iter().filter(|name| !name.is_empty()).collect();
+    names.dedup();
+    let joined = names.join(",");
+    if joined.len() <= NAME_BYTES_MAX {
+        return joined;
+    }
+    let mut hasher = DefaultHasher::new();
+    joined.hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
+}
 
 /// Adds to `series` the samples of `other` that fall into its gaps, and returns the number of the remaining ones.
 ///

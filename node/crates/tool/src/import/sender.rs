@@ -1,9 +1,10 @@
 //! Gathers series into requests, keeps several in flight, and saves the position as they are acknowledged in order.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 
 use bytes::Bytes;
+use exchange::chunk::Chunk;
 use exchange::frame;
 use indicatif::HumanCount;
 use model::Labels;
@@ -13,6 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::labels::{HA_REPLICA, is_usual_replica};
 use super::regroup::{Part, Regrouper, can_join};
+use super::replicas::join_names;
 use super::state::{Position, SeriesKey, StateFile};
 use super::summary::{COLLISION, EXPIRED};
 use super::{LabelArgs, Reply, Summary};
@@ -45,8 +47,8 @@ pub(super) struct BlockSeries<'a> {
     pub(super) own: &'a Labels,
     pub(super) external: &'a Labels,
     pub(super) is_thanos: bool,
-    /// Whether an external label of one of its blocks names an HA replica.
-    pub(super) has_replica: bool,
+    /// The HA replicas that the external labels of its blocks name, or empty.
+    pub(super) replica: &'a str,
 }
 
 /// A request in flight.
@@ -76,8 +78,9 @@ pub(super) struct Sender<'a> {
     regrouper: Option<Regrouper>,
     /// The subjects of the messages that are shown only once.
     noted: BTreeSet<String>,
-    /// The frames of other series, and those of HA replicas. Each becomes a request.
-    bodies: [Vec<u8>; 2],
+    /// The frames by the name of their HA replica, which is empty for other series. Each becomes a request.
+    bodies: BTreeMap<String, Vec<u8>>,
+    body_bytes: usize,
     body_samples: u64,
     /// What was left out since the last request.
     pub(super) left_out: Summary,
@@ -108,7 +111,8 @@ impl<'a> Sender<'a> {
             resume_after: None,
             regrouper: None,
             noted: BTreeSet::new(),
-            bodies: Default::default(),
+            bodies: BTreeMap::new(),
+            body_bytes: 0,
             body_samples: 0,
             left_out: Summary::default(),
             in_flight: VecDeque::new(),
@@ -149,10 +153,10 @@ impl<'a> Sender<'a> {
             self.left_out.deduplicated += part.deduplicated;
             match held.as_mut().filter(|first| first.series.labels == part.series.labels) {
                 Some(first) => self.join(first, part),
-                None => held.replace(part).map_or(Ok(()), |done| self.send(done.series, done.is_ha_replica)),
+                None => held.replace(part).map_or(Ok(()), |done| self.send(done.series, &done.replica)),
             }
         })?;
-        held.map_or(Ok(()), |done| self.send(done.series, done.is_ha_replica))?;
+        held.map_or(Ok(()), |done| self.send(done.series, &done.replica))?;
         self.submit(Some(Position { source: 0, day: self.position.day + 1, after: None }))
     }
 
@@ -163,7 +167,7 @@ impl<'a> Sender<'a> {
             self.note_once("=joined", || {
                 format!("warning: {both}; series that do not differ at any time are joined, and only these are named")
             });
-            first.is_ha_replica |= other.is_ha_replica;
+            first.replica = join_names([first.replica.as_str(), &other.replica]);
             first.series.chunks.append(&mut other.series.chunks);
         } else {
             let message =
@@ -228,23 +232,23 @@ impl<'a> Sender<'a> {
         if is_of_ha_pair && self.regrouper.is_none() {
             self.regroup_day()?;
         }
-        let is_ha_replica =
-            args.ha_replica || block.is_some_and(|block| block.has_replica) || labels.iter().any(|(name, _)| is_replica(name));
+        let own_names = labels.iter().filter(|(name, _)| is_replica(name)).map(|(_, value)| value);
+        let replica = join_names(args.ha_replica.as_deref().into_iter().chain(block.map(|block| block.replica)).chain(own_names));
         let Some(regrouper) = self.regrouper.as_mut().filter(|_| !chunks.is_empty()) else {
-            return self.send(Series { labels: args.apply(labels), chunks }, is_ha_replica);
+            return self.send(Series { labels: args.apply(labels), chunks }, &replica);
         };
         let own = block.map_or(&labels, |block| block.own).filtered(|name| !is_replica(name));
         let external = block.map(|block| block.external).filter(|external| !external.is_empty());
         let origin = external.map_or_else(|| own.to_string(), |external| format!("{own} of the blocks {external}"));
         let series = Series { labels: args.apply(labels.filtered(|name| !is_replica(name))), chunks };
-        regrouper.add(series, &origin, is_ha_replica.then(|| labels.filtered(is_replica)).as_ref())
+        regrouper.add(series, &origin, &replica)
     }
 
-    fn send(&mut self, Series { labels, mut chunks }: Series, is_ha_replica: bool) -> Result<(), TransferError> {
+    fn send(&mut self, Series { labels, mut chunks }: Series, replica: &str) -> Result<(), TransferError> {
         if chunks.is_empty() {
             return Ok(());
         }
-        if is_ha_replica && !self.settings.merges_replicas {
+        if !replica.is_empty() && !self.settings.merges_replicas {
             self.note_once("=unmerged", || {
                 "warning: until all nodes are upgraded, HA replicas are merged only within one command, and interleave with samples that \
                  the workspace has from another replica"
@@ -260,38 +264,45 @@ impl<'a> Sender<'a> {
             self.body_samples += chunk.sample_count() as u64;
             // A series is divided between requests only if it fills one by itself.
             if bytes >= REQUEST_BYTES_TARGET && index + 1 < chunks.len() {
-                frame::write_series(&mut self.bodies[usize::from(is_ha_replica)], 0, &labels, &chunks[start..=index]);
+                self.write(replica, &labels, &chunks[start..=index]);
                 (start, bytes) = (index + 1, 0);
                 self.submit(None)?;
             }
         }
-        frame::write_series(&mut self.bodies[usize::from(is_ha_replica)], 0, &labels, &chunks[start..]);
-        if self.bodies.iter().map(Vec::len).sum::<usize>() >= REQUEST_BYTES_TARGET || self.body_samples >= REQUEST_SAMPLES_TARGET {
+        self.write(replica, &labels, &chunks[start..]);
+        if self.body_bytes >= REQUEST_BYTES_TARGET || self.body_samples >= REQUEST_SAMPLES_TARGET {
             let after = self.current.take();
             self.submit(after.is_some().then_some(Position { after, ..self.position }))?;
         }
         Ok(())
     }
 
-    fn submit(&mut self, position: Option<Position>) -> Result<(), TransferError> {
-        let [plain, replicas] = std::mem::take(&mut self.bodies);
-        if replicas.is_empty() {
-            return self.post(plain, &[], position);
-        }
-        if !plain.is_empty() {
-            self.post(plain, &[], None)?;
-        }
-        self.post(replicas, &[("ha_replica", "true")], position)
+    fn write(&mut self, replica: &str, labels: &Labels, chunks: &[Chunk]) {
+        let body = self.bodies.entry(replica.to_owned()).or_default();
+        let before = body.len();
+        frame::write_series(body, 0, labels, chunks);
+        self.body_bytes += body.len() - before;
     }
 
-    fn post(&mut self, body: Vec<u8>, query: &'static [(&str, &str)], position: Option<Position>) -> Result<(), TransferError> {
+    fn submit(&mut self, position: Option<Position>) -> Result<(), TransferError> {
+        let mut bodies = std::mem::take(&mut self.bodies);
+        self.body_bytes = 0;
+        let last = bodies.pop_last().unwrap_or_default();
+        bodies.into_iter().try_for_each(|body| self.post(body, None))?;
+        self.post(last, position)
+    }
+
+    fn post(&mut self, (replica, body): (String, Vec<u8>), position: Option<Position>) -> Result<(), TransferError> {
         let is_answered = |request: &Request| request.response.as_ref().is_none_or(JoinHandle::is_finished);
         while self.in_flight.len() >= self.settings.concurrency || self.in_flight.front().is_some_and(is_answered) {
             self.await_oldest()?;
         }
         let response = (!body.is_empty()).then(|| {
             let (server, body) = (self.server.clone(), Bytes::from(body));
-            self.runtime.spawn(async move { server.post_frames("import/chunks", query, body).await })
+            self.runtime.spawn(async move {
+                let query = (!replica.is_empty()).then_some(("ha_replica_name", replica.as_str()));
+                server.post_frames("import/chunks", query.as_slice(), body).await
+            })
         });
         let left_out = std::mem::take(&mut self.left_out);
         self.submitted += std::mem::take(&mut self.body_samples) + left_out.samples();
