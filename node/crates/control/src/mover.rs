@@ -17,9 +17,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use step::{Peers, Step, next_step};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
+/// The pause between rounds without work, and after a step that failed.
 const ROUND: Duration = Duration::from_millis(250);
+/// The pause while a change is making progress or waiting for a replica.
+const BUSY_ROUND: Duration = Duration::from_millis(25);
 /// How often groups without a change are compared with their records.
 const SWEEP: Duration = Duration::from_secs(5);
 /// A step that takes longer has no quorum now; the next round looks anew.
@@ -43,12 +46,9 @@ enum StepError {
 /// Carries out what concerns the groups that this node leads, until dropped.
 pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut rounds = tokio::time::interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut swept = Instant::now();
+        let (mut changes, mut swept) = (node.meta().watch(), Instant::now());
         loop {
-            rounds.tick().await;
-            let meta = node.meta().get();
+            let meta = changes.newest();
             let groups = if swept.elapsed() >= SWEEP && !planted::is(Bug::FinishUnconfirmed) {
                 swept = Instant::now();
                 node.groups().list()
@@ -61,7 +61,12 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
                 Some(carry_on(&node, group, status.term, step))
             });
             let due: Vec<_> = due.collect();
-            futures::future::join_all(due).await;
+            let went_well = futures::future::join_all(due).await;
+            if went_well.is_empty() {
+                // Each wait is followed by a pause, so that frequent changes of the meta state cause no busy loop.
+                let _ = tokio::time::timeout(ROUND - BUSY_ROUND, changes.changed()).await;
+            }
+            tokio::time::sleep(if went_well.contains(&false) { ROUND } else { BUSY_ROUND }).await;
         }
     })
 }
@@ -77,8 +82,9 @@ fn step_of(node: &ControlHandle, meta: &MetaState, status: &GroupStatus, live: B
     next_step(meta.record(status.shard)?, meta.changes.get(&status.shard.0), status, &peers)
 }
 
-/// Takes the next step as the leader of `term`. `expected` comes from this node's own views, which may be outdated.
-async fn carry_on(node: &ControlHandle, group: &Group, term: u64, expected: Step) {
+/// Takes the next step as the leader of `term`, and returns whether it succeeded. `expected` comes from this node's own views, which may
+/// be outdated.
+async fn carry_on(node: &ControlHandle, group: &Group, term: u64, expected: Step) -> bool {
     let (shard, mut step) = (group.shard(), expected);
     let reason = node.meta().get().changes.get(&shard.0).map(|change| tracing::field::debug(change.reason));
     let taken = tokio::time::timeout(STEP_TIME_MAX, async {
@@ -95,14 +101,18 @@ async fn carry_on(node: &ControlHandle, group: &Group, term: u64, expected: Step
         Ok(Err(_)) => "put_off",
         Err(_) => "unknown",
     };
-    match taken {
-        Ok(Ok(false)) => return,
-        Ok(Ok(true)) if step.is_waiting() => return tracing::debug!(%shard, ?step, "replica change is waiting"),
+    match &taken {
+        Ok(Ok(false)) => return false,
+        Ok(Ok(true)) if step.is_waiting() => {
+            tracing::trace!(%shard, ?step, "replica change is waiting");
+            return true;
+        }
         Ok(Ok(true)) => tracing::info!(%shard, ?step, reason, "replica change step completed"),
         Ok(Err(error)) => tracing::warn!(%shard, ?step, %error, "replica change postponed"),
         Err(_) => tracing::warn!(%shard, ?step, "replica change step timed out"),
     }
     metrics::count_change_step(step.name(), outcome);
+    matches!(taken, Ok(Ok(_)))
 }
 
 /// Derives the next step from the newest meta state, as a confirmed leader. Returns none if nothing is to be done, or if `term` is over.

@@ -50,7 +50,11 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
         let mut rounds = tokio::time::interval(ROUND);
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
-            rounds.tick().await;
+            tokio::select! {
+                biased;
+                _ = rounds.tick() => {}
+                () = placement_changed(&node) => {}
+            }
             let store = node.store_id();
             refresh_peers(&node);
             if node.meta().get().removed_stores.contains_key(&store.0) {
@@ -68,6 +72,18 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
             }
         }
     })
+}
+
+/// Waits until a store joins or leaves, or a change of replicas begins or ends. The next change can then be planned at once.
+async fn placement_changed(node: &ControlHandle) {
+    let counts = |meta: Arc<MetaState>| (meta.stores.len(), meta.changes.len());
+    let mut changes = node.meta().watch();
+    let before = counts(changes.newest());
+    while counts(changes.newest()) == before {
+        if !changes.changed().await {
+            return std::future::pending().await;
+        }
+    }
 }
 
 /// Tells Raft where the other stores are, and cluster time whose clocks count.
