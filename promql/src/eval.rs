@@ -37,6 +37,9 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+/// A map that is searched for each series. Its hash is randomly seeded, and cheaper than the standard one.
+pub(crate) type FastMap<K, V> = HashMap<K, V, foldhash::fast::RandomState>;
+
 /// Takes the tiles of a stream one by one.
 pub(crate) type Sink<'s, 'p> = &'s mut dyn FnMut(&mut Evaluator<'p>, Block) -> Result<(), EvalError>;
 

@@ -20,13 +20,13 @@ use super::selector::SMALL_TILE_BYTES;
 use crate::ast::{AggregateOp, Span};
 use crate::budget::{Budget, Reservation};
 use crate::error::EvalError;
+use crate::eval::FastMap;
 use crate::plan::{Node, NodeId, NodeKind, RangeInput};
 use crate::source::Needs;
 use histogram::SumNotes;
 use model::Labels;
 use model::labels::METRIC_NAME;
 use state::State;
-use std::collections::HashMap;
 use std::ops::Range;
 
 /// Labels of a `by` or `without` modifier.
@@ -91,7 +91,7 @@ fn write_key(labels: &Labels, keeps: impl Fn(&str) -> bool, key: &mut Vec<u8>) {
 /// so that only a new one takes memory.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    numbers: HashMap<Box<[u8]>, usize>,
+    numbers: FastMap<Box<[u8]>, usize>,
     key: Vec<u8>,
     /// Key and number of the group that was asked for last: neighbours are often of one group.
     last: (Vec<u8>, usize),

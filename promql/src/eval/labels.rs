@@ -3,10 +3,10 @@
 use super::block::{Block, Row, RowMut, SeriesMeta, hull};
 use crate::budget::Budget;
 use crate::error::EvalError;
+use crate::eval::FastMap;
 use crate::plan::{NodeId, NodeKind, Plan};
 use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp};
-use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ pub(crate) fn are_distinct(numbers: impl Iterator<Item = u64>) -> bool {
 /// # Errors
 /// Two of them have a value at the same step, or there is no room for the result.
 pub(crate) fn join_equal(block: Block, budget: &Budget) -> Result<Block, EvalError> {
-    let mut first: HashMap<Labels, usize> = HashMap::with_capacity(block.len());
+    let mut first: FastMap<Labels, usize> = FastMap::with_capacity_and_hasher(block.len(), Default::default());
     let is_unique = block.series.iter().enumerate().all(|(i, meta)| first.insert(meta.labels.clone(), i).is_none());
     if is_unique {
         return Ok(block);
@@ -95,7 +95,7 @@ pub(crate) fn merge_equal(
     budget: &Budget,
     merge: impl Fn(&mut RowMut<'_>, Row<'_>) -> Result<(), EvalError>,
 ) -> Result<Block, EvalError> {
-    let mut firsts: HashMap<&Labels, usize> = HashMap::with_capacity(block.len());
+    let mut firsts: FastMap<&Labels, usize> = FastMap::with_capacity_and_hasher(block.len(), Default::default());
     let mut rows: Vec<(usize, usize)> =
         block.series.iter().enumerate().map(|(row, meta)| (*firsts.entry(&meta.labels).or_insert(row), row)).collect();
     drop(firsts);

@@ -8,11 +8,11 @@ use crate::ast::{Cardinality, VectorMatching};
 use crate::budget::Budget;
 use crate::error::EvalError;
 use crate::eval::Evaluator;
+use crate::eval::FastMap;
 use crate::eval::aggregate::Grouping;
 use crate::eval::block::{Block, Row, RowMut, SeriesMeta};
 use crate::eval::labels::{are_distinct, hash_of};
 use crate::eval::parallel::SERIES_COST;
-use std::collections::HashMap;
 
 /// Bytes for each series of the "many" side, beside the labels of its result.
 const MATCH_BYTES: usize = size_of::<Option<Match>>() + 32;
@@ -68,8 +68,8 @@ pub(super) fn join(
 }
 
 /// Returns the row of each set of matching labels, or `None` if two rows have the same.
-pub(super) fn partners(one: &Block, grouping: Grouping<'_>) -> Option<HashMap<Box<[u8]>, usize>> {
-    let (mut rows, mut key) = (HashMap::with_capacity(one.len()), Vec::new());
+pub(super) fn partners(one: &Block, grouping: Grouping<'_>) -> Option<FastMap<Box<[u8]>, usize>> {
+    let (mut rows, mut key) = (FastMap::with_capacity_and_hasher(one.len(), Default::default()), Vec::new());
     let are_unique = one.series.iter().enumerate().all(|(row, meta)| {
         grouping.write_key(&meta.labels, &mut key);
         rows.insert(Box::from(&key[..]), row).is_none()

@@ -5,12 +5,12 @@ use super::{Operation, common};
 use crate::ast::{Cardinality, VectorMatching};
 use crate::error::EvalError;
 use crate::eval::Evaluator;
+use crate::eval::FastMap;
 use crate::eval::block::{Block, Row, SeriesMeta, set_bits};
 use crate::eval::labels::{is_metadata, join_equal};
 use crate::eval::order::sorted;
 use model::Labels;
 use model::labels::METRIC_NAME;
-use std::collections::HashMap;
 
 /// Bytes of a matching label set beside its labels: its number, its place in a table that is half empty, and the row's own.
 const SIGNATURE_BYTES: usize = 112;
@@ -19,7 +19,7 @@ const MATCH_BYTES: usize = 144;
 
 /// Numbers the matching labels of the series of both sides; also how many there are.
 pub(super) fn signatures(left: &Block, right: &Block, by: &VectorMatching) -> (Vec<usize>, Vec<usize>, usize) {
-    let mut numbers: HashMap<Labels, usize> = HashMap::new();
+    let mut numbers: FastMap<Labels, usize> = FastMap::default();
     let mut number = |meta: &SeriesMeta| {
         let next = numbers.len();
         *numbers.entry(matching_labels(&meta.labels, by)).or_insert(next)
@@ -67,7 +67,7 @@ pub(super) fn combine(
     // As in Prometheus, `group_right` swaps the sides but not what fills them: `fill_left` is for the "many" side in any case.
     let (fill_many, fill_one) = (by.fill_left, by.fill_right);
     let delayed = evaluator.plan.params.delayed_name_removal;
-    let mut join = Join { operation, swapped, by, delayed, many, one, fill_many, fill_one, matched: HashMap::new() };
+    let mut join = Join { operation, swapped, by, delayed, many, one, fill_many, fill_one, matched: FastMap::default() };
     let _matches = evaluator.budget.reserve(0, join.matches_bytes(&of_many, &ones))?;
     let mut earliest = Earliest::default();
     join.check_one_side(&ones, &mut earliest);
@@ -108,7 +108,7 @@ struct Join<'a> {
     fill_many: Option<f64>,
     fill_one: Option<f64>,
     /// At which steps the series of a signature, or of a result's labels, have matched.
-    matched: HashMap<(usize, Option<Labels>), Vec<u64>>,
+    matched: FastMap<(usize, Option<Labels>), Vec<u64>>,
 }
 
 impl Join<'_> {
@@ -267,8 +267,8 @@ impl Join<'_> {
     }
 
     /// For each signature, the steps at which it has matched.
-    fn matched_steps(&self) -> HashMap<usize, Vec<u64>> {
-        let mut matched: HashMap<usize, Vec<u64>> = HashMap::new();
+    fn matched_steps(&self) -> FastMap<usize, Vec<u64>> {
+        let mut matched: FastMap<usize, Vec<u64>> = FastMap::default();
         for ((signature, _), steps) in &self.matched {
             let words = matched.entry(*signature).or_insert_with(|| vec![0; steps.len()]);
             words.iter_mut().zip(steps).for_each(|(any, word)| *any |= word);
@@ -331,8 +331,8 @@ impl Filled {
 }
 
 /// For each signature, the steps at which any of its series has a value.
-fn presence(block: &Block, signatures: &[usize]) -> HashMap<usize, Vec<u64>> {
-    let mut present: HashMap<usize, Vec<u64>> = HashMap::new();
+fn presence(block: &Block, signatures: &[usize]) -> FastMap<usize, Vec<u64>> {
+    let mut present: FastMap<usize, Vec<u64>> = FastMap::default();
     for (row, signature) in signatures.iter().enumerate() {
         let words = present.entry(*signature).or_insert_with(|| vec![0; block.steps().div_ceil(64)]);
         words.iter_mut().zip(block.row(row).present().iter()).for_each(|(any, word)| *any |= word);

@@ -9,6 +9,7 @@ use super::matching::{result_meta, signature_bytes};
 use crate::ast::{AggregateOp, Cardinality, VectorMatching};
 use crate::error::EvalError;
 use crate::eval::Evaluator;
+use crate::eval::FastMap;
 use crate::eval::aggregate::Grouping;
 use crate::eval::block::{Block, SeriesMeta};
 use crate::eval::function::Function;
@@ -20,7 +21,6 @@ use crate::plan::{Node, NodeId, NodeKind, Plan, RangeInput};
 use crate::source::Needs;
 use model::Labels;
 use model::labels::METRIC_NAME;
-use std::collections::HashMap;
 
 /// Ends the attempt. It is never reported: the general join decides whether the query fails.
 const UNDECIDED: EvalError = EvalError::AmbiguousGrouping;
@@ -41,7 +41,7 @@ pub(crate) struct StreamedJoin<'p> {
 /// The series of the "one" side, and their rows by matching labels.
 struct Partners<'a> {
     block: &'a Block,
-    rows: HashMap<Box<[u8]>, usize>,
+    rows: FastMap<Box<[u8]>, usize>,
 }
 
 impl<'p> StreamedJoin<'p> {
