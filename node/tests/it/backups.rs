@@ -54,10 +54,14 @@ impl Site {
 }
 
 impl Operator {
-    fn ctl(&self, args: &str) -> Result<Value, String> {
+    fn run_ctl(&self, args: &str) -> std::process::Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_flotilla"));
         command.args(["ctl", "--json", "--url", &self.0, "--user", &format!("{}:{}", ROOT.0, ROOT.1)]).args(args.split(' '));
-        let out = command.output().unwrap();
+        command.output().unwrap()
+    }
+
+    fn ctl(&self, args: &str) -> Result<Value, String> {
+        let out = self.run_ctl(args);
         if out.status.success() { Ok(serde_json::from_slice(&out.stdout).unwrap()) } else { Err(String::from_utf8(out.stderr).unwrap()) }
     }
 

@@ -124,8 +124,12 @@ impl Site {
     }
 
     fn ctl(&self, args: &str) -> Option<Value> {
+        self.ctl_with_code(args, 0)
+    }
+
+    fn ctl_with_code(&self, args: &str, code: i32) -> Option<Value> {
         let out = Command::new(FLOTILLA).args(["ctl", "--json", "--url", &self.url("")]).args(args.split(' ')).output().unwrap();
-        serde_json::from_slice(&out.stdout).ok().filter(|_| out.status.success())
+        serde_json::from_slice(&out.stdout).ok().filter(|_| out.status.code() == Some(code))
     }
 
     /// The numbers of requests for directories and for segments since the last call.

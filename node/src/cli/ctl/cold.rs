@@ -26,7 +26,7 @@ pub struct ColdArgs {
 
 #[derive(Debug, Subcommand)]
 enum ColdCommand {
-    /// Show the days and bytes of each workspace in both tiers, and any problems.
+    /// Show the days and bytes of each workspace in both tiers. Fails if there is a problem or a shard does not answer.
     Status,
     /// Show or set the time after which the days of a workspace move to the cold store.
     After {
@@ -66,7 +66,14 @@ fn days(text: &str) -> Result<Value, String> {
 pub(super) async fn run(args: &CtlArgs, ColdArgs { command }: &ColdArgs) -> Result<String, CtlError> {
     let caller = Caller::new(args)?;
     let (data, show): (Value, fn(&Value) -> String) = match command {
-        ColdCommand::Status => (caller.ask(Method::GET, "cluster/cold", &[]).await?, show::status),
+        ColdCommand::Status => {
+            let status = caller.ask(Method::GET, "cluster/cold", &[]).await?;
+            if has_problems(&status) {
+                writeln!(std::io::stdout().lock(), "{}", if args.json { status.to_string() } else { show::status(&status) })?;
+                return Err(CtlError::Refused("the cold tier has a problem, or its status is incomplete".to_owned()));
+            }
+            (status, show::status)
+        }
         ColdCommand::After { workspace, value } => (after(&caller, workspace, value.as_ref()).await?, show::after),
         ColdCommand::Verify { workspace, retry_for } => {
             let report = verify(&Session { caller, retry_for: *retry_for }, workspace.as_deref()).await?;
@@ -120,6 +127,11 @@ async fn verify(session: &Session, workspace: Option<&str>) -> Result<Value, Ctl
     }
     bar.finish_and_clear();
     Ok(report)
+}
+
+fn has_problems(status: &Value) -> bool {
+    let of_workspaces = items(&status["workspaces"]).flat_map(|one| items(&one["damaged"]).chain(items(&one["unansweredShards"])));
+    items(&status["problems"]).chain(of_workspaces).next().is_some()
 }
 
 fn is_whole(report: &Value) -> bool {

@@ -15,10 +15,15 @@ fn cold_flags(store: &Path, more: &[&str]) -> Vec<String> {
 }
 
 impl Operator {
+    /// Returns the status of the cold tier, also if it has problems.
+    fn cold_status(&self) -> Option<Value> {
+        serde_json::from_slice(&self.run_ctl("cold status").stdout).ok()
+    }
+
     /// Waits until the workspace `default` has so many cold days, and returns its status.
     fn await_cold_days(&self, days: u64) -> Value {
         eventually("the days have moved", || {
-            let own = self.ctl("cold status").ok()?["workspaces"].as_array()?.iter().find(|one| one["id"] == "default")?.clone();
+            let own = self.cold_status()?["workspaces"].as_array()?.iter().find(|one| one["id"] == "default")?.clone();
             (own["coldDays"] == days && own["unansweredShards"] == json!([])).then_some(own)
         })
     }
@@ -134,7 +139,7 @@ async fn a_restore_onto_small_disks_waits_for_restored_days_to_cool() {
     site.up.kill(1..=1);
     let job = operator.await_job("the restore ends", |job| job["state"] != "running");
     assert_eq!(job["state"], "succeeded", "{job}");
-    assert!(operator.ctl("cold status").unwrap()["workspaces"][0]["coldDays"].as_u64() >= Some(2));
+    assert!(operator.cold_status().unwrap()["workspaces"][0]["coldDays"].as_u64() >= Some(2));
     operator.await_cold_days(3);
     assert_eq!(operator.contents("default").await, before);
 

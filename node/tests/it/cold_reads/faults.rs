@@ -116,7 +116,7 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
     let error = site.error(&all, StatusCode::SERVICE_UNAVAILABLE).await;
     assert!(error.starts_with(&format!("cannot read {} of shard", site.date(1))) && error.ends_with("missing or damaged"), "{error}");
     assert_eq!(site.get(&site.instant(METRIC)).await.1["data"]["result"].as_array().unwrap().len(), SERIES as usize);
-    eventually("the status has the damage", || site.ctl("cold status")?.to_string().contains("wrong checksum").then_some(()));
+    eventually("the status has the damage", || site.ctl_with_code("cold status", 1)?.to_string().contains("wrong checksum").then_some(()));
     assert_eq!(metric(site.up.port, "flotilla_damaged_reads_total").unwrap_or(0), 0);
     assert_eq!(site.ctl("backup create --wait"), None);
     assert!(site.ctl("backup status").unwrap().to_string().contains("cannot read the cold object"));
