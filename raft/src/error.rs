@@ -61,6 +61,9 @@ pub enum FatalError {
     /// A write or fsync of the log failed. It is never retried.
     #[error("raft log write failed: {0}")]
     LogWrite(io::Error),
+    /// The write that commits a checkpoint or a compaction failed. It may have reached the disk.
+    #[error("a commit to the chunk database failed: {0}")]
+    Commit(String),
     /// A group's state machine or log reader failed.
     #[error("group {shard} stopped: {reason}")]
     Group {

@@ -12,22 +12,22 @@ mod registry;
 mod space;
 
 pub use damage::DamagedFile;
-pub(crate) use inner::{Engine, Owner, corrupt};
+pub(crate) use inner::{Engine, Owner, corrupt, file_error};
+pub(crate) use options::file_options;
 pub use space::Allowance;
 pub(crate) use space::KeyRange;
 
 use crate::error::StoreError;
 use crate::keys::Family;
 use crate::store::{Dataset, FaultPlan, LabelCache, MatcherCache, ShardStore, Step};
-use inner::file_error;
 use model::seal::Seal;
 use model::{ReplicaId, ShardId, WorkspaceId};
 use options::FamilyOptions;
 use parking_lot::Mutex;
 use registry::{Registry, ShardRow};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 pub(crate) use registry::NumberState;
 
@@ -104,6 +104,7 @@ impl Db {
             labels: LabelCache::new(options.memory_bytes / LABELS_SHARE),
             matchers: MatcherCache::new(options.memory_bytes / MATCHERS_SHARE),
             dead: space::DeadBytes::default(),
+            failed_commit: OnceLock::new(),
             #[cfg(test)]
             opened: AtomicU64::new(0),
         };
@@ -173,6 +174,12 @@ impl Db {
     #[must_use]
     pub fn memory_used(&self) -> u64 {
         (self.0.engine.options.memory_used() + self.0.engine.labels.bytes()) as u64
+    }
+
+    /// Returns the error of a commit that may or may not have reached the disk. Its replica works again only after a restart.
+    #[must_use]
+    pub fn failed_commit(&self) -> Option<&str> {
+        self.0.engine.failed_commit.get().map(String::as_str)
     }
 
     /// Makes files of what memtables hold, so that the next open has no write-ahead log to read.

@@ -160,6 +160,8 @@ struct SinceCheckpoint {
     blocks_eviction: bool,
     /// Whether a checkpoint would let expired or forgotten data leave the disk.
     frees_space: bool,
+    /// Whether a day has become cold, so that a checkpoint would release it.
+    has_cold_day: bool,
     /// Entry time of the checkpoint.
     time_ms: Timestamp,
 }

@@ -8,11 +8,10 @@ use crate::keys::Family;
 use crate::store::{FaultPlan, LabelCache, MatcherCache};
 use model::seal::{Seal, SealClass, SealContext};
 use model::{ShardId, WorkspaceId};
-use rocksdb::{
-    ColumnFamily, DB, DBPinnableSlice, DBRawIterator, FlushOptions, IngestExternalFileOptions, Options, ReadOptions, WriteBatch,
-};
+use rocksdb::{ColumnFamily, DB, DBPinnableSlice, DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions, WriteBatch};
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Written bytes from which a checkpoint has the memtables flushed. Its write-ahead log takes up to four times the bytes that its files
@@ -33,6 +32,8 @@ pub(crate) struct Engine {
     pub(super) labels: LabelCache,
     pub(super) matchers: MatcherCache,
     pub(super) dead: DeadBytes,
+    /// The error of the first write of a manifest that failed.
+    pub(crate) failed_commit: OnceLock<String>,
     /// Values opened since the start.
     #[cfg(test)]
     pub(super) opened: AtomicU64,
@@ -51,10 +52,6 @@ impl Engine {
     /// Returns the cache of the labels of stored series.
     pub(crate) fn labels(&self) -> &LabelCache {
         &self.labels
-    }
-
-    pub(crate) fn file_options(&self, family: Family) -> &Options {
-        self.options.of(family)
     }
 
     /// A path that nothing uses, for a file to be ingested.

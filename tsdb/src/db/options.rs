@@ -4,6 +4,7 @@ use crate::keys::Family;
 use rocksdb::{
     BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBCompressionType, LogLevel, Options, WriteBufferManager, WriteOptions,
 };
+use std::sync::LazyLock;
 
 const MEMTABLE_BYTES_MIN: usize = 1 << 20;
 const MEMTABLE_BYTES_MAX: usize = 16 << 20;
@@ -14,7 +15,7 @@ pub(super) const COMPACTION_BYTES: u64 = 2 * FILE_BYTES;
 /// Size from which RocksDB replaces its log of file changes, which grows with every checkpoint.
 const MANIFEST_BYTES: usize = 1 << 20;
 
-/// Options of every family, and of the files that are written outside and ingested.
+/// Options of every family.
 pub(super) struct FamilyOptions {
     families: Vec<(Family, Options)>,
     cache: Cache,
@@ -51,13 +52,19 @@ impl FamilyOptions {
         database_options(&self.memtables, self.memtable_bytes_max)
     }
 
-    pub(super) fn of(&self, family: Family) -> &Options {
-        self.families.iter().find(|(f, _)| *f == family).map(|(_, options)| options).expect("every family has its options")
-    }
-
     pub(super) fn descriptors(&self) -> impl Iterator<Item = ColumnFamilyDescriptor> {
         self.families.iter().map(|(family, options)| ColumnFamilyDescriptor::new(family.name(), options.clone()))
     }
+}
+
+/// Returns the options of a file that is written outside of the database and then ingested. They refer to no database, so a writer can
+/// be kept between calls.
+pub(crate) fn file_options(family: Family) -> &'static Options {
+    static OPTIONS: LazyLock<Vec<(Family, Options)>> = LazyLock::new(|| {
+        let unused = Cache::new_lru_cache(0);
+        Family::ALL.into_iter().map(|family| (family, family_options(family, &unused, MEMTABLE_BYTES_MIN))).collect()
+    });
+    OPTIONS.iter().find(|(of, _)| *of == family).map(|(_, options)| options).expect("every family has its options")
 }
 
 fn family_options(family: Family, cache: &Cache, memtable: usize) -> Options {

@@ -167,8 +167,7 @@ impl Shard {
 
     fn note(&self, replicated: &Replicated, bytes: usize, samples: u64) {
         let mut since = self.since_checkpoint.lock();
-        let SinceCheckpoint { log_bytes, samples: total, entries, changes, import_replay: _, blocks_eviction: _, frees_space: _, time_ms } =
-            &mut *since;
+        let SinceCheckpoint { log_bytes, samples: total, entries, changes, time_ms, .. } = &mut *since;
         *log_bytes += bytes as u64;
         *total += samples;
         *entries += 1;

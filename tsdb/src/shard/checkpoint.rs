@@ -22,6 +22,8 @@ const IDLE_REPLAY_PER_SERIES: Duration = Duration::from_nanos(9600);
 const BYTES_PER_SAMPLE: u64 = 2;
 /// Share of the head's budget that must be new before memory alone makes a checkpoint due: a head full of series gains nothing by it.
 const FLUSH_SHARE: u64 = 16;
+/// While one day after another cools, they share a checkpoint in this time.
+const COOLING_PAUSE_MS: i64 = 30_000;
 /// Slots handled in one section of the head's lock.
 const SECTION_SLOTS: usize = 4096;
 /// Lines copied in one section of the head's lock.
@@ -81,7 +83,8 @@ impl Shard {
     #[must_use]
     pub fn wants_checkpoint(&self, node_is_idle: bool) -> Option<CheckpointReason> {
         let since = *self.since_checkpoint.lock();
-        if since.frees_space {
+        let age_ms = self.time_ms().saturating_sub(since.time_ms);
+        if since.frees_space || (since.has_cold_day && (self.cold().upload.is_none() || age_ms >= COOLING_PAUSE_MS)) {
             return Some(CheckpointReason::Expiry);
         }
         if since.entries == 0 {
@@ -89,7 +92,6 @@ impl Shard {
         }
         let config = &self.config;
         let replay = since.replay_time();
-        let age_ms = self.time_ms().saturating_sub(since.time_ms);
         if since.blocks_eviction || (self.frees_enough(since.samples) && self.head_bytes() >= config.head_bytes_max) {
             Some(CheckpointReason::HeadBytes)
         } else if since.log_bytes >= config.log_bytes_max {
@@ -146,8 +148,8 @@ impl Shard {
     /// Blocks on the disk. Durable when it returns: the log may be purged up to the point.
     ///
     /// # Errors
-    /// The store cannot be written; after a failed commit the shard stops applying, since only a restart can tell what reached the
-    /// disk.
+    /// The store cannot be written, and the checkpoint can be tried again. If the write of the manifest fails, the shard stops applying,
+    /// because only a restart can tell what reached the disk.
     pub fn checkpoint(&self) -> Result<Option<LogPoint>, StoreError> {
         let _alone = self.checkpointing.lock();
         self.release_listed();
@@ -169,7 +171,11 @@ impl Shard {
         drop(frozen);
         let listing = self.listing.write();
         if let Err(error) = writer.commit(point, &extra) {
-            self.halted.store(true, Ordering::SeqCst);
+            // Until the flip, the previous checkpoint stays in force. A planned stop may come after it.
+            if store.is_retired() || matches!(error, StoreError::Stopped(_)) {
+                self.halted.store(true, Ordering::SeqCst);
+            }
+            self.unfreeze(since);
             return Err(error);
         }
         let flip = {
@@ -212,6 +218,7 @@ impl Shard {
         since.entries += before.entries;
         since.import_replay += before.import_replay;
         since.frees_space |= before.frees_space;
+        since.has_cold_day |= before.has_cold_day;
         since.time_ms = before.time_ms;
     }
 

@@ -28,7 +28,7 @@ impl Shard {
                 let day = object.day;
                 if state.finish_upload(version, object, series) {
                     self.imports.lock().forget_day(day);
-                    self.request_checkpoint();
+                    self.since_checkpoint.lock().has_cold_day = true;
                 }
             }
             ColdEntry::Advance { day, version } => state.advance_cold_day(day, version),

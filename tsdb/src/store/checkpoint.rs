@@ -30,7 +30,7 @@ pub struct CheckpointWriter<'a> {
     pub(super) kind: PartKind,
     generation: u32,
     pages: u32,
-    pages_file: Option<FileWriter<'a>>,
+    pages_file: Option<FileWriter>,
     pub(super) files: TempFiles,
     pub(super) parts: Vec<Part>,
     pub(super) next_part: u64,
@@ -238,6 +238,8 @@ impl<'a> CheckpointWriter<'a> {
 
     /// Series records need no sync of their own: the flip's sync covers everything written before it.
     fn write_records(&mut self) -> Result<(), StoreError> {
+        #[cfg(test)]
+        self.dataset().engine().faults.refused_write()?;
         self.dataset().engine().write(std::mem::take(&mut self.records))
     }
 
@@ -274,6 +276,7 @@ impl<'a> CheckpointWriter<'a> {
         if self.unfinished > 0 {
             return Err(StoreError::PartUnfinished { parts: self.unfinished });
         }
+        // This fails while RocksDB refuses writes, also without records, and so spares the flip an error with an unknown outcome.
         self.write_records()?;
         let pages_hash = self.pages_file.take().map_or(Ok(0), |file| file.finish().map(|tally| tally.hash))?;
         engine.faults.reached(Step::Pages)?;
@@ -371,6 +374,7 @@ impl<'a> CheckpointWriter<'a> {
         if let Err(error) = dataset.engine().write_synced(batch) {
             // Nothing may be deleted any more: the disk may list what this process does not.
             self.store.retire();
+            dataset.engine().failed_commit.get_or_init(|| error.to_string());
             return Err(error);
         }
         let mut state = self.store.state.lock();

@@ -66,7 +66,7 @@ impl Dataset {
         Ok(self.engine().seal.label_hash(self.owner().class(), fp128)?)
     }
 
-    pub(crate) fn put_file(&self, file: &mut FileWriter<'_>, family: Family, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    pub(crate) fn put_file(&self, file: &mut FileWriter, family: Family, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         let (portable, sealed) = self.seal(family, key, value)?;
         file.put(key, &portable, &sealed)
     }

@@ -44,25 +44,36 @@ impl Step {
 
 /// Where to stop; by default nowhere. Clones share the plan, so a test can set it while the database is open.
 #[derive(Clone, Debug, Default)]
-pub struct FaultPlan(Arc<Mutex<Option<Step>>>);
+pub struct FaultPlan {
+    stop: Arc<Mutex<Option<Step>>>,
+    /// Whether commits fail before they have written anything, as they do on a full disk.
+    #[cfg(test)]
+    pub(crate) refuses_writes: Arc<Mutex<bool>>,
+}
 
 impl FaultPlan {
     /// Makes the next arrival at `step` fail with [`StoreError::Stopped`], leaving everything as a crash would.
     pub fn stop_after(&self, step: Step) {
-        *self.0.lock() = Some(step);
+        *self.stop.lock() = Some(step);
     }
 
     /// Stops nowhere any more.
     pub fn clear(&self) {
-        *self.0.lock() = None;
+        *self.stop.lock() = None;
     }
 
     pub(crate) fn reached(&self, step: Step) -> Result<(), StoreError> {
-        if *self.0.lock() == Some(step) { Err(StoreError::Stopped(step)) } else { Ok(()) }
+        if *self.stop.lock() == Some(step) { Err(StoreError::Stopped(step)) } else { Ok(()) }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn refused_write(&self) -> Result<(), StoreError> {
+        let full = || StoreError::File { path: "log".to_owned(), source: std::io::ErrorKind::StorageFull.into() };
+        if *self.refuses_writes.lock() { Err(full()) } else { Ok(()) }
     }
 
     /// Whether a stop is planned; files are then left as a crash leaves them.
     pub(crate) fn is_armed(&self) -> bool {
-        self.0.lock().is_some()
+        self.stop.lock().is_some()
     }
 }

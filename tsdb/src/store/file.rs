@@ -1,10 +1,14 @@
 //! Sorted files on their way into RocksDB.
 
-use crate::db::Engine;
+use crate::db::{Engine, file_error, file_options};
 use crate::error::StoreError;
 use crate::keys::Family;
 use rocksdb::SstFileWriter;
+use std::fs::File;
 use std::path::PathBuf;
+
+/// A file is synced in pieces of this size, because a sync of the Raft log waits for any other on the same disk.
+const SYNC_BYTES: u64 = 1 << 20;
 
 /// Counts and hashes what goes into a part.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,25 +27,33 @@ impl Tally {
 }
 
 /// Writes one sorted file.
-pub(crate) struct FileWriter<'a> {
-    writer: SstFileWriter<'a>,
+pub(crate) struct FileWriter {
+    writer: SstFileWriter<'static>,
+    path: PathBuf,
+    /// [`Tally::bytes`] at the last sync.
+    synced_bytes: u64,
     pub(crate) tally: Tally,
 }
 
-impl<'a> FileWriter<'a> {
+impl FileWriter {
     /// Begins a file, noting it in `files` so that it is removed unless it is ingested.
-    pub(crate) fn create(engine: &'a Engine, family: Family, files: &mut TempFiles) -> Result<Self, StoreError> {
+    pub(crate) fn create(engine: &Engine, family: Family, files: &mut TempFiles) -> Result<Self, StoreError> {
         let path = engine.new_file();
-        let writer = SstFileWriter::create(engine.file_options(family));
+        let writer = SstFileWriter::create(file_options(family));
         writer.open(&path)?;
-        files.paths.push((family, path));
-        Ok(Self { writer, tally: Tally::default() })
+        files.paths.push((family, path.clone()));
+        Ok(Self { writer, path, synced_bytes: 0, tally: Tally::default() })
     }
 
     /// Adds a key above all before.
     pub(crate) fn put(&mut self, key: &[u8], portable: &[u8], sealed: &[u8]) -> Result<(), StoreError> {
         self.tally.add(portable, sealed);
-        Ok(self.writer.put(key, sealed)?)
+        self.writer.put(key, sealed)?;
+        if self.tally.bytes - self.synced_bytes >= SYNC_BYTES {
+            self.synced_bytes = self.tally.bytes;
+            File::open(&self.path).and_then(|file| file.sync_data()).map_err(file_error(&self.path))?;
+        }
+        Ok(())
     }
 
     /// Ends and syncs the file.
@@ -51,7 +63,7 @@ impl<'a> FileWriter<'a> {
     }
 }
 
-impl std::fmt::Debug for FileWriter<'_> {
+impl std::fmt::Debug for FileWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("FileWriter").field("tally", &self.tally).finish_non_exhaustive()
     }

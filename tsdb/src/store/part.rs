@@ -34,7 +34,7 @@ pub struct PartWriter<'w, 'a> {
     checkpoint: &'w mut CheckpointWriter<'a>,
     day: Day,
     id: u64,
-    file: Option<FileWriter<'a>>,
+    file: Option<FileWriter>,
     group: GroupBuilder,
     series: Option<PartSeries>,
     page_first_ms: Option<i64>,

@@ -12,6 +12,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+/// Long enough that every thread of the usual slice that wakes up goes first, and short enough for queries among themselves.
+const LONG_SLICE: Duration = Duration::from_millis(10);
+
 /// Runs one piece of work that waits for a disk, off the reactor's threads.
 ///
 /// Nothing bounds how many run at once: only for callers that wait for one before they begin the next, or have their own bound. In a
@@ -28,6 +31,26 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     done.await
 }
 
+/// As [`blocking`], for checkpoints and compactions. The work keeps its share of the cores, but a thread that wakes up preempts it at once.
+///
+/// # Errors
+/// See [`blocking`].
+pub async fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, tokio::task::JoinError> {
+    // Where the kernel refuses, the work runs like any other. A slice of zero selects the default.
+    let set_slice = |slice| {
+        if let Ok(niceness) = rustix::process::getpriority_process(None) {
+            let _ = sched::go_behind(niceness, slice);
+        }
+    };
+    blocking(move || {
+        set_slice(LONG_SLICE);
+        let done = work();
+        set_slice(Duration::ZERO);
+        done
+    })
+    .await
+}
+
 /// As [`blocking`], for evaluations of queries: on threads that let everything else go first, so that no flood of queries holds up writes.
 ///
 /// # Errors
@@ -35,8 +58,6 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, tokio::task::JoinError> {
     /// Beside a thread of the usual niceness, 0, one gets a quarter of a core.
     const NICENESS: i32 = 5;
-    /// Long enough that every thread of the usual slice that wakes up goes first, and short enough for queries among themselves.
-    const SLICE: Duration = Duration::from_millis(10);
     static THREADS: OnceLock<Option<Runtime>> = OnceLock::new();
     if model::threads::are_inline() {
         return Ok(work());
@@ -44,7 +65,7 @@ pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
     let start = || {
         // Where the kernel refuses, queries are as important as all else.
         let go_behind = || {
-            let _ = sched::go_behind(NICENESS, SLICE);
+            let _ = sched::go_behind(NICENESS, LONG_SLICE);
         };
         Builder::new_current_thread().thread_name("query").on_thread_start(go_behind).build().ok()
     };

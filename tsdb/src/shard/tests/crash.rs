@@ -518,3 +518,18 @@ fn c3_snapshot_of_one_replica_makes_another_the_same() {
     let expected = receiver.contents(&[]);
     assert_eq!(receiver.restart().contents(&[]), expected);
 }
+
+#[test]
+fn c2_a_shard_continues_after_a_checkpoint_that_the_database_refused() {
+    let mut replica = Replica::new();
+    replica.write(T0, 1, &[(series(0), T0 - 1000, 1.0)]);
+    let log_bytes = replica.shard.log_bytes_since_checkpoint();
+    *replica.faults.refuses_writes.lock() = true;
+    assert!(replica.shard.checkpoint().is_err());
+    assert_eq!((replica.shard.log_bytes_since_checkpoint(), replica.db.failed_commit()), (log_bytes, None));
+    *replica.faults.refuses_writes.lock() = false;
+    replica.write(T0, 2, &[(series(0), T0, 2.0), (series(1), T0, 3.0)]);
+    assert_eq!(replica.shard.checkpoint().unwrap(), Some(point(replica.log.len() as u64 - 1)));
+    let expected = replica.full_replay().contents(&[]);
+    assert_eq!((expected.len(), replica.restart().contents(&[])), (2, expected.clone()));
+}

@@ -13,8 +13,8 @@ use rocksdb::WriteBatch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Records are gathered up to this size, then become a file. Files do not overlap, so RocksDB puts them where they stay.
-const FILE_BYTES: usize = 16 << 20;
+/// The size at which a file ends. Files do not overlap, so RocksDB puts them where they stay.
+const FILE_BYTES: u64 = 16 << 20;
 
 /// A copy that is being received. Dropping it gives it up; its bytes go at the latest when the database is opened next.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct Staging {
     meta: ExportMeta,
     blocks: u64,
     last: Option<(usize, Vec<u8>)>,
-    gathered: Gathered,
+    file: OpenFile,
     parts: BTreeMap<u64, (Day, Tally)>,
     pages: Tally,
     series: Tally,
@@ -55,36 +55,29 @@ impl Drop for ReceivedCopy {
     }
 }
 
-/// Records of one family on their way into a file.
+/// The file that takes the records as they arrive, so that the writes to the disk have the pace of the transfer.
 #[derive(Debug, Default)]
-struct Gathered {
-    family: Option<Family>,
-    records: Vec<(Vec<u8>, Vec<u8>)>,
-    bytes: usize,
+struct OpenFile {
+    writer: Option<(Family, FileWriter)>,
+    files: TempFiles,
 }
 
-impl Gathered {
-    fn put(&mut self, dataset: &Dataset, family: Family, key: Vec<u8>, sealed: &[u8]) -> Result<(), StoreError> {
-        if self.family != Some(family) || self.bytes >= FILE_BYTES {
-            self.write(dataset)?;
-            self.family = Some(family);
+impl OpenFile {
+    fn put(&mut self, dataset: &Dataset, family: Family, key: &[u8], sealed: &[u8]) -> Result<(), StoreError> {
+        if self.writer.as_ref().is_some_and(|(of, writer)| *of != family || writer.tally.bytes >= FILE_BYTES) {
+            self.ingest(dataset)?;
         }
-        self.bytes += key.len() + sealed.len();
-        self.records.push((key, sealed.to_vec()));
-        Ok(())
+        let (_, writer) = match &mut self.writer {
+            Some(open) => open,
+            None => self.writer.insert((family, FileWriter::create(dataset.engine(), family, &mut self.files)?)),
+        };
+        writer.put(key, key, sealed)
     }
 
-    fn write(&mut self, dataset: &Dataset) -> Result<(), StoreError> {
-        let records = std::mem::take(&mut self.records);
-        self.bytes = 0;
-        let Some(family) = self.family.filter(|_| !records.is_empty()) else { return Ok(()) };
-        let mut files = TempFiles::default();
-        let mut file = FileWriter::create(dataset.engine(), family, &mut files)?;
-        for (key, sealed) in &records {
-            file.put(key, &[], sealed)?;
-        }
-        file.finish()?;
-        files.ingest(dataset.engine())
+    fn ingest(&mut self, dataset: &Dataset) -> Result<(), StoreError> {
+        let Some((_, writer)) = self.writer.take() else { return Ok(()) };
+        writer.finish()?;
+        self.files.ingest(dataset.engine())
     }
 }
 
@@ -101,7 +94,7 @@ impl Staging {
             meta,
             blocks: 0,
             last: None,
-            gathered: Gathered::default(),
+            file: OpenFile::default(),
             parts,
             pages: Tally::default(),
             series: Tally::default(),
@@ -136,7 +129,7 @@ impl Staging {
             dataset.check_key(family, portable, sealed)?;
             let key = family.with_local(portable, dataset.local).map_err(damaged)?;
             self.count(family, &key, portable, sealed).map_err(damaged)?.ok_or(TransferError::Unlisted { index })?;
-            self.gathered.put(&dataset, family, key, sealed)?;
+            self.file.put(&dataset, family, &key, sealed)?;
         }
         self.blocks += 1;
         Ok(())
@@ -188,7 +181,7 @@ impl Staging {
     pub fn finish(mut self) -> Result<Staged, StoreError> {
         self.check_content()?;
         let dataset = &self.copy.dataset;
-        self.gathered.write(dataset)?;
+        self.file.ingest(dataset)?;
         let mut batch = WriteBatch::default();
         let key = MetaKey { local: dataset.local, tag: MetaTag::Manifest }.encode();
         dataset.put(&mut batch, Family::Meta, &key, &self.meta.manifest.encode())?;

@@ -98,7 +98,7 @@ async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
         && let Some(day) = local.shard.wants_day_digest()
     {
         let _alone = node.acquire_rewrite_permit().await;
-        return match task::blocking(move || shard.day_digest(day)).await {
+        return match task::background(move || shard.day_digest(day)).await {
             // Not proposed, or changed meanwhile: later.
             Ok(Ok(Some(digest))) => local.group.propose(tsdb::entry::day_digest(digest), Some(status.term)).await.is_ok(),
             Ok(Ok(None)) => false,
@@ -108,7 +108,7 @@ async fn compare(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> bool {
     }
     if local.shard.wants_digest_check() {
         let _alone = node.acquire_rewrite_permit().await;
-        return match task::blocking(move || shard.check_digest()).await {
+        return match task::background(move || shard.check_digest()).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => unchecked(local, &error),
             Err(error) => unchecked(local, &error),
@@ -129,7 +129,7 @@ async fn rewrite(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(
     let must_stop = || node.is_shutting_down() || import::is_overrun(node, local);
     let stop = StopOnDrop(Arc::new(AtomicBool::new(must_stop())));
     let (shard, is_idle, flag) = (Arc::clone(&local.shard), node.is_idle(), Arc::clone(&stop.0));
-    let mut running = std::pin::pin!(task::blocking(move || shard.rewrite_due(is_idle, &flag)));
+    let mut running = std::pin::pin!(task::background(move || shard.rewrite_due(is_idle, &flag)));
     let done = loop {
         match tokio::time::timeout(STOP_CHECK, &mut running).await {
             Ok(done) => break done,

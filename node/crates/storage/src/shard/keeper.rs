@@ -8,6 +8,7 @@ use base::{compute, task};
 use futures::future::BoxFuture;
 use model::seal::Seal;
 use model::{ShardId, WorkspaceId};
+use raft::FatalError;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +45,10 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
         let mut silences = BTreeMap::<ShardId, Silence>::new();
         loop {
             rounds.tick().await;
+            if let Some(error) = node.db().failed_commit() {
+                node.fatal().call(&FatalError::Commit(error.to_owned()));
+                return;
+            }
             let idle = cpu.sample(&node) < IDLE_SHARE;
             node.set_idle(idle);
             for local in node.shards().all() {
@@ -158,7 +163,7 @@ pub fn checkpoint(local: &Arc<LocalShard>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let began = Instant::now();
         let shard = Arc::clone(&local.shard);
-        match task::blocking(move || shard.checkpoint()).await {
+        match task::background(move || shard.checkpoint()).await {
             Ok(Ok(Some(point))) => {
                 metrics::observe_checkpoint(began.elapsed());
                 tracing::debug!(shard = %local.id, %point, took = ?began.elapsed(), "checkpoint written");

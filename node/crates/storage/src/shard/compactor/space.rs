@@ -9,13 +9,9 @@ use model::ShardId;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 use tokio::time::Instant;
 use tsdb::db::Allowance;
 use tsdb::error::StoreError;
-
-/// How long RocksDB may need to notice that a full disk has room again. It looks every five seconds.
-const RECOVERY: Duration = Duration::from_secs(10);
 
 /// What the compactor remembers between rounds.
 #[derive(Debug, Default)]
@@ -26,8 +22,6 @@ pub(super) struct Space {
     paused: HashMap<ShardId, Instant>,
     /// Whether the files of the Raft log may hold purged entries with the labels of forgotten series.
     is_log_due: bool,
-    /// The failed flushes and compactions as of the last round.
-    background_errors: u64,
 }
 
 impl Space {
@@ -35,11 +29,6 @@ impl Space {
     pub(super) async fn free(&mut self, node: &Arc<StorageHandle>) -> bool {
         self.measured.retain(|shard| node.shards().get(*shard).is_some());
         self.paused.retain(|_, until| *until > Instant::now());
-        let errors = node.db().background_errors();
-        if std::mem::replace(&mut self.background_errors, errors) < errors {
-            // RocksDB refuses writes until it has recovered, and a change of a manifest that fails stops the process.
-            self.paused.extend(node.shards().all().iter().map(|local| (local.id, Instant::now() + RECOVERY)));
-        }
         // The other half is for the log and for checkpoints.
         let room_bytes = node.disk_state().free_bytes() / 2;
         let is_ready =
@@ -50,7 +39,7 @@ impl Space {
         let stop = StopOnDrop(Arc::default());
         let _alone = node.acquire_rewrite_permit().await;
         let (of, flag) = (Arc::clone(node), Arc::clone(&stop.0));
-        let round = task::blocking(move || {
+        let round = task::background(move || {
             let cleaned: Vec<_> =
                 shards.iter().map(|(is_new, local)| (local.id, clean_up(&of, local, *is_new, room_bytes, &flag))).collect();
             (cleaned, of.db().reclaim().and_then(|()| of.db().free_space(allowance)))
