@@ -11,6 +11,10 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use openraft::type_config::TypeConfigExt;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The pause between the heartbeats of [`Group::responding`].
+const HEARTBEAT_RETRY: Duration = Duration::from_millis(40);
 
 fn refused(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> MembershipError {
     match error {
@@ -92,9 +96,13 @@ impl Group {
             let acknowledged = seen.heartbeat.as_ref().and_then(|times| *times.get(&replica.0)?);
             *replica == self.inner.replica || acknowledged.is_some_and(|sent| *sent >= began)
         };
-        if raft.trigger().heartbeat().await.is_ok() {
-            let wait = raft.wait(Some(self.inner.config.election_max));
-            let _timed_out = wait.metrics(|seen| replicas.iter().all(|replica| has_responded(seen, replica)), "replicas respond").await;
+        let deadline = began + self.inner.config.election_max;
+        // A replica that has just acknowledged an append gets no heartbeat, so the request is repeated.
+        while TypeConfig::now() < deadline && raft.trigger().heartbeat().await.is_ok() {
+            let wait = raft.wait(Some(HEARTBEAT_RETRY));
+            if wait.metrics(|seen| replicas.iter().all(|replica| has_responded(seen, replica)), "replicas respond").await.is_ok() {
+                break;
+            }
         }
         let seen = raft.metrics().borrow_watched().clone();
         replicas.retain(|replica| has_responded(&seen, replica));
