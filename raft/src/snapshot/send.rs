@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Snapshots one node sends at a time.
@@ -181,13 +182,19 @@ async fn transfer(
 }
 
 fn paced(queue: mpsc::Receiver<Block>, bytes_per_second: u64) -> impl Stream<Item = Block> + Send + 'static {
-    ReceiverStream::new(queue).then(move |block: Block| async move {
-        if let Some(Body::Data(data)) = &block.body {
-            let micros = u64::try_from(data.len()).unwrap_or(u64::MAX).saturating_mul(1_000_000) / bytes_per_second;
-            tokio::time::sleep(Duration::from_micros(micros)).await;
-            metrics::count_snapshot_bytes("sent", data.len());
+    let mut due = Instant::now();
+    ReceiverStream::new(queue).then(move |block: Block| {
+        let bytes = if let Some(Body::Data(data)) = &block.body { data.len() } else { 0 };
+        let takes = Duration::from_micros(u64::try_from(bytes).unwrap_or(u64::MAX).saturating_mul(1_000_000) / bytes_per_second);
+        // A timer that is late does not lower the rate, and a longer delay is not made up for in a burst.
+        due = (due + takes).max(Instant::now() + takes / 2);
+        async move {
+            if bytes > 0 {
+                tokio::time::sleep_until(due).await;
+                metrics::count_snapshot_bytes("sent", bytes);
+            }
+            block
         }
-        block
     })
 }
 

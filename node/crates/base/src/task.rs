@@ -31,24 +31,26 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     done.await
 }
 
-/// As [`blocking`], for checkpoints and compactions. The work keeps its share of the cores, but a thread that wakes up preempts it at once.
+/// As [`blocking`], for checkpoints and compactions, which run [`preemptible`].
 ///
 /// # Errors
 /// See [`blocking`].
 pub async fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, tokio::task::JoinError> {
+    blocking(move || preemptible(work)).await
+}
+
+/// Runs `work` on this thread. It keeps its share of the cores, but a thread that wakes up preempts it at once.
+pub fn preemptible<T>(work: impl FnOnce() -> T) -> T {
     // Where the kernel refuses, the work runs like any other. A slice of zero selects the default.
     let set_slice = |slice| {
         if let Ok(niceness) = rustix::process::getpriority_process(None) {
             let _ = sched::go_behind(niceness, slice);
         }
     };
-    blocking(move || {
-        set_slice(LONG_SLICE);
-        let done = work();
-        set_slice(Duration::ZERO);
-        done
-    })
-    .await
+    set_slice(LONG_SLICE);
+    let done = work();
+    set_slice(Duration::ZERO);
+    done
 }
 
 /// As [`blocking`], for evaluations of queries: on threads that let everything else go first, so that no flood of queries holds up writes.

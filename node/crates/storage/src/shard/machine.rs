@@ -1,5 +1,6 @@
 //! A shard's storage as the state machine of its Raft group, and how checkpoints of any store travel between replicas.
 
+use base::task::preemptible;
 use bytes::Bytes;
 use raft::{AppliedEntry, Durable, Halt, SNAPSHOT_BLOCK_BYTES_MAX, SnapshotSink, SnapshotSource, Staged, StateMachine, StateMachineError};
 use std::error::Error;
@@ -94,6 +95,8 @@ enum SnapshotError {
     Piece,
 }
 
+/// The network threads copy and check a piece without a break, and writes wait meanwhile.
+const PIECE_BYTES: usize = SNAPSHOT_BLOCK_BYTES_MAX / 4;
 /// Begins a piece after which more of the same block follows.
 const MORE: u8 = 0;
 /// Begins the last piece of a block.
@@ -128,10 +131,10 @@ impl SnapshotSource for Source {
     fn next_block(&mut self) -> Result<Option<Bytes>, StateMachineError> {
         let block = match self.rest.take() {
             Some(rest) => Some(rest),
-            None => self.next_whole()?,
+            None => preemptible(|| self.next_whole())?,
         };
         let Some(mut block) = block else { return Ok(None) };
-        let head = block.split_to(block.len().min(SNAPSHOT_BLOCK_BYTES_MAX - 1));
+        let head = block.split_to(block.len().min(PIECE_BYTES - 1));
         let mut piece = Vec::with_capacity(head.len() + 1);
         piece.push(if block.is_empty() { LAST } else { MORE });
         piece.extend_from_slice(&head);
@@ -183,12 +186,12 @@ impl SnapshotSink for Sink {
             return Ok(());
         }
         let block = std::mem::take(&mut self.pieces);
-        self.write_whole(&block)
+        preemptible(|| self.write_whole(&block))
     }
 
     fn finish(self: Box<Self>) -> Result<Box<dyn Staged>, StateMachineError> {
         let staging = self.staging.filter(|_| self.pieces.is_empty()).ok_or_else(|| StateMachineError::new(SnapshotError::Incomplete))?;
-        let staged = staging.finish().map_err(StateMachineError::new)?;
+        let staged = preemptible(|| staging.finish()).map_err(StateMachineError::new)?;
         Ok(Box::new(Complete { staged, reload: self.reload }))
     }
 }
