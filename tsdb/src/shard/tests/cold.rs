@@ -60,6 +60,18 @@ fn has_samples_of_old(shard: &Shard) -> bool {
 }
 
 #[test]
+fn a_cold_day_waits_for_its_checkpoint_while_the_next_upload_runs() {
+    let mut world = with_old_day();
+    world.apply(&entry::tick(world.now_ms()));
+    world.leader().checkpoint().unwrap();
+    world.cool(OLD);
+    world.upload(OLD);
+    assert_eq!(world.leader().wants_checkpoint(false), None);
+    world.apply(&entry::tick(world.now_ms() + 30_000));
+    assert_eq!(world.leader().wants_checkpoint(false), Some(CheckpointReason::Expiry));
+}
+
+#[test]
 fn c3_the_next_checkpoint_frees_the_samples_of_a_cold_day_and_keeps_its_index() {
     let mut world = with_old_day();
     let before = (world.leader().read_view(), world.replicas[LEADER].contents(&[]));
