@@ -190,6 +190,10 @@ async fn damage_is_reported_until_it_is_repaired_and_an_orphan_is_kept() {
     assert_eq!((&report["damaged"][0]["day"], &report["damaged"][1], &report["orphanCount"]), (&json!(day), &json!(null), &json!(1)));
     site.await_warning("missing or damaged").await;
     site.restart(0, &[]);
+    // The new leader never reports a clean state, and finds the damage without a query.
+    let status = site.status().await;
+    assert!(["problems", "damaged", "unansweredShards"].iter().any(|list| status[list] != json!([])), "{status}");
+    site.await_warning("missing or damaged").await;
     assert!(site.refusal().await.contains(day));
 
     // The other days return, and the damaged one keeps its object.

@@ -41,7 +41,9 @@ pub(super) enum Job {
     Replace(Arc<ColdDay>),
     Remove(Vec<String>),
     Cool(Day, DayVersion),
-    List,
+    List {
+        is_routine: bool,
+    },
     Read(Arc<ColdDay>),
     /// Writes an object again with the newest key.
     Rewrite(Arc<ColdDay>),
@@ -72,7 +74,7 @@ impl Job {
             Self::Replace(_) => Kind::Replace,
             Self::Remove(_) => Kind::Remove,
             Self::Cool(..) => Kind::Cool,
-            Self::List => Kind::List,
+            Self::List { .. } => Kind::List,
             Self::Read(_) => Kind::Read,
             Self::Rewrite(_) => Kind::Rewrite,
         }
@@ -174,16 +176,20 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     let must_thaw = |day: &&Arc<ColdDay>| day.thawed.is_some() || ages.is_recent(day.object.day);
     let mut due = outdated.iter().filter(|day| day.is_due);
     let to_replace = intact().find(|cold| due.clone().any(|day| day.may_match && day.day == cold.object.day));
+    let (can_list, is_routine) = (has_store && !cold.days.is_empty(), led_for >= FIRST_LISTING);
     let jobs = [
         cold.upload.as_ref().map(|upload| Job::Abandon(upload.stem.clone())),
         intact().find(|day| work.held.contains(&day.object.day)).map(|day| Job::Thaw { cold: Arc::clone(day), is_requested: true }),
+        // A new leader learns from the store what its predecessor knew about damage.
+        (can_list && work.listing.is_none()).then_some(Job::List { is_routine }),
+        cold.days.values().find(|day| work.is_in_doubt(&day.object.stem)).cloned().map(Job::Read),
         due.find(|day| !day.may_match).map(|day| Job::Advance(day.day, day.version)),
         to_replace.or(given_up).filter(|_| may_write).cloned().map(Job::Replace),
         (may_write && !stems.is_empty()).then_some(Job::Remove(stems)),
         // Recent days are queried most.
         intact().rfind(must_thaw).map(|day| Job::Thaw { cold: Arc::clone(day), is_requested: false }),
         to_cool.iter().find(|(day, _)| may_write && !work.held.contains(day)).map(|(day, version)| Job::Cool(*day, *version)),
-        is_listing_due(&work, !cold.days.is_empty() && has_store && led_for >= FIRST_LISTING, now_ms).then_some(Job::List),
+        is_listing_due(&work, can_list && is_routine, now_ms).then_some(Job::List { is_routine }),
         cold.days.values().find(|day| is_read_due(&work, &day.object.stem, now_ms)).cloned().map(Job::Read),
         intact().find(|day| may_write && day.object.key < wanted_key).cloned().map(Job::Rewrite),
     ];
@@ -201,6 +207,7 @@ fn forget_outdated(work: &mut WorkState, cold: &ColdState, now_ms: Timestamp, ho
     let stems: BTreeSet<&String> = cold.days.values().map(|day| &day.object.stem).collect();
     work.reads.retain(|stem, read| stems.contains(stem) && !is_ahead(read.at_ms, now_ms));
     work.suspects.retain(|stem| stems.contains(stem));
+    work.routine.retain(|stem| stems.contains(stem));
     work.listing.take_if(|listing| is_ahead(listing.at_ms, now_ms));
     if is_ahead(work.verify_from_ms, now_ms) {
         work.verify_from_ms = 0;
@@ -213,7 +220,8 @@ fn forget_outdated(work: &mut WorkState, cold: &ColdState, now_ms: Timestamp, ho
 
 fn is_listing_due(work: &WorkState, is_daily: bool, now_ms: Timestamp) -> bool {
     let listed_ms = work.listing.as_ref().map_or(0, |listing| listing.at_ms);
-    listed_ms < work.verify_from_ms || (is_daily && now_ms - listed_ms >= DAY_MS)
+    let is_recent = work.listing.as_ref().is_some_and(|listing| listing.is_routine && now_ms - listed_ms < DAY_MS);
+    listed_ms < work.verify_from_ms || (is_daily && !is_recent)
 }
 
 fn is_read_due(work: &WorkState, stem: &str, now_ms: Timestamp) -> bool {

@@ -9,15 +9,19 @@ use base::task;
 use std::sync::Arc;
 use std::time::Duration;
 
-const ROUND: Duration = Duration::from_secs(5);
+const ROUND: Duration = Duration::from_secs(1);
+/// Damaged indexes are looked for in one of this many rounds.
+const REPAIR_ROUNDS: u64 = 5;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until dropped.
 pub(super) async fn run(node: &Arc<StorageHandle>) {
-    loop {
+    for round in 1_u64.. {
         tokio::time::sleep(ROUND).await;
         for local in node.shards().all() {
             Box::pin(report_suspects(node, &local)).await;
-            if !local.shard.cold().days.is_empty()
+            if round % REPAIR_ROUNDS == 0
+                && !local.shard.cold().days.is_empty()
                 && !local.shard.damaged_days().is_empty()
                 && let Err(error) = Box::pin(repair(node, &local)).await
             {
@@ -34,7 +38,7 @@ async fn report_suspects(node: &Arc<StorageHandle>, local: &LocalShard) {
     }
     let Some((_, leader)) = local.group.status().leader.filter(|(_, store)| *store != node.store_id()) else { return };
     let stems = std::mem::take(&mut local.cold.lock().suspects);
-    if let Err(error) = rpc::call(node, leader, Request::Suspect { shard: local.id.0, stems }, ROUND).await {
+    if let Err(error) = rpc::call(node, leader, Request::Suspect { shard: local.id.0, stems }, REPORT_TIMEOUT).await {
         tracing::debug!(shard = %local.id, %error, "cannot report damaged cold objects to the leader");
     }
 }

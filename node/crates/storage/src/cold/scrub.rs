@@ -22,7 +22,7 @@ fn check_time(leader: &Leader) -> Timestamp {
 }
 
 /// Lists the shard's folder, and notes its orphans and the objects to read. A listing can omit objects, so only a read declares damage.
-pub(super) async fn list(leader: &Leader) -> Result<(), ColdError> {
+pub(super) async fn list(leader: &Leader, is_routine: bool) -> Result<(), ColdError> {
     let (at_ms, store, folder) = (check_time(leader), store::check(&leader.node).await?, leader.folder()?);
     // Only the jobs of this leader add or remove objects, and they run one at a time.
     let cold = leader.local.shard.cold();
@@ -30,7 +30,7 @@ pub(super) async fn list(leader: &Leader) -> Result<(), ColdError> {
     let unused = cold.garbage.iter().map(|garbage| &garbage.stem).chain(cold.upload.iter().map(|upload| &upload.stem));
     let unused: BTreeSet<&str> = unused.map(String::as_str).collect();
     let (mut objects, mut marked) = (store.list(&folder), BTreeSet::new());
-    let mut listing = Listing { at_ms, orphan_count: 0, orphans: Vec::new() };
+    let mut listing = Listing { at_ms, is_routine, orphan_count: 0, orphans: Vec::new() };
     while let Some((name, bytes)) = objects.next().await? {
         let stem = names::stem_of(&name);
         if let Some(size) = sizes.get_mut(stem) {
@@ -44,8 +44,11 @@ pub(super) async fn list(leader: &Leader) -> Result<(), ColdError> {
     let mut work = leader.local.cold.lock();
     for ColdObject { day, stem, bytes, .. } in cold.days.values().map(|day| &day.object) {
         let is_turn = (at_ms / DAY_MS - i64::from(day.0)) % READ_PERIOD_DAYS == 0 && !work.is_read_since(stem, at_ms - DAY_MS);
-        if is_turn || marked.contains(stem) || sizes.get(stem.as_str()) != Some(bytes) {
+        if marked.contains(stem) || sizes.get(stem.as_str()) != Some(bytes) {
             work.suspects.insert(stem.clone());
+            work.routine.remove(stem);
+        } else if is_routine && is_turn && work.suspects.insert(stem.clone()) {
+            work.routine.insert(stem.clone());
         }
     }
     work.listing = Some(listing);

@@ -54,6 +54,8 @@ pub(super) struct ShardReport {
     pub(super) garbage_objects: u64,
     /// In a verification, only the damage that it has found.
     pub(super) damaged: Vec<DamagedDay>,
+    /// Whether the leader has yet to list its objects, or to read one that may be damaged.
+    pub(super) is_unchecked: bool,
     pub(super) errors: Vec<String>,
     pub(super) verified_objects: u64,
     pub(super) verified_bytes: u64,
@@ -139,6 +141,7 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
         local.cold.wake.notify_one();
     }
     for (day, held) in &cold.days {
+        report.is_unchecked |= work.listing.is_none() || work.is_in_doubt(&held.object.stem);
         report.cold_days.push(day.0);
         report.cold_bytes += held.object.bytes;
         report.cold_samples += held.object.samples;

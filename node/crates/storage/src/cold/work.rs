@@ -37,6 +37,8 @@ pub(super) struct WorkState {
     pub(super) reads: BTreeMap<String, Read>,
     /// The stems of objects that are due to be read.
     pub(super) suspects: BTreeSet<String>,
+    /// Those of the suspects that are only read in their monthly turn.
+    pub(super) routine: BTreeSet<String>,
     pub(super) listing: Option<Listing>,
     /// The kinds of jobs that are due and whose last attempt failed.
     pub(super) failures: BTreeMap<Kind, Failure>,
@@ -55,6 +57,8 @@ pub(super) struct Read {
 #[derive(Debug)]
 pub(super) struct Listing {
     pub(super) at_ms: Timestamp,
+    /// Whether it has chosen the objects that have their monthly turn.
+    pub(super) is_routine: bool,
     pub(super) orphan_count: u64,
     /// The first of their names.
     pub(super) orphans: Vec<String>,
@@ -84,6 +88,7 @@ impl ShardWork {
         let mut state = self.lock();
         if !state.is_damaged(stem) {
             state.suspects.insert(stem.to_owned());
+            state.routine.remove(stem);
         }
     }
 
@@ -102,12 +107,18 @@ impl WorkState {
         self.reads.get(stem).is_some_and(|read| read.damage.is_some())
     }
 
+    /// Whether there is a sign of damage to an object that no read has confirmed or refuted yet.
+    pub(super) fn is_in_doubt(&self, stem: &str) -> bool {
+        self.suspects.contains(stem) && !self.routine.contains(stem)
+    }
+
     pub(super) fn is_read_since(&self, stem: &str, since_ms: Timestamp) -> bool {
         self.reads.get(stem).is_some_and(|read| read.at_ms >= since_ms)
     }
 
     pub(super) fn note_read(&mut self, stem: &str, read: Read) {
         self.suspects.remove(stem);
+        self.routine.remove(stem);
         self.reads.insert(stem.to_owned(), read);
     }
 

@@ -137,7 +137,7 @@ fn carry_out<'a>(leader: &'a Leader, job: &'a Job) -> BoxFuture<'a, Result<(), C
                 upload::run(leader, cold.object.day, version_of(&leader.local, cold.object.day).await?).boxed().await
             }
             Job::Remove(stems) => garbage::remove(leader, stems).boxed().await,
-            Job::List => scrub::list(leader).boxed().await,
+            Job::List { is_routine } => scrub::list(leader, *is_routine).boxed().await,
             Job::Read(cold) => scrub::read(leader, &cold.object).boxed().await,
         }
     })
