@@ -138,13 +138,13 @@ impl<'a> Importer<'a> {
         }
     }
 
-    /// Stores a series, without the samples at `duplicates`.
+    /// Stores a series, without the samples that another source covers.
     fn series(
         &mut self,
         state: &mut Replicated,
         series: &BatchSeries<'_>,
         mut existing: Existing<'_>,
-        Comparison { duplicates, foreign }: &Comparison,
+        comparison: &Comparison,
     ) -> Result<(), Fault> {
         let labels = labels_of(series.labels)?;
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
@@ -152,13 +152,13 @@ impl<'a> Importer<'a> {
         for page in &series.pages {
             let present = existing.within((page.first_ms, page.last_ms), &deleted, &mut self.coder)?;
             if present.is_empty()
-                && duplicates.is_empty()
+                && comparison.duplicates.is_empty()
                 && self.admitted_ms.contains(&page.first_ms)
                 && self.admitted_ms.contains(&page.last_ms)
             {
                 pages.push(EncodedPage::copy_of(page));
             } else {
-                self.keep_absent(page, present, series.ha_replica.map(|_| duplicates.as_slice()), &labels, &mut pages)?;
+                self.keep_absent(page, present, comparison, &labels, &mut pages)?;
             }
         }
         self.replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;
@@ -169,19 +169,18 @@ impl<'a> Importer<'a> {
         let hours = self.hours_of(state, (series, sid), &pages)?;
         self.store(state, (series, existing.slot), labels, pages)?;
         if self.verdict.accepted > accepted {
-            self.note_source(state, (series, sid), hours, foreign);
+            self.note_source(state, (series, sid), hours, &comparison.foreign);
         }
         self.ordinal += 1;
         Ok(())
     }
 
-    /// Appends pages of the samples of `page` that are admitted and not `present`, and counts the other samples. `duplicates` is
-    /// `None` unless the series is of an HA replica.
+    /// Appends pages of the samples of `page` that are admitted and not `present`, and counts the other samples.
     fn keep_absent(
         &mut self,
         page: &BatchPage<'_>,
         present: &[(Timestamp, Content)],
-        duplicates: Option<&[Timestamp]>,
+        comparison: &Comparison,
         labels: &Labels,
         pages: &mut Vec<EncodedPage>,
     ) -> Result<(), Fault> {
@@ -202,7 +201,7 @@ impl<'a> Importer<'a> {
                     self.verdict.unchanged += 1;
                     continue;
                 }
-                stored if duplicates.is_some_and(|duplicates| stored.is_some() || duplicates.binary_search(&timestamp_ms).is_ok()) => {
+                stored if comparison.is_duplicate(timestamp_ms, stored.is_some()) => {
                     self.verdict.deduplicated += 1;
                     continue;
                 }

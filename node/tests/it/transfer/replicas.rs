@@ -57,7 +57,8 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
     }
     own_block(&tools[0], "a", &text("snapshots", &first));
     own_block(&tools[0], "b", &text("snapshots", &second));
-    assert_eq!(import(&tools[0], &["a", "b", "--ha-replica-name=both"]), [29, 0, 21]);
+    assert_eq!(import(&tools[0], &["a", "--ha-replica-name=a"]), [20, 0, 0]);
+    assert_eq!(import(&tools[0], &["b", "--ha-replica-name=b"]), [9, 0, 21]);
     // A series without a replica label is stored whole, also beside one that has such a label.
     for (node, times) in [(0, &first), (1, &second)] {
         fs::write(tools[node].path("mixed"), text("plain", times) + &text(&format!("mixed{{ha=\"{node}\"}}"), times) + "# EOF\n").unwrap();
@@ -74,6 +75,14 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
             assert_eq!(import(tool, &["half", &option.replace('@', name)]), counts, "{metric}");
         }
         assert_eq!(stored_times(&tools[0], metric), all);
+    }
+
+    // A source of both replicas is imported again after it has got more of the first. The samples that filled its gap stay.
+    let other = minutes(t + 20_000, 0..20);
+    for (own, counts) in [(&all[..10], [20, 0, 10]), (&all[..], [0, 10, 30])] {
+        fs::write(tools[0].path("both"), text("again{ha=\"a\"}", own) + &text("again{ha=\"b\"}", &other) + "# EOF\n").unwrap();
+        assert_eq!(import(&tools[0], &["both", "--replica-label=ha"]), counts);
+        assert_eq!(stored_times(&tools[0], "again"), [&all[..10], &other[10..]].concat());
     }
 
     // The samples arrive one at a time, and the replicas take turns.

@@ -40,6 +40,17 @@ pub(super) struct Comparison {
     pub(super) foreign: Hours,
 }
 
+impl Comparison {
+    /// Whether another source covers a timestamp. If the series has another value there, that is so unless it is from the same replica.
+    pub(super) fn is_duplicate(&self, timestamp_ms: Timestamp, has_other_value: bool) -> bool {
+        if has_other_value {
+            self.foreign.get(&hour_of(timestamp_ms)).is_some_and(|minutes| minutes & minute_of(timestamp_ms) != 0)
+        } else {
+            self.duplicates.binary_search(&timestamp_ms).is_ok()
+        }
+    }
+}
+
 fn replica_of(series: &BatchSeries<'_>) -> Option<u64> {
     series.ha_replica.map(|name| name.replica)
 }

@@ -98,6 +98,17 @@ fn live_samples_after_an_import_cover_their_time_unless_they_are_of_its_replica(
 }
 
 #[test]
+fn another_value_from_the_same_replica_is_a_conflict() {
+    let (mut replica, times) = (Replica::new(), scrapes(MIDNIGHT, 0..10));
+    replica.import_of(A, 0, &times, 1.0);
+    assert_eq!(replica.import_of(B, 0, &times, 2.0), [0, 0, 10]);
+    let records = times.iter().map(|t| Record::float(Sample { timestamp_ms: *t, value: 2.0 })).collect();
+    let payload = marked_imports(T0, 99, Some(A), &[(series(0), records)]).remove(0);
+    let verdict = ApplyResponse::decode(&replica.apply(payload)).unwrap().parts.remove(0);
+    assert_eq!((verdict.accepted, verdict.unchanged, verdict.deduplicated, verdict.first_error.is_some()), (0, 0, 0, true));
+}
+
+#[test]
 fn c1_a_dropped_day_covers_nothing_while_its_parts_remain() {
     let mut replica = Replica::new();
     replica.import_of(FIRST, 0, &scrapes(MIDNIGHT - 1000, -5..1), 1.0);

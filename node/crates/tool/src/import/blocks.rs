@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use exchange::block::{ChunkReader, IndexReader, Meta, SeriesEntry, Tombstones};
+use exchange::chunk::Chunk;
 use indicatif::HumanCount;
 use model::Labels;
 use model::time::format_time;
@@ -19,8 +20,6 @@ use crate::transfer::{DAY_MS, Merge, Selection, Series, TimeRange, TransferError
 
 /// A longer time range in `meta.json` is taken as damage, because each of its days would be read.
 const BLOCK_DURATION_MS_MAX: i64 = 100 * 366 * DAY_MS;
-/// The label under which the directory of a block stands in for its replica labels.
-const DIRECTORY: &str = "__directory__";
 
 #[derive(Debug, Args, Hash)]
 #[command(next_help_heading = "Blocks")]
@@ -36,7 +35,7 @@ struct Block {
     /// The selected part of the block's time range.
     range: TimeRange,
     samples_per_ms: f64,
-    /// The external labels that distinguish HA replicas. With `--ha-replica-name`, its directory stands in for them.
+    /// The external labels that distinguish HA replicas.
     replica: Labels,
     /// Thanos requires external labels on its blocks. Prometheus writes none, and Mimir only internal ones.
     is_thanos: bool,
@@ -116,13 +115,9 @@ impl Blocks {
         if meta.max_time <= survey.status.oldest_ms && survey.selection.includes_all(&(meta.min_time..=meta.max_time - 1)) {
             return survey.summary.refuse(EXPIRED, meta.stats.num_samples.max(1), || format!("the block {}", path.display()));
         }
-        let (external, mut replica) = split_labels(meta, survey.labels);
+        let (external, replica) = split_labels(meta, survey.labels);
         let samples_per_ms = meta.stats.num_samples as f64 / (meta.max_time - meta.min_time) as f64;
         let is_thanos = !replica.is_empty() || all.iter().any(|(name, _)| !name.starts_with("__"));
-        if survey.labels.ha_replica.is_some() && replica.is_empty() {
-            let directory = path.parent().unwrap_or(path).display().to_string();
-            replica = Labels::from_pairs([(DIRECTORY, directory.as_str())]);
-        }
         let block = Block { path: path.to_owned(), range, samples_per_ms, replica, is_thanos };
         self.groups.entry(external).or_default().push(block);
     }
@@ -212,10 +207,8 @@ impl Blocks {
                 };
                 let labels = self.with_external(&own, external, sender);
                 if selected.matches(&labels) && sender.start_series([external.clone(), own.clone()]) {
-                    let series = read_series(labels, &entries, &mut readers, &range, sender)?;
-                    let names = entries.iter().flat_map(|(position, _)| readers[*position].replica);
-                    let replica = replicas::join_names(names.filter(|(name, _)| *name != DIRECTORY).map(|(_, value)| value));
-                    sender.push(series, Some(BlockSeries { own: &own, external, is_thanos, replica: &replica }))?;
+                    let replicas = read_series(&labels, &entries, &mut readers, &range, sender)?;
+                    sender.push_replicas(labels, replicas, Some(BlockSeries { own: &own, external, is_thanos }))?;
                 }
             }
         }
@@ -246,7 +239,7 @@ fn warn_overlapping_directories(group: &[Block], survey: &Survey<'_>) {
     if let Some([first, second]) = group.windows(2).find(overlaps) {
         survey.progress.warn(format_args!(
             "{} and {} cover the same time, and their series with equal labels become one; if they come from different servers or \
-             tenants, import each with its own --label or --workspace, and pass --ha-replica-name for the servers of an HA pair",
+             tenants, import each with its own --label or --workspace, and each server of an HA pair with its own --ha-replica-name",
             first.path.display(),
             second.path.display()
         ));
@@ -260,14 +253,15 @@ struct Reader<'a> {
     tombstones: Tombstones,
 }
 
-/// Reads one series from all blocks that have it. `entries` refer to `readers` by position.
+/// Reads one series from all blocks that have it, and returns the name and the chunks of each replica. `entries` refer to `readers` by
+/// position.
 fn read_series(
-    labels: Labels,
+    labels: &Labels,
     entries: &[(usize, SeriesEntry)],
     readers: &mut [Reader<'_>],
     range: &TimeRange,
     sender: &mut Sender<'_>,
-) -> Result<Series, TransferError> {
+) -> Result<Vec<(String, Vec<Chunk>)>, TransferError> {
     let mut by_replica: Vec<(&Labels, Series)> = Vec::new();
     for (position, entry) in entries {
         let reader = &mut readers[*position];
@@ -287,14 +281,8 @@ fn read_series(
             None => by_replica.push((reader.replica, part)),
         }
     }
-    let mut merged = Series { labels, chunks: Vec::new() };
-    for (_, series) in by_replica {
-        match replicas::fill_gaps(&mut merged, series) {
-            Ok(duplicates) => sender.left_out.deduplicated += duplicates,
-            Err(error) => sender.damaged(error)?,
-        }
-    }
-    Ok(merged)
+    let name = |replica: &Labels| replicas::join_names(replica.iter().map(|(_, value)| value));
+    Ok(by_replica.into_iter().map(|(replica, series)| (name(replica), series.chunks)).collect())
 }
 
 /// Returns `None` for a block that is skipped, and says why.

@@ -1,5 +1,7 @@
 //! The labels that an import adds and removes.
 
+use std::convert::Infallible;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use model::{Labels, LabelsBuilder};
@@ -20,9 +22,9 @@ pub(super) struct LabelArgs {
     /// Labels of blocks and series that distinguish HA replicas. They are removed, and the replicas are merged. Default, only for Thanos
     /// blocks: prometheus_replica, rule_replica, ruler_replica, thanos_ruler_replica, receive_replica, __replica__, and the external
     /// label replica. If the workspace deduplicates HA pairs, __replica__ always counts on series that have a cluster label.
-    #[arg(long = "replica-label", value_name = "A,B,C", value_delimiter = ',')]
+    #[arg(long = "replica-label", value_name = "A,B,C", value_delimiter = ',', value_parser = parse_name)]
     pub(super) replica_labels: Vec<String>,
-    /// Name the server of an HA pair that the sources come from, if no label does, as with a snapshot of Prometheus. Their samples only
+    /// Name the one server of an HA pair that all sources come from, if no label does, as with a snapshot of Prometheus. Their samples only
     /// fill the gaps of those that the workspace has from elsewhere. Use the same name in every import from that server.
     #[arg(long = "ha-replica-name", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(super) ha_replica: Option<String>,
@@ -39,6 +41,10 @@ pub(super) fn is_usual_replica(name: &str) -> bool {
 #[derive(Debug, thiserror::Error)]
 #[error("expected NAME=VALUE, such as cluster=eu, without quotes around the value")]
 struct NotALabel;
+
+fn parse_name(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().to_owned())
+}
 
 fn parse_label(text: &str) -> Result<(String, String), NotALabel> {
     let pair = text.split_once('=').filter(|(name, value)| !name.is_empty() && !value.starts_with('"'));

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use exchange::chunk::Samples;
 use model::Labels;
 
-use super::replicas;
+use super::replicas::Merged;
 use super::spill::{BUFFER_BYTES_TARGET, Runs};
 use crate::transfer::{Series, TransferError};
 
@@ -29,10 +29,7 @@ pub(super) struct Part {
     /// Describes the series as the source has it, without replica labels.
     pub(super) origin: String,
     /// It has the final labels.
-    pub(super) series: Series,
-    /// The names of its HA replicas; empty if it is of none.
-    pub(super) replica: String,
-    pub(super) deduplicated: u64,
+    pub(super) merged: Merged,
 }
 
 impl Regrouper {
@@ -60,21 +57,17 @@ impl Regrouper {
     /// Calls `each` for every part. Parts with equal labels follow each other.
     pub(super) fn finish(mut self, mut each: impl FnMut(Part) -> Result<(), TransferError>) -> Result<(), TransferError> {
         self.flush()?;
-        let mut current: Option<Part> = None;
-        for sorted in self.runs.series(0) {
-            let Series { labels: key, chunks } = sorted?;
-            let origin = key.get(ORIGIN).unwrap_or_default();
-            let replica = key.get(REPLICA).and_then(|name| name.strip_prefix('=')).unwrap_or_default();
-            let series = Series { labels: key.filtered(|name| name != ORIGIN && name != REPLICA), chunks };
-            match current.as_mut().filter(|part| part.origin == origin && part.series.labels == series.labels) {
-                Some(part) => {
-                    part.replica = replicas::join_names([part.replica.as_str(), replica]);
-                    part.deduplicated += replicas::fill_gaps(&mut part.series, series)?;
-                }
-                None => current
-                    .replace(Part { origin: origin.to_owned(), series, replica: replica.to_owned(), deduplicated: 0 })
-                    .map_or(Ok(()), &mut each)?,
+        let (mut current, mut all) = (None::<Part>, self.runs.series(0).peekable());
+        while let Some(sorted) = all.next() {
+            let Series { labels: key, mut chunks } = sorted?;
+            // One replica can be divided between sources.
+            while let Some(same) = all.next_if(|next| next.as_ref().is_ok_and(|next| next.labels == key)) {
+                chunks.append(&mut same?.chunks);
             }
+            let (labels, origin) = (key.filtered(|name| name != ORIGIN && name != REPLICA), key.get(ORIGIN).unwrap_or_default());
+            current.take_if(|part| part.origin != origin || part.merged.series.labels != labels).map_or(Ok(()), &mut each)?;
+            let part = current.get_or_insert_with(|| Part { origin: origin.to_owned(), merged: Merged::new(labels) });
+            part.merged.add(key.get(REPLICA).and_then(|name| name.strip_prefix('=')).unwrap_or_default().to_owned(), chunks)?;
         }
         current.map_or(Ok(()), each)
     }
@@ -117,9 +110,10 @@ mod tests {
         }
         regrouper.add(series(short, &[5], 1.0), "other", "").unwrap();
         let mut parts = Vec::new();
-        let each = |part: Part| {
-            assert_eq!(part.replica, if part.origin == "other" { "" } else { "p0,p1" });
-            parts.push((part.origin, part.series.labels.len(), part.series.sample_count(), part.deduplicated));
+        let each = |Part { origin, merged: Merged { series, owners, deduplicated } }| {
+            let names: Vec<&str> = owners.iter().map(|(name, _)| name.as_str()).collect();
+            assert_eq!(names, if origin == "other" { vec![""] } else { vec!["p0", "p1"] });
+            parts.push((origin, series.labels.len(), series.sample_count(), deduplicated));
             Ok(())
         };
         regrouper.finish(each).unwrap();

@@ -180,7 +180,7 @@ impl Remote {
                 Ok((labels, chunks)) => {
                     let mut series = Series { labels, chunks };
                     series.trim(range, &[])?;
-                    sender.push(series, None)?;
+                    sender.push(series)?;
                 }
                 Err(TransferError::Request { source: RequestError::Broken(_), .. }) if attempts < STREAM_ATTEMPTS => {
                     attempts += 1;

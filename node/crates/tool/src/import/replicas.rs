@@ -2,6 +2,9 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use exchange::chunk::Chunk;
+use model::Labels;
+
 use crate::transfer::{Series, TransferError};
 
 /// The scrape interval that is assumed where a replica has only one sample.
@@ -9,11 +12,33 @@ const DEFAULT_INTERVAL_MS: u64 = 60_000;
 /// The length from which a name is replaced by its hash, so that it fits into a URL.
 const NAME_BYTES_MAX: usize = 512;
 
-/// Joins the names of replicas, or the parts of one name. The result is empty if all of them are.
+/// A series whose samples may come from several HA replicas. Each is sent under its own name, so that later imports can tell them apart.
+#[derive(Debug)]
+pub(super) struct Merged {
+    pub(super) series: Series,
+    /// Divides the chunks in their order: the name of a replica, or an empty one, and its number of chunks.
+    pub(super) owners: Vec<(String, usize)>,
+    pub(super) deduplicated: u64,
+}
+
+impl Merged {
+    pub(super) fn new(labels: Labels) -> Self {
+        Self { series: Series { labels, chunks: Vec::new() }, owners: Vec::new(), deduplicated: 0 }
+    }
+
+    /// Adds those samples of a replica that fall into the gaps of the earlier ones. `chunks` must be all that the replica has.
+    pub(super) fn add(&mut self, replica: String, chunks: Vec<Chunk>) -> Result<(), TransferError> {
+        let (before, other) = (self.series.chunks.len(), Series { labels: self.series.labels.clone(), chunks });
+        self.deduplicated += fill_gaps(&mut self.series, other)?;
+        let added = self.series.chunks.len() - before;
+        self.owners.extend((added > 0).then_some((replica, added)));
+        Ok(())
+    }
+}
+
+/// Joins the parts of the name of a replica. The result is empty if all of them are.
 pub(super) fn join_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut names: Vec<&str> = names.into_iter().filter(|name| !name.is_empty()).collect();
-    names.dedup();
-    let joined = names.join(",");
+    let joined = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(",");
     if joined.len() <= NAME_BYTES_MAX {
         return joined;
     }
@@ -26,7 +51,7 @@ pub(super) fn join_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String
 ///
 /// A sample is in a gap if the nearest sample of `series` is more than three quarters of the scrape interval away. Between regular
 /// scrapes it is at most half the interval away, and in place of a missed scrape it is a whole interval away.
-pub(super) fn fill_gaps(series: &mut Series, other: Series) -> Result<u64, TransferError> {
+fn fill_gaps(series: &mut Series, other: Series) -> Result<u64, TransferError> {
     if series.chunks.is_empty() {
         series.chunks = other.chunks;
         return Ok(0);

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::labels::{HA_REPLICA, is_usual_replica};
 use super::regroup::{Part, Regrouper, can_join};
-use super::replicas::join_names;
+use super::replicas::{Merged, join_names};
 use super::state::{Position, SeriesKey, StateFile};
 use super::summary::{COLLISION, EXPIRED};
 use super::{LabelArgs, Reply, Summary};
@@ -47,14 +47,12 @@ pub(super) struct BlockSeries<'a> {
     pub(super) own: &'a Labels,
     pub(super) external: &'a Labels,
     pub(super) is_thanos: bool,
-    /// The HA replicas that the external labels of its blocks name, or empty.
-    pub(super) replica: &'a str,
 }
 
-/// A request in flight.
+/// Requests in flight, which are sent one after the other.
 struct Request {
     /// `None` if there was nothing to send.
-    response: Option<JoinHandle<Result<Reply<Summary>, TransferError>>>,
+    response: Option<JoinHandle<Result<Summary, TransferError>>>,
     /// What was left out while the request was gathered.
     left_out: Summary,
     /// Where to resume once this and all earlier requests are acknowledged.
@@ -78,8 +76,9 @@ pub(super) struct Sender<'a> {
     regrouper: Option<Regrouper>,
     /// The subjects of the messages that are shown only once.
     noted: BTreeSet<String>,
-    /// The frames by the name of their HA replica, which is empty for other series. Each becomes a request.
-    bodies: BTreeMap<String, Vec<u8>>,
+    /// The frames by the rank and the name of their HA replica, which is empty for other series. Each becomes a request. A replica is
+    /// stored before those that fill its gaps.
+    bodies: BTreeMap<(usize, String), Vec<u8>>,
     body_bytes: usize,
     body_samples: u64,
     /// What was left out since the last request.
@@ -149,25 +148,24 @@ impl<'a> Sender<'a> {
     pub(super) fn end_day(&mut self) -> Result<(), TransferError> {
         let Some(regrouper) = self.regrouper.take() else { return Ok(()) };
         let mut held: Option<Part> = None;
-        regrouper.finish(|part| {
-            self.left_out.deduplicated += part.deduplicated;
-            match held.as_mut().filter(|first| first.series.labels == part.series.labels) {
-                Some(first) => self.join(first, part),
-                None => held.replace(part).map_or(Ok(()), |done| self.send(done.series, &done.replica)),
-            }
+        regrouper.finish(|part| match held.as_mut().filter(|first| first.merged.series.labels == part.merged.series.labels) {
+            Some(first) => self.join(first, part),
+            None => held.replace(part).map_or(Ok(()), |done| self.send(done.merged)),
         })?;
-        held.map_or(Ok(()), |done| self.send(done.series, &done.replica))?;
+        held.map_or(Ok(()), |done| self.send(done.merged))?;
         self.submit(Some(Position { source: 0, day: self.position.day + 1, after: None }))
     }
 
     /// Adds the samples of `other` to `first`, which has the same labels, or refuses them if the two would be mixed.
-    fn join(&mut self, first: &mut Part, mut other: Part) -> Result<(), TransferError> {
-        let both = format!("{} and {} both become {}", first.origin, other.origin, first.series.labels);
+    fn join(&mut self, first: &mut Part, other: Part) -> Result<(), TransferError> {
+        let both = format!("{} and {} both become {}", first.origin, other.origin, first.merged.series.labels);
+        let (first, mut other) = (&mut first.merged, other.merged);
+        first.deduplicated += other.deduplicated;
         if can_join(&first.series, &other.series)? {
             self.note_once("=joined", || {
                 format!("warning: {both}; series that do not differ at any time are joined, and only these are named")
             });
-            first.replica = join_names([first.replica.as_str(), &other.replica]);
+            first.owners.append(&mut other.owners);
             first.series.chunks.append(&mut other.series.chunks);
         } else {
             let message =
@@ -202,7 +200,17 @@ impl<'a> Sender<'a> {
     }
 
     /// Removes the replica labels of a series, applies `--label`, and sends it.
-    pub(super) fn push(&mut self, Series { labels, chunks }: Series, block: Option<BlockSeries<'_>>) -> Result<(), TransferError> {
+    pub(super) fn push(&mut self, Series { labels, chunks }: Series) -> Result<(), TransferError> {
+        self.push_replicas(labels, vec![(String::new(), chunks)], None)
+    }
+
+    /// As [`Sender::push`], for the chunks of each replica that the external labels of blocks name.
+    pub(super) fn push_replicas(
+        &mut self,
+        labels: Labels,
+        replicas: Vec<(String, Vec<Chunk>)>,
+        block: Option<BlockSeries<'_>>,
+    ) -> Result<(), TransferError> {
         let (args, is_thanos) = (self.settings.labels, block.is_some_and(|block| block.is_thanos));
         let is_of_ha_pair = self.settings.merges_ha_pairs && args.is_of_ha_pair(&labels);
         let is_replica = |name: &str| args.is_series_replica(name, is_thanos) || (is_of_ha_pair && name == HA_REPLICA);
@@ -232,23 +240,36 @@ impl<'a> Sender<'a> {
         if is_of_ha_pair && self.regrouper.is_none() {
             self.regroup_day()?;
         }
-        let own_names = labels.iter().filter(|(name, _)| is_replica(name)).map(|(_, value)| value);
-        let replica = join_names(args.ha_replica.as_deref().into_iter().chain(block.map(|block| block.replica)).chain(own_names));
-        let Some(regrouper) = self.regrouper.as_mut().filter(|_| !chunks.is_empty()) else {
-            return self.send(Series { labels: args.apply(labels), chunks }, &replica);
+        let own_name = join_names(labels.iter().filter(|(name, _)| is_replica(name)).map(|(_, value)| value));
+        let name = |of_block: &str| join_names([own_name.as_str(), of_block, args.ha_replica.as_deref().unwrap_or_default()]);
+        let mut replicas = replicas.into_iter().filter(|(_, chunks)| !chunks.is_empty()).map(|(replica, chunks)| (name(&replica), chunks));
+        let Some(regrouper) = &mut self.regrouper else {
+            let mut merged = Merged::new(args.apply(labels));
+            replicas.try_for_each(|(replica, chunks)| merged.add(replica, chunks).or_else(|error| self.damaged(error)))?;
+            return self.send(merged);
         };
         let own = block.map_or(&labels, |block| block.own).filtered(|name| !is_replica(name));
         let external = block.map(|block| block.external).filter(|external| !external.is_empty());
         let origin = external.map_or_else(|| own.to_string(), |external| format!("{own} of the blocks {external}"));
-        let series = Series { labels: args.apply(labels.filtered(|name| !is_replica(name))), chunks };
-        regrouper.add(series, &origin, &replica)
+        let labels = args.apply(labels.filtered(|name| !is_replica(name)));
+        replicas.try_for_each(|(replica, chunks)| regrouper.add(Series { labels: labels.clone(), chunks }, &origin, &replica))
     }
 
-    fn send(&mut self, Series { labels, mut chunks }: Series, replica: &str) -> Result<(), TransferError> {
-        if chunks.is_empty() {
-            return Ok(());
+    fn send(&mut self, Merged { series: Series { labels, chunks }, owners, deduplicated }: Merged) -> Result<(), TransferError> {
+        self.left_out.deduplicated += deduplicated;
+        let mut chunks = chunks.into_iter();
+        for (rank, (replica, count)) in owners.into_iter().enumerate() {
+            self.send_replica(&(rank, replica), &labels, chunks.by_ref().take(count).collect())?;
         }
-        if !replica.is_empty() && !self.settings.merges_replicas {
+        if self.body_bytes >= REQUEST_BYTES_TARGET || self.body_samples >= REQUEST_SAMPLES_TARGET {
+            let after = self.current.take();
+            self.submit(after.is_some().then_some(Position { after, ..self.position }))?;
+        }
+        Ok(())
+    }
+
+    fn send_replica(&mut self, replica: &(usize, String), labels: &Labels, mut chunks: Vec<Chunk>) -> Result<(), TransferError> {
+        if !replica.1.is_empty() && !self.settings.merges_replicas {
             self.note_once("=unmerged", || {
                 "warning: until all nodes are upgraded, HA replicas are merged only within one command, and interleave with samples that \
                  the workspace has from another replica"
@@ -264,46 +285,31 @@ impl<'a> Sender<'a> {
             self.body_samples += chunk.sample_count() as u64;
             // A series is divided between requests only if it fills one by itself.
             if bytes >= REQUEST_BYTES_TARGET && index + 1 < chunks.len() {
-                self.write(replica, &labels, &chunks[start..=index]);
+                self.write(replica, labels, &chunks[start..=index]);
                 (start, bytes) = (index + 1, 0);
                 self.submit(None)?;
             }
         }
-        self.write(replica, &labels, &chunks[start..]);
-        if self.body_bytes >= REQUEST_BYTES_TARGET || self.body_samples >= REQUEST_SAMPLES_TARGET {
-            let after = self.current.take();
-            self.submit(after.is_some().then_some(Position { after, ..self.position }))?;
-        }
+        self.write(replica, labels, &chunks[start..]);
         Ok(())
     }
 
-    fn write(&mut self, replica: &str, labels: &Labels, chunks: &[Chunk]) {
-        let body = self.bodies.entry(replica.to_owned()).or_default();
+    fn write(&mut self, replica: &(usize, String), labels: &Labels, chunks: &[Chunk]) {
+        let body = self.bodies.entry(replica.clone()).or_default();
         let before = body.len();
         frame::write_series(body, 0, labels, chunks);
         self.body_bytes += body.len() - before;
     }
 
     fn submit(&mut self, position: Option<Position>) -> Result<(), TransferError> {
-        let mut bodies = std::mem::take(&mut self.bodies);
-        self.body_bytes = 0;
-        let last = bodies.pop_last().unwrap_or_default();
-        bodies.into_iter().try_for_each(|body| self.post(body, None))?;
-        self.post(last, position)
-    }
-
-    fn post(&mut self, (replica, body): (String, Vec<u8>), position: Option<Position>) -> Result<(), TransferError> {
         let is_answered = |request: &Request| request.response.as_ref().is_none_or(JoinHandle::is_finished);
         while self.in_flight.len() >= self.settings.concurrency || self.in_flight.front().is_some_and(is_answered) {
             self.await_oldest()?;
         }
-        let response = (!body.is_empty()).then(|| {
-            let (server, body) = (self.server.clone(), Bytes::from(body));
-            self.runtime.spawn(async move {
-                let query = (!replica.is_empty()).then_some(("ha_replica_name", replica.as_str()));
-                server.post_frames("import/chunks", query.as_slice(), body).await
-            })
-        });
+        let mut bodies = std::mem::take(&mut self.bodies);
+        bodies.retain(|_, body| !body.is_empty());
+        self.body_bytes = 0;
+        let response = (!bodies.is_empty()).then(|| self.runtime.spawn(post_in_order(self.server.clone(), bodies)));
         let left_out = std::mem::take(&mut self.left_out);
         self.submitted += std::mem::take(&mut self.body_samples) + left_out.samples();
         self.in_flight.push_back(Request { response, left_out, position });
@@ -314,7 +320,7 @@ impl<'a> Sender<'a> {
         let Some(Request { response, left_out: mut summary, position }) = self.in_flight.pop_front() else { return Ok(()) };
         if let Some(response) = response {
             match self.runtime.block_on(response).map_err(TransferError::from).flatten() {
-                Ok(reply) => summary.add(reply.data),
+                Ok(reported) => summary.add(reported),
                 Err(error) => {
                     // The positions of later requests must not be saved.
                     self.in_flight.drain(..).filter_map(|request| request.response).for_each(|response| response.abort());
@@ -348,4 +354,14 @@ impl<'a> Sender<'a> {
         }
         Ok(self.acknowledged)
     }
+}
+
+async fn post_in_order(server: Server, bodies: BTreeMap<(usize, String), Vec<u8>>) -> Result<Summary, TransferError> {
+    let mut summary = Summary::default();
+    for ((_, replica), body) in bodies {
+        let query = (!replica.is_empty()).then_some(("ha_replica_name", replica.as_str()));
+        let reply: Reply<Summary> = server.post_frames("import/chunks", query.as_slice(), Bytes::from(body)).await?;
+        summary.add(reply.data);
+    }
+    Ok(summary)
 }

@@ -133,7 +133,7 @@ impl Runs {
         for series in self.series(day) {
             let series = series?;
             if sender.start_series([Labels::empty(), series.labels.clone()]) {
-                sender.push(series, None)?;
+                sender.push(series)?;
             }
         }
         Ok(())
