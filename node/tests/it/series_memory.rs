@@ -194,6 +194,8 @@ async fn c9_the_memory_of_a_small_follower_limits_new_series() {
     };
     let loud = eventually_async("a large node leads a workspace", led_elsewhere).await;
     let quiet = if loud == other { "default" } else { &other };
+    // The room of a new replica reaches its leader after one measurement and two exchanges, and no route shows when it has.
+    tokio::time::sleep(Duration::from_secs(5)).await;
 
     let (_, message) = explode(&caller, &format!("/workspaces/{loud}{WRITE}"), t).await;
     assert!(message.contains("fair share"), "{message}");
