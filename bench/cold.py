@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Measures the cold tier of three nodes against the same nodes with all days local, and prints one line of JSON.
 
-The store is SeaweedFS behind a proxy that delays each request. Both run only on otherwise idle cores, because a real
-store has its own. `weed`, `chrt` and `curl` must be on the PATH.
+The store is SeaweedFS behind a proxy that delays each request. `weed` and `curl` must be on the PATH.
 
 disk_ratio          The data directory of a node, without the cache. The target is at most 0.15.
 replace_ratio       The time from the start of an empty node until it has all replicas. The target is at most 0.15.
@@ -20,7 +19,6 @@ import contextlib
 import http.client
 import itertools
 import json
-import os
 import random
 import shutil
 import signal
@@ -79,7 +77,6 @@ class Forwarder(BaseHTTPRequestHandler):
     server: Proxy
 
     def handle(self) -> None:
-        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
         self.upstream = http.client.HTTPConnection("127.0.0.1", self.server.upstream_port, timeout=60)
         with contextlib.closing(self.upstream):
             super().handle()
@@ -118,8 +115,8 @@ def delayed_store(directory: Path, port: int, delay_s: float) -> Iterator[Proxy]
     directory.mkdir()
     identity = {"name": "cold", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
     (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
-    command = ["chrt", "--idle", "0", "weed", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]
-    command += ["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"]
+    command = ["weed", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-s3", "-s3.config=s3.json"]
+    command += ["-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"]
     command += ["-master.volumeSizeLimitMB=1024", "-volume.max=32", "-volume.minFreeSpace=0"]
     for name, first in zip(("master", "volume", "filer", "s3"), itertools.count(port, 2)):
         command += [f"-{name}.port={first}", f"-{name}.port.grpc={first + 1}"]
@@ -325,7 +322,7 @@ def main() -> None:
     args = parser.parse_args()
     if not 0 < args.local_days < args.days - 1 or min(args.series, args.steps) <= 0 or not 0 < args.interval <= 1800:
         parser.error("sizes must be positive, --days must exceed --local-days by 2, and --interval must be at most 1800")
-    for program in (args.flotilla, args.tsload, "weed", "chrt", "curl"):
+    for program in (args.flotilla, args.tsload, "weed", "curl"):
         if not shutil.which(program):
             parser.error(f"{program} was not found")
     with (
