@@ -156,7 +156,7 @@ pub const LEVEL_DOCUMENTS: u32 = 9;
 /// The level from which control groups record which metrics are queried.
 pub const LEVEL_QUERY_USAGE: u32 = 9;
 
-/// The level from which replica changes are bounded per store, and no longer in the whole cluster.
+/// The level from which replica changes are bounded per store instead of in the whole cluster, and new shards spread over sets of stores.
 pub const LEVEL_CHANGES_PER_STORE: u32 = 9;
 
 /// The level from which the operator can set [ceilings].

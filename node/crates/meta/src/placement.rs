@@ -127,12 +127,24 @@ pub fn room(state: &MetaState) -> usize {
     takers(state).iter().map(|store| (store.report.groups_max as usize).saturating_sub(1)).sum::<usize>().saturating_sub(held)
 }
 
-/// Chooses stores for one new shard: those with room on their disks first, then zones not yet used, then the least loaded store, then the lowest id.
-/// The first store chosen is the preferred leader and is the one that answers and leads least. O(stores log stores).
+/// Chooses stores for one new shard: those with room on their disks first, then zones not yet used, then the least loaded store, then
+/// the one that has the fewest shards in common with those chosen, then the lowest ID. The first store is the preferred leader, and is
+/// the one that answers and leads least. O(shards + stores).
 #[must_use]
 pub fn choose_stores(state: &MetaState, replicas: usize) -> Vec<u64> {
     let candidates: BTreeSet<u64> = takers(state).iter().map(|s| s.store_id).collect();
-    let mut chosen = choose_more(state, &candidates, &[], replicas);
+    let mut loads: BTreeMap<u64, (usize, usize)> = replica_counts(state).into_iter().map(|(store, held)| (store, (held, 0))).collect();
+    let mut chosen = Vec::new();
+    while chosen.len() < replicas
+        && let Some(store) = choose_by_counts(state, &loads, &candidates, &chosen, 1).pop()
+    {
+        chosen.push(store);
+        // Only stores that have shards in common with a failed one can send their replicas, so each store should have many such peers.
+        if state.level >= LEVEL_CHANGES_PER_STORE {
+            let shards = state.shards.values().filter(|record| record.replicas.iter().any(|r| r.store == store));
+            shards.flat_map(|record| &record.replicas).for_each(|peer| loads.entry(peer.store).or_default().1 += 1);
+        }
+    }
     let led = led(state);
     let count = |store: u64| led.get(&store).copied().unwrap_or(0);
     if let Some(leader) = (0..chosen.len()).min_by_key(|i| (state.silent.contains(&chosen[*i]), count(chosen[*i]), chosen[*i])) {
@@ -141,7 +153,7 @@ pub fn choose_stores(state: &MetaState, replicas: usize) -> Vec<u64> {
     chosen
 }
 
-/// Chooses up to `count` of `candidates` to hold replicas beside those of `beside`, by the same rules; fewer if there are no more.
+/// Chooses up to `count` of `candidates` to hold replicas beside those of `beside`, by disk, zone and load; fewer if there are no more.
 #[must_use]
 pub fn choose_more(state: &MetaState, candidates: &BTreeSet<u64>, beside: &[u64], count: usize) -> Vec<u64> {
     choose_by_counts(state, &replica_counts(state), candidates, beside, count)
@@ -157,11 +169,11 @@ pub fn replica_counts(state: &MetaState) -> BTreeMap<u64, usize> {
     held
 }
 
-/// Does what [`choose_more`] does in O(stores), given the [`replica_counts`] of the state in `held`.
+/// Does what [`choose_more`] does in O(stores), given the loads of the stores in `held`, such as their [`replica_counts`].
 #[must_use]
-pub fn choose_by_counts(
+pub fn choose_by_counts<L: Copy + Default + Ord>(
     state: &MetaState,
-    held: &BTreeMap<u64, usize>,
+    held: &BTreeMap<u64, L>,
     candidates: &BTreeSet<u64>,
     beside: &[u64],
     count: usize,
@@ -173,7 +185,7 @@ pub fn choose_by_counts(
     let mut left: Vec<&StoreRecord> = candidates.iter().filter(|id| !beside.contains(id)).filter_map(|id| state.stores.get(id)).collect();
     let mut chosen: Vec<u64> = Vec::new();
     while chosen.len() < count {
-        let load = |s: &StoreRecord| held.get(&s.store_id).copied().unwrap_or(0);
+        let load = |s: &StoreRecord| held.get(&s.store_id).copied().unwrap_or_default();
         let shares = |s: &StoreRecord| zones.get(s.report.zone.as_str()).copied().unwrap_or(0);
         let is_short = |s: &StoreRecord| s.disk.is_some_and(|disk| disk.is_short());
         let best = left.iter().enumerate().min_by_key(|(_, s)| (is_short(s), shares(s), load(s), s.store_id));

@@ -8,26 +8,17 @@ use meta::placement::{ARRIVALS_MAX, arriving};
 const REPLICAS_PER_STORE: u64 = 48;
 const DEAD: u64 = 1;
 
-/// A cluster whose stores all hold the same number of replicas, with leaders and companions drawn at random.
+/// A cluster whose stores all began together, and hold the same number of replicas.
 fn cluster(stores: u64, zones: u64) -> MetaState {
+    cluster_at(LEVEL_CHANGES_PER_STORE, stores, zones)
+}
+
+fn cluster_at(level: u32, stores: u64, zones: u64) -> MetaState {
     let names: Vec<String> = (1..=stores).map(|store| (store % zones).to_string()).collect();
     let mut state = founded(&names.iter().map(String::as_str).collect::<Vec<_>>());
     state.stores.values_mut().for_each(|store| store.report.groups_max = 1000);
+    state.level = level;
     (0..stores).for_each(|n| workspace(&mut state, &format!("w{n}"), (REPLICAS_PER_STORE / 3) as u32));
-    let mut random = 1_u64;
-    let mut records: Vec<&mut ShardRecord> = state.shards.values_mut().collect();
-    // Each layer has one replica on every store.
-    for layer in records.chunks_mut(stores as usize / 3) {
-        let mut columns: Vec<Vec<u64>> = (0..3).map(|column| (1..=stores).filter(|store| store % 3 == column).collect()).collect();
-        for record in layer {
-            for (replica, column) in record.replicas.iter_mut().zip(&mut columns) {
-                random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                replica.store = column.swap_remove((random >> 33) as usize % column.len());
-            }
-            record.replicas.rotate_left((random >> 20) as usize % 3);
-        }
-    }
-    state.level = LEVEL_CHANGES_PER_STORE;
     settle_meta_group(&mut state);
     state
 }
@@ -60,6 +51,25 @@ fn steps_to_repair(mut state: MetaState) -> u64 {
         assert!(state.stores.keys().all(|store| sent_by(store) <= SENDS_MAX));
     }
     panic!("{} replicas are left", held(&state, DEAD));
+}
+
+/// The stores that have a shard in common with `store`.
+fn peers(state: &MetaState, store: u64) -> BTreeSet<u64> {
+    state.shards.values().map(stores_of).filter(|stores| stores.contains(&store)).flatten().filter(|peer| *peer != store).collect()
+}
+
+#[test]
+fn every_store_has_shards_in_common_with_most_others() {
+    for (stores, zones, expected) in [(6, 1, 5), (9, 1, 8), (15, 1, 14), (9, 3, 6), (30, 3, 20)] {
+        let state = cluster(stores, zones);
+        let (counts, led) = (replica_counts(&state), meta::placement::led(&state));
+        for store in 1..=stores {
+            assert_eq!((peers(&state, store).len(), counts[&store] as u64), (expected, REPLICAS_PER_STORE), "{stores} in {zones} zones");
+            assert!((led[&store] as u64).abs_diff(REPLICAS_PER_STORE / 3) <= 1, "{led:?}");
+        }
+    }
+    let before = cluster_at(LEVEL_CHANGES_PER_STORE - 1, 9, 1);
+    assert_eq!(peers(&before, 1), BTreeSet::from([2, 3]), "an older node must apply the same placement");
 }
 
 #[test]
