@@ -40,8 +40,11 @@ pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
             let name = health::name_of(node, store);
             report.problems.into_iter().map(move |problem| format!("node {name}: {problem}"))
         });
-        let unchecked = shards.iter().find(|(_, report)| report.is_unchecked);
-        let unchecked = unchecked.map(|(shard, _)| format!("the leader of shard {shard} is still checking whether objects are damaged"));
+        let mut problems: Vec<String> = health::pause(&meta).into_iter().chain(health::differing_flags(node)).chain(of_nodes).collect();
+        // The nodes report this only after some seconds.
+        let unchecked = shards.iter().find(|(_, report)| report.is_unchecked).map(|(shard, _)| health::unchecked_text(*shard));
+        let unchecked = unchecked.filter(|text| !problems.iter().any(|problem| problem.ends_with(text)));
+        problems.extend(unchecked);
         ColdStatus {
             is_configured: node.config().cold.location.is_some(),
             is_read_only: health::is_read_only(node),
@@ -49,7 +52,7 @@ pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
             default_after_seconds: meta.cold.as_ref().and_then(|cold| cold.after_ms).map(|ms| ms / 1000),
             removal_paused: meta.cold_pause(),
             retired_shards: meta.cold.as_ref().map_or(0, |cold| cold.retired.len()),
-            problems: health::pause(&meta).into_iter().chain(health::differing_flags(node)).chain(of_nodes).chain(unchecked).collect(),
+            problems,
             workspaces: workspaces.collect(),
         }
     })

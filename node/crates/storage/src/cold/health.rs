@@ -13,12 +13,15 @@ use tokio::time::Instant;
 
 /// How long jobs may fail, and flags differ, before that counts as a problem. A rolling restart usually takes less.
 const GRACE: Duration = Duration::from_secs(15 * 60);
+/// How long a new leader may take to learn of damage before the node reports that it does not know.
+const CHECK_GRACE: Duration = Duration::from_secs(5);
 
 /// This node's problems, as of the last round.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     problems: Mutex<Vec<String>>,
     flags_differ_since: Mutex<Option<Instant>>,
+    unchecked_since: Mutex<Option<Instant>>,
 }
 
 /// This node's report; `None` without a store and without problems.
@@ -95,7 +98,7 @@ pub(crate) fn pause(meta: &MetaState) -> Option<String> {
 /// Updates this node's problems and metrics. `store_failure` is why its last work on the store as a whole failed.
 pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
     let (mut counts, mut bytes, mut has_cold_days) = ([0; 5], 0, false);
-    let (mut damage, mut stuck) = (None, None);
+    let (mut damage, mut stuck, mut unchecked) = (None, None, None);
     for local in node.shards().all() {
         let cold = local.shard.cold();
         has_cold_days |= !cold.days.is_empty();
@@ -108,6 +111,7 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
         counts.iter_mut().zip(own).for_each(|(count, own)| *count += own);
         bytes += cold.days.values().map(|day| day.object.bytes).sum::<u64>();
         damage = damage.or_else(|| Some(format!("{} of workspace {}", date(damaged.first()?.object.day), local.workspace)));
+        unchecked = unchecked.or_else(|| work.is_unchecked(&cold).then(|| unchecked_text(local.id.0)));
         let is_lasting = |error: &ColdError| matches!(error, ColdError::Mismatch { .. } | ColdError::NoSpace { .. });
         let failing = work.failures.iter().find(|(_, failure)| failure.since.elapsed() >= GRACE || is_lasting(&failure.error));
         stuck =
@@ -125,13 +129,24 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
     let problems = [("store", store), ("damage", damage), ("stuck", stuck), ("flags", lasting_difference(node))];
     problems.iter().for_each(|(kind, problem)| metrics::set_cold_problem(kind, problem.is_some()));
     metrics::set_cold_problem("paused", node.meta().get().cold_pause().is_some());
-    *node.cold().findings.problems.lock() = problems.into_iter().filter_map(|(_, problem)| problem).collect();
+    let findings = &node.cold().findings;
+    let unchecked = lasting(unchecked, &findings.unchecked_since, CHECK_GRACE);
+    *findings.problems.lock() = problems.into_iter().filter_map(|(_, problem)| problem).chain(unchecked).collect();
+}
+
+pub(super) fn unchecked_text(shard: u64) -> String {
+    format!("the leader of shard {shard} is still checking whether objects are damaged")
 }
 
 /// Only nodes with a store report it.
 fn lasting_difference(node: &StorageHandle) -> Option<String> {
     let difference = differing_flags(node).filter(|_| node.config().cold.location.is_some());
-    let mut since = node.cold().findings.flags_differ_since.lock();
-    *since = difference.as_ref().map(|_| since.unwrap_or_else(Instant::now));
-    difference.filter(|_| since.is_some_and(|since| since.elapsed() >= GRACE))
+    lasting(difference, &node.cold().findings.flags_differ_since, GRACE)
+}
+
+/// Returns a problem once all calls have had one for `grace`.
+fn lasting(problem: Option<String>, since: &Mutex<Option<Instant>>, grace: Duration) -> Option<String> {
+    let mut since = since.lock();
+    *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
+    problem.filter(|_| since.is_some_and(|since| since.elapsed() >= grace))
 }

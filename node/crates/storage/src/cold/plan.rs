@@ -172,7 +172,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
 
     let mut work = local.cold.lock();
     forget_outdated(&mut work, &cold, now_ms, node.config().cold.settle.max(HOLD_MIN));
-    let intact = || cold.days.values().filter(|day| !work.is_damaged(&day.object.stem) && !work.suspects.contains(&day.object.stem));
+    let intact = || cold.days.values().filter(|day| !work.is_damaged(&day.object.stem) && !work.to_read.contains_key(&day.object.stem));
     let must_thaw = |day: &&Arc<ColdDay>| day.thawed.is_some() || ages.is_recent(day.object.day);
     let mut due = outdated.iter().filter(|day| day.is_due);
     let to_replace = intact().find(|cold| due.clone().any(|day| day.may_match && day.day == cold.object.day));
@@ -196,7 +196,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     work.due_days =
         (to_cool.len() as u64, cold.days.values().filter(|day| must_thaw(day) || work.held.contains(&day.object.day)).count() as u64);
     // A job that has met damage is due again once the object has been read, and must keep its pause.
-    if work.suspects.is_empty() {
+    if work.to_read.is_empty() {
         work.failures.retain(|kind, _| jobs.iter().flatten().any(|job| job.kind() == *kind));
     }
     jobs.into_iter().flatten().find(|job| work.failures.get(&job.kind()).is_none_or(|failure| failure.retry_at <= Instant::now()))
@@ -206,8 +206,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
 fn forget_outdated(work: &mut WorkState, cold: &ColdState, now_ms: Timestamp, hold: Duration) {
     let stems: BTreeSet<&String> = cold.days.values().map(|day| &day.object.stem).collect();
     work.reads.retain(|stem, read| stems.contains(stem) && !is_ahead(read.at_ms, now_ms));
-    work.suspects.retain(|stem| stems.contains(stem));
-    work.routine.retain(|stem| stems.contains(stem));
+    work.to_read.retain(|stem, _| stems.contains(stem));
     work.listing.take_if(|listing| is_ahead(listing.at_ms, now_ms));
     if is_ahead(work.verify_from_ms, now_ms) {
         work.verify_from_ms = 0;
@@ -226,7 +225,7 @@ fn is_listing_due(work: &WorkState, is_daily: bool, now_ms: Timestamp) -> bool {
 
 fn is_read_due(work: &WorkState, stem: &str, now_ms: Timestamp) -> bool {
     let read_ms = work.reads.get(stem).map_or(0, |read| read.at_ms);
-    read_ms < work.verify_from_ms || work.suspects.contains(stem) || (work.is_damaged(stem) && now_ms - read_ms >= DAMAGE_RETRY_MS)
+    read_ms < work.verify_from_ms || work.to_read.contains_key(stem) || (work.is_damaged(stem) && now_ms - read_ms >= DAMAGE_RETRY_MS)
 }
 
 #[cfg(test)]

@@ -33,11 +33,11 @@ pub(super) async fn run(node: &Arc<StorageHandle>) {
 
 /// Passes the objects in which reads have met damage on to the leader. If that fails, the next such read tries again.
 async fn report_suspects(node: &Arc<StorageHandle>, local: &LocalShard) {
-    if local.cold.lock().suspects.is_empty() {
+    if local.cold.lock().to_read.is_empty() {
         return;
     }
     let Some((_, leader)) = local.group.status().leader.filter(|(_, store)| *store != node.store_id()) else { return };
-    let stems = std::mem::take(&mut local.cold.lock().suspects);
+    let stems = std::mem::take(&mut local.cold.lock().to_read).into_keys().collect();
     if let Err(error) = rpc::call(node, leader, Request::Suspect { shard: local.id.0, stems }, REPORT_TIMEOUT).await {
         tracing::debug!(shard = %local.id, %error, "cannot report damaged cold objects to the leader");
     }

@@ -2,7 +2,7 @@
 
 use super::blocks::Blocks;
 use super::leader::Leader;
-use super::work::{Listing, Read};
+use super::work::{Listing, Read, ReadReason};
 use super::{ColdError, health, store};
 use meta::retention::DAY_MS;
 use model::Timestamp;
@@ -45,10 +45,9 @@ pub(super) async fn list(leader: &Leader, is_routine: bool) -> Result<(), ColdEr
     for ColdObject { day, stem, bytes, .. } in cold.days.values().map(|day| &day.object) {
         let is_turn = (at_ms / DAY_MS - i64::from(day.0)) % READ_PERIOD_DAYS == 0 && !work.is_read_since(stem, at_ms - DAY_MS);
         if marked.contains(stem) || sizes.get(stem.as_str()) != Some(bytes) {
-            work.suspects.insert(stem.clone());
-            work.routine.remove(stem);
-        } else if is_routine && is_turn && work.suspects.insert(stem.clone()) {
-            work.routine.insert(stem.clone());
+            work.to_read.insert(stem.clone(), ReadReason::Suspect);
+        } else if is_routine && is_turn {
+            work.to_read.entry(stem.clone()).or_insert(ReadReason::Routine);
         }
     }
     work.listing = Some(listing);

@@ -140,8 +140,8 @@ fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Times
         work.verify_from_ms = since_ms;
         local.cold.wake.notify_one();
     }
+    report.is_unchecked = work.is_unchecked(&cold);
     for (day, held) in &cold.days {
-        report.is_unchecked |= work.listing.is_none() || work.is_in_doubt(&held.object.stem);
         report.cold_days.push(day.0);
         report.cold_bytes += held.object.bytes;
         report.cold_samples += held.object.samples;

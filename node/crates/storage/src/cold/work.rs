@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tsdb::cold::ColdState;
 use tsdb::store::Day;
 
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -35,15 +36,22 @@ pub(super) struct WorkState {
     pub(super) verify_from_ms: Timestamp,
     /// The last read of each object, by stem.
     pub(super) reads: BTreeMap<String, Read>,
-    /// The stems of objects that are due to be read.
-    pub(super) suspects: BTreeSet<String>,
-    /// Those of the suspects that are only read in their monthly turn.
-    pub(super) routine: BTreeSet<String>,
+    /// The objects that are due to be read, by stem.
+    pub(super) to_read: BTreeMap<String, ReadReason>,
     pub(super) listing: Option<Listing>,
     /// The kinds of jobs that are due and whose last attempt failed.
     pub(super) failures: BTreeMap<Kind, Failure>,
     /// The numbers of days that were due to cool and to thaw at the last planning.
     pub(super) due_days: (u64, u64),
+}
+
+/// Why an object is due to be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadReason {
+    /// It is the object's monthly turn.
+    Routine,
+    /// There is a sign of damage.
+    Suspect,
 }
 
 /// A complete read of an object.
@@ -87,8 +95,7 @@ impl ShardWork {
     pub fn suspect(&self, stem: &str) {
         let mut state = self.lock();
         if !state.is_damaged(stem) {
-            state.suspects.insert(stem.to_owned());
-            state.routine.remove(stem);
+            state.to_read.insert(stem.to_owned(), ReadReason::Suspect);
         }
     }
 
@@ -109,7 +116,12 @@ impl WorkState {
 
     /// Whether there is a sign of damage to an object that no read has confirmed or refuted yet.
     pub(super) fn is_in_doubt(&self, stem: &str) -> bool {
-        self.suspects.contains(stem) && !self.routine.contains(stem)
+        self.to_read.get(stem) == Some(&ReadReason::Suspect)
+    }
+
+    /// Whether the leader has yet to list its objects, or to read one that may be damaged.
+    pub(super) fn is_unchecked(&self, cold: &ColdState) -> bool {
+        cold.days.values().any(|day| self.listing.is_none() || self.is_in_doubt(&day.object.stem))
     }
 
     pub(super) fn is_read_since(&self, stem: &str, since_ms: Timestamp) -> bool {
@@ -117,8 +129,7 @@ impl WorkState {
     }
 
     pub(super) fn note_read(&mut self, stem: &str, read: Read) {
-        self.suspects.remove(stem);
-        self.routine.remove(stem);
+        self.to_read.remove(stem);
         self.reads.insert(stem.to_owned(), read);
     }
 

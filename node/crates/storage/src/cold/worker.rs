@@ -2,6 +2,7 @@
 
 use super::leader::{Leader, catch_up, version_of};
 use super::plan::{self, Job, Kind};
+use super::work::ReadReason;
 use super::work::WorkState;
 use super::{ColdError, garbage, health, owner, replica, scrub, thaw, upload};
 use crate::shard::LocalShard;
@@ -156,7 +157,7 @@ fn conclude(leader: &Leader, job: &Job, outcome: Result<(), ColdError>) {
         return;
     };
     if let Some(cold) = job.source().filter(|_| error.is_damage()) {
-        work.suspects.insert(cold.object.stem.clone());
+        work.to_read.insert(cold.object.stem.clone(), ReadReason::Suspect);
     }
     if error != ColdError::Changed && work.failures.get(&kind).is_none_or(|last| last.error != error) {
         tracing::warn!(shard = %local.id, workspace = %local.workspace, %error, "cannot {}", kind.action());
