@@ -190,6 +190,11 @@ impl Replicated {
     /// Applies the entry `index` that enables `version`. The days that were stored before version 2 get that entry as their version.
     pub(crate) fn enable_version(&mut self, version: RulesVersion, index: u64) {
         let unversioned = self.bounds.filter(|_| self.rules_version < RulesVersion::V2);
+        // Earlier imports have not recorded their HA replicas.
+        let begins_v3 = self.rules_version < RulesVersion::V3 && version >= RulesVersion::V3;
+        if let Some(bounds) = self.bounds.filter(|_| begins_v3 && self.imported_samples > 0) {
+            Arc::make_mut(&mut self.import_sources).add_unknown(bounds);
+        }
         self.set_rules(version, self.ha_failover_timeout_ms);
         if let Some((first_ms, last_ms)) = unversioned {
             self.version_days(first_ms, last_ms, index);

@@ -22,6 +22,8 @@ const DEDUPLICATED: u8 = 4;
 const EXCESS: u8 = 8;
 /// The cold day stands behind that: from feature level 9 on, and only where there is one.
 const COLD_DAY: u8 = 16;
+/// Set only for an import of a named HA replica: from feature level 9 on.
+const SOURCE_UNKNOWN: u8 = 32;
 
 /// Why a sample was refused, for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -117,6 +119,8 @@ pub struct PartVerdict {
     pub rejected: [u32; Refusal::ALL.len()],
     /// The first of the refused.
     pub first_error: Option<FirstError>,
+    /// Whether `first_error` is an imported sample that yields to stored ones whose HA replica is unknown.
+    pub is_source_unknown: bool,
     /// Ordinals of rows that have samples which belong to another shard; nothing is said about those samples.
     pub stale_rows: Vec<u32>,
     /// Nothing of the part was applied, and the router sends it again. It names a series that the shard does not know, or has a `cold_day`.
@@ -213,6 +217,7 @@ impl PartVerdict {
             exemplars_dropped,
             rejected,
             first_error,
+            is_source_unknown,
             stale_rows,
             unresolved,
             cold_day,
@@ -225,7 +230,8 @@ impl PartVerdict {
                 | flag(first_error.is_some(), FIRST_ERROR)
                 | flag(is_deduplicated, DEDUPLICATED)
                 | flag(excess.is_some(), EXCESS)
-                | flag(cold_day.is_some(), COLD_DAY),
+                | flag(cold_day.is_some(), COLD_DAY)
+                | flag(*is_source_unknown, SOURCE_UNKNOWN),
         );
         for n in [accepted, unchanged, histograms, exemplars, exemplars_dropped].into_iter().chain(rejected) {
             put_varint(out, u64::from(*n));
@@ -250,7 +256,7 @@ impl PartVerdict {
 
     pub(crate) fn read(r: &mut Reader<'_>) -> Result<Self, Corruption> {
         let flags = r.u8()?;
-        if flags & !(UNRESOLVED | FIRST_ERROR | DEDUPLICATED | EXCESS | COLD_DAY) != 0 {
+        if flags & !(UNRESOLVED | FIRST_ERROR | DEDUPLICATED | EXCESS | COLD_DAY | SOURCE_UNKNOWN) != 0 {
             return Err(Corruption::new("known verdict flags"));
         }
         let (accepted, unchanged, histograms) = (r.varint_u32()?, r.varint_u32()?, r.varint_u32()?);
@@ -274,6 +280,7 @@ impl PartVerdict {
             exemplars_dropped,
             rejected,
             first_error,
+            is_source_unknown: flags & SOURCE_UNKNOWN != 0,
             stale_rows,
             unresolved,
             cold_day,

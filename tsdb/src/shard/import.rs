@@ -158,7 +158,8 @@ impl<'a> Importer<'a> {
             {
                 pages.push(EncodedPage::copy_of(page));
             } else {
-                self.keep_absent(page, present, comparison, &labels, &mut pages)?;
+                let is_unknown = |t| replica::is_source_unknown(state, series, t);
+                self.keep_absent(page, present, (comparison, &is_unknown), &labels, &mut pages)?;
             }
         }
         self.replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;
@@ -175,12 +176,13 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
-    /// Appends pages of the samples of `page` that are admitted and not `present`, and counts the other samples.
+    /// Appends pages of the samples of `page` that are admitted and not `present`, and counts the other samples. A duplicate at
+    /// a time whose source `is_unknown` counts as a conflict, because it may be no duplicate.
     fn keep_absent(
         &mut self,
         page: &BatchPage<'_>,
         present: &[(Timestamp, Content)],
-        comparison: &Comparison,
+        (comparison, is_unknown): (&Comparison, &dyn Fn(Timestamp) -> bool),
         labels: &Labels,
         pages: &mut Vec<EncodedPage>,
     ) -> Result<(), Fault> {
@@ -202,8 +204,12 @@ impl<'a> Importer<'a> {
                     continue;
                 }
                 stored if comparison.is_duplicate(timestamp_ms, stored.is_some()) => {
-                    self.verdict.deduplicated += 1;
-                    continue;
+                    if !is_unknown(timestamp_ms) {
+                        self.verdict.deduplicated += 1;
+                        continue;
+                    }
+                    self.verdict.is_source_unknown |= self.verdict.first_error.is_none();
+                    Refusal::Duplicate
                 }
                 Some(_) => Refusal::Duplicate,
                 None => {
@@ -331,7 +337,7 @@ impl<'a> Importer<'a> {
     }
 
     fn finish(self, state: &mut Replicated) -> PartVerdict {
-        let Self { shard, log_index, day, verdict, written, pending, replay, .. } = self;
+        let Self { shard, log_index, day, quota, verdict, written, pending, replay, .. } = self;
         let samples = u64::from(verdict.accepted);
         if let Some((first_ms, last_ms)) = written {
             state.samples += samples;
@@ -341,6 +347,10 @@ impl<'a> Importer<'a> {
                 *meter.stored.entry(day.0).or_default() += samples;
             }
             state.version_days(first_ms, last_ms, log_index);
+            // This is a restore, and a backup does not say which HA replicas its samples are from.
+            if quota.is_none() && state.rules_version >= RulesVersion::V3 {
+                Arc::make_mut(&mut state.import_sources).add_unknown((first_ms, last_ms));
+            }
             shard.changes.lock().note(first_ms, last_ms, log_index);
             shard.imports.lock().note_day(day, state.time_ms, log_index);
         }

@@ -1,9 +1,11 @@
 //! The minutes in which all stored samples of a series were imported from one HA replica.
 //!
 //! Stored samples do not name their replica. Without this state, the even and the odd samples of one replica would look like two replicas.
+//! The state is bounded, so it also has the hours in which it is incomplete.
 //!
 //! ```text
-//! record: hour i64 | log index u64 | first series ID n | last series ID n | replicas n, (replica u64 | foreign minutes n)*
+//! source:  hour i64 | log index u64 | first series ID n | last series ID n | replicas n, (replica u64 | foreign minutes n)*
+//! unknown: first hour i64 | last hour i64 | has replica u8 | replica u64?
 //! ```
 
 use crate::error::Corruption;
@@ -17,6 +19,8 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 const RANGES_MAX: usize = 1 << 16;
 /// The replicas of a series in an hour. One more replaces the first.
 const REPLICAS_MAX: usize = 4;
+/// The replicas that have their own range of unknown hours. Those of further ones count for all replicas.
+const UNKNOWN_REPLICAS_MAX: usize = 1024;
 
 /// A set of the minutes of an hour, with a bit for each.
 pub(crate) type Minutes = u64;
@@ -73,17 +77,37 @@ impl Hour {
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ImportSources(BTreeMap<i64, Hour>);
+pub(crate) struct ImportSources {
+    hours: BTreeMap<i64, Hour>,
+    /// The first and the last hour in which a replica may have stored samples that `hours` does not show. `None` stands for any replica.
+    unknown: BTreeMap<Option<u64>, (i64, i64)>,
+}
 
 impl ImportSources {
     /// Whether a replica of any series is known in an hour.
     pub(crate) fn has_hour(&self, hour: i64) -> bool {
-        self.0.contains_key(&hour)
+        self.hours.contains_key(&hour)
     }
 
     /// Returns the replicas that have imported samples of a series in an hour, as far as they are known.
     pub(crate) fn of(&self, sid: u32, hour: i64) -> &[Source] {
-        self.0.get(&hour).and_then(|hour| hour.range_of(sid)).map_or(&[], |(.., sources)| sources)
+        self.hours.get(&hour).and_then(|hour| hour.range_of(sid)).map_or(&[], |(.., sources)| sources)
+    }
+
+    /// Whether stored samples in an hour may be of `replica`, although [`Self::of`] does not say so.
+    pub(crate) fn is_unknown(&self, replica: u64, hour: i64) -> bool {
+        [Some(replica), None].iter().filter_map(|key| self.unknown.get(key)).any(|(first, last)| (*first..=*last).contains(&hour))
+    }
+
+    /// Records that samples of any replica may have been stored in a range of time.
+    pub(crate) fn add_unknown(&mut self, (first_ms, last_ms): (Timestamp, Timestamp)) {
+        self.forget(None, (hour_of(first_ms), hour_of(last_ms)));
+    }
+
+    fn forget(&mut self, replica: Option<u64>, (first, last): (i64, i64)) {
+        let has_room = self.unknown.len() < UNKNOWN_REPLICAS_MAX || self.unknown.contains_key(&replica);
+        let hours = self.unknown.entry(replica.filter(|_| has_room)).or_insert((first, last));
+        *hours = (hours.0.min(first), hours.1.max(last));
     }
 
     /// Records that a series got samples in `minutes` of an hour, from `sender` if that is a replica. Call [`Self::shrink`] at the end of
@@ -101,13 +125,15 @@ impl ImportSources {
             Some(known) => *known = source,
             None => sources.push(source),
         }
-        sources.drain(..sources.len().saturating_sub(REPLICAS_MAX));
+        if sources.len() > REPLICAS_MAX {
+            self.forget(Some(sources.remove(0).replica), (hour, hour));
+        }
         self.set((sid, hour), sources, log_index);
     }
 
     fn set(&mut self, (sid, hour): (u32, i64), sources: Vec<Source>, log_index: u64) {
         if self.of(sid, hour) != sources {
-            let known = self.0.entry(hour).or_default();
+            let known = self.hours.entry(hour).or_default();
             known.log_index = log_index;
             known.remove(sid);
             known.insert(sid, sources);
@@ -116,25 +142,30 @@ impl ImportSources {
 
     /// Forgets hours until the state is within its bound.
     pub(crate) fn shrink(&mut self) {
-        let mut ranges: usize = self.0.values().map(|hour| hour.ranges.len()).sum();
+        let mut ranges: usize = self.hours.values().map(|hour| hour.ranges.len()).sum();
         if ranges <= RANGES_MAX {
             return;
         }
-        let mut oldest_last: Vec<(u64, i64)> = self.0.iter().map(|(number, hour)| (hour.log_index, *number)).collect();
+        let mut oldest_last: Vec<(u64, i64)> = self.hours.iter().map(|(number, hour)| (hour.log_index, *number)).collect();
         oldest_last.sort_unstable_by(|a, b| b.cmp(a));
         while ranges > RANGES_MAX
             && let Some((_, number)) = oldest_last.pop()
         {
-            ranges -= self.0.remove(&number).map_or(0, |hour| hour.ranges.len());
+            let hour = self.hours.remove(&number).unwrap_or_default();
+            ranges -= hour.ranges.len();
+            for source in hour.ranges.values().flat_map(|(_, sources)| sources) {
+                self.forget(Some(source.replica), (number, number));
+            }
         }
     }
 
     pub(crate) fn drop_before(&mut self, timestamp_ms: Timestamp) {
-        self.0 = self.0.split_off(&hour_of(timestamp_ms));
+        self.hours = self.hours.split_off(&hour_of(timestamp_ms));
+        self.unknown.retain(|_, (_, last)| *last >= hour_of(timestamp_ms));
     }
 
     pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
-        for (number, Hour { log_index, ranges }) in &self.0 {
+        for (number, Hour { log_index, ranges }) in &self.hours {
             for (first, (last, sources)) in ranges {
                 let mut out = [number.to_le_bytes(), log_index.to_le_bytes()].concat();
                 put_varint(&mut out, u64::from(*first));
@@ -150,11 +181,27 @@ impl ImportSources {
     }
 
     pub(super) fn read(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
-        let hour = self.0.entry(i64::from_le_bytes(r.array()?)).or_default();
+        let hour = self.hours.entry(i64::from_le_bytes(r.array()?)).or_default();
         hour.log_index = r.u64_le()?;
         let (first, last, count) = (r.varint_u32()?, r.varint_u32()?, r.varint_u32()?);
         let sources = (0..count).map(|_| Ok(Source { replica: r.u64_le()?, foreign: r.varint()? })).collect::<Result<_, Corruption>>()?;
         hour.ranges.insert(first, (last, sources));
+        Ok(())
+    }
+
+    pub(super) fn write_unknown(&self, mut record: impl FnMut(&[u8])) {
+        for (replica, (first, last)) in &self.unknown {
+            let mut out = [first.to_le_bytes(), last.to_le_bytes()].concat();
+            out.push(u8::from(replica.is_some()));
+            out.extend(replica.iter().flat_map(|replica| replica.to_le_bytes()));
+            record(&out);
+        }
+    }
+
+    pub(super) fn read_unknown(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
+        let hours = (i64::from_le_bytes(r.array()?), i64::from_le_bytes(r.array()?));
+        let replica = if r.u8()? == 0 { None } else { Some(r.u64_le()?) };
+        self.unknown.insert(replica, hours);
         Ok(())
     }
 }
@@ -179,14 +226,36 @@ mod tests {
     }
 
     #[test]
+    fn unknown_hours_have_golden_bytes() {
+        let (mut sources, mut read, mut records) = (ImportSources::default(), ImportSources::default(), Vec::new());
+        sources.add_unknown((HOUR_MS, 2 * HOUR_MS));
+        sources.forget(Some(9), (3, 4));
+        sources.write_unknown(|record| records.push(record.to_vec()));
+        let n = |n: u8| [n, 0, 0, 0, 0, 0, 0, 0];
+        assert_eq!(records, [[&n(1)[..], &n(2), &[0]].concat(), [&n(3)[..], &n(4), &[1], &n(9)].concat()]);
+        records.iter().for_each(|record| read.read_unknown(&mut Reader::new(record)).unwrap());
+        assert_eq!(read, sources);
+    }
+
+    #[test]
+    fn the_unknown_hours_of_too_many_replicas_count_for_all() {
+        let mut sources = ImportSources::default();
+        (0..UNKNOWN_REPLICAS_MAX as u64).for_each(|replica| sources.forget(Some(replica), (1, 1)));
+        (5000..5010).for_each(|replica| sources.forget(Some(replica), (2, 2)));
+        assert_eq!([1, 2].map(|hour| sources.is_unknown(9999, hour)), [false, true]);
+        assert_eq!(sources.unknown.len(), UNKNOWN_REPLICAS_MAX + 1);
+    }
+
+    #[test]
     fn the_hour_that_was_imported_longest_ago_is_forgotten() {
         let mut sources = ImportSources::default();
         sources.add_source((0, 7), ONE, 1);
         (0..RANGES_MAX as u32).for_each(|n| sources.add_source((2 * n, 6), ONE, 2));
         sources.shrink();
         assert_eq!([7, 6].map(|hour| sources.of(0, hour)), [&[][..], &[ONE]]);
-        sources.drop_before(7 * HOUR_MS);
-        assert!(!sources.has_hour(6));
+        assert_eq!([(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.is_unknown(replica, hour)), [true, false, false]);
+        sources.drop_before(8 * HOUR_MS);
+        assert_eq!(sources, ImportSources::default());
     }
 
     #[test]
@@ -194,6 +263,7 @@ mod tests {
         let mut sources = ImportSources::default();
         (0..5).for_each(|replica| sources.add_source((0, 0), Source { replica, foreign: 0 }, 1));
         assert_eq!(sources.of(0, 0).iter().map(|source| source.replica).collect::<Vec<_>>(), [1, 2, 3, 4]);
+        assert_eq!([0, 1].map(|replica| sources.is_unknown(replica, 0)), [true, false]);
     }
 
     proptest! {

@@ -78,6 +78,7 @@ fn verdict() -> impl Strategy<Value = PartVerdict> {
             exemplars_dropped,
             rejected,
             first_error,
+            is_source_unknown: unchanged % 2 == 1,
             stale_rows,
             unresolved,
             cold_day: u16::try_from(accepted % 100_000).ok().map(Day),

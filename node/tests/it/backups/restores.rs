@@ -271,3 +271,27 @@ async fn a_restore_of_only_expired_samples_fails_and_names_the_option() {
     }
     assert!(operator.failing_restore(" --retention 90").contains("expected whole days"));
 }
+
+#[tokio::test]
+async fn an_import_reports_samples_that_yield_to_restored_ones() {
+    let (store, first_ms) = (tempfile::tempdir().unwrap(), (now_ms() / DAY_MS - 2) * DAY_MS);
+    let import = async |site: &Site, first: i64, step: usize| -> Value {
+        let (mut chunks, mut body) = (Encoder::default(), Vec::new());
+        (first..40).step_by(step).for_each(|scrape| chunks.push_float(first_ms + scrape * 15_000, 1.0));
+        write_series(&mut body, 0, [("__name__", "old")], &chunks.finish());
+        let answer = site.operator.send(Method::POST, "/api/v1/import/chunks?ha_replica_name=a", body).await;
+        serde_json::from_slice::<Value>(&answer).unwrap()["data"].clone()
+    };
+    let old = Site::start(1, &[folder_flag(&store)]);
+    assert_eq!(import(&old, 0, 2).await["stored"], 20);
+    old.operator.job("create");
+    drop(old);
+
+    let new = Site::start(1, &[folder_flag(&store)]);
+    new.operator.job("restore");
+    let odd = import(&new, 1, 2).await;
+    assert_eq!([&odd["stored"], &odd["deduplicated"], &odd["conflicting"]], [0, 0, 20], "{odd}");
+    assert!(text(&odd["examples"]["conflicting"]).contains("HA replica is not known"), "{odd}");
+    let all = import(&new, 0, 1).await;
+    assert_eq!([&all["stored"], &all["present"], &all["conflicting"]], [20, 20, 0], "{all}");
+}

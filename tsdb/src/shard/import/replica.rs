@@ -28,6 +28,11 @@ pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: T
     }
 }
 
+/// Whether the stored samples around a timestamp may be of the series' own replica, although that is not recorded.
+pub(super) fn is_source_unknown(state: &Replicated, series: &BatchSeries<'_>, timestamp_ms: Timestamp) -> bool {
+    replica_of(series).is_some_and(|replica| state.import_sources.is_unknown(replica, hour_of(timestamp_ms)))
+}
+
 /// Minutes by the number of their hour.
 pub(super) type Hours = BTreeMap<i64, Minutes>;
 

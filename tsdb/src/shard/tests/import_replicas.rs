@@ -109,6 +109,25 @@ fn another_value_from_the_same_replica_is_a_conflict() {
 }
 
 #[test]
+fn c2_samples_that_yield_to_an_unknown_source_are_conflicts() {
+    let (all, v3) = (scrapes(MIDNIGHT, 0..40), || entry::enable_version(RulesVersion::V3));
+    let [even, odd] = [0, 1].map(|from| all.iter().copied().skip(from).step_by(2).collect::<Vec<_>>());
+    let entry = |id, mark, times: &[i64]| {
+        let records = times.iter().map(|t| Record::float(Sample { timestamp_ms: *t, value: 1.0 })).collect();
+        marked_imports(T0, id, mark, &[(series(0), records)]).remove(0)
+    };
+    // A restore, and an import before the upgrade.
+    for before in [[v3(), entry(100, None, &even)], [entry(100, None, &even), v3()]] {
+        let mut replica = Replica::new();
+        before.into_iter().for_each(|payload| drop(replica.apply(payload)));
+        replica = replica.disturbed(3);
+        let verdict = ApplyResponse::decode(&replica.apply(entry(101, Some(FIRST), &odd))).unwrap().parts.remove(0);
+        assert_eq!((verdict.accepted, verdict.deduplicated, verdict.rejected_total(), verdict.is_source_unknown), (0, 0, 20, true));
+        assert_eq!(replica.import_of(FIRST, 0, &all, 1.0), [20, 20, 0]);
+    }
+}
+
+#[test]
 fn c1_a_dropped_day_covers_nothing_while_its_parts_remain() {
     let mut replica = Replica::new();
     replica.import_of(FIRST, 0, &scrapes(MIDNIGHT - 1000, -5..1), 1.0);

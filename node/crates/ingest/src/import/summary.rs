@@ -3,7 +3,7 @@
 use crate::split::RELABEL;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use tsdb::verdict::{PartVerdict, Refusal, SeriesLimit};
+use tsdb::verdict::{FirstError, PartVerdict, Refusal, SeriesLimit};
 
 /// The reason for samples outside the workspace's retention, as in remote write.
 pub(super) const TOO_OLD: &str = "greater_than_max_sample_age";
@@ -19,7 +19,7 @@ pub struct Summary {
     pub stored: u64,
     /// Samples that were there with the same value.
     pub present: u64,
-    /// Samples whose timestamp has another value, which stays.
+    /// Samples whose timestamp has another value, which stays, and those that yield to samples of an unknown HA replica.
     pub conflicting: u64,
     /// Samples of an HA replica for a time that another replica covers.
     pub deduplicated: u64,
@@ -80,7 +80,11 @@ impl Summary {
         self.deduplicated += u64::from(verdict.deduplicated);
         for (kind, samples) in Refusal::ALL.into_iter().zip(verdict.rejected).filter(|(_, samples)| *samples > 0) {
             let first = verdict.first_error.as_ref().filter(|error| error.kind == kind);
-            let example = || first.map_or_else(|| kind.reason().to_owned(), |error| message(kind, &error.labels, error.timestamp_ms));
+            let example = || match first {
+                Some(error) if verdict.is_source_unknown => unknown_source_message(error),
+                Some(error) => message(kind, &error.labels, error.timestamp_ms),
+                None => kind.reason().to_owned(),
+            };
             match kind {
                 Refusal::Duplicate => self.conflict(u64::from(samples), example),
                 Refusal::TooOld => self.refuse(TOO_OLD, samples as usize, example),
@@ -93,6 +97,13 @@ impl Summary {
             }
         }
     }
+}
+
+fn unknown_source_message(FirstError { labels, timestamp_ms, .. }: &FirstError) -> String {
+    format!(
+        "timestamp {timestamp_ms} of series {labels} is covered by stored samples whose HA replica is not known, for example after a \
+         restore. If they are of another replica, nothing is missing. Otherwise import all samples of this replica in one command"
+    )
 }
 
 /// Describes a refused sample.

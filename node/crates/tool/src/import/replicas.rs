@@ -1,9 +1,8 @@
 //! Merges the samples that HA replicas scraped from the same target.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use exchange::chunk::Chunk;
 use model::Labels;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::transfer::{Series, TransferError};
 
@@ -42,9 +41,7 @@ pub(super) fn join_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String
     if joined.len() <= NAME_BYTES_MAX {
         return joined;
     }
-    let mut hasher = DefaultHasher::new();
-    joined.hash(&mut hasher);
-    format!("{:016x}", hasher.finish())
+    format!("{:016x}", xxh3_64(joined.as_bytes()))
 }
 
 /// Adds to `series` the samples of `other` that fall into its gaps, and returns the number of the remaining ones.
