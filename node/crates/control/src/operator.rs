@@ -201,11 +201,14 @@ async fn begin_changes(node: &Arc<ControlHandle>, meta: &MetaState, led_since: I
         tracing::info!(store = store_id, "removing a lost store: its node has a new disk");
         propose(node, MetaCommand::RemoveStore { store_id }).await?;
     }
-    for Wanted { shard, conf_ver, add, remove, reason } in planner::plan(meta, &seen) {
+    for Wanted { shard, conf_ver, add, remove, reason, leader } in planner::plan(meta, &seen) {
         tracing::info!(shard, ?add, ?remove, ?reason, "replica change started");
         let begun = propose(node, MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms }).await?;
         if let MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } = begun {
             tracing::warn!(shard, reason, "replica change refused");
+        } else if let Some(store) = leader {
+            tracing::info!(shard, store, "moving a leader to a store that can send its snapshot now");
+            propose(node, MetaCommand::PreferLeader { shard, store }).await?;
         }
     }
     Ok(())

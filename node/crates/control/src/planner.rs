@@ -47,6 +47,8 @@ pub struct Wanted {
     pub remove: Vec<u64>,
     /// Why.
     pub reason: ChangeReason,
+    /// The store that is to lead the shard, because its leader has no room to send another snapshot.
+    pub leader: Option<u64>,
 }
 
 /// What can take replicas now, and how much is on its way.
@@ -89,10 +91,19 @@ pub fn plan(state: &MetaState, seen: &Seen) -> Vec<Wanted> {
     let mut needed: Vec<Wanted> = state.records().filter(|r| is_free(state, r)).filter_map(|record| next(&room, record)).collect();
     let relief = balance::relieve(&room, &needed);
     needed.sort_by_key(|w| (urgency(w.reason), w.shard));
-    let mut wanted = Vec::new();
-    for record in needed.iter().filter_map(|w| state.record(ShardId(w.shard))) {
+    let (mut wanted, mut waiting) = (Vec::new(), Vec::new());
+    for (record, reason) in needed.iter().filter_map(|w| Some((state.record(ShardId(w.shard))?, w.reason))) {
         // Stores are chosen again, because the changes before this one have taken some of them.
-        wanted.extend(next(&room, record).filter(|w| room.take(w)));
+        match next(&room, record).filter(|w| room.take(w)) {
+            Some(taken) => wanted.push(taken),
+            None if matches!(reason, ChangeReason::Lost | ChangeReason::Dead) => waiting.push(record),
+            None => {}
+        }
+    }
+    // Otherwise the store that leads most of the affected shards would set the time of the whole repair.
+    for record in waiting {
+        let Some(leader) = room.transfers.free_sender(state, seen, record) else { continue };
+        wanted.extend(next(&room, record).map(|w| Wanted { leader: Some(leader), ..w }).filter(|w| room.take(w)));
     }
     wanted.extend(relief.into_iter().filter(|w| room.take(w)));
     if wanted.is_empty() && state.changes.is_empty() {
@@ -300,7 +311,7 @@ fn spread_zones(room: &Room<'_>, record: &ShardRecord, replicas: &[&ReplicaRecor
 
 impl Wanted {
     fn of(record: &ShardRecord, add: Vec<u64>, remove: Vec<u64>, reason: ChangeReason) -> Self {
-        Self { shard: record.shard, conf_ver: record.conf_ver, add, remove, reason }
+        Self { shard: record.shard, conf_ver: record.conf_ver, add, remove, reason, leader: None }
     }
 }
 

@@ -17,7 +17,10 @@ fn seen(state: &MetaState, silent: &BTreeSet<u64>) -> Seen {
     Seen { silent: silent.clone(), costs: Some(costs), ..Seen::default() }
 }
 
-fn begin(state: &mut MetaState, Wanted { shard, conf_ver, add, remove, reason }: Wanted) -> MetaResponse {
+fn begin(state: &mut MetaState, Wanted { shard, conf_ver, add, remove, reason, leader }: Wanted) -> MetaResponse {
+    if let Some(store) = leader {
+        assert_eq!(state.apply(MetaCommand::PreferLeader { shard, store }), MetaResponse::Done);
+    }
     state.apply(MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms: 5 })
 }
 
@@ -182,7 +185,7 @@ fn c8_a_store_that_is_short_of_room_takes_nothing() {
     assert!(!done.is_empty() && done.iter().all(|w| !w.add.contains(&5)), "{done:?}");
     let Wanted { shard, conf_ver, .. } = Wanted::of(&state.shards[&1], vec![], vec![], ChangeReason::Asked);
     let remove = vec![state.shards[&1].replicas[0].replica];
-    let asked = begin(&mut state, Wanted { shard, conf_ver, add: vec![5], remove, reason: ChangeReason::Asked });
+    let asked = begin(&mut state, Wanted { shard, conf_ver, add: vec![5], remove, reason: ChangeReason::Asked, leader: None });
     assert!(matches!(&asked, MetaResponse::Full { reason, .. } if reason == "store 5 has too little free disk space"), "{asked:?}");
     workspace(&mut state, "new", 3);
     assert!(state.shards.values().filter(|s| s.workspace == "new").all(|s| s.replicas.iter().all(|r| r.store != 5)));

@@ -2,7 +2,7 @@
 
 use super::{Seen, Wanted, is_working};
 use meta::placement::{ARRIVALS_MAX, arriving, is_within_change_limit};
-use meta::state::MetaState;
+use meta::state::{MetaState, ShardRecord};
 use model::ShardId;
 use std::collections::BTreeMap;
 
@@ -30,9 +30,16 @@ impl Transfers {
         self.arriving.iter().filter(|(_, replicas)| **replicas >= ARRIVALS_MAX).map(|(store, _)| *store)
     }
 
+    /// Returns the working voter of a shard that sends least, if it has room to send more. The meta group has no preferred leader.
+    pub(super) fn free_sender(&self, state: &MetaState, seen: &Seen, record: &ShardRecord) -> Option<u64> {
+        let working = record.replicas.iter().filter(|replica| is_working(state, seen, replica) && record.shard != ShardId::META.0);
+        let (changes, store) = working.map(|replica| (self.sending.get(&replica.store).copied().unwrap_or(0), replica.store)).min()?;
+        (changes < SENDS_MAX).then_some(store)
+    }
+
     /// Counts a change if it stays within all bounds. Returns whether it does.
     pub(super) fn take(&mut self, state: &MetaState, seen: &Seen, wanted: &Wanted) -> bool {
-        let sender = sender(state, seen, wanted.shard);
+        let sender = wanted.leader.or_else(|| sender(state, seen, wanted.shard));
         let is_sender_busy = sender.and_then(|store| self.sending.get(&store)).is_some_and(|changes| *changes >= SENDS_MAX);
         if is_sender_busy || self.busy_receivers().any(|store| wanted.add.contains(&store)) || !is_within_change_limit(state, self.total) {
             return false;
@@ -44,8 +51,11 @@ impl Transfers {
     }
 }
 
-/// The store that sends the snapshots of a shard: its leader as last reported, or else the working voter that is first in line to lead.
+/// The store that sends the snapshots of a shard: its preferred leader, which leads or soon will. If that one does not work, it is the
+/// leader as last reported, or else the first working voter.
 fn sender(state: &MetaState, seen: &Seen, shard: u64) -> Option<u64> {
-    let working = state.record(ShardId(shard))?.replicas.iter().filter(|replica| is_working(state, seen, replica));
-    working.map(|replica| replica.store).min_by_key(|store| seen.leaders.get(&shard) != Some(store))
+    let replicas = &state.record(ShardId(shard))?.replicas;
+    let preferred = replicas.first().filter(|_| shard != ShardId::META.0).map(|replica| replica.store);
+    let working = replicas.iter().filter(|replica| is_working(state, seen, replica)).map(|replica| replica.store);
+    working.min_by_key(|store| (preferred != Some(*store), seen.leaders.get(&shard) != Some(store)))
 }

@@ -32,9 +32,12 @@ fn settle_meta_group(state: &mut MetaState) {
 
 /// Replaces the replicas of [`DEAD`], and checks the bounds of every store at every step. A copy takes two to four steps. Returns the steps.
 fn steps_to_repair(mut state: MetaState) -> u64 {
-    // The last survivor leads, so that the preferred leader would be a wrong guess.
-    let leader = |record: &ShardRecord| record.replicas.iter().rfind(|r| r.store != DEAD).map(|r| (record.shard, r.store));
-    let seen = Seen { silent: BTreeSet::from([DEAD]), costs: None, leaders: state.records().filter_map(leader).collect() };
+    // Where the preferred leader is dead, the last survivor leads, so that the first would be a wrong guess.
+    let leader = |record: &ShardRecord| {
+        let preferred = record.replicas.first().filter(|r| r.store != DEAD);
+        preferred.or(record.replicas.iter().rfind(|r| r.store != DEAD)).map(|r| (record.shard, r.store))
+    };
+    let mut seen = Seen { silent: BTreeSet::from([DEAD]), costs: None, leaders: state.records().filter_map(leader).collect() };
     let mut ends: BTreeMap<u64, u64> = BTreeMap::new();
     for step in 0..1000 {
         ends.extract_if(.., |_, end| *end == step).for_each(|(shard, _)| finish(&mut state, shard));
@@ -43,6 +46,7 @@ fn steps_to_repair(mut state: MetaState) -> u64 {
         }
         for wanted in plan(&state, &seen) {
             ends.insert(wanted.shard, step + 2 + wanted.shard % 3);
+            seen.leaders.extend(wanted.leader.map(|store| (wanted.shard, store)));
             let begun = begin(&mut state, wanted);
             assert!(matches!(begun, MetaResponse::Change { .. }), "{begun:?}");
         }
@@ -81,6 +85,24 @@ fn repair_gets_faster_with_more_stores_and_no_store_exceeds_its_bounds() {
         assert!(before >= REPLICAS_PER_STORE * 2 / CHANGES_MAX as u64, "an older level keeps its limit");
         assert!(steps[3] * 2 < before, "{zones} zones: {steps:?}, and {before} with the limit of the whole cluster");
     }
+}
+
+#[test]
+fn other_replicas_send_if_few_stores_lead_the_affected_shards() {
+    let balanced = cluster(9, 1);
+    let mut skewed = balanced.clone();
+    for record in skewed.shards.values_mut() {
+        record.replicas.sort_by_key(|replica| (replica.store == DEAD, replica.store));
+    }
+    let seen = Seen { silent: BTreeSet::from([DEAD]), ..Seen::default() };
+    assert!(plan(&skewed, &seen).iter().any(|wanted| wanted.leader.is_some()));
+    // Eight stores copy 16 replicas at a time, in three steps on average.
+    let steps = [balanced.clone(), skewed].map(steps_to_repair);
+    assert!(steps.iter().all(|steps| *steps <= REPLICAS_PER_STORE / 16 * 3 + 4), "{steps:?}");
+
+    let mut draining = balanced;
+    draining.apply(MetaCommand::SetDraining { store_id: DEAD, is_draining: true });
+    assert!(plan(&draining, &Seen::default()).iter().all(|wanted| wanted.leader.is_none()), "a drain can wait");
 }
 
 #[test]
