@@ -65,7 +65,7 @@ impl Content {
         matches!(self, Self::Histogram(_))
     }
 
-    fn is_stale(self) -> bool {
+    pub(crate) fn is_stale(self) -> bool {
         matches!(self, Self::Float(STALE_NAN_BITS) | Self::Histogram(STALE_NAN_BITS))
     }
 

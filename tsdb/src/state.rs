@@ -193,7 +193,7 @@ impl Replicated {
         // Earlier imports have not recorded their HA replicas.
         let begins_v3 = self.rules_version < RulesVersion::V3 && version >= RulesVersion::V3;
         if let Some(bounds) = self.bounds.filter(|_| begins_v3 && self.imported_samples > 0) {
-            Arc::make_mut(&mut self.import_sources).add_unknown(bounds);
+            Arc::make_mut(&mut self.import_sources).add_unknown(bounds, self.next_sid);
         }
         self.set_rules(version, self.ha_failover_timeout_ms);
         if let Some((first_ms, last_ms)) = unversioned {

@@ -148,7 +148,7 @@ impl<'a> Importer<'a> {
     ) -> Result<(), Fault> {
         let labels = labels_of(series.labels)?;
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
-        let mut pages = Vec::with_capacity(series.pages.len());
+        let (sid, mut pages) = (existing.sid.unwrap_or(state.next_sid), Vec::with_capacity(series.pages.len()));
         for page in &series.pages {
             let present = existing.within((page.first_ms, page.last_ms), &deleted, &mut self.coder)?;
             if present.is_empty()
@@ -158,7 +158,7 @@ impl<'a> Importer<'a> {
             {
                 pages.push(EncodedPage::copy_of(page));
             } else {
-                let is_unknown = |t| replica::is_source_unknown(state, series, t);
+                let is_unknown = |t| replica::is_source_unknown(state, (series, sid), t);
                 self.keep_absent(page, present, (comparison, &is_unknown), &labels, &mut pages)?;
             }
         }
@@ -166,7 +166,7 @@ impl<'a> Importer<'a> {
         if existing.is_evictable {
             self.pending.add_series(series.labels);
         }
-        let (sid, accepted) = (existing.sid.unwrap_or(state.next_sid), self.verdict.accepted);
+        let accepted = self.verdict.accepted;
         let hours = self.hours_of(state, (series, sid), &pages)?;
         self.store(state, (series, existing.slot), labels, pages)?;
         if self.verdict.accepted > accepted {
@@ -349,7 +349,7 @@ impl<'a> Importer<'a> {
             state.version_days(first_ms, last_ms, log_index);
             // This is a restore, and a backup does not say which HA replicas its samples are from.
             if quota.is_none() && state.rules_version >= RulesVersion::V3 {
-                Arc::make_mut(&mut state.import_sources).add_unknown((first_ms, last_ms));
+                Arc::make_mut(&mut state.import_sources).add_unknown((first_ms, last_ms), state.next_sid);
             }
             shard.changes.lock().note(first_ms, last_ms, log_index);
             shard.imports.lock().note_day(day, state.time_ms, log_index);

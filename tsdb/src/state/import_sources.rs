@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! source:  hour i64 | log index u64 | first series ID n | last series ID n | replicas n, (replica u64 | foreign minutes n)*
-//! unknown: first hour i64 | last hour i64 | has replica u8 | replica u64?
+//! unknown: first hour i64 | last hour i64 | next series ID n | has replica u8 | replica u64?
 //! ```
 
 use crate::error::Corruption;
@@ -75,12 +75,20 @@ impl Hour {
     }
 }
 
+/// A range of hours of the series with IDs below `next_sid`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Unknown {
+    first: i64,
+    last: i64,
+    next_sid: u32,
+}
+
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ImportSources {
     hours: BTreeMap<i64, Hour>,
-    /// The first and the last hour in which a replica may have stored samples that `hours` does not show. `None` stands for any replica.
-    unknown: BTreeMap<Option<u64>, (i64, i64)>,
+    /// Where a replica may have stored samples that `hours` does not show. `None` stands for any replica.
+    unknown: BTreeMap<Option<u64>, Unknown>,
 }
 
 impl ImportSources {
@@ -94,20 +102,26 @@ impl ImportSources {
         self.hours.get(&hour).and_then(|hour| hour.range_of(sid)).map_or(&[], |(.., sources)| sources)
     }
 
-    /// Whether stored samples in an hour may be of `replica`, although [`Self::of`] does not say so.
-    pub(crate) fn is_unknown(&self, replica: u64, hour: i64) -> bool {
-        [Some(replica), None].iter().filter_map(|key| self.unknown.get(key)).any(|(first, last)| (*first..=*last).contains(&hour))
+    /// Whether stored samples of a series in an hour may be of `replica`, although [`Self::of`] does not say so.
+    pub(crate) fn is_unknown(&self, replica: u64, (sid, hour): (u32, i64)) -> bool {
+        let mut ranges = [Some(replica), None].into_iter().filter_map(|key| self.unknown.get(&key));
+        ranges.any(|unknown| sid < unknown.next_sid && (unknown.first..=unknown.last).contains(&hour))
     }
 
-    /// Records that samples of any replica may have been stored in a range of time.
-    pub(crate) fn add_unknown(&mut self, (first_ms, last_ms): (Timestamp, Timestamp)) {
-        self.forget(None, (hour_of(first_ms), hour_of(last_ms)));
+    /// Records that the series below `next_sid` may have samples of any replica in a range of time.
+    pub(crate) fn add_unknown(&mut self, (first_ms, last_ms): (Timestamp, Timestamp), next_sid: u32) {
+        self.forget(None, Unknown { first: hour_of(first_ms), last: hour_of(last_ms), next_sid });
     }
 
-    fn forget(&mut self, replica: Option<u64>, (first, last): (i64, i64)) {
+    fn forget(&mut self, replica: Option<u64>, more: Unknown) {
         let has_room = self.unknown.len() < UNKNOWN_REPLICAS_MAX || self.unknown.contains_key(&replica);
-        let hours = self.unknown.entry(replica.filter(|_| has_room)).or_insert((first, last));
-        *hours = (hours.0.min(first), hours.1.max(last));
+        let all = self.unknown.entry(replica.filter(|_| has_room)).or_insert(more);
+        *all = Unknown { first: all.first.min(more.first), last: all.last.max(more.last), next_sid: all.next_sid.max(more.next_sid) };
+    }
+
+    /// Records that a replica of the series up to `sid` is no longer known in an hour.
+    fn forget_hour(&mut self, replica: u64, (sid, hour): (u32, i64)) {
+        self.forget(Some(replica), Unknown { first: hour, last: hour, next_sid: sid.saturating_add(1) });
     }
 
     /// Records that a series got samples in `minutes` of an hour, from `sender` if that is a replica. Call [`Self::shrink`] at the end of
@@ -126,7 +140,7 @@ impl ImportSources {
             None => sources.push(source),
         }
         if sources.len() > REPLICAS_MAX {
-            self.forget(Some(sources.remove(0).replica), (hour, hour));
+            self.forget_hour(sources.remove(0).replica, (sid, hour));
         }
         self.set((sid, hour), sources, log_index);
     }
@@ -153,15 +167,15 @@ impl ImportSources {
         {
             let hour = self.hours.remove(&number).unwrap_or_default();
             ranges -= hour.ranges.len();
-            for source in hour.ranges.values().flat_map(|(_, sources)| sources) {
-                self.forget(Some(source.replica), (number, number));
+            for (last_sid, sources) in hour.ranges.values() {
+                sources.iter().for_each(|source| self.forget_hour(source.replica, (*last_sid, number)));
             }
         }
     }
 
     pub(crate) fn drop_before(&mut self, timestamp_ms: Timestamp) {
         self.hours = self.hours.split_off(&hour_of(timestamp_ms));
-        self.unknown.retain(|_, (_, last)| *last >= hour_of(timestamp_ms));
+        self.unknown.retain(|_, unknown| unknown.last >= hour_of(timestamp_ms));
     }
 
     pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
@@ -190,8 +204,9 @@ impl ImportSources {
     }
 
     pub(super) fn write_unknown(&self, mut record: impl FnMut(&[u8])) {
-        for (replica, (first, last)) in &self.unknown {
+        for (replica, Unknown { first, last, next_sid }) in &self.unknown {
             let mut out = [first.to_le_bytes(), last.to_le_bytes()].concat();
+            put_varint(&mut out, u64::from(*next_sid));
             out.push(u8::from(replica.is_some()));
             out.extend(replica.iter().flat_map(|replica| replica.to_le_bytes()));
             record(&out);
@@ -199,9 +214,9 @@ impl ImportSources {
     }
 
     pub(super) fn read_unknown(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
-        let hours = (i64::from_le_bytes(r.array()?), i64::from_le_bytes(r.array()?));
+        let unknown = Unknown { first: i64::from_le_bytes(r.array()?), last: i64::from_le_bytes(r.array()?), next_sid: r.varint_u32()? };
         let replica = if r.u8()? == 0 { None } else { Some(r.u64_le()?) };
-        self.unknown.insert(replica, hours);
+        self.unknown.insert(replica, unknown);
         Ok(())
     }
 }
@@ -228,11 +243,12 @@ mod tests {
     #[test]
     fn unknown_hours_have_golden_bytes() {
         let (mut sources, mut read, mut records) = (ImportSources::default(), ImportSources::default(), Vec::new());
-        sources.add_unknown((HOUR_MS, 2 * HOUR_MS));
-        sources.forget(Some(9), (3, 4));
+        sources.add_unknown((HOUR_MS, 2 * HOUR_MS), 7);
+        sources.forget_hour(9, (5, 4));
+        sources.forget_hour(9, (2, 3));
         sources.write_unknown(|record| records.push(record.to_vec()));
         let n = |n: u8| [n, 0, 0, 0, 0, 0, 0, 0];
-        assert_eq!(records, [[&n(1)[..], &n(2), &[0]].concat(), [&n(3)[..], &n(4), &[1], &n(9)].concat()]);
+        assert_eq!(records, [[&n(1)[..], &n(2), &[7, 0]].concat(), [&n(3)[..], &n(4), &[6, 1], &n(9)].concat()]);
         records.iter().for_each(|record| read.read_unknown(&mut Reader::new(record)).unwrap());
         assert_eq!(read, sources);
     }
@@ -240,9 +256,9 @@ mod tests {
     #[test]
     fn the_unknown_hours_of_too_many_replicas_count_for_all() {
         let mut sources = ImportSources::default();
-        (0..UNKNOWN_REPLICAS_MAX as u64).for_each(|replica| sources.forget(Some(replica), (1, 1)));
-        (5000..5010).for_each(|replica| sources.forget(Some(replica), (2, 2)));
-        assert_eq!([1, 2].map(|hour| sources.is_unknown(9999, hour)), [false, true]);
+        (0..UNKNOWN_REPLICAS_MAX as u64).for_each(|replica| sources.forget_hour(replica, (0, 1)));
+        (5000..5010).for_each(|replica| sources.forget_hour(replica, (0, 2)));
+        assert_eq!([1, 2].map(|hour| sources.is_unknown(9999, (0, hour))), [false, true]);
         assert_eq!(sources.unknown.len(), UNKNOWN_REPLICAS_MAX + 1);
     }
 
@@ -253,7 +269,7 @@ mod tests {
         (0..RANGES_MAX as u32).for_each(|n| sources.add_source((2 * n, 6), ONE, 2));
         sources.shrink();
         assert_eq!([7, 6].map(|hour| sources.of(0, hour)), [&[][..], &[ONE]]);
-        assert_eq!([(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.is_unknown(replica, hour)), [true, false, false]);
+        assert_eq!([(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.is_unknown(replica, (0, hour))), [true, false, false]);
         sources.drop_before(8 * HOUR_MS);
         assert_eq!(sources, ImportSources::default());
     }
@@ -263,7 +279,7 @@ mod tests {
         let mut sources = ImportSources::default();
         (0..5).for_each(|replica| sources.add_source((0, 0), Source { replica, foreign: 0 }, 1));
         assert_eq!(sources.of(0, 0).iter().map(|source| source.replica).collect::<Vec<_>>(), [1, 2, 3, 4]);
-        assert_eq!([0, 1].map(|replica| sources.is_unknown(replica, 0)), [true, false]);
+        assert_eq!([0, 1].map(|replica| sources.is_unknown(replica, (0, 0))), [true, false]);
     }
 
     proptest! {

@@ -12,8 +12,8 @@ pub(super) const REACH_MS: i64 = 3_600_000;
 const SIDE_DISTANCES: usize = 4;
 /// The stored samples that an estimate needs. With fewer, a gap could pass for the interval.
 const STORED_SAMPLES_MIN: usize = 4;
-/// Stored samples that are further apart leave a query with the default lookback without a value, so they do not cover the time between.
-const STORED_INTERVAL_MS_MAX: u64 = 300_000;
+/// The furthest that a stored sample covers: half of the default lookback of queries. Longer intervals are more likely outages.
+const COVERED_MS_MAX: u64 = 150_000;
 
 /// The timestamps of one series. Both lists are strictly increasing, and no timestamp is in both.
 #[derive(Clone, Copy, Debug)]
@@ -41,10 +41,8 @@ impl Times<'_> {
     fn alternate(self, inner: &[Timestamp], outer: &[Timestamp]) -> bool {
         outer.windows(2).any(|pair| {
             let from = inner.partition_point(|t| *t < pair[0]);
-            inner[from..].iter().take(2).filter(|t| **t < pair[1]).count() == 1 && {
-                let shortest_ms = self.imported_interval_ms(pair[0]).into_iter().chain(self.stored_interval_ms(pair[0])).min();
-                shortest_ms.is_some_and(|interval_ms| self.are_consecutive(pair[1].abs_diff(pair[0]), interval_ms))
-            }
+            inner[from..].iter().take(2).filter(|t| **t < pair[1]).count() == 1
+                && self.shorter_interval_ms(pair[0]).is_some_and(|interval_ms| self.are_consecutive(pair[1].abs_diff(pair[0]), interval_ms))
         })
     }
 
@@ -62,17 +60,14 @@ impl Times<'_> {
     /// pieces.
     fn is_covered(self, t: Timestamp) -> bool {
         let distance_ms = self.distance_ms(t);
-        let covers = |interval_ms: u64| distance_ms < interval_ms - interval_ms / 100;
-        let stored_covers = |interval_ms: u64| (self.imported.len() == 1 || interval_ms <= STORED_INTERVAL_MS_MAX) && covers(interval_ms);
-        self.imported_interval_ms(t).is_some_and(covers) || self.stored_interval_ms(t).is_some_and(stored_covers)
+        distance_ms <= COVERED_MS_MAX
+            && self.shorter_interval_ms(t).is_some_and(|interval_ms| distance_ms < interval_ms - interval_ms / 100)
     }
 
-    fn imported_interval_ms(self, t: Timestamp) -> Option<u64> {
-        interval_ms(self.imported, t)
-    }
-
-    fn stored_interval_ms(self, t: Timestamp) -> Option<u64> {
-        interval_ms(self.stored, t).filter(|_| self.stored.len() >= STORED_SAMPLES_MIN)
+    /// The scrape interval at `t`. Replicas have the same one, so the replica with the longer distances has missed scrapes.
+    fn shorter_interval_ms(self, t: Timestamp) -> Option<u64> {
+        let stored_ms = interval_ms(self.stored, t).filter(|_| self.stored.len() >= STORED_SAMPLES_MIN);
+        interval_ms(self.imported, t).into_iter().chain(stored_ms).min()
     }
 }
 
@@ -113,12 +108,19 @@ mod tests {
     #[test]
     fn intervals_may_differ_and_change() {
         let none = [0; 0];
-        assert_eq!(kept(&every(60, 0, 601), &every(15, 7, 600)), none);
+        assert_eq!(kept(&every(60, 0, 181), &every(15, 7, 180)), [22, 37, 82, 97, 142, 157]);
+        assert_eq!(kept(&every(300, 0, 3600), &every(15, 7, 3600)).len(), 240 - 23);
         assert_eq!(kept(&every(15, 0, 601), &every(60, 7, 600)), none);
         let changing = |offset| [every(15, offset, 3000), every(60, 3000 + 4 * offset, 3600)].concat();
         assert_eq!(kept(&changing(0), &changing(7)), none);
         assert_eq!(kept(&every(3600, 0, 20_000), &every(3600, 100, 20_000)), none);
         assert_eq!(kept(&every(3600, 0, 20_000), &every(15, 7, 7200)).len(), 476, "sparse samples cover only their surroundings");
+    }
+
+    #[test]
+    fn a_missed_scrape_is_filled_if_queries_would_find_no_value() {
+        let stored = [every(300, 0, 2701), every(300, 3300, 6001)].concat();
+        assert_eq!(kept(&stored, &every(300, 100, 6000)), [3100]);
     }
 
     #[test]

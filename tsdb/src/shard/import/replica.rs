@@ -29,8 +29,8 @@ pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: T
 }
 
 /// Whether the stored samples around a timestamp may be of the series' own replica, although that is not recorded.
-pub(super) fn is_source_unknown(state: &Replicated, series: &BatchSeries<'_>, timestamp_ms: Timestamp) -> bool {
-    replica_of(series).is_some_and(|replica| state.import_sources.is_unknown(replica, hour_of(timestamp_ms)))
+pub(super) fn is_source_unknown(state: &Replicated, (series, sid): (&BatchSeries<'_>, u32), timestamp_ms: Timestamp) -> bool {
+    replica_of(series).is_some_and(|replica| state.import_sources.is_unknown(replica, (sid, hour_of(timestamp_ms))))
 }
 
 /// Minutes by the number of their hour.
@@ -73,12 +73,14 @@ impl Importer<'_> {
         for samples in found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
             let hour = hour_of(samples[0].0);
             let own = state.import_sources.of(sid, hour).iter().find(|source| Some(source.replica) == replica_of(series));
-            let (minutes, before) = (own.map_or(Minutes::MAX, |own| own.foreign), stored.len());
-            stored.extend(samples.iter().map(|(t, _)| *t).filter(|t| minutes & minute_of(*t) != 0 && !state.cold.holds(*t)));
-            foreign.insert(hour, stored[before..].iter().fold(0, |minutes, t| minutes | minute_of(*t)));
+            let minutes = own.map_or(Minutes::MAX, |own| own.foreign);
+            let others = samples.iter().filter(|(t, _)| minutes & minute_of(*t) != 0 && !state.cold.holds(*t));
+            foreign.insert(hour, others.clone().fold(0, |minutes, (t, _)| minutes | minute_of(*t)));
+            // A stale marker covers nothing: the scrape may have failed only on its replica.
+            stored.extend(others.filter(|(_, content)| !content.is_stale()).map(|(t, _)| *t));
         }
         if stored.is_empty() {
-            return Ok(Comparison::default());
+            return Ok(Comparison { duplicates: Vec::new(), foreign });
         }
         let mut imported = Vec::new();
         series.pages.iter().try_for_each(|page| self.coder.decode_times(page.times, page.count, &mut imported))?;

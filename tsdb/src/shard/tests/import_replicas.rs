@@ -124,7 +124,18 @@ fn c2_samples_that_yield_to_an_unknown_source_are_conflicts() {
         let verdict = ApplyResponse::decode(&replica.apply(entry(101, Some(FIRST), &odd))).unwrap().parts.remove(0);
         assert_eq!((verdict.accepted, verdict.deduplicated, verdict.rejected_total(), verdict.is_source_unknown), (0, 0, 20, true));
         assert_eq!(replica.import_of(FIRST, 0, &all, 1.0), [20, 20, 0]);
+        assert_eq!(replica.import_of(FIRST, 1, &even, 1.0), [20, 0, 0]);
+        assert_eq!(replica.import_of(SECOND, 1, &odd, 1.0), [0, 0, 20], "the replicas of a later series are known");
     }
+}
+
+#[test]
+fn a_stale_marker_covers_nothing() {
+    let mut replica = Replica::new();
+    replica.import_of(FIRST, 0, &[scrapes(MIDNIGHT, 0..10), scrapes(MIDNIGHT, 14..21)].concat(), 1.0);
+    replica.import_of(FIRST, 0, &scrapes(MIDNIGHT, 10..11), f64::from_bits(model::sample::STALE_NAN_BITS));
+    assert_eq!(replica.import_of(SECOND, 0, &scrapes(MIDNIGHT + 7000, 0..20), 2.0), [3, 0, 17]);
+    assert_eq!(replica.times_of(0)[11..14], scrapes(MIDNIGHT + 7000, 10..13));
 }
 
 #[test]
