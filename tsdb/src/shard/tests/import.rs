@@ -36,7 +36,12 @@ pub(super) fn marked_imports(time_ms: i64, batch_id: u128, mark: Option<HaReplic
             );
         }
     }
-    writers.into_values().flat_map(BatchWriter::finish).map(|batch| entry::import(time_ms, batch_id, 1, &batch)).collect()
+    // An entry without a quota is a restore, which has no marks.
+    let entry = |batch: Bytes| match mark {
+        Some(_) => entry::limited_import(time_ms, batch_id, 1, Budget { limit: u64::MAX, share: u64::MAX }, &batch),
+        None => entry::import(time_ms, batch_id, 1, &batch),
+    };
+    writers.into_values().flat_map(BatchWriter::finish).map(entry).collect()
 }
 
 /// As [`imports`]. A new run begins where the series changes or time goes back.
