@@ -172,6 +172,9 @@ async fn c12_one_node_becomes_three_whose_nodes_are_replaced_and_then_one_again_
     assert!(dead.iter().all(|stores| *stores == [1, four_id, five_id]), "{dead:?}");
     check(&caller(&[&one, &four.url, &five.url]), first, so_far()).await;
 
+    let refusal = || ctl(&one, &["move", "1", "--from", "four", "--to", "three"]).err().filter(|error| error.contains("unreachable since"));
+    eventually("a move to the dead node is refused", refusal);
+
     // Three is gone for good: until the cluster is told, it keeps a place for it.
     ctl(&one, &["remove", "three"]).unwrap();
     ctl(&one, &["drain", "four"]).unwrap();
@@ -238,6 +241,37 @@ async fn a_move_that_hangs_is_cancelled_and_can_be_asked_for_again() {
     for node in 0..3 {
         assert_eq!(asked.result(node, "count_over_time(kept[1m])", t + 1000).await[0]["value"][1], "2");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_receives_its_snapshot_is_not_leaderless() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(4, &dir, &["--self-metrics.interval=0", "--cluster.transfer-rate=1MiB", "--web.enable-admin-api"]);
+    up.wait_ready();
+    let (urls, asked, t) = (up.urls(), Caller::new(&up), now_ms() - 600_000);
+    let before = eventually("all is placed", || placed(&urls[0]).filter(|now| now[0].len() == 3));
+    for n in 0..20_u64 {
+        let value = |step: u64| f64::from_bits((n << 32 | step).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29).wrapping_pow(3) >> 2);
+        let samples: Vec<(i64, f64)> = (0..50_000_u64).map(|step| (t + step.cast_signed(), value(step))).collect();
+        let rows = vec![series(&[("__name__", "random"), ("n", &n.to_string())], &samples)];
+        assert_eq!(asked.write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+    }
+    // This makes a checkpoint, so that the log is purged and the new replica needs a snapshot.
+    asked.client.post(format!("{}/api/v1/admin/tsdb/clean_tombstones", urls[0])).send().await.unwrap().error_for_status().unwrap();
+    let store = |url: &String| ctl(url, &["status"]).unwrap()["node"].as_u64().unwrap();
+    let target = urls.iter().find(|url| !before[1].contains(&store(url))).unwrap();
+    ctl(target, &["move", "1", "--from", &before[1][2].to_string(), "--to", &store(target).to_string()]).unwrap();
+
+    let is_receiving = || async {
+        let metrics = asked.client.get(format!("{target}/metrics")).send().await.ok()?.text().await.ok()?;
+        let received = metrics.lines().find_map(|line| line.strip_prefix("flotilla_raft_snapshot_bytes_total{direction=\"received\"} "))?;
+        (received.parse::<u64>().ok()? > 200_000).then_some(metrics)
+    };
+    let metrics = eventually_async("a part of the snapshot has arrived", is_receiving).await;
+    assert!(metrics.contains("\nflotilla_raft_leaderless_replicas 0\n"), "{metrics}");
+    let status = ctl(target, &["status"]).unwrap();
+    assert_eq!((&status["groupsWithoutLeaderHere"], &status["problems"]), (&serde_json::json!([]), &serde_json::json!([])), "{status}");
+    assert_eq!(ctl(target, &["operators"]).unwrap().as_array().unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -311,6 +311,12 @@ impl MetaState {
         self.record(shard)?.replicas.iter().find(|r| r.replica == replica.0).map(|r| StoreId(r.store))
     }
 
+    /// Whether a replica does not vote yet. It knows no leader until it has its snapshot, which is no fault.
+    #[must_use]
+    pub fn is_joining(&self, shard: ShardId, replica: ReplicaId) -> bool {
+        self.record(shard).is_some_and(|record| record.replicas.iter().any(|r| r.replica == replica.0 && r.role == ReplicaRole::Learner))
+    }
+
     /// Whether an operator has cancelled a change of this shard's replicas so lately that none is begun without being asked for.
     #[must_use]
     pub fn is_resting(&self, shard: u64) -> bool {

@@ -80,7 +80,12 @@ pub async fn answer(
         }
         ClusterEndpoint::CancelOperator => {
             let rest_until_ms = node.time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);
-            ask(node, MetaCommand::CancelChange { shard: number(path_text(path, "shard"))?, rest_until_ms }).await?
+            let shard = number(path_text(path, "shard"))?;
+            let answer = propose(node, MetaCommand::CancelChange { shard, rest_until_ms }).await;
+            told(match answer.map_err(|e| ApiError::new(ErrorType::Unavailable, e))? {
+                MetaResponse::NotFound { .. } => MetaResponse::NotFound { id: format!("replica change of shard {shard}") },
+                answer => answer,
+            })?
         }
     };
     Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
@@ -122,13 +127,21 @@ fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, par
     let (from, to) = (store_of(meta, required(params, "from")?)?, store_of(meta, required(params, "to")?)?);
     let replica = record.replicas.iter().find(|r| r.store == from && r.role == ReplicaRole::Voter);
     let replica = replica.ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("node {from} holds no voting replica of {shard}")))?;
+    let now_ms = node.time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?;
+    // The planner would cancel this change at once.
+    if let Some((since_ms, timeout)) = meta.silent_since_ms.get(&to).zip(node.config().cluster.replace_after)
+        && u128::try_from(now_ms.saturating_sub(*since_ms)).is_ok_and(|silent_ms| silent_ms >= timeout.as_millis())
+    {
+        let since = model::time::format_time(*since_ms);
+        return Err(ApiError::new(ErrorType::BadData, format!("node {to} has been unreachable since {since}")));
+    }
     Ok(MetaCommand::BeginChange {
         shard,
         conf_ver: record.conf_ver,
         add: vec![to],
         remove: vec![replica.replica],
         reason: ChangeReason::Asked,
-        now_ms: node.time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?,
+        now_ms,
     })
 }
 

@@ -15,7 +15,7 @@ type Gauge = (&'static str, &'static str);
 
 const GROUPS: Gauge = ("flotilla_cluster_groups", "Raft groups of the cluster as seen by this node, by state.");
 const REACHABLE: Gauge = ("flotilla_cluster_node_reachable", "1 if a node answers this node.");
-const LEADERLESS: Gauge = ("flotilla_raft_leaderless_replicas", "Replicas on this node that know no leader.");
+const LEADERLESS: Gauge = ("flotilla_raft_leaderless_replicas", "Replicas on this node that know no leader, unless they are joining.");
 const CLOCK_OFFSET: Gauge = ("flotilla_clock_offset_seconds", "This node's clock minus the median of the nodes.");
 const CLOCK_JUMP: Gauge = ("flotilla_clock_jump_seconds", "The provisional jump of cluster time: positive if forward, 0 if there is none.");
 const DISK_RESERVE: Gauge = ("flotilla_disk_reserve_bytes", "Free space below which this node rejects writes.");
@@ -40,7 +40,8 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
     });
     family(text, REACHABLE, reachable);
 
-    let leaderless = node.groups().list().iter().filter(|group| group.status().leader.is_none()).count();
+    let statuses = node.groups().list().into_iter().map(|group| group.status());
+    let leaderless = statuses.filter(|status| status.leader.is_none() && !meta.is_joining(status.shard, status.replica)).count();
     let backup_interval = config.backup.location.as_ref().map(|_| config.backup.interval.unwrap_or_default().as_secs_f64());
     for (gauge, value) in [
         (LEADERLESS, Some(leaderless as f64)),

@@ -26,7 +26,8 @@ impl MetaState {
             return MetaResponse::Conflict { id, reason: format!("its replicas have changed: version {} now", record.conf_ver) };
         }
         if let Some(change) = self.changes.get(&shard) {
-            return MetaResponse::Conflict { id, reason: format!("a replica change has been in progress since {} ms", change.began_ms) };
+            let reason = format!("a replica change has been in progress since {}", model::time::format_time(change.began_ms));
+            return MetaResponse::Conflict { id, reason };
         }
         let goes = |replica: u64| remove.contains(&replica);
         if let Some(stray) = remove.iter().find(|replica| record.replicas.iter().all(|r| r.replica != **replica)) {
@@ -166,7 +167,10 @@ impl MetaState {
         let Some(record) = self.shards.get_mut(&shard) else { return MetaResponse::NotFound { id: shard.to_string() } };
         let place = record.replicas.iter().position(|r| r.store == store && r.role == ReplicaRole::Voter);
         let Some(place) = place else {
-            return MetaResponse::Conflict { id: shard.to_string(), reason: format!("store {store} holds no voting replica of it") };
+            return MetaResponse::Conflict {
+                id: shard.to_string(),
+                reason: format!("store {store} holds no voting replica of shard {shard}"),
+            };
         };
         if place > 0 {
             record.replicas.swap(0, place);

@@ -5,6 +5,7 @@ use crate::state::{GenerationRecord, MetaState, PendingGeneration, ScaleReason, 
 use crate::usage::Taken;
 use model::limits::SHARDS_PER_WORKSPACE_MAX;
 use model::planted::{self, Bug};
+use model::time::format_time;
 use std::collections::BTreeSet;
 
 /// What is asked of [`MetaState::begin_scale`].
@@ -28,7 +29,10 @@ impl MetaState {
             let is_same = pending.generation.from_ms == from_ms && pending.generation.shards.len() == shards as usize;
             return match is_same {
                 true => MetaResponse::Workspace { workspace: Box::new(workspace.clone()) },
-                false => MetaResponse::Conflict { id, reason: format!("resharding has been in progress since {} ms", pending.began_ms) },
+                false => MetaResponse::Conflict {
+                    id,
+                    reason: format!("resharding has been in progress since {}", format_time(pending.began_ms)),
+                },
             };
         }
         let Some(newest) = workspace.generations.last().cloned() else { return MetaResponse::NotFound { id } };

@@ -60,8 +60,8 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
         |(record, replica, cause)| json!({"shard": record.shard, "replica": replica.replica, "node": replica.store, "cause": cause.name()}),
     );
     let leader_of = |group: &raft::Group| current_leader(meta, &overview, group.shard(), group.status().leader.map(|(_, store)| store.0));
-    let leaderless: Vec<u64> =
-        node.groups().list().iter().filter(|group| leader_of(group).is_none()).map(|group| group.shard().0).collect();
+    let is_leaderless = |group: &&raft::Group| leader_of(group).is_none() && !meta.is_joining(group.shard(), group.status().replica);
+    let leaderless: Vec<u64> = node.groups().list().iter().filter(is_leaderless).map(|group| group.shard().0).collect();
     let leader = node.groups().group(ShardId::META).as_ref().and_then(leader_of);
     let seen = Observations::of(node, meta, &overview);
     let assessment = assess(meta, &seen);

@@ -99,9 +99,13 @@ pub(super) fn recent_assessment(node: &ApiHandle) -> Arc<Assessment> {
     assessment
 }
 
-/// Returns the groups whose replica on this node knows no leader.
+/// Returns the groups whose replica on this node knows no leader, unless it is joining.
 pub(super) fn leaderless_groups(node: &ApiHandle) -> Vec<u64> {
-    node.groups().list().iter().map(raft::Group::status).filter(|status| status.leader.is_none()).map(|status| status.shard.0).collect()
+    let (meta, statuses) = (node.meta().get(), node.groups().list().into_iter().map(|group| group.status()));
+    statuses
+        .filter(|status| status.leader.is_none() && !meta.is_joining(status.shard, status.replica))
+        .map(|status| status.shard.0)
+        .collect()
 }
 
 fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
