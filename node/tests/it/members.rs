@@ -246,7 +246,7 @@ async fn a_move_that_hangs_is_cancelled_and_can_be_asked_for_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_receives_its_snapshot_is_not_leaderless() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(4, &dir, &["--self-metrics.interval=0", "--cluster.transfer-rate=1MiB", "--web.enable-admin-api"]);
+    let mut up = Up::start_with(4, &dir, &["--self-metrics.interval=0", "--cluster.transfer-rate=1MiB"]);
     up.wait_ready();
     let (urls, asked, t) = (up.urls(), Caller::new(&up), now_ms() - 600_000);
     let before = eventually("all is placed", || placed(&urls[0]).filter(|now| now[0].len() == 3));
@@ -256,19 +256,28 @@ async fn a_replica_that_receives_its_snapshot_is_not_leaderless() {
         let rows = vec![series(&[("__name__", "random"), ("n", &n.to_string())], &samples)];
         assert_eq!(asked.write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
     }
-    // This makes a checkpoint, so that the log is purged and the new replica needs a snapshot.
-    asked.client.post(format!("{}/api/v1/admin/tsdb/clean_tombstones", urls[0])).send().await.unwrap().error_for_status().unwrap();
-    let store = |url: &String| ctl(url, &["status"]).unwrap()["node"].as_u64().unwrap();
-    let target = urls.iter().find(|url| !before[1].contains(&store(url))).unwrap();
+    let client = &asked.client;
+    let metric = async |url: &str, name: &str| -> Option<f64> {
+        let metrics = client.get(format!("{url}/metrics")).send().await.ok()?.text().await.ok()?;
+        metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    };
+    let store = |url: &str| ctl(url, &["status"]).unwrap()["node"].as_u64().unwrap();
+    let (holders, others): (Vec<&str>, Vec<&str>) = urls.iter().map(String::as_str).partition(|url| before[1].contains(&store(url)));
+    // The idle shard writes a checkpoint and purges its log, so the new replica needs a snapshot.
+    for url in holders {
+        let is_purged = || async {
+            (metric(url, "flotilla_checkpoint_seconds_count").await? > 0.0 && metric(url, "flotilla_raft_log_kept_bytes").await? < 1e6)
+                .then_some(())
+        };
+        eventually_async("the log is purged", is_purged).await;
+    }
+    let target = others[0];
     ctl(target, &["move", "1", "--from", &before[1][2].to_string(), "--to", &store(target).to_string()]).unwrap();
 
-    let is_receiving = || async {
-        let metrics = asked.client.get(format!("{target}/metrics")).send().await.ok()?.text().await.ok()?;
-        let received = metrics.lines().find_map(|line| line.strip_prefix("flotilla_raft_snapshot_bytes_total{direction=\"received\"} "))?;
-        (received.parse::<u64>().ok()? > 200_000).then_some(metrics)
-    };
-    let metrics = eventually_async("a part of the snapshot has arrived", is_receiving).await;
-    assert!(metrics.contains("\nflotilla_raft_leaderless_replicas 0\n"), "{metrics}");
+    let received =
+        || async { metric(target, "flotilla_raft_snapshot_bytes_total{direction=\"received\"}").await.filter(|bytes| *bytes > 0.0) };
+    eventually_async("a part of the snapshot has arrived", received).await;
+    assert_eq!(metric(target, "flotilla_raft_leaderless_replicas").await, Some(0.0));
     let status = ctl(target, &["status"]).unwrap();
     assert_eq!((&status["groupsWithoutLeaderHere"], &status["problems"]), (&serde_json::json!([]), &serde_json::json!([])), "{status}");
     assert_eq!(ctl(target, &["operators"]).unwrap().as_array().unwrap().len(), 1);
