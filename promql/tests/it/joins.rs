@@ -85,6 +85,20 @@ proptest! {
 }
 
 #[test]
+fn the_error_of_the_left_side_is_reported_if_both_sides_fail() {
+    let many = ["", "gauge"].map(|kind| series(&[("__name__", "m"), ("pod", "a"), ("__type__", kind)], u16::MAX, 1.0));
+    let (shards, budget) = ([MemorySource::new(many.into())], Budget::default());
+    for (text, error) in [
+        ("sum(rate(m[3m]) * on (pod) group_left () topk(scalar(info), m))", "same labelset"),
+        ("sum(topk(scalar(info), m) * on (pod) group_right () rate(m[3m]))", "Parameter value is NaN"),
+    ] {
+        let streamed = distributed(text, QueryParams::instant(9 * MINUTE_MS)).for_one_shard().expect(text);
+        let answer = fingerprint(over_the_wire(&streamed, text, &shards, &budget));
+        assert!(answer.contains(error), "{text}: {answer}");
+    }
+}
+
+#[test]
 fn one_shard_does_not_hold_the_many_side() {
     let many = (0..20_000).map(|cpu| series(&[("__name__", "m"), ("pod", "a"), ("cpu", &cpu.to_string())], u16::MAX, 1.0));
     let one = series(&[("__name__", "info"), ("pod", "a"), ("team", "x")], u16::MAX, 2.0);

@@ -78,17 +78,30 @@ impl<'p> StreamedJoin<'p> {
         if evaluator.imports.contains_key(&self.id) || evaluator.selector_below(self.many).is_none() {
             return Ok(None);
         }
-        // The "many" side fails only at a limit, so the order of the sides does not change which error is reported.
-        let one = evaluator.vector(self.one)?;
+        let one = match evaluator.vector(self.one) {
+            Ok(one) => one,
+            Err(error) => {
+                // If both sides fail, Prometheus reports the error of the left one.
+                if self.by.cardinality == Cardinality::ManyToOne {
+                    self.import_many(evaluator)?;
+                    evaluator.vector(self.many)?;
+                }
+                return Err(error);
+            }
+        };
         let states = self.fold_with(evaluator, &one, add)?;
         if states.is_none() {
-            // Both sides enter as the rows of shards do, which merges series that differed only in their type or unit.
-            let many = evaluator.blocks(self.many)?;
-            for (side, blocks) in [(self.one, vec![one]), (self.many, many)] {
-                evaluator.imports.insert(side, Import::Rows { blocks, merge: Merge::Join });
-            }
+            self.import_many(evaluator)?;
+            evaluator.imports.insert(self.one, Import::Rows { blocks: vec![one], merge: Merge::Join });
         }
         Ok(states)
+    }
+
+    /// Lets the "many" side enter as the rows of shards do, which merges series that differed only in their type or unit.
+    fn import_many(&self, evaluator: &mut Evaluator<'p>) -> Result<(), EvalError> {
+        let blocks = evaluator.blocks(self.many)?;
+        evaluator.imports.insert(self.many, Import::Rows { blocks, merge: Merge::Join });
+        Ok(())
     }
 
     fn fold_with<S: Default + Send>(
