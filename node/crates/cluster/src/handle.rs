@@ -168,6 +168,14 @@ impl ClusterHandle {
         &self.groups
     }
 
+    /// Returns the groups whose replica on this node knows no leader, unless it is joining.
+    #[must_use]
+    pub fn leaderless_groups(&self) -> Vec<u64> {
+        let (meta, statuses) = (self.meta.get(), self.groups.list().into_iter().map(|group| group.status()));
+        let leaderless = statuses.filter(|status| status.leader.is_none() && !meta.is_joining(status.shard, status.replica));
+        leaderless.map(|status| status.shard.0).collect()
+    }
+
     /// What happens when it is no longer known what is durable.
     #[must_use]
     pub fn fatal(&self) -> &raft::FatalHandler {

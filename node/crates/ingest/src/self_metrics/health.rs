@@ -40,11 +40,9 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
     });
     family(text, REACHABLE, reachable);
 
-    let statuses = node.groups().list().into_iter().map(|group| group.status());
-    let leaderless = statuses.filter(|status| status.leader.is_none() && !meta.is_joining(status.shard, status.replica)).count();
     let backup_interval = config.backup.location.as_ref().map(|_| config.backup.interval.unwrap_or_default().as_secs_f64());
     for (gauge, value) in [
-        (LEADERLESS, Some(leaderless as f64)),
+        (LEADERLESS, Some(node.leaderless_groups().len() as f64)),
         (CLOCK_OFFSET, clock_offset_ms(node).map(|offset_ms| offset_ms as f64 / 1000.0)),
         (CLOCK_JUMP, node.meta().clock().map(|clock| clock.jump_ms() as f64 / 1000.0)),
         (DISK_RESERVE, Some(config.storage.min_free_bytes as f64)),

@@ -73,7 +73,7 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
         let mut was_leaderless = BTreeSet::new();
         loop {
             tokio::time::sleep(ROUND).await;
-            let (meta, leaderless) = (node.meta().get(), BTreeSet::from_iter(leaderless_groups(&node)));
+            let (meta, leaderless) = (node.meta().get(), BTreeSet::from_iter(node.leaderless_groups()));
             // A report outlasts an election, so it names only the groups that had no leader in two rounds.
             let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();
             node.conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
@@ -97,15 +97,6 @@ pub(super) fn recent_assessment(node: &ApiHandle) -> Arc<Assessment> {
     let assessment = Arc::new(assess(&meta, &Observations::of(node, &meta, &Overview::of(node, &meta))));
     *cached = Some((now, Arc::clone(&assessment)));
     assessment
-}
-
-/// Returns the groups whose replica on this node knows no leader, unless it is joining.
-pub(super) fn leaderless_groups(node: &ApiHandle) -> Vec<u64> {
-    let (meta, statuses) = (node.meta().get(), node.groups().list().into_iter().map(|group| group.status()));
-    statuses
-        .filter(|status| status.leader.is_none() && !meta.is_joining(status.shard, status.replica))
-        .map(|status| status.shard.0)
-        .collect()
 }
 
 fn findings(node: &ApiHandle, meta: &MetaState) -> Health {

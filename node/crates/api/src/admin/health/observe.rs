@@ -1,6 +1,5 @@
 //! The inputs of the verdict.
 
-use super::monitor;
 use crate::ApiHandle;
 use cluster::availability::{Cause, Overview};
 use meta::MetaState;
@@ -49,7 +48,7 @@ impl Observations {
         let mut reports: BTreeMap<u64, Health> =
             node.conditions().all().into_iter().filter_map(|(store, conditions)| Some((store.0, conditions.health?))).collect();
         reports.retain(|store, _| meta.stores.contains_key(store) && !unreachable.contains(store));
-        reports.insert(node.store_id().0, Health { leaderless_groups: monitor::leaderless_groups(node), ..node.health() });
+        reports.insert(node.store_id().0, Health { leaderless_groups: node.leaderless_groups(), ..node.health() });
         let backup = &node.config().backup;
         Self {
             now_ms: node.time().latest(),
