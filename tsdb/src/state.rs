@@ -6,6 +6,7 @@ mod elections;
 mod exemplars;
 mod import_elections;
 mod import_sources;
+mod import_unknown;
 mod lines;
 mod map;
 mod meter;
@@ -20,7 +21,7 @@ pub use day_versions::DayVersion;
 pub(crate) use day_versions::DayVersions;
 pub(crate) use elections::{Elections, Heard, Probe};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
-pub(crate) use import_elections::{IMPORT_FAILOVER_MS, ImportElections};
+pub(crate) use import_elections::ImportElections;
 pub(crate) use import_sources::{ImportSources, Minutes, Source as ImportSource, hour_of, minute_of};
 pub(crate) use lines::LineReader;
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
@@ -192,8 +193,8 @@ impl Replicated {
         let unversioned = self.bounds.filter(|_| self.rules_version < RulesVersion::V2);
         // Earlier imports have not recorded their HA replicas.
         let begins_v3 = self.rules_version < RulesVersion::V3 && version >= RulesVersion::V3;
-        if let Some(bounds) = self.bounds.filter(|_| begins_v3 && self.imported_samples > 0) {
-            Arc::make_mut(&mut self.import_sources).add_unknown(bounds, self.next_sid);
+        if let Some((bounds, last_sid)) = self.bounds.zip(self.next_sid.checked_sub(1)).filter(|_| begins_v3 && self.imported_samples > 0) {
+            Arc::make_mut(&mut self.import_sources).add_unknown(0..=last_sid, bounds);
         }
         self.set_rules(version, self.ha_failover_timeout_ms);
         if let Some((first_ms, last_ms)) = unversioned {

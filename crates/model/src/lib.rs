@@ -8,6 +8,7 @@
 //! | [`matcher`] | one label condition, `=`, `!=`, `=~`, `!~` |
 //! | [`regex`] | RE2 patterns, translated or refused |
 //! | [`sample`] | a timestamped value, the stale marker |
+//! | [`replicas`] | how far the samples of one HA replica cover those of another |
 //! | [`thinning`] | what functions over windows ask of samples that no window parts |
 //! | [`time`] | timestamps and Prometheus durations |
 //! | [`backoff`] | delays between attempts |
@@ -40,6 +41,7 @@ pub mod matcher;
 pub mod number;
 pub mod planted;
 pub mod regex;
+pub mod replicas;
 pub mod sample;
 pub mod seal;
 pub mod thinning;

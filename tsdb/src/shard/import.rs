@@ -168,9 +168,13 @@ impl<'a> Importer<'a> {
         }
         let accepted = self.verdict.accepted;
         let hours = self.hours_of(state, (series, sid), &pages)?;
+        let range_ms = pages.first().zip(pages.last()).map(|(first, last)| (first.first_ms, last.last_ms));
         self.store(state, (series, existing.slot), labels, pages)?;
-        if self.verdict.accepted > accepted {
+        if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
             self.note_source(state, (series, sid), hours, &comparison.foreign);
+            if series.ha_replica.is_none() && state.rules_version >= RulesVersion::V3 {
+                Arc::make_mut(&mut state.import_sources).add_unknown(sid..=sid, range_ms);
+            }
         }
         self.ordinal += 1;
         Ok(())
@@ -337,7 +341,7 @@ impl<'a> Importer<'a> {
     }
 
     fn finish(self, state: &mut Replicated) -> PartVerdict {
-        let Self { shard, log_index, day, quota, verdict, written, pending, replay, .. } = self;
+        let Self { shard, log_index, day, verdict, written, pending, replay, .. } = self;
         let samples = u64::from(verdict.accepted);
         if let Some((first_ms, last_ms)) = written {
             state.samples += samples;
@@ -347,10 +351,6 @@ impl<'a> Importer<'a> {
                 *meter.stored.entry(day.0).or_default() += samples;
             }
             state.version_days(first_ms, last_ms, log_index);
-            // This is a restore, and a backup does not say which HA replicas its samples are from.
-            if quota.is_none() && state.rules_version >= RulesVersion::V3 {
-                Arc::make_mut(&mut state.import_sources).add_unknown((first_ms, last_ms), state.next_sid);
-            }
             shard.changes.lock().note(first_ms, last_ms, log_index);
             shard.imports.lock().note_day(day, state.time_ms, log_index);
         }

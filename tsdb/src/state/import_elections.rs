@@ -11,10 +11,9 @@ use crate::error::Corruption;
 use crate::import::HaReplica;
 use crate::wire::Reader;
 use model::Timestamp;
+use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
 
-/// How far from its last sample a replica stays elected. Two replicas that scrape every five minutes are at most this far apart.
-pub(crate) const IMPORT_FAILOVER_MS: u64 = 150_000;
 /// Clusters of a shard. One more replaces the one that was imported longest ago.
 const CLUSTERS_MAX: usize = 1024;
 
@@ -33,7 +32,7 @@ impl ImportElections {
     /// Whether another replica of the cluster is elected at `timestamp_ms`.
     pub(crate) fn is_standby(&self, name: HaReplica, timestamp_ms: Timestamp) -> bool {
         let other = name.cluster.and_then(|cluster| self.0.get(&cluster)).filter(|elected| elected.replica != name.replica);
-        other.is_some_and(|elected| elected.last_ms.abs_diff(timestamp_ms) <= IMPORT_FAILOVER_MS)
+        other.is_some_and(|elected| elected.last_ms.abs_diff(timestamp_ms) <= COVERED_MS_MAX)
     }
 
     /// Records that the entry `log_index` stored samples of a replica up to `last_ms`.

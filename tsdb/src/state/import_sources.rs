@@ -1,17 +1,20 @@
 //! The minutes in which all stored samples of a series were imported from one HA replica.
 //!
 //! Stored samples do not name their replica. Without this state, the even and the odd samples of one replica would look like two replicas.
-//! The state is bounded, so it also has the hours in which it is incomplete.
+//! The state is bounded, and what it lacks is in `import_unknown`.
 //!
 //! ```text
-//! source:  hour i64 | log index u64 | first series ID n | last series ID n | replicas n, (replica u64 | foreign minutes n)*
-//! unknown: first hour i64 | last hour i64 | next series ID n | has replica u8 | replica u64?
+//! record: hour i64 | log index u64 | first series ID n | last series ID n | replicas n, (replica u64 | foreign minutes n)*
 //! ```
 
+use super::import_unknown::{UnknownSources, read_sids};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_varint};
 use model::Timestamp;
+use model::replicas::COVERED_MS_MAX;
+use rangemap::RangeInclusiveMap;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -19,8 +22,6 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 const RANGES_MAX: usize = 1 << 16;
 /// The replicas of a series in an hour. One more replaces the first.
 const REPLICAS_MAX: usize = 4;
-/// The replicas that have their own range of unknown hours. Those of further ones count for all replicas.
-const UNKNOWN_REPLICAS_MAX: usize = 1024;
 
 /// A set of the minutes of an hour, with a bit for each.
 pub(crate) type Minutes = u64;
@@ -47,48 +48,15 @@ pub(crate) struct Source {
 struct Hour {
     /// The last entry that changed the ranges.
     log_index: u64,
-    /// The last series ID and the sources of each range, by its first ID. Adjacent ranges have different sources.
-    ranges: BTreeMap<u32, (u32, Vec<Source>)>,
-}
-
-impl Hour {
-    fn range_of(&self, sid: u32) -> Option<(u32, u32, &[Source])> {
-        let (first, (last, sources)) = self.ranges.range(..=sid).next_back()?;
-        (sid <= *last).then_some((*first, *last, sources))
-    }
-
-    fn remove(&mut self, sid: u32) {
-        let Some((first, ..)) = self.range_of(sid) else { return };
-        let Some((last, sources)) = self.ranges.remove(&first) else { return };
-        self.ranges.extend((first < sid).then(|| (first, (sid - 1, sources.clone()))));
-        self.ranges.extend((sid < last).then(|| (sid + 1, (last, sources))));
-    }
-
-    /// Adds a series that is in no range.
-    fn insert(&mut self, sid: u32, sources: Vec<Source>) {
-        let neighbor = |sid: Option<u32>| self.range_of(sid?).filter(|(.., other)| *other == sources).map(|(first, last, _)| (first, last));
-        let (before, after) = (neighbor(sid.checked_sub(1)), neighbor(sid.checked_add(1)));
-        if let Some((first, _)) = after {
-            self.ranges.remove(&first);
-        }
-        self.ranges.insert(before.map_or(sid, |(first, _)| first), (after.map_or(sid, |(_, last)| last), sources));
-    }
-}
-
-/// A range of hours of the series with IDs below `next_sid`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Unknown {
-    first: i64,
-    last: i64,
-    next_sid: u32,
+    /// The sources by series ID.
+    ranges: RangeInclusiveMap<u32, Vec<Source>>,
 }
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ImportSources {
     hours: BTreeMap<i64, Hour>,
-    /// Where a replica may have stored samples that `hours` does not show. `None` stands for any replica.
-    unknown: BTreeMap<Option<u64>, Unknown>,
+    pub(super) unknown: UnknownSources,
 }
 
 impl ImportSources {
@@ -99,29 +67,19 @@ impl ImportSources {
 
     /// Returns the replicas that have imported samples of a series in an hour, as far as they are known.
     pub(crate) fn of(&self, sid: u32, hour: i64) -> &[Source] {
-        self.hours.get(&hour).and_then(|hour| hour.range_of(sid)).map_or(&[], |(.., sources)| sources)
+        self.hours.get(&hour).and_then(|hour| hour.ranges.get(&sid)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether stored samples of a series in an hour may be of `replica`, although [`Self::of`] does not say so.
-    pub(crate) fn is_unknown(&self, replica: u64, (sid, hour): (u32, i64)) -> bool {
-        let mut ranges = [Some(replica), None].into_iter().filter_map(|key| self.unknown.get(&key));
-        ranges.any(|unknown| sid < unknown.next_sid && (unknown.first..=unknown.last).contains(&hour))
+    /// Whether the stored samples of a series that can cover a timestamp may be of `replica`, although [`Self::of`] does not say so.
+    pub(crate) fn is_unknown(&self, replica: u64, sid: u32, timestamp_ms: Timestamp) -> bool {
+        let (first_ms, last_ms) =
+            (timestamp_ms.saturating_sub_unsigned(COVERED_MS_MAX), timestamp_ms.saturating_add_unsigned(COVERED_MS_MAX));
+        self.unknown.overlaps(replica, sid, (hour_of(first_ms), hour_of(last_ms)))
     }
 
-    /// Records that the series below `next_sid` may have samples of any replica in a range of time.
-    pub(crate) fn add_unknown(&mut self, (first_ms, last_ms): (Timestamp, Timestamp), next_sid: u32) {
-        self.forget(None, Unknown { first: hour_of(first_ms), last: hour_of(last_ms), next_sid });
-    }
-
-    fn forget(&mut self, replica: Option<u64>, more: Unknown) {
-        let has_room = self.unknown.len() < UNKNOWN_REPLICAS_MAX || self.unknown.contains_key(&replica);
-        let all = self.unknown.entry(replica.filter(|_| has_room)).or_insert(more);
-        *all = Unknown { first: all.first.min(more.first), last: all.last.max(more.last), next_sid: all.next_sid.max(more.next_sid) };
-    }
-
-    /// Records that a replica of the series up to `sid` is no longer known in an hour.
-    fn forget_hour(&mut self, replica: u64, (sid, hour): (u32, i64)) {
-        self.forget(Some(replica), Unknown { first: hour, last: hour, next_sid: sid.saturating_add(1) });
+    /// Records that some series, at least one, may have samples of any replica in a range of time.
+    pub(crate) fn add_unknown(&mut self, sids: RangeInclusive<u32>, (first_ms, last_ms): (Timestamp, Timestamp)) {
+        self.unknown.add(None, sids, (hour_of(first_ms), hour_of(last_ms)));
     }
 
     /// Records that a series got samples in `minutes` of an hour, from `sender` if that is a replica. Call [`Self::shrink`] at the end of
@@ -140,7 +98,7 @@ impl ImportSources {
             None => sources.push(source),
         }
         if sources.len() > REPLICAS_MAX {
-            self.forget_hour(sources.remove(0).replica, (sid, hour));
+            self.unknown.add(Some(sources.remove(0).replica), sid..=sid, (hour, hour));
         }
         self.set((sid, hour), sources, log_index);
     }
@@ -149,8 +107,7 @@ impl ImportSources {
         if self.of(sid, hour) != sources {
             let known = self.hours.entry(hour).or_default();
             known.log_index = log_index;
-            known.remove(sid);
-            known.insert(sid, sources);
+            known.ranges.insert(sid..=sid, sources);
         }
     }
 
@@ -167,23 +124,23 @@ impl ImportSources {
         {
             let hour = self.hours.remove(&number).unwrap_or_default();
             ranges -= hour.ranges.len();
-            for (last_sid, sources) in hour.ranges.values() {
-                sources.iter().for_each(|source| self.forget_hour(source.replica, (*last_sid, number)));
+            for (sids, sources) in hour.ranges {
+                sources.iter().for_each(|source| self.unknown.add(Some(source.replica), sids.clone(), (number, number)));
             }
         }
     }
 
     pub(crate) fn drop_before(&mut self, timestamp_ms: Timestamp) {
         self.hours = self.hours.split_off(&hour_of(timestamp_ms));
-        self.unknown.retain(|_, unknown| unknown.last >= hour_of(timestamp_ms));
+        self.unknown.drop_before(hour_of(timestamp_ms));
     }
 
     pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
         for (number, Hour { log_index, ranges }) in &self.hours {
-            for (first, (last, sources)) in ranges {
+            for (sids, sources) in ranges.iter() {
                 let mut out = [number.to_le_bytes(), log_index.to_le_bytes()].concat();
-                put_varint(&mut out, u64::from(*first));
-                put_varint(&mut out, u64::from(*last));
+                put_varint(&mut out, u64::from(*sids.start()));
+                put_varint(&mut out, u64::from(*sids.end()));
                 put_varint(&mut out, sources.len() as u64);
                 for Source { replica, foreign } in sources {
                     out.extend_from_slice(&replica.to_le_bytes());
@@ -197,26 +154,9 @@ impl ImportSources {
     pub(super) fn read(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
         let hour = self.hours.entry(i64::from_le_bytes(r.array()?)).or_default();
         hour.log_index = r.u64_le()?;
-        let (first, last, count) = (r.varint_u32()?, r.varint_u32()?, r.varint_u32()?);
+        let (sids, count) = (read_sids(r)?, r.varint_u32()?);
         let sources = (0..count).map(|_| Ok(Source { replica: r.u64_le()?, foreign: r.varint()? })).collect::<Result<_, Corruption>>()?;
-        hour.ranges.insert(first, (last, sources));
-        Ok(())
-    }
-
-    pub(super) fn write_unknown(&self, mut record: impl FnMut(&[u8])) {
-        for (replica, Unknown { first, last, next_sid }) in &self.unknown {
-            let mut out = [first.to_le_bytes(), last.to_le_bytes()].concat();
-            put_varint(&mut out, u64::from(*next_sid));
-            out.push(u8::from(replica.is_some()));
-            out.extend(replica.iter().flat_map(|replica| replica.to_le_bytes()));
-            record(&out);
-        }
-    }
-
-    pub(super) fn read_unknown(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
-        let unknown = Unknown { first: i64::from_le_bytes(r.array()?), last: i64::from_le_bytes(r.array()?), next_sid: r.varint_u32()? };
-        let replica = if r.u8()? == 0 { None } else { Some(r.u64_le()?) };
-        self.unknown.insert(replica, unknown);
+        hour.ranges.insert(sids, sources);
         Ok(())
     }
 }
@@ -241,25 +181,10 @@ mod tests {
     }
 
     #[test]
-    fn unknown_hours_have_golden_bytes() {
-        let (mut sources, mut read, mut records) = (ImportSources::default(), ImportSources::default(), Vec::new());
-        sources.add_unknown((HOUR_MS, 2 * HOUR_MS), 7);
-        sources.forget_hour(9, (5, 4));
-        sources.forget_hour(9, (2, 3));
-        sources.write_unknown(|record| records.push(record.to_vec()));
-        let n = |n: u8| [n, 0, 0, 0, 0, 0, 0, 0];
-        assert_eq!(records, [[&n(1)[..], &n(2), &[7, 0]].concat(), [&n(3)[..], &n(4), &[6, 1], &n(9)].concat()]);
-        records.iter().for_each(|record| read.read_unknown(&mut Reader::new(record)).unwrap());
-        assert_eq!(read, sources);
-    }
-
-    #[test]
-    fn the_unknown_hours_of_too_many_replicas_count_for_all() {
+    fn unknown_samples_reach_into_the_next_hour() {
         let mut sources = ImportSources::default();
-        (0..UNKNOWN_REPLICAS_MAX as u64).for_each(|replica| sources.forget_hour(replica, (0, 1)));
-        (5000..5010).for_each(|replica| sources.forget_hour(replica, (0, 2)));
-        assert_eq!([1, 2].map(|hour| sources.is_unknown(9999, (0, hour))), [false, true]);
-        assert_eq!(sources.unknown.len(), UNKNOWN_REPLICAS_MAX + 1);
+        sources.add_unknown(0..=0, (0, HOUR_MS - 1));
+        assert_eq!([2, 3].map(|minutes| sources.is_unknown(1, 0, HOUR_MS + minutes * MINUTE_MS)), [true, false]);
     }
 
     #[test]
@@ -269,7 +194,10 @@ mod tests {
         (0..RANGES_MAX as u32).for_each(|n| sources.add_source((2 * n, 6), ONE, 2));
         sources.shrink();
         assert_eq!([7, 6].map(|hour| sources.of(0, hour)), [&[][..], &[ONE]]);
-        assert_eq!([(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.is_unknown(replica, (0, hour))), [true, false, false]);
+        assert_eq!(
+            [(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.unknown.overlaps(replica, 0, (hour, hour))),
+            [true, false, false]
+        );
         sources.drop_before(8 * HOUR_MS);
         assert_eq!(sources, ImportSources::default());
     }
@@ -279,7 +207,7 @@ mod tests {
         let mut sources = ImportSources::default();
         (0..5).for_each(|replica| sources.add_source((0, 0), Source { replica, foreign: 0 }, 1));
         assert_eq!(sources.of(0, 0).iter().map(|source| source.replica).collect::<Vec<_>>(), [1, 2, 3, 4]);
-        assert_eq!([0, 1].map(|replica| sources.is_unknown(replica, (0, 0))), [true, false]);
+        assert_eq!([0, 1].map(|replica| sources.is_unknown(replica, 0, 0)), [true, false]);
     }
 
     proptest! {

@@ -11,7 +11,7 @@
 //!          | 16 time of early eviction | 17 day and number of imported series   (only after `EvictBefore` and `LimitedImport`)
 //!          | 20 range of forgotten series IDs                 (only after `ForgetSeries`)
 //!          | 21 HA replica that an import stored last (see `import_elections`) | 19 HA replica of stored samples (see `import_sources`)
-//!          | 22 hours with samples of unknown HA replicas (see `import_sources`)
+//!          | 22 hours with samples of unknown HA replicas (see `import_unknown`)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //! ```
 //!
@@ -184,7 +184,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
         import_elections.write(|elected| record(Kind::ImportElection, elected));
         import_sources.write(|range| record(Kind::ImportSource, range));
-        import_sources.write_unknown(|hours| record(Kind::ImportUnknown, hours));
+        import_sources.unknown.write(|hours| record(Kind::ImportUnknown, hours));
         exemplars.write(|exemplar| record(Kind::Exemplar, exemplar));
         families.write(|family| record(Kind::Family, family));
         if let Some(meter) = meter {
@@ -341,7 +341,7 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
             k if k == Kind::ImportElection as u8 => into.import_elections().read(&mut r)?,
             k if k == Kind::ImportSource as u8 => into.import_sources().read(&mut r)?,
-            k if k == Kind::ImportUnknown as u8 => into.import_sources().read_unknown(&mut r)?,
+            k if k == Kind::ImportUnknown as u8 => into.import_sources().unknown.read(&mut r)?,
             k if k == Kind::Rules as u8 => {
                 let found = r.u8()?;
                 let unknown = UnknownFormat { what: "the version of a shard's write rules", found, known: RulesVersion::NEWEST as u8 };

@@ -77,6 +77,15 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
         assert_eq!(stored_times(&tools[0], metric), all);
     }
 
+    // The first half comes without a name, so the second may be of the same server or of another.
+    let [even, odd] = [0, 1].map(|from| all.iter().copied().skip(from).step_by(2).collect::<Vec<_>>());
+    for (name, times) in [("even", &even), ("odd", &odd), ("all", &all)] {
+        fs::write(tools[0].path(name), text("unnamed", times) + "# EOF\n").unwrap();
+    }
+    assert_eq!(import(&tools[0], &["even"]), [10, 0, 0]);
+    tools[0].import(&["odd", "--ha-replica-name=a"]).expect(3, &["an import without a replica name"]);
+    assert_eq!(import(&tools[0], &["all", "--ha-replica-name=a"]), [10, 10, 0]);
+
     // A source of both replicas is imported again after it has got more of the first. The samples that filled its gap stay.
     let other = minutes(t + 20_000, 0..20);
     for (own, counts) in [(&all[..10], [20, 0, 10]), (&all[..], [0, 10, 30])] {

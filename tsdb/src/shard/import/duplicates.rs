@@ -5,6 +5,7 @@
 //! replica, and only fills their gaps.
 
 use model::Timestamp;
+use model::replicas::{COVERED_MS_MAX, scrape_interval_ms};
 
 /// How far before and after a run stored samples are considered.
 pub(super) const REACH_MS: i64 = 3_600_000;
@@ -12,8 +13,6 @@ pub(super) const REACH_MS: i64 = 3_600_000;
 const SIDE_DISTANCES: usize = 4;
 /// The stored samples that an estimate needs. With fewer, a gap could pass for the interval.
 const STORED_SAMPLES_MIN: usize = 4;
-/// The furthest that a stored sample covers: half of the default lookback of queries. Longer intervals are more likely outages.
-const COVERED_MS_MAX: u64 = 150_000;
 
 /// The timestamps of one series. Both lists are strictly increasing, and no timestamp is in both.
 #[derive(Clone, Copy, Debug)]
@@ -74,11 +73,7 @@ impl Times<'_> {
 /// The median distance of the samples around `t`. It is local, because a scrape interval can change within a day.
 fn interval_ms(times: &[Timestamp], t: Timestamp) -> Option<u64> {
     let at = times.partition_point(|other| *other < t);
-    let around = &times[at.saturating_sub(SIDE_DISTANCES)..times.len().min(at + SIDE_DISTANCES + 1)];
-    let mut distances = [0; 2 * SIDE_DISTANCES];
-    distances.iter_mut().zip(around.windows(2)).for_each(|(distance, pair)| *distance = pair[1].abs_diff(pair[0]));
-    let median = around.len().checked_sub(2)? / 2;
-    Some(*distances[..around.len() - 1].select_nth_unstable(median).1)
+    scrape_interval_ms(&times[at.saturating_sub(SIDE_DISTANCES)..times.len().min(at + SIDE_DISTANCES + 1)])
 }
 
 #[cfg(test)]

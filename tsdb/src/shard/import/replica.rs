@@ -7,8 +7,9 @@ use crate::head::EncodedPage;
 use crate::import::BatchSeries;
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
-use crate::state::{IMPORT_FAILOVER_MS, ImportSource, Minutes, Replicated, hour_of, minute_of};
+use crate::state::{ImportSource, Minutes, Replicated, hour_of, minute_of};
 use model::Timestamp;
+use model::replicas::COVERED_MS_MAX;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: T
 
 /// Whether the stored samples around a timestamp may be of the series' own replica, although that is not recorded.
 pub(super) fn is_source_unknown(state: &Replicated, (series, sid): (&BatchSeries<'_>, u32), timestamp_ms: Timestamp) -> bool {
-    replica_of(series).is_some_and(|replica| state.import_sources.is_unknown(replica, (sid, hour_of(timestamp_ms))))
+    replica_of(series).is_some_and(|replica| state.import_sources.is_unknown(replica, sid, timestamp_ms))
 }
 
 /// Minutes by the number of their hour.
@@ -88,7 +89,7 @@ impl Importer<'_> {
         stored.dedup();
         stored.retain(|t| imported.binary_search(t).is_err());
         let times = Times { imported: &imported, stored: &stored };
-        let is_covered = is_standby(state, series) && times.distance_ms(series.range().0) <= IMPORT_FAILOVER_MS;
+        let is_covered = is_standby(state, series) && times.distance_ms(series.range().0) <= COVERED_MS_MAX;
         Ok(Comparison { duplicates: if is_covered { imported } else { times.duplicates() }, foreign })
     }
 

@@ -116,7 +116,7 @@ fn c2_samples_that_yield_to_an_unknown_source_are_conflicts() {
         let records = times.iter().map(|t| Record::float(Sample { timestamp_ms: *t, value: 1.0 })).collect();
         marked_imports(T0, id, mark, &[(series(0), records)]).remove(0)
     };
-    // A restore, and an import before the upgrade.
+    // An import without a replica, after and before the upgrade.
     for before in [[v3(), entry(100, None, &even)], [entry(100, None, &even), v3()]] {
         let mut replica = Replica::new();
         before.into_iter().for_each(|payload| drop(replica.apply(payload)));
@@ -126,6 +126,21 @@ fn c2_samples_that_yield_to_an_unknown_source_are_conflicts() {
         assert_eq!(replica.import_of(FIRST, 0, &all, 1.0), [20, 20, 0]);
         assert_eq!(replica.import_of(FIRST, 1, &even, 1.0), [20, 0, 0]);
         assert_eq!(replica.import_of(SECOND, 1, &odd, 1.0), [0, 0, 20], "the replicas of a later series are known");
+    }
+}
+
+#[test]
+fn an_import_without_a_replica_leaves_other_series_and_times_known() {
+    let mut replica = Replica::new();
+    replica.apply(entry::enable_version(RulesVersion::V3));
+    let records = |from_ms| scrapes(from_ms, 0..40).into_iter().map(|t| Record::float(Sample { timestamp_ms: t, value: 1.0 })).collect();
+    for n in 0..2 {
+        assert_eq!(replica.import_of(FIRST, n, &scrapes(MIDNIGHT, 0..40), 1.0), [40, 0, 0]);
+    }
+    let unnamed = [(series(1), records(MIDNIGHT + 2 * HOUR)), (series(2), records(MIDNIGHT))];
+    marked_imports(T0, 100, None, &unnamed).into_iter().for_each(|payload| drop(replica.apply(payload)));
+    for n in 0..2 {
+        assert_eq!(replica.import_of(SECOND, n, &scrapes(MIDNIGHT + 7000, 0..39), 2.0), [0, 0, 39]);
     }
 }
 

@@ -101,9 +101,9 @@ impl Summary {
 
 fn unknown_source_message(FirstError { labels, timestamp_ms, .. }: &FirstError) -> String {
     format!(
-        "timestamp {timestamp_ms} of series {labels} is covered by stored samples whose HA replica is not known, as after a \
-         restore or an upgrade. Import all samples of this replica in one command. If this was such an import, the stored samples are of \
-         another replica, and nothing is missing"
+        "timestamp {timestamp_ms} of series {labels} is covered by stored samples whose HA replica is not known, as after an import \
+         without a replica name, a restore or an upgrade. Import all samples of this replica in one command. If this was such an import, \
+         the stored samples are of another replica, and nothing is missing"
     )
 }
 

@@ -2,6 +2,7 @@
 
 use exchange::chunk::{Chunk, Samples};
 use model::Labels;
+use model::replicas::{COVERED_MS_MAX, scrape_interval_ms};
 use model::sample::STALE_NAN_BITS;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -9,8 +10,6 @@ use crate::transfer::{Series, TransferError};
 
 /// The scrape interval that is assumed where no replica has two samples.
 const DEFAULT_INTERVAL_MS: u64 = 60_000;
-/// The furthest that a sample covers: half of the default lookback of queries. Longer intervals are more likely outages.
-const COVERED_MS_MAX: u64 = 150_000;
 /// The length from which a name is replaced by its hash, so that it fits into a URL.
 const NAME_BYTES_MAX: usize = 512;
 
@@ -59,7 +58,7 @@ fn fill_gaps(series: &mut Series, other: Series) -> Result<u64, TransferError> {
     let (own, mut samples) = (series.samples()?, other.samples()?);
     let ((times, stale_times), (other_times, _)) = (times_of(&own), times_of(&samples));
     // Replicas have the same interval, so the one with the longer distances has missed scrapes.
-    let interval_ms = median_distance_ms(&times).into_iter().chain(median_distance_ms(&other_times)).min();
+    let interval_ms = scrape_interval_ms(&times).into_iter().chain(scrape_interval_ms(&other_times)).min();
     let covered_ms = COVERED_MS_MAX.min(interval_ms.unwrap_or(DEFAULT_INTERVAL_MS) / 4 * 3);
     samples.retain(|time_ms| {
         let next = times.partition_point(|own_ms| *own_ms < time_ms);
@@ -79,12 +78,6 @@ fn times_of(samples: &Samples) -> (Vec<i64>, Vec<i64>) {
     all.sort_unstable();
     all.dedup();
     [false, true].map(|wanted| all.iter().filter(|(_, is_stale)| *is_stale == wanted).map(|(time_ms, _)| *time_ms).collect()).into()
-}
-
-fn median_distance_ms(times: &[i64]) -> Option<u64> {
-    let mut distances: Vec<u64> = times.windows(2).map(|pair| pair[1].abs_diff(pair[0])).collect();
-    let median = distances.len().checked_sub(1)? / 2;
-    Some(*distances.select_nth_unstable(median).1)
 }
 
 #[cfg(test)]

@@ -1,0 +1,34 @@
+//! What the import tool and the shards agree on when they merge the samples of HA replicas.
+
+use crate::Timestamp;
+
+/// The furthest that a sample of one replica covers those of another: half of the default lookback of queries. Longer scrape intervals are
+/// more likely outages.
+pub const COVERED_MS_MAX: u64 = 150_000;
+/// The distances that are sorted without an allocation.
+const INLINE_DISTANCES: usize = 8;
+
+/// Estimates the scrape interval as the median distance of increasing timestamps, or the lower of two medians. It needs two timestamps.
+#[must_use]
+pub fn scrape_interval_ms(times: &[Timestamp]) -> Option<u64> {
+    let median = times.len().checked_sub(2)? / 2;
+    let (mut inline, mut allocated) = ([0; INLINE_DISTANCES], Vec::new());
+    let distances = inline.get_mut(..times.len() - 1).unwrap_or_else(|| {
+        allocated.resize(times.len() - 1, 0);
+        &mut allocated
+    });
+    distances.iter_mut().zip(times.windows(2)).for_each(|(distance, pair)| *distance = pair[1].abs_diff(pair[0]));
+    Some(*distances.select_nth_unstable(median).1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scrape_interval_ignores_an_outage() {
+        let long: Vec<Timestamp> = (0..10).chain(50..60).map(|step| step * 15).collect();
+        let cases: [&[Timestamp]; 5] = [&[], &[7], &[0, 15], &[0, 600, 615], &long];
+        assert_eq!(cases.map(scrape_interval_ms), [None, None, Some(15), Some(15), Some(15)]);
+    }
+}

@@ -1,0 +1,144 @@
+//! The series and hours whose stored samples may be of an HA replica, although `import_sources` does not show it.
+//!
+//! These are the samples of imports that named no replica, which include restores, and the hours that `import_sources` has forgotten. To
+//! stay within its bound, this state may cover more, but never less.
+//!
+//! ```text
+//! record: first hour i64 | last hour i64 | first series ID n | last series ID n | has replica u8 | replica u64?
+//! ```
+
+use crate::error::Corruption;
+use crate::wire::{Reader, put_varint};
+use rangemap::RangeInclusiveMap;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+/// The replicas that have their own ranges. Those of further ones count for all replicas.
+const REPLICAS_MAX: usize = 1024;
+/// The ranges of series IDs of one replica.
+const RANGES_OF_ONE_MAX: usize = 16;
+/// The ranges of series IDs that count for all replicas.
+const RANGES_OF_ALL_MAX: usize = 4096;
+
+/// The numbers of the first and the last hour.
+pub(super) type Hours = (i64, i64);
+
+fn hull(a: Hours, b: Hours) -> Hours {
+    (a.0.min(b.0), a.1.max(b.1))
+}
+
+/// See the module documentation. The key `None` stands for all replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct UnknownSources(BTreeMap<Option<u64>, RangeInclusiveMap<u32, Hours>>);
+
+impl UnknownSources {
+    /// Whether a series may have samples of `replica` in one of `hours`.
+    pub(super) fn overlaps(&self, replica: u64, sid: u32, hours: Hours) -> bool {
+        let mut found = [Some(replica), None].into_iter().filter_map(|key| self.0.get(&key)?.get(&sid));
+        found.any(|(first, last)| *first <= hours.1 && hours.0 <= *last)
+    }
+
+    /// Records that some series, at least one, may have samples of `replica` in `hours`.
+    pub(super) fn add(&mut self, replica: Option<u64>, sids: RangeInclusive<u32>, hours: Hours) {
+        let replica = replica.filter(|_| self.0.len() < REPLICAS_MAX || self.0.contains_key(&replica));
+        let ranges = self.0.entry(replica).or_default();
+        let within = |range: &RangeInclusive<u32>| *range.start().max(sids.start())..=*range.end().min(sids.end());
+        let widened: Vec<_> = ranges.overlapping(&sids).map(|(range, before)| (within(range), hull(*before, hours))).collect();
+        ranges.insert(sids, hours);
+        ranges.extend(widened);
+        while ranges.len() > replica.map_or(RANGES_OF_ALL_MAX, |_| RANGES_OF_ONE_MAX) {
+            // Neighbors were created at about the same time, so their hours are similar.
+            let all: Vec<_> = std::mem::take(ranges).into_iter().collect();
+            let pairs = all.chunks(2).map(|pair| (&pair[0], &pair[pair.len() - 1]));
+            ranges.extend(pairs.map(|(a, b)| (*a.0.start()..=*b.0.end(), hull(a.1, b.1))));
+        }
+    }
+
+    pub(super) fn drop_before(&mut self, hour: i64) {
+        self.0.retain(|_, ranges| {
+            *ranges = std::mem::take(ranges).into_iter().filter(|(_, (_, last))| *last >= hour).collect();
+            !ranges.is_empty()
+        });
+    }
+
+    pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
+        for (replica, ranges) in &self.0 {
+            for (sids, (first, last)) in ranges.iter() {
+                let mut out = [first.to_le_bytes(), last.to_le_bytes()].concat();
+                put_varint(&mut out, u64::from(*sids.start()));
+                put_varint(&mut out, u64::from(*sids.end()));
+                out.push(u8::from(replica.is_some()));
+                out.extend(replica.iter().flat_map(|replica| replica.to_le_bytes()));
+                record(&out);
+            }
+        }
+    }
+
+    pub(super) fn read(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
+        let (hours, sids) = ((i64::from_le_bytes(r.array()?), i64::from_le_bytes(r.array()?)), read_sids(r)?);
+        let replica = if r.u8()? == 0 { None } else { Some(r.u64_le()?) };
+        self.0.entry(replica).or_default().insert(sids, hours);
+        Ok(())
+    }
+}
+
+/// Reads the first and the last ID of a range of series.
+pub(super) fn read_sids(r: &mut Reader<'_>) -> Result<RangeInclusive<u32>, Corruption> {
+    let sids = r.varint_u32()?..=r.varint_u32()?;
+    if sids.is_empty() { Err(Corruption::new("range of series IDs")) } else { Ok(sids) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn record_has_golden_bytes() {
+        let (mut unknown, mut read, mut records) = (UnknownSources::default(), UnknownSources::default(), Vec::new());
+        unknown.add(None, 0..=6, (1, 2));
+        unknown.add(Some(9), 2..=5, (4, 4));
+        unknown.add(Some(9), 2..=5, (3, 3));
+        unknown.write(|record| records.push(record.to_vec()));
+        let n = |n: u8| [n, 0, 0, 0, 0, 0, 0, 0];
+        assert_eq!(records, [[&n(1)[..], &n(2), &[0, 6, 0]].concat(), [&n(3)[..], &n(4), &[2, 5, 1], &n(9)].concat()]);
+        records.iter().for_each(|record| read.read(&mut Reader::new(record)).unwrap());
+        assert_eq!(read, unknown);
+        assert!(read.read(&mut Reader::new(&[&n(1)[..], &n(2), &[6, 0, 0]].concat())).is_err());
+    }
+
+    #[test]
+    fn each_series_has_its_own_hours_until_they_expire() {
+        let mut unknown = UnknownSources::default();
+        unknown.add(None, 0..=2, (1, 2));
+        unknown.add(None, 1..=1, (5, 5));
+        assert_eq!([0, 1, 2, 3].map(|sid| unknown.overlaps(7, sid, (3, 4))), [false, true, false, false]);
+        unknown.drop_before(3);
+        assert_eq!([0, 1].map(|sid| unknown.overlaps(7, sid, (1, 5))), [false, true]);
+        unknown.drop_before(6);
+        assert_eq!(unknown, UnknownSources::default());
+    }
+
+    #[test]
+    fn the_hours_of_too_many_replicas_count_for_all() {
+        let mut unknown = UnknownSources::default();
+        (0..REPLICAS_MAX as u64).for_each(|replica| unknown.add(Some(replica), 0..=0, (1, 1)));
+        (5000..5010).for_each(|replica| unknown.add(Some(replica), 0..=0, (2, 2)));
+        assert_eq!([1, 2].map(|hour| unknown.overlaps(9999, 0, (hour, hour))), [false, true]);
+        assert_eq!(unknown.0.len(), REPLICAS_MAX + 1);
+    }
+
+    proptest! {
+        #[test]
+        fn everything_stays_covered_within_the_bound(added in prop::collection::vec((0u32..200, 0u32..4, 0i64..50), 0..120)) {
+            let mut unknown = UnknownSources::default();
+            for (sid, more, hour) in &added {
+                unknown.add(Some(1), *sid..=sid + more, (*hour, *hour));
+                prop_assert!(unknown.0[&Some(1)].len() <= RANGES_OF_ONE_MAX);
+            }
+            for (sid, more, hour) in added {
+                prop_assert!((sid..=sid + more).all(|sid| unknown.overlaps(1, sid, (hour, hour))));
+            }
+        }
+    }
+}
