@@ -61,6 +61,7 @@ async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
     site.restart(0, &[]);
     site.await_cold(4).await;
     fs::rename(store.path().join(&folder), other.path().join(&folder)).unwrap();
+    assert!(site.refusal().await.contains("names another or an emptied store"));
     site.await_warning("names another or an emptied store").await;
     site.import(SERIES, 7..8).await;
     eventually_async("cooling fails", || async { site.status().await["lastError"].is_string().then_some(()) }).await;

@@ -125,3 +125,15 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
     assert_eq!(site.get(&range).await, expected);
     assert!(responses(&site.url(""), &site.remote_reads(), || ()).await == stream);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_reports_a_new_leader_that_cannot_check_its_objects() {
+    let mut site = Site::start(&[]).await;
+    site.cool("default").await;
+    site.bucket.lock().is_hanging = true;
+    site.up.kill(1..=1);
+    let has_warning = || async { site.get("/cluster/status").await.1["data"]["warnings"].to_string().contains("still checking") };
+    eventually_async("the status has the warning", || async { has_warning().await.then_some(()) }).await;
+    site.bucket.lock().is_hanging = false;
+    eventually_async("the warning ends", || async { (!has_warning().await).then_some(()) }).await;
+}

@@ -135,7 +135,17 @@ async fn connect(node: &StorageHandle, request: Request<'_>, owner: Owner, needs
         let runtime = tokio::runtime::Handle::current();
         Ok(Online { fetcher, days, runtime, deadline, cancelled: Arc::clone(cancelled), _pinned: (pinned, reservation) })
     };
-    let fetched = tokio::time::timeout_at(deadline, fetch).await.unwrap_or(Err(Failure::Timeout));
+    let diagnosed = async {
+        let fetched = fetch.await;
+        // All objects are missing from a folder that was unmounted since the last check.
+        if matches!(fetched, Err(Failure::Damaged(..)))
+            && let Err(error @ ColdError::WrongStore { .. }) = Box::pin(store::check(node)).await
+        {
+            return Err(error.into());
+        }
+        fetched
+    };
+    let fetched = tokio::time::timeout_at(deadline, diagnosed).await.unwrap_or(Err(Failure::Timeout));
     fetched.map(Some).map_err(|failure| failure.into_read_error(local, &lacking))
 }
 
