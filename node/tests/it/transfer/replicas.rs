@@ -83,7 +83,8 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
         fs::write(tools[0].path(name), text("unnamed", times) + "# EOF\n").unwrap();
     }
     assert_eq!(import(&tools[0], &["even"]), [10, 0, 0]);
-    tools[0].import(&["odd", "--ha-replica-name=a"]).expect(3, &["an import without a replica name"]);
+    let summary = tools[0].import(&["odd", "--ha-replica-name=a"]).expect(3, &[]).summary();
+    assert!(summary["conflicting"] == 10 && summary["examples"].to_string().contains("an import without a replica name"), "{summary}");
     assert_eq!(import(&tools[0], &["all", "--ha-replica-name=a"]), [10, 10, 0]);
 
     // A source of both replicas is imported again after it has got more of the first. The samples that filled its gap stay.
