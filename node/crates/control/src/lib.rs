@@ -13,5 +13,6 @@ pub mod recovery;
 pub mod scaler;
 pub mod silence;
 pub mod upkeep;
+mod zones;
 
 pub use handle::ControlHandle;

@@ -3,8 +3,8 @@
 
 use super::clock::Recorder;
 use super::planner::{self, Seen, Wanted};
-use super::scaler;
 use super::silence::Silence;
+use super::{scaler, zones};
 use crate::ControlHandle;
 use base::config::Config;
 use cluster::meta_client::{MetaError, propose, store_report};
@@ -47,6 +47,7 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
         let mut clock = Recorder::default();
         let mut led_since: Option<Instant> = None;
         let mut last_round = Instant::now();
+        let mut zone_mistake = None;
         let mut rounds = tokio::time::interval(ROUND);
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
@@ -59,6 +60,10 @@ pub fn run(node: Arc<ControlHandle>) -> BoxFuture<'static, ()> {
             refresh_peers(&node);
             if node.meta().get().removed_stores.contains_key(&store.0) {
                 return tracing::error!("{REMOVED}");
+            }
+            let before = std::mem::replace(&mut zone_mistake, zones::likely_mistake(&node.meta().get()));
+            if let Some((zone, other)) = zone_mistake.as_ref().filter(|_| zone_mistake != before) {
+                tracing::warn!(?zone, ?other, "these count as two zones; if they are one, correct --zone");
             }
             let leads = node.leads_meta_group();
             // After a pause of this process all others look silent: it counts anew.
