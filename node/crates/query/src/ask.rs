@@ -17,7 +17,7 @@ use storage::read::execute::{ExecuteSpec, Execution, Report, Streamed};
 use storage::read::fragment_service::ReadError;
 use storage::read::memory::Claim;
 use storage::read::route::Route;
-use storage::read::scatter::{error_of, rest_after, wait_for};
+use storage::read::scatter::{error_of, wait_for, wait_to_retry};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 
@@ -89,8 +89,7 @@ impl Question {
                     answer.stats.attempts = attempt + 1;
                     return Ok(answer);
                 }
-                Err(ReadError::Unavailable { .. }) if rest_after(node, &self.workspace, attempt, self.deadline).await => {}
-                Err(error) => return Err(error),
+                Err(error) => wait_to_retry(node, &self.workspace, error, attempt, self.deadline).await?,
             }
         }
         Err(ReadError::Cancelled)

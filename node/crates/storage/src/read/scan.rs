@@ -15,7 +15,7 @@ use super::downloads::{Downloaded, Downloads};
 use super::fragment_service::{KnownMap, ReadError, barrier_deadline, ready, storage_error};
 use super::memory::Claim;
 use super::route::Route;
-use super::scatter::rest_after;
+use super::scatter::wait_to_retry;
 use crate::StorageHandle;
 use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
@@ -96,13 +96,9 @@ pub async fn run(
             }
             _ => rpc::call(node, target, (step, may_download), &mut route, until).await,
         };
-        match &result {
-            Ok(scanned) => claim.downloads().add(scanned.downloaded),
-            Err(error) => claim.note_error(error),
-        }
-        if !(matches!(result, Err(ReadError::Unavailable { .. })) && rest_after(node, target.workspace, attempt, deadline).await) {
-            return result;
-        }
+        let Err(error) = result else { return result.inspect(|scanned| claim.downloads().add(scanned.downloaded)) };
+        claim.note_error(&error);
+        wait_to_retry(node, target.workspace, error, attempt, deadline).await?;
         attempt += 1;
     }
 }

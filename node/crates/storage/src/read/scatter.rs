@@ -118,26 +118,38 @@ async fn read_shard(
             Some(local) if attempt % 2 == 0 => read_local(node, local, spec.clone(), until, Arc::clone(&cancelled)).await,
             _ => read_remote(node, workspace, shard, &spec, &mut route, until).await,
         };
-        if let (Err(error), Some(claim)) = (&result, &spec.memory) {
-            claim.note_error(error);
+        let Err(error) = result else { return result };
+        if let Some(claim) = &spec.memory {
+            claim.note_error(&error);
         }
-        if !(matches!(result, Err(ReadError::Unavailable { .. })) && rest_after(node, workspace, attempt, deadline).await) {
-            return result;
-        }
+        wait_to_retry(node, workspace, error, attempt, deadline).await?;
     }
     Err(ReadError::Cancelled)
 }
 
-/// Waits before a shard is asked again, the first attempt having been number 0. Says no if that makes no sense: the deadline is near, or
-/// the keys of the workspace cannot be had, so that its replicas do not open, and who waited would hold a place that others want.
-pub async fn rest_after(node: &StorageHandle, workspace: &str, attempt: usize, deadline: Instant) -> bool {
+/// Waits before a shard is asked again after `error`. The first attempt is number 0.
+///
+/// # Errors
+/// Another attempt cannot succeed, and the read would only hold its query slot: the error is final, the deadline is near, the keys of the
+/// workspace are unavailable, or the shard no longer exists.
+pub async fn wait_to_retry(
+    node: &StorageHandle,
+    workspace: &str,
+    error: ReadError,
+    attempt: usize,
+    deadline: Instant,
+) -> Result<(), ReadError> {
+    let ReadError::Unavailable { shard, .. } = error else { return Err(error) };
     let backoff = BACKOFF.nth(attempt);
     let is_locked = attempt >= KEYLESS_ATTEMPTS && node.keys().is_out_of_reach(&WorkspaceId::new(workspace));
     if is_locked || Instant::now() + backoff >= deadline {
-        return false;
+        return Err(error);
     }
     tokio::time::sleep(backoff).await;
-    true
+    if node.meta().get().record(shard).is_none() {
+        return Err(ReadError::Unavailable { shard, reason: "its workspace was deleted, or all its samples have expired".to_owned() });
+    }
+    Ok(())
 }
 
 /// One attempt may not eat the whole deadline: a replica that hangs is left for another.
