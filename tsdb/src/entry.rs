@@ -141,7 +141,7 @@ pub struct PartKey {
     pub batch_id: u128,
     /// Hash of the part's rows as the router sent them.
     pub hash: u64,
-    /// Newest generation that the router knew.
+    /// The generation by which the router has placed the rows.
     pub generation: u64,
 }
 

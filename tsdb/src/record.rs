@@ -90,7 +90,15 @@ impl Value {
     pub(crate) fn content(&self) -> Content {
         match self {
             Self::Float(value) => Content::Float(value.to_bits()),
-            Self::Histogram(histogram) => Content::Histogram(hash_of(histogram)),
+            Self::Histogram(histogram) => Content::Histogram(hash_of(histogram, |_| true)),
+        }
+    }
+
+    /// As [`Self::content`], but empty buckets do not count. Prometheus adds them so that the histograms of a chunk have one layout.
+    pub(crate) fn content_without_empty_buckets(&self) -> Content {
+        match self {
+            Self::Float(_) => self.content(),
+            Self::Histogram(histogram) => Content::Histogram(hash_of(histogram, |bucket| bucket != 0.0)),
         }
     }
 
@@ -103,8 +111,8 @@ impl Value {
     }
 }
 
-/// Hash of buckets with their indices, counts and sum: of what [`FloatHistogram::equals`] compares.
-fn hash_of(histogram: &FloatHistogram) -> u64 {
+/// Hash of buckets with their indices, counts and sum: of what [`FloatHistogram::equals`] compares, if it `includes` every bucket.
+fn hash_of(histogram: &FloatHistogram, includes: impl Fn(f64) -> bool) -> u64 {
     if histogram.is_stale() {
         return STALE_NAN_BITS;
     }
@@ -117,13 +125,15 @@ fn hash_of(histogram: &FloatHistogram) -> u64 {
     }
     let sides = [(&histogram.positive_spans, &histogram.positive_buckets), (&histogram.negative_spans, &histogram.negative_buckets)];
     for (spans, buckets) in sides {
-        bytes.extend_from_slice(&(buckets.len() as u64).to_le_bytes());
+        bytes.extend_from_slice(&(buckets.iter().filter(|bucket| includes(**bucket)).count() as u64).to_le_bytes());
         let (mut index, mut buckets) = (0i32, buckets.iter());
         for span in spans {
             index = index.wrapping_add(span.offset);
             for bucket in buckets.by_ref().take(span.length as usize) {
-                bytes.extend_from_slice(&index.to_le_bytes());
-                bytes.extend_from_slice(&bucket.to_bits().to_le_bytes());
+                if includes(*bucket) {
+                    bytes.extend_from_slice(&index.to_le_bytes());
+                    bytes.extend_from_slice(&bucket.to_bits().to_le_bytes());
+                }
                 index = index.wrapping_add(1);
             }
         }

@@ -30,7 +30,7 @@ pub(crate) use pages::{PAGE_BYTES, PageWriter, Restored, read_page};
 pub(crate) use ring::BatchRing;
 pub(crate) use tombstones::{Deleted, Tombstone, Tombstones};
 
-use crate::entry::{Limits, RulesVersion};
+use crate::entry::{Limits, PartKey, RulesVersion};
 use crate::head::{CowVec, NO_SERIES, SeriesTable, join};
 use crate::metadata::Families;
 use crate::postings::Pair;
@@ -188,13 +188,18 @@ impl Replicated {
         }
     }
 
+    /// Returns the generation by which the router has placed a part, for [`ShardMap::takes`]. Before version 3, it does not count.
+    pub(crate) fn routed_by(&self, key: &PartKey) -> u64 {
+        if self.rules_version >= RulesVersion::V3 { key.generation } else { u64::MAX }
+    }
+
     /// Applies the entry `index` that enables `version`. The days that were stored before version 2 get that entry as their version.
     pub(crate) fn enable_version(&mut self, version: RulesVersion, index: u64) {
         let unversioned = self.bounds.filter(|_| self.rules_version < RulesVersion::V2);
         // Earlier imports have not recorded their HA replicas.
         let begins_v3 = self.rules_version < RulesVersion::V3 && version >= RulesVersion::V3;
         if let Some((bounds, last_sid)) = self.bounds.zip(self.next_sid.checked_sub(1)).filter(|_| begins_v3 && self.imported_samples > 0) {
-            Arc::make_mut(&mut self.import_sources).add_unknown(0..=last_sid, bounds);
+            Arc::make_mut(&mut self.import_sources).unknown.add(None, 0..=last_sid, bounds);
         }
         self.set_rules(version, self.ha_failover_timeout_ms);
         if let Some((first_ms, last_ms)) = unversioned {

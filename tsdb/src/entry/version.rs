@@ -29,6 +29,8 @@ pub enum RulesVersion {
     /// - A shard counts its series before its first generation has begun.
     /// - A part can come from a scrape, whose duplicates do not count as refused in the usage.
     /// - Days can be cold.
+    /// - A sample that was routed by an earlier generation than its own must belong to the shard in the one before its own too.
+    /// - An import ignores empty buckets when it compares histograms, and records the HA replicas of its samples.
     V3 = 3,
 }
 

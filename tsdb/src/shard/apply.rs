@@ -283,7 +283,8 @@ impl Shard {
         if left_out.is_some_and(|left_out| is_taken || left_out.seen_rev != replicated.map.seen_rev) {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
         }
-        let writer = Writer::new(self, log_index, &created, is_taken).with_origin(origin, replicated.map.placement_key);
+        let writer = Writer::new(self, log_index, &created, is_taken, replicated.routed_by(&key));
+        let writer = writer.with_origin(origin, replicated.map.placement_key);
         let Written { mut verdict, shortest_distance_ms } =
             writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
         if let (Origin::Twin(twin), Some(distance_ms)) = (origin, shortest_distance_ms)

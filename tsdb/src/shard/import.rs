@@ -19,7 +19,7 @@ use crate::chunk::{PageCoder, Samples};
 use crate::entry::{Budget, Created, PartKey, RulesVersion};
 use crate::head::{EncodedPage, Line, Series, content_at, join};
 use crate::import::{Batch, BatchPage, BatchSeries, Run};
-use crate::record::{Content, Record};
+use crate::record::{Content, Record, Value};
 use crate::rows::labels_of;
 use crate::state::{Deleted, Replicated, is_on};
 use crate::store::Day;
@@ -54,7 +54,7 @@ impl Shard {
         if let Some(verdict) = state.ring.get(&key) {
             return Ok(verdict.clone());
         }
-        if !batch.series.iter().all(|series| self.is_placed_here(state, series)) {
+        if !batch.series.iter().all(|series| self.is_placed_here(state, series, state.routed_by(&key))) {
             return Ok(PartVerdict { stale_rows: vec![0], ..PartVerdict::default() });
         }
         if state.cold.has(batch.day) {
@@ -87,10 +87,11 @@ impl Shard {
     }
 
     /// Whether every generation that overlaps the series' samples puts it on this shard (`invariants.md` C8).
-    fn is_placed_here(&self, state: &Replicated, series: &BatchSeries<'_>) -> bool {
+    fn is_placed_here(&self, state: &Replicated, series: &BatchSeries<'_>, routed_by: u64) -> bool {
         let (first_ms, last_ms) = series.range();
         let mut later = state.map.generations.iter().filter(|generation| first_ms < generation.from_ms && generation.from_ms <= last_ms);
-        state.map.places(self.id, series.placement, first_ms) && later.all(|generation| is_on(generation, self.id, series.placement))
+        state.map.takes(self.id, (series.placement, routed_by), first_ms)
+            && later.all(|generation| is_on(generation, self.id, series.placement))
     }
 }
 
@@ -108,6 +109,8 @@ struct Importer<'a> {
     quota: Option<Budget>,
     /// The timestamps that are neither expired nor too far in the future.
     admitted_ms: RangeInclusive<Timestamp>,
+    /// By what imported and stored samples are compared.
+    content_of: fn(&Value) -> Content,
     verdict: PartVerdict,
     /// The position of the current series in the batch.
     ordinal: u32,
@@ -128,6 +131,7 @@ impl<'a> Importer<'a> {
             day,
             quota,
             admitted_ms: oldest_ms..=state.time_ms.saturating_add(FUTURE_MS_MAX),
+            content_of: if state.rules_version >= RulesVersion::V3 { Value::content_without_empty_buckets } else { Value::content },
             verdict: PartVerdict::default(),
             ordinal: 0,
             written: None,
@@ -150,7 +154,7 @@ impl<'a> Importer<'a> {
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
         let (sid, mut pages) = (existing.sid.unwrap_or(state.next_sid), Vec::with_capacity(series.pages.len()));
         for page in &series.pages {
-            let present = existing.within((page.first_ms, page.last_ms), &deleted, &mut self.coder)?;
+            let present = existing.within((page.first_ms, page.last_ms), &deleted, &mut self.coder, self.content_of)?;
             if present.is_empty()
                 && comparison.duplicates.is_empty()
                 && self.admitted_ms.contains(&page.first_ms)
@@ -173,7 +177,7 @@ impl<'a> Importer<'a> {
         if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
             self.note_source(state, (series, sid), hours, &comparison.foreign);
             if series.ha_replica.is_none() && state.rules_version >= RulesVersion::V3 {
-                Arc::make_mut(&mut state.import_sources).add_unknown(sid..=sid, range_ms);
+                Arc::make_mut(&mut state.import_sources).unknown.add(None, sid..=sid, range_ms);
             }
         }
         self.ordinal += 1;
@@ -203,7 +207,7 @@ impl<'a> Importer<'a> {
             let kind = match present.peek().filter(|(t, _)| *t == timestamp_ms) {
                 _ if timestamp_ms < *self.admitted_ms.start() => Refusal::TooOld,
                 _ if timestamp_ms > *self.admitted_ms.end() => Refusal::TooFarInFuture,
-                Some((_, content)) if content.is_same(record.value.content()) => {
+                Some((_, content)) if content.is_same((self.content_of)(&record.value)) => {
                     self.verdict.unchanged += 1;
                     continue;
                 }

@@ -55,6 +55,8 @@ pub(super) struct Writer<'a> {
     continuing: Continuing,
     /// Whether samples of series that were accepted once may belong elsewhere.
     checks_known: bool,
+    /// See [`Replicated::routed_by`].
+    routed_by: u64,
     /// Whether samples are taken: those of a sender that the shard does not follow are passed over.
     is_taken: bool,
     /// The hash of the sender's HA replica, as imports name it.
@@ -74,7 +76,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(shard: &'a Shard, log_index: u64, created: &'a [Created<'a>], is_taken: bool) -> Self {
+    pub(super) fn new(shard: &'a Shard, log_index: u64, created: &'a [Created<'a>], is_taken: bool, routed_by: u64) -> Self {
         Self {
             shard,
             log_index,
@@ -82,6 +84,7 @@ impl<'a> Writer<'a> {
             targets: Targets::default(),
             continuing: Continuing::default(),
             checks_known: true,
+            routed_by,
             is_taken,
             replica: None,
             has_changed_sources: false,
@@ -179,19 +182,19 @@ impl<'a> Writer<'a> {
         if state.map.always_places(self.shard.id, placement) || planted::is(Bug::RowsBeyondFence) {
             return Ok(false);
         }
-        let mut ahead = rows.clone();
+        let (mut ahead, is_here) = (rows.clone(), |t| state.map.takes(self.shard.id, (placement, self.routed_by), t));
         for _ in 0..row.samples {
             let sample = ahead.next_sample().map_err(EntryError::from)?;
-            if !state.map.places(self.shard.id, placement, sample.timestamp_ms) {
+            if !is_here(sample.timestamp_ms) {
                 return Ok(true);
             }
         }
         let (mut has_samples, mut has_misplaced_exemplar) = (row.samples > 0, false);
         for _ in 0..row.records {
             match ahead.next_record().map_err(EntryError::from)? {
-                Item::Sample(record) if !state.map.places(self.shard.id, placement, record.timestamp_ms) => return Ok(true),
+                Item::Sample(record) if !is_here(record.timestamp_ms) => return Ok(true),
                 Item::Sample(_) => has_samples = true,
-                Item::Exemplar(exemplar) => has_misplaced_exemplar |= !state.map.places(self.shard.id, placement, exemplar.timestamp_ms),
+                Item::Exemplar(exemplar) => has_misplaced_exemplar |= !is_here(exemplar.timestamp_ms),
             }
         }
         // Exemplars follow the samples of their row. Without samples, their own timestamps place them.

@@ -11,10 +11,8 @@ use super::import_unknown::{UnknownSources, read_sids};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_varint};
 use model::Timestamp;
-use model::replicas::COVERED_MS_MAX;
 use rangemap::RangeInclusiveMap;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -29,6 +27,11 @@ pub(crate) type Minutes = u64;
 /// Returns the number of the hour that contains a timestamp.
 pub(crate) fn hour_of(timestamp_ms: Timestamp) -> i64 {
     timestamp_ms.div_euclid(HOUR_MS)
+}
+
+/// Returns the first and the last timestamp of an hour.
+fn times_of(hour: i64) -> (Timestamp, Timestamp) {
+    (hour * HOUR_MS, (hour + 1) * HOUR_MS - 1)
 }
 
 /// Returns the minute of its hour that contains a timestamp.
@@ -56,7 +59,8 @@ struct Hour {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ImportSources {
     hours: BTreeMap<i64, Hour>,
-    pub(super) unknown: UnknownSources,
+    /// Where `hours` is incomplete.
+    pub(crate) unknown: UnknownSources,
 }
 
 impl ImportSources {
@@ -68,18 +72,6 @@ impl ImportSources {
     /// Returns the replicas that have imported samples of a series in an hour, as far as they are known.
     pub(crate) fn of(&self, sid: u32, hour: i64) -> &[Source] {
         self.hours.get(&hour).and_then(|hour| hour.ranges.get(&sid)).map_or(&[], Vec::as_slice)
-    }
-
-    /// Whether the stored samples of a series that can cover a timestamp may be of `replica`, although [`Self::of`] does not say so.
-    pub(crate) fn is_unknown(&self, replica: u64, sid: u32, timestamp_ms: Timestamp) -> bool {
-        let (first_ms, last_ms) =
-            (timestamp_ms.saturating_sub_unsigned(COVERED_MS_MAX), timestamp_ms.saturating_add_unsigned(COVERED_MS_MAX));
-        self.unknown.overlaps(replica, sid, (hour_of(first_ms), hour_of(last_ms)))
-    }
-
-    /// Records that some series, at least one, may have samples of any replica in a range of time.
-    pub(crate) fn add_unknown(&mut self, sids: RangeInclusive<u32>, (first_ms, last_ms): (Timestamp, Timestamp)) {
-        self.unknown.add(None, sids, (hour_of(first_ms), hour_of(last_ms)));
     }
 
     /// Records that a series got samples in `minutes` of an hour, from `sender` if that is a replica. Call [`Self::shrink`] at the end of
@@ -98,7 +90,7 @@ impl ImportSources {
             None => sources.push(source),
         }
         if sources.len() > REPLICAS_MAX {
-            self.unknown.add(Some(sources.remove(0).replica), sid..=sid, (hour, hour));
+            self.unknown.add(Some(sources.remove(0).replica), sid..=sid, times_of(hour));
         }
         self.set((sid, hour), sources, log_index);
     }
@@ -125,14 +117,14 @@ impl ImportSources {
             let hour = self.hours.remove(&number).unwrap_or_default();
             ranges -= hour.ranges.len();
             for (sids, sources) in hour.ranges {
-                sources.iter().for_each(|source| self.unknown.add(Some(source.replica), sids.clone(), (number, number)));
+                sources.iter().for_each(|source| self.unknown.add(Some(source.replica), sids.clone(), times_of(number)));
             }
         }
     }
 
     pub(crate) fn drop_before(&mut self, timestamp_ms: Timestamp) {
         self.hours = self.hours.split_off(&hour_of(timestamp_ms));
-        self.unknown.drop_before(hour_of(timestamp_ms));
+        self.unknown.drop_before(timestamp_ms);
     }
 
     pub(super) fn write(&self, mut record: impl FnMut(&[u8])) {
@@ -181,13 +173,6 @@ mod tests {
     }
 
     #[test]
-    fn unknown_samples_reach_into_the_next_hour() {
-        let mut sources = ImportSources::default();
-        sources.add_unknown(0..=0, (0, HOUR_MS - 1));
-        assert_eq!([2, 3].map(|minutes| sources.is_unknown(1, 0, HOUR_MS + minutes * MINUTE_MS)), [true, false]);
-    }
-
-    #[test]
     fn the_hour_that_was_imported_longest_ago_is_forgotten() {
         let mut sources = ImportSources::default();
         sources.add_source((0, 7), ONE, 1);
@@ -195,7 +180,7 @@ mod tests {
         sources.shrink();
         assert_eq!([7, 6].map(|hour| sources.of(0, hour)), [&[][..], &[ONE]]);
         assert_eq!(
-            [(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.unknown.overlaps(replica, 0, (hour, hour))),
+            [(1, 7), (1, 6), (2, 7)].map(|(replica, hour)| sources.unknown.contains(replica, 0, hour * HOUR_MS)),
             [true, false, false]
         );
         sources.drop_before(8 * HOUR_MS);
@@ -207,7 +192,7 @@ mod tests {
         let mut sources = ImportSources::default();
         (0..5).for_each(|replica| sources.add_source((0, 0), Source { replica, foreign: 0 }, 1));
         assert_eq!(sources.of(0, 0).iter().map(|source| source.replica).collect::<Vec<_>>(), [1, 2, 3, 4]);
-        assert_eq!([0, 1].map(|replica| sources.is_unknown(replica, 0, 0)), [true, false]);
+        assert_eq!([0, 1].map(|replica| sources.unknown.contains(replica, 0, 0)), [true, false]);
     }
 
     proptest! {

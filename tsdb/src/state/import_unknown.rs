@@ -1,14 +1,16 @@
-//! The series and hours whose stored samples may be of an HA replica, although `import_sources` does not show it.
+//! The series and times whose stored samples may be of an HA replica, although `import_sources` does not show it.
 //!
 //! These are the samples of imports that named no replica, which include restores, and the hours that `import_sources` has forgotten. To
 //! stay within its bound, this state may cover more, but never less.
 //!
 //! ```text
-//! record: first hour i64 | last hour i64 | first series ID n | last series ID n | has replica u8 | replica u64?
+//! record: first_ms i64 | last_ms i64 | first series ID n | last series ID n | has replica u8 | replica u64?
 //! ```
 
 use crate::error::Corruption;
+use crate::head::join;
 use crate::wire::{Reader, put_varint};
+use model::Timestamp;
 use rangemap::RangeInclusiveMap;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -20,43 +22,54 @@ const RANGES_OF_ONE_MAX: usize = 16;
 /// The ranges of series IDs that count for all replicas.
 const RANGES_OF_ALL_MAX: usize = 4096;
 
-/// The numbers of the first and the last hour.
-pub(super) type Hours = (i64, i64);
+/// The first and the last timestamp.
+type TimeRange = (Timestamp, Timestamp);
+type Ranges = RangeInclusiveMap<u32, TimeRange>;
 
-fn hull(a: Hours, b: Hours) -> Hours {
-    (a.0.min(b.0), a.1.max(b.1))
+/// Joins pairs of neighbors that have at most `gap_max` series between them.
+fn join_neighbors(ranges: &mut Ranges, gap_max: u32) {
+    let mut all = std::mem::take(ranges).into_iter().peekable();
+    while let Some((sids, times)) = all.next() {
+        match all.next_if(|(next, _)| next.start() - sids.end() - 1 <= gap_max) {
+            Some((next, (first_ms, last_ms))) => ranges.insert(*sids.start()..=*next.end(), join(Some(times), first_ms, last_ms)),
+            None => ranges.insert(sids, times),
+        }
+    }
 }
 
 /// See the module documentation. The key `None` stands for all replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct UnknownSources(BTreeMap<Option<u64>, RangeInclusiveMap<u32, Hours>>);
+pub(crate) struct UnknownSources(BTreeMap<Option<u64>, Ranges>);
 
 impl UnknownSources {
-    /// Whether a series may have samples of `replica` in one of `hours`.
-    pub(super) fn overlaps(&self, replica: u64, sid: u32, hours: Hours) -> bool {
+    /// Whether the samples of a series around a timestamp may be of `replica`.
+    pub(crate) fn contains(&self, replica: u64, sid: u32, timestamp_ms: Timestamp) -> bool {
         let mut found = [Some(replica), None].into_iter().filter_map(|key| self.0.get(&key)?.get(&sid));
-        found.any(|(first, last)| *first <= hours.1 && hours.0 <= *last)
+        found.any(|(first_ms, last_ms)| (*first_ms..=*last_ms).contains(&timestamp_ms))
     }
 
-    /// Records that some series, at least one, may have samples of `replica` in `hours`.
-    pub(super) fn add(&mut self, replica: Option<u64>, sids: RangeInclusive<u32>, hours: Hours) {
+    /// Records that some series, at least one, may have samples of `replica`, or of any, in a range of time.
+    pub(crate) fn add(&mut self, replica: Option<u64>, sids: RangeInclusive<u32>, (first_ms, last_ms): TimeRange) {
         let replica = replica.filter(|_| self.0.len() < REPLICAS_MAX || self.0.contains_key(&replica));
         let ranges = self.0.entry(replica).or_default();
         let within = |range: &RangeInclusive<u32>| *range.start().max(sids.start())..=*range.end().min(sids.end());
-        let widened: Vec<_> = ranges.overlapping(&sids).map(|(range, before)| (within(range), hull(*before, hours))).collect();
-        ranges.insert(sids, hours);
+        let widened = ranges.overlapping(&sids).map(|(range, before)| (within(range), join(Some(*before), first_ms, last_ms)));
+        let widened: Vec<_> = widened.collect();
+        ranges.insert(sids, (first_ms, last_ms));
         ranges.extend(widened);
-        while ranges.len() > replica.map_or(RANGES_OF_ALL_MAX, |_| RANGES_OF_ONE_MAX) {
-            // Neighbors were created at about the same time, so their hours are similar.
-            let all: Vec<_> = std::mem::take(ranges).into_iter().collect();
-            let pairs = all.chunks(2).map(|pair| (&pair[0], &pair[pair.len() - 1]));
-            ranges.extend(pairs.map(|(a, b)| (*a.0.start()..=*b.0.end(), hull(a.1, b.1))));
+        let (ranges_max, mut gap_max) = (replica.map_or(RANGES_OF_ALL_MAX, |_| RANGES_OF_ONE_MAX), 0u32);
+        if ranges.len() > ranges_max {
+            // Neighbors were created at about the same time, so their times are similar. Series between them are included last.
+            while ranges.len() > ranges_max / 4 * 3 {
+                join_neighbors(ranges, gap_max);
+                gap_max = gap_max.saturating_mul(4).saturating_add(1);
+            }
         }
     }
 
-    pub(super) fn drop_before(&mut self, hour: i64) {
+    pub(super) fn drop_before(&mut self, timestamp_ms: Timestamp) {
         self.0.retain(|_, ranges| {
-            *ranges = std::mem::take(ranges).into_iter().filter(|(_, (_, last))| *last >= hour).collect();
+            *ranges = std::mem::take(ranges).into_iter().filter(|(_, (_, last_ms))| *last_ms >= timestamp_ms).collect();
             !ranges.is_empty()
         });
     }
@@ -75,9 +88,9 @@ impl UnknownSources {
     }
 
     pub(super) fn read(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
-        let (hours, sids) = ((i64::from_le_bytes(r.array()?), i64::from_le_bytes(r.array()?)), read_sids(r)?);
+        let (times, sids) = ((i64::from_le_bytes(r.array()?), i64::from_le_bytes(r.array()?)), read_sids(r)?);
         let replica = if r.u8()? == 0 { None } else { Some(r.u64_le()?) };
-        self.0.entry(replica).or_default().insert(sids, hours);
+        self.0.entry(replica).or_default().insert(sids, times);
         Ok(())
     }
 }
@@ -108,36 +121,44 @@ mod tests {
     }
 
     #[test]
-    fn each_series_has_its_own_hours_until_they_expire() {
+    fn each_series_has_its_own_times_until_they_expire() {
         let mut unknown = UnknownSources::default();
         unknown.add(None, 0..=2, (1, 2));
         unknown.add(None, 1..=1, (5, 5));
-        assert_eq!([0, 1, 2, 3].map(|sid| unknown.overlaps(7, sid, (3, 4))), [false, true, false, false]);
+        assert_eq!([0, 1, 2, 3].map(|sid| unknown.contains(7, sid, 3)), [false, true, false, false]);
         unknown.drop_before(3);
-        assert_eq!([0, 1].map(|sid| unknown.overlaps(7, sid, (1, 5))), [false, true]);
+        assert_eq!([0, 1].map(|sid| unknown.contains(7, sid, 2)), [false, true]);
         unknown.drop_before(6);
         assert_eq!(unknown, UnknownSources::default());
     }
 
     #[test]
-    fn the_hours_of_too_many_replicas_count_for_all() {
+    fn the_times_of_too_many_replicas_count_for_all() {
         let mut unknown = UnknownSources::default();
         (0..REPLICAS_MAX as u64).for_each(|replica| unknown.add(Some(replica), 0..=0, (1, 1)));
         (5000..5010).for_each(|replica| unknown.add(Some(replica), 0..=0, (2, 2)));
-        assert_eq!([1, 2].map(|hour| unknown.overlaps(9999, 0, (hour, hour))), [false, true]);
+        assert_eq!([1, 2].map(|t| unknown.contains(9999, 0, t)), [false, true]);
         assert_eq!(unknown.0.len(), REPLICAS_MAX + 1);
+    }
+
+    #[test]
+    fn series_between_long_runs_stay_known_at_the_bound() {
+        let mut unknown = UnknownSources::default();
+        (0..30_000).filter(|sid| sid % 3000 != 7).for_each(|sid| unknown.add(None, sid..=sid, (0, i64::from(sid))));
+        assert!((0..30_000).all(|sid| unknown.contains(1, sid, 0) == (sid % 3000 != 7)));
+        assert!(unknown.0[&None].len() <= RANGES_OF_ALL_MAX);
     }
 
     proptest! {
         #[test]
         fn everything_stays_covered_within_the_bound(added in prop::collection::vec((0u32..200, 0u32..4, 0i64..50), 0..120)) {
             let mut unknown = UnknownSources::default();
-            for (sid, more, hour) in &added {
-                unknown.add(Some(1), *sid..=sid + more, (*hour, *hour));
+            for (sid, more, t) in &added {
+                unknown.add(Some(1), *sid..=sid + more, (*t, *t));
                 prop_assert!(unknown.0[&Some(1)].len() <= RANGES_OF_ONE_MAX);
             }
-            for (sid, more, hour) in added {
-                prop_assert!((sid..=sid + more).all(|sid| unknown.overlaps(1, sid, (hour, hour))));
+            for (sid, more, t) in added {
+                prop_assert!((sid..=sid + more).all(|sid| unknown.contains(1, sid, t)));
             }
         }
     }

@@ -11,7 +11,7 @@
 //!          | 16 time of early eviction | 17 day and number of imported series   (only after `EvictBefore` and `LimitedImport`)
 //!          | 20 range of forgotten series IDs                 (only after `ForgetSeries`)
 //!          | 21 HA replica that an import stored last (see `import_elections`) | 19 HA replica of stored samples (see `import_sources`)
-//!          | 22 hours with samples of unknown HA replicas (see `import_unknown`)
+//!          | 22 times with samples of unknown HA replicas (see `import_unknown`)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //! ```
 //!

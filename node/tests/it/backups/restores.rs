@@ -290,7 +290,7 @@ async fn an_import_reports_samples_that_yield_to_restored_ones() {
     let new = Site::start(1, &[folder_flag(&store)]);
     new.operator.job("restore");
     let odd = import(&new, 1, 2).await;
-    assert_eq!([&odd["stored"], &odd["deduplicated"], &odd["conflicting"]], [0, 0, 20], "{odd}");
+    assert_eq!([&odd["stored"], &odd["deduplicated"], &odd["conflicting"]], [0, 1, 19], "{odd}");
     assert!(text(&odd["examples"]["conflicting"]).contains("HA replica is not known"), "{odd}");
     let all = import(&new, 0, 1).await;
     assert_eq!([&all["stored"], &all["present"], &all["conflicting"]], [20, 20, 0], "{all}");

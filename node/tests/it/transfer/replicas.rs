@@ -77,16 +77,6 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
         assert_eq!(stored_times(&tools[0], metric), all);
     }
 
-    // The first half comes without a name, so the second may be of the same server or of another.
-    let [even, odd] = [0, 1].map(|from| all.iter().copied().skip(from).step_by(2).collect::<Vec<_>>());
-    for (name, times) in [("even", &even), ("odd", &odd), ("all", &all)] {
-        fs::write(tools[0].path(name), text("unnamed", times) + "# EOF\n").unwrap();
-    }
-    assert_eq!(import(&tools[0], &["even"]), [10, 0, 0]);
-    let summary = tools[0].import(&["odd", "--ha-replica-name=a"]).expect(3, &[]).summary();
-    assert!(summary["conflicting"] == 10 && summary["examples"].to_string().contains("an import without a replica name"), "{summary}");
-    assert_eq!(import(&tools[0], &["all", "--ha-replica-name=a"]), [10, 10, 0]);
-
     // A source of both replicas is imported again after it has got more of the first. The samples that filled its gap stay.
     let other = minutes(t + 20_000, 0..20);
     for (own, counts) in [(&all[..10], [20, 0, 10]), (&all[..], [0, 10, 30])] {
@@ -118,4 +108,29 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
     for (node, metric) in ["posted", "external", "labeled", "snapshots", "mixed"].into_iter().enumerate() {
         assert_eq!(stored_times(&tools[node % 3], metric), merged, "{metric}");
     }
+}
+
+#[test]
+fn samples_without_a_replica_never_hide_those_of_a_named_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0s"]);
+    up.wait_ready();
+    let (tool, t) = (Tool::new(&up.urls()[0]), midnight(3));
+    let all = minutes(t, 0..20);
+
+    // The first half comes without a name, so the second may be of the same server or of another.
+    let [even, odd] = [0, 1].map(|from| all.iter().copied().skip(from).step_by(2).collect::<Vec<_>>());
+    for (name, times) in [("even", &even), ("odd", &odd)] {
+        fs::write(tool.path(name), text("unnamed", times) + "# EOF\n").unwrap();
+    }
+    assert_eq!(import(&tool, &["even"]), [10, 0, 0]);
+    let summary = tool.import(&["odd", "--ha-replica-name=a"]).expect(3, &[]).summary();
+    assert!(summary["conflicting"] == 9 && summary["examples"].to_string().contains("an import without a replica name"), "{summary}");
+    assert_eq!(import(&tool, &["odd"]), [10, 0, 0]);
+
+    // In one command, series without the replica label only fill the gaps of those that have it.
+    fs::write(tool.path("named"), text("partly{ha=\"a\"}", &all) + "# EOF\n").unwrap();
+    fs::write(tool.path("unnamed"), text("partly", &minutes(t + 20_000, 0..19)) + "# EOF\n").unwrap();
+    assert_eq!(import(&tool, &["named", "--replica-label=ha"]), [20, 0, 0]);
+    assert_eq!(import(&tool, &["named", "unnamed", "--replica-label=ha"]), [0, 20, 19]);
 }

@@ -4,7 +4,7 @@ use crate::chunk::{PageCoder, Samples};
 use crate::error::{Corruption, StoreError};
 use crate::head::{EncodedPage, HeadChunk, OutOfOrder, join};
 use crate::import::{BatchPage, BatchSeries};
-use crate::record::Content;
+use crate::record::{Content, Value};
 use crate::select::Source;
 use crate::shard::Shard;
 use crate::state::Deleted;
@@ -124,6 +124,7 @@ impl<'a> Existing<'a> {
         (from_ms, to_ms): (Timestamp, Timestamp),
         deleted: &Deleted,
         coder: &mut PageCoder,
+        content_of: fn(&Value) -> Content,
     ) -> Result<&[(Timestamp, Content)], Corruption> {
         let Self { chunks, stored, samples, found, .. } = self;
         found.clear();
@@ -133,7 +134,7 @@ impl<'a> Existing<'a> {
             let floats = samples.ts.iter().zip(&samples.values).filter(|(t, _)| is_visible(**t));
             found.extend(floats.map(|(t, value)| (*t, Content::Float(value.to_bits()))));
             let records = samples.records.iter().filter(|record| is_visible(record.timestamp_ms));
-            found.extend(records.map(|record| (record.timestamp_ms, record.value.content())));
+            found.extend(records.map(|record| (record.timestamp_ms, content_of(&record.value))));
             samples.clear();
         };
         for (stored, log_index) in stored.iter().filter(|(stored, _)| overlaps(stored.first_ms, stored.last_ms)) {

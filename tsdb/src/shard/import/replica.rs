@@ -31,7 +31,7 @@ pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: T
 
 /// Whether the stored samples around a timestamp may be of the series' own replica, although that is not recorded.
 pub(super) fn is_source_unknown(state: &Replicated, (series, sid): (&BatchSeries<'_>, u32), timestamp_ms: Timestamp) -> bool {
-    replica_of(series).is_some_and(|replica| state.import_sources.is_unknown(replica, sid, timestamp_ms))
+    replica_of(series).is_some_and(|replica| state.import_sources.unknown.contains(replica, sid, timestamp_ms))
 }
 
 /// Minutes by the number of their hour.
@@ -68,7 +68,7 @@ impl Importer<'_> {
         let deleted = state.tombstones.of(&labels_of(series.labels)?);
         let (first_ms, last_ms) = extended(series, REACH_MS);
         // Each replica of the shard removes the parts of a dropped or cold day at its own time.
-        let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder)?;
+        let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder, self.content_of)?;
         self.replay += REPLAY_PER_TIMESTAMP * found.len() as u32;
         let (mut stored, mut foreign) = (Vec::new(), Hours::new());
         for samples in found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {

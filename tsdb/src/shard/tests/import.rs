@@ -244,3 +244,22 @@ fn c1_imports_see_every_sample_while_checkpoints_move_them() {
     });
     assert_eq!(found[1..], [(140, 140, 0); 29]);
 }
+
+#[test]
+fn empty_buckets_do_not_make_a_histogram_conflict_from_version_3_on() {
+    for (version, unchanged) in [(RulesVersion::V2, 0), (RulesVersion::V3, 1)] {
+        let mut replica = Replica::new();
+        replica.apply(entry::enable_version(version));
+        let mut import = |offset: i32, buckets: &[f64]| {
+            let (positive_spans, positive_buckets) = (vec![Span { offset, length: buckets.len() as u32 }], buckets.to_vec());
+            let histogram = FloatHistogram { count: 2.0, positive_spans, positive_buckets, ..FloatHistogram::default() };
+            let record = Record { timestamp_ms: T0 - HOUR, start_ms: 0, value: Value::Histogram(Arc::new(histogram)) };
+            let payload = imports(T0, replica.log.len() as u128, &[(series(0), vec![record])]).remove(0);
+            let verdict = ApplyResponse::decode(&replica.apply(payload)).unwrap().parts.remove(0);
+            (verdict.accepted, verdict.unchanged)
+        };
+        assert_eq!(import(3, &[2.0]), (1, 0));
+        assert_eq!(import(1, &[0.0, 0.0, 2.0, 0.0]), (0, unchanged));
+        assert_eq!(import(1, &[0.0, 2.0, 0.0]), (0, 0));
+    }
+}

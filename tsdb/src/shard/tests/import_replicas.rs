@@ -122,7 +122,7 @@ fn c2_samples_that_yield_to_an_unknown_source_are_conflicts() {
         before.into_iter().for_each(|payload| drop(replica.apply(payload)));
         replica = replica.disturbed(3);
         let verdict = ApplyResponse::decode(&replica.apply(entry(101, Some(FIRST), &odd))).unwrap().parts.remove(0);
-        assert_eq!((verdict.accepted, verdict.deduplicated, verdict.rejected_total(), verdict.is_source_unknown), (0, 0, 20, true));
+        assert_eq!((verdict.accepted, verdict.deduplicated, verdict.rejected_total(), verdict.is_source_unknown), (0, 1, 19, true));
         assert_eq!(replica.import_of(FIRST, 0, &all, 1.0), [20, 20, 0]);
         assert_eq!(replica.import_of(FIRST, 1, &even, 1.0), [20, 0, 0]);
         assert_eq!(replica.import_of(SECOND, 1, &odd, 1.0), [0, 0, 20], "the replicas of a later series are known");
@@ -137,7 +137,7 @@ fn an_import_without_a_replica_leaves_other_series_and_times_known() {
     for n in 0..2 {
         assert_eq!(replica.import_of(FIRST, n, &scrapes(MIDNIGHT, 0..40), 1.0), [40, 0, 0]);
     }
-    let unnamed = [(series(1), records(MIDNIGHT + 2 * HOUR)), (series(2), records(MIDNIGHT))];
+    let unnamed = [(series(1), records(MIDNIGHT - 600_000)), (series(2), records(MIDNIGHT))];
     marked_imports(T0, 100, None, &unnamed).into_iter().for_each(|payload| drop(replica.apply(payload)));
     for n in 0..2 {
         assert_eq!(replica.import_of(SECOND, n, &scrapes(MIDNIGHT + 7000, 0..39), 2.0), [0, 0, 39]);

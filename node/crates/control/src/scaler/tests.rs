@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use storage::read::scatter::shards_in_range;
 use tsdb::config::ShardConfig;
 use tsdb::db::{Db, DbOptions, ShardIdentity};
-use tsdb::entry::Origin;
+use tsdb::entry::{Origin, RulesVersion};
 use tsdb::resolve::{EntryBuilder, PartInput};
 use tsdb::rows::{RowsBuilder, push_label};
 use tsdb::shard::Shard;
@@ -101,10 +101,15 @@ fn apply_part(replica: &mut Replica, part: &SentPart, now_ms: i64) -> PartVerdic
     verdict
 }
 
-/// Whether a map puts a sample of a series on a shard.
-fn is_on(map: &MapState, shard: ShardId, series: u32, t: i64) -> bool {
-    let list = GenerationList::new(map.generations.to_vec()).unwrap();
-    list.shard_of(t, hash::placement_hash(&labels(series), KEY)).is_some_and(|place| place.shard == shard)
+/// Whether a map puts a sample of a part on a shard. If the router did not know the sample's generation, the one before must agree.
+fn is_on(map: &MapState, shard: ShardId, part: &SentPart, t: i64) -> bool {
+    let place = |generations: &[Generation]| {
+        GenerationList::new(generations.to_vec()).unwrap().shard_of(t, hash::placement_hash(&labels(part.series), KEY))
+    };
+    place(&map.generations).is_some_and(|own| {
+        let is_known = own.generation <= part.generation || own.index == 0;
+        own.shard == shard && (is_known || place(&map.generations[..own.index]).unwrap().shard == shard)
+    })
 }
 
 impl World {
@@ -152,6 +157,7 @@ impl World {
             let shard = Shard::open(self.db.create_shard(identity).unwrap(), ShardConfig::default()).unwrap();
             let mut replica = Replica { shard, next: 1, is_up: true, view: record.clone() };
             replica.apply(&tsdb::entry::open(KEY, &record.first_map(id)));
+            replica.apply(&tsdb::entry::enable_version(RulesVersion::NEWEST));
             self.shards.insert(id, replica);
         }
     }
@@ -242,7 +248,7 @@ impl World {
                 assert_eq!(verdict, *before, "a part that comes again is answered as the first time");
             } else {
                 let map = replica.shard.map_state();
-                let is_here = |sample: &Sample| is_on(&map, replica.shard.id(), part.series, sample.timestamp_ms);
+                let is_here = |sample: &Sample| is_on(&map, replica.shard.id(), &part, sample.timestamp_ms);
                 assert_eq!(verdict.is_final(), part.samples.iter().all(is_here), "{map:?} decides whether samples belong here");
                 part.verdict = verdict.is_final().then(|| (self.now_ms, verdict.clone()));
             }
@@ -488,6 +494,26 @@ fn c8_grow_shrink_and_grow_with_routers_and_readers_frozen_at_every_old_map() {
         world.now_ms = now + LEAD;
     }
     assert!(world.acked.len() > 4 * SERIES as usize, "every router wrote something, the newest everything");
+}
+
+#[test]
+fn c8_a_router_two_generations_behind_stores_nothing_by_a_generation_that_is_aborted() {
+    let mut world = World::new(1);
+    change(&mut world, 2);
+    world.routers[1] = world.record().clone();
+    world.begin(1);
+    let (record, ahead_ms) = (world.record().clone(), [LEAD + SECOND]);
+    world.shards.values_mut().for_each(|replica| replica.view = record.clone());
+    world.step(record.current_shards()[0]);
+    // The second shard gets samples that the pending generation puts on the first, so it refuses its fence.
+    for router in [0, 1] {
+        (0..SERIES).for_each(|n| world.write(router, n, &ahead_ms));
+    }
+    world.settle();
+    assert_eq!((world.record().current_shards().len(), world.acked.len()), (2, SERIES as usize));
+    world.readers[0] = world.record().clone();
+    world.read(0, i64::MIN + 1, i64::MAX);
+    assert_eq!(world.answered, 1);
 }
 
 #[test]

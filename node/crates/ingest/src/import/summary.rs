@@ -102,8 +102,8 @@ impl Summary {
 fn unknown_source_message(FirstError { labels, timestamp_ms, .. }: &FirstError) -> String {
     format!(
         "timestamp {timestamp_ms} of series {labels} is covered by stored samples whose HA replica is not known, as after an import \
-         without a replica name, a restore or an upgrade. Import all samples of this replica in one command. If this was such an import, \
-         the stored samples are of another replica, and nothing is missing"
+         without a replica name, a restore or an upgrade. If they are of another replica, nothing is missing. If they are of this one, \
+         import it again without a replica name or label, which adds all its samples"
     )
 }
 

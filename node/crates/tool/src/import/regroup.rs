@@ -39,8 +39,8 @@ impl Regrouper {
 
     /// Adds a series that has its final labels. `replica` is the name of its HA replica, or empty.
     pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: &str) -> Result<(), TransferError> {
-        // A label must not be empty.
-        let replica = format!("={replica}");
+        // A label must not be empty. Samples without a replica sort last, so that they only fill gaps: the workspace would add them all.
+        let replica = if replica.is_empty() { ">".to_owned() } else { format!("={replica}") };
         let labels = Labels::from_pairs(labels.iter().chain([(ORIGIN, origin), (REPLICA, replica.as_str())]));
         self.bytes +=
             size_of::<Series>() + labels.heap_bytes() + chunks.iter().map(|chunk| size_of_val(chunk) + chunk.data.len()).sum::<usize>();

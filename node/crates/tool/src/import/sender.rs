@@ -208,7 +208,7 @@ impl<'a> Sender<'a> {
     pub(super) fn push_replicas(
         &mut self,
         labels: Labels,
-        replicas: Vec<(String, Vec<Chunk>)>,
+        mut replicas: Vec<(String, Vec<Chunk>)>,
         block: Option<BlockSeries<'_>>,
     ) -> Result<(), TransferError> {
         let (args, is_thanos) = (self.settings.labels, block.is_some_and(|block| block.is_thanos));
@@ -242,6 +242,8 @@ impl<'a> Sender<'a> {
         }
         let own_name = join_names(labels.iter().filter(|(name, _)| is_replica(name)).map(|(_, value)| value));
         let name = |of_block: &str| join_names([own_name.as_str(), of_block, args.ha_replica.as_deref().unwrap_or_default()]);
+        // The same order as in a `Regrouper`.
+        replicas.sort_by_key(|(replica, _)| replica.is_empty());
         let mut replicas = replicas.into_iter().filter(|(_, chunks)| !chunks.is_empty()).map(|(replica, chunks)| (name(&replica), chunks));
         let Some(regrouper) = &mut self.regrouper else {
             let mut merged = Merged::new(args.apply(labels));
