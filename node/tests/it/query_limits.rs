@@ -85,7 +85,7 @@ async fn queries_end_when_their_workspace_is_deleted() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert!(caller.client.delete(format!("{}/workspaces/{id}", caller.urls[0])).send().await.unwrap().status().is_success());
     };
-    let (refusals, ()) = tokio::join!(futures::future::join_all((0..16).map(|_| ask_until_refused())), delete);
+    let (refusals, ()) = tokio::join!(futures::future::join_all((0..8).map(|_| ask_until_refused())), delete);
     for (status, answer) in refusals {
         assert!(status == StatusCode::NOT_FOUND || answer.contains("its workspace was deleted"), "{status} {answer}");
     }

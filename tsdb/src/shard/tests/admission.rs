@@ -197,7 +197,9 @@ fn c8_moved_series_leave_the_head_and_are_still_found_and_counted_alike_by_all_r
     let hashes: Vec<u128> = (0..4000).map(|n| hash::fp128(&series(n), KEY)).collect();
     assert_eq!([T0, T0 + 1].map(|since_ms| replica.shard.written_since(&hashes, since_ms).unwrap().len()), [3000, 0]);
     replica.apply(entry::fence(T0 + 2, &generation(3, &[SHARD])));
-    assert_eq!(replica.write(T0 + 3, 2, &rows(0..2000, T0 + 3)).accepted, 2000);
+    let (mut builder, returning) = (EntryBuilder::new(T0 + 3, 1), encode_rows(&rows(0..2000, T0 + 3)));
+    builder.add_part(&replica.shard, PartInput { batch_id: 2, generation: 3, origin: Origin::RemoteWrite, rows: &returning }).unwrap();
+    assert_eq!(ApplyResponse::decode(&replica.apply(builder.finish())).unwrap().parts[0].accepted, 2000);
     assert_eq!(assert_replicas_agree(replica).shard.usage().active, 2000);
 }
 
