@@ -68,24 +68,29 @@ async fn queries_that_look_at_more_than_their_workspace_lets_them_are_refused_an
 }
 
 #[tokio::test]
-async fn queries_end_when_their_workspace_is_deleted() {
+async fn queries_and_writes_end_when_their_workspace_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
-    let (_up, caller, id, _) = world(&dir).await;
+    let (_up, caller, id, t) = world(&dir).await;
     // Most of the queries wait for the only slot, and start after the deletion.
     limit(&caller, &id, &json!({"max_query_concurrency": 1})).await;
-    let ask_until_refused = || async {
-        loop {
+    let request = async |n: usize| {
+        if n.is_multiple_of(2) {
             let (status, answer) = caller.get(0, &path(&id, "query"), &[("query", "sum(sum_over_time(m[5m:10ms]))")]).await;
-            if status != StatusCode::OK {
-                return (status, answer.to_string());
-            }
+            return (status, answer.to_string());
+        }
+        caller.write_once(0, &path(&id, "remote_write"), vec![series(&[("__name__", "w")], &[(t, 1.0)])]).await
+    };
+    let repeat_until_refused = async |n: usize| loop {
+        let (status, answer) = request(n).await;
+        if !status.is_success() {
+            return (status, answer);
         }
     };
     let delete = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert!(caller.client.delete(format!("{}/workspaces/{id}", caller.urls[0])).send().await.unwrap().status().is_success());
     };
-    let (refusals, ()) = tokio::join!(futures::future::join_all((0..8).map(|_| ask_until_refused())), delete);
+    let (refusals, ()) = tokio::join!(futures::future::join_all((0..16).map(repeat_until_refused)), delete);
     for (status, answer) in refusals {
         assert!(status == StatusCode::NOT_FOUND || answer.contains("its workspace was deleted"), "{status} {answer}");
     }

@@ -195,14 +195,31 @@ async fn send(
             still_open.push(part);
         }
         open = still_open;
-        let jitter = rand::rng().random_range(0.5..1.0);
-        let pause = backoff.mul_f64(jitter);
+        let pause = backoff.mul_f64(rand::rng().random_range(0.5..1.0));
         if open.is_empty() || Instant::now() + pause >= deadline || open.iter().any(|part| node.is_out_of_room(part.shard)) {
             break;
         }
         tokio::time::sleep(pause).await;
+        if note_deleted_shards(&node.meta().get(), &mut open) {
+            break;
+        }
         backoff = BACKOFF.after(backoff);
     }
+    finish(outcomes, open)
+}
+
+/// Gives the parts whose shard no longer exists their reason, and returns whether there are any.
+fn note_deleted_shards(meta: &meta::MetaState, open: &mut [Open]) -> bool {
+    let mut is_any = false;
+    for part in open.iter_mut().filter(|part| meta.record(part.shard).is_none()) {
+        part.reason = format!("shard {} no longer exists: its workspace was deleted, or all its samples have expired", part.shard);
+        is_any = true;
+    }
+    is_any
+}
+
+/// Returns the outcomes of all parts. Those that are still `open` are unfinished.
+fn finish(mut outcomes: Vec<Option<PartOutcome>>, open: Vec<Open>) -> Vec<PartOutcome> {
     let done = outcomes.iter().flatten().find(|o| matches!(o, PartOutcome::Final(_))).cloned();
     if let Some(done) = done.filter(|_| planted::is(Bug::AckSomeParts)) {
         return outcomes.into_iter().map(|o| o.unwrap_or_else(|| done.clone())).collect();

@@ -85,7 +85,8 @@ impl Blocks {
         let all: BTreeSet<Labels> = imported.iter().map(|meta| split_labels(meta, survey.labels).0).collect();
         let varies = |(name, value): &(&str, &str)| all.iter().any(|other| other.get(name) != Some(*value));
         blocks.varying = all.iter().flatten().filter(varies).map(|(name, _)| name.to_owned()).collect();
-        for name in all.iter().flatten().map(|(name, _)| name).filter(|name| is_usual_replica(name)).collect::<BTreeSet<_>>() {
+        let is_kept_replica = |name: &&str| is_usual_replica(name) && !survey.labels.removes(name, false);
+        for name in all.iter().flatten().map(|(name, _)| name).filter(is_kept_replica).collect::<BTreeSet<_>>() {
             survey.progress.warn(format_args!("--replica-label lacks the external label {name}, so its replicas are not merged"));
         }
         for (external, group) in &mut blocks.groups {

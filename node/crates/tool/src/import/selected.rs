@@ -33,7 +33,7 @@ impl<'a> Selected<'a> {
         Self {
             selection,
             unused: RefCell::new(selection.given().iter().map(|matchers| Unused { matchers, example: None }).collect()),
-            unused_replicas: RefCell::new(labels.replica_labels.clone()),
+            unused_replicas: RefCell::new(labels.replica_labels.iter().filter(|name| !name.is_empty()).cloned().collect()),
             usual_replicas: RefCell::default(),
         }
     }
