@@ -94,9 +94,16 @@ pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
     })
 }
 
+/// Returns the memory of a workspace before its series began to move, while they move or are about to. `kept` is the previous result,
+/// and `ages_ms` are the ages of its generations. A move that follows another at once keeps it, because series may be in two heads.
+fn before_move(kept: Option<SeriesMemory>, used: SeriesMemory, mut ages_ms: impl Iterator<Item = i64> + Clone) -> Option<SeriesMemory> {
+    let is_moving = ages_ms.clone().any(|age_ms| (0..MOVING_MS).contains(&age_ms));
+    kept.filter(|_| is_moving).or_else(|| ages_ms.any(|age_ms| age_ms < 0).then_some(used))
+}
+
 /// Gives each replica its room. Returns the used part of the fair share for the workspaces where it is worth publishing.
 ///
-/// `before_moves` keeps the memory that each workspace used just before its newest generation began.
+/// `before_moves` keeps the results of [`before_move`].
 fn measure(
     node: &LimitsHandle,
     meta: &MetaState,
@@ -112,10 +119,13 @@ fn measure(
     }
     let used: Vec<_> = by_workspace.values().map(|replicas| total(replicas.iter().map(|(_, memory)| *memory))).collect();
     let now_ms = node.time().latest();
-    let age_ms = |id: &str| Some(now_ms.saturating_sub(meta.workspaces.get(id)?.generations.last()?.from_ms));
-    before_moves.retain(|id, _| age_ms(id).is_some_and(|age_ms| age_ms < MOVING_MS));
-    for (id, used) in by_workspace.keys().zip(&used).filter(|(id, _)| age_ms(id).is_some_and(|age_ms| age_ms < 0)) {
-        before_moves.insert((*id).to_owned(), *used);
+    before_moves.retain(|id, _| meta.workspaces.contains_key(id));
+    for (id, used) in by_workspace.keys().zip(&used) {
+        let Some(workspace) = meta.workspaces.get(*id) else { continue };
+        let generations = workspace.generations.iter().chain(workspace.pending.as_ref().map(|pending| &pending.generation));
+        let ages_ms = generations.map(|generation| now_ms.saturating_sub(generation.from_ms));
+        let before = before_move(before_moves.remove(*id), *used, ages_ms);
+        before_moves.extend(before.map(|before| ((*id).to_owned(), before)));
     }
     // A moving series is in two heads for a while, or in none. The other workspaces are not charged for the second copy, and the
     // workspace's own new series do not take the room of the missing one.

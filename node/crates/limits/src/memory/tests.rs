@@ -78,3 +78,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_memory_before_a_move_is_kept_through_a_second_move_that_follows_at_once() {
+    let before = |kept: Option<u64>, ages_ms: &[i64]| {
+        before_move(kept.map(labels), labels(9), ages_ms.iter().copied()).map(|before| before.label_bytes)
+    };
+    assert_eq!(before(Some(5), &[i64::MAX, -1]), Some(9), "it follows the use until the move begins");
+    assert_eq!([&[i64::MAX, 0][..], &[i64::MAX, 1000, -1]].map(|ages_ms| before(Some(5), ages_ms)), [Some(5); 2]);
+    assert_eq!([before(Some(5), &[i64::MAX, MOVING_MS]), before(None, &[i64::MAX, 0])], [None; 2]);
+}
