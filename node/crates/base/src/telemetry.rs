@@ -18,6 +18,8 @@ use crate::config::{LogConfig, LogFormat, LogLevel};
 
 /// Warns of every vote and append that a peer did not answer, also while groups open one after another; the node tells of what lasts.
 const CHATTY_TARGET: &str = "openraft";
+/// Logs an error for every call that reaches a group after its regular stop. The caller gets the same error.
+const RAFT_CALLS_TARGET: &str = "openraft::raft::raft_inner";
 /// The Kubernetes client logs every failed attempt, and whole responses that it cannot parse, which may be Secrets.
 const SILENCED_TARGET: &str = "kube_";
 /// Our crates; what libraries say is logged from one level above.
@@ -68,6 +70,7 @@ fn filter(level: LogLevel) -> Targets {
     Targets::new()
         .with_default(libraries)
         .with_target(CHATTY_TARGET, chatty)
+        .with_target(RAFT_CALLS_TARGET, if level == LogLevel::Debug { libraries } else { LevelFilter::OFF })
         .with_target(SILENCED_TARGET, LevelFilter::OFF)
         .with_targets(OWN_TARGETS.iter().map(|target| (*target, own)))
 }

@@ -70,6 +70,7 @@ fn libraries_speak_one_level_above() {
     let line = logged(LogFormat::Logfmt, LogLevel::Info, || {
         tracing::info!(target: "hyper::client", "chatter");
         tracing::warn!(target: "openraft::replication", "a replica is still away");
+        tracing::error!(target: "openraft::raft::raft_inner", "raft stopped");
         tracing::debug!("detail");
         tracing::info!(target: "raft::group", "became leader");
     });
