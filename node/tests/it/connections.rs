@@ -1,10 +1,10 @@
-//! Idle connections and the limit of open files.
+//! Idle connections, rejected bodies and the limit of open files.
 
 use crate::cluster::{Caller, now_ms, series};
 use crate::single::{Single, metric};
 use proto::node::ProbeRequest;
 use reqwest::StatusCode;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 
 fn idle(port: u16, count: usize, sent: &[u8]) -> Vec<TcpStream> {
@@ -49,4 +49,22 @@ async fn idle_connections_beyond_a_low_hard_limit_make_way_for_new_clients() {
     rpc.probe(ProbeRequest::default()).await.unwrap();
     assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"web\"}") > Some(400 - 96));
     assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"rpc\"}") > Some(150 - 32));
+}
+
+#[test]
+fn a_connection_survives_a_request_that_is_rejected_before_its_body_arrives() {
+    let node = Single::start_with("true", "127.0.0.1", &[]);
+    let body = vec![b'x'; 8 << 20];
+    for (path, status) in
+        [("/workspaces/none/api/v1/write", 404), ("/workspaces/none/api/v1/import", 404), ("/a/b/c", 404), ("/metrics", 405)]
+    {
+        let head = format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n", body.len());
+        let mut stream = idle(node.port, 1, head.as_bytes()).remove(0);
+        let mut first = [0; 12];
+        stream.read_exact(&mut first).unwrap();
+        assert_eq!(first, format!("HTTP/1.1 {status}").as_bytes(), "{path}");
+        stream.write_all(&body).unwrap();
+        stream.write_all(b"GET /-/healthy HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").unwrap();
+        assert!(std::io::read_to_string(stream).unwrap().contains("HTTP/1.1 200"), "{path}");
+    }
 }

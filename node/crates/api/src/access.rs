@@ -37,7 +37,6 @@ pub mod subject;
 mod target;
 pub mod trail;
 
-pub(crate) use body::discard as discard_body;
 pub use gate::{Gate, Granted};
 pub use issuers::TrustedIssuers;
 pub use recorder::Recorder;

@@ -3,13 +3,11 @@
 //! Until [`finish`], every failure is an ordinary HTTP error, so the audit log and the HTTP metrics see the same status for both
 //! transports.
 
-mod drain;
 mod explain;
 mod export;
 mod response;
 mod settings;
 
-pub use drain::drain_on_drop;
 pub use explain::export;
 pub use response::finish;
 pub use settings::settings;

@@ -13,6 +13,7 @@
 mod cors;
 mod data_plane;
 mod dispatch;
+mod drain;
 mod host;
 mod request_target;
 pub mod router;

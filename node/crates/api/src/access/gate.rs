@@ -216,13 +216,9 @@ impl Gate {
             }
             _ => with_second_look(node, asked, credentials, || authenticate(Payload::Whole(b""))).await.map(Some),
         };
-        let principal = match from_head {
-            Ok(Some(principal)) if !matches!(route.endpoint, Endpoint::Control(_)) => return Ok((principal, Bytes::new(), body)),
-            Ok(principal) => principal,
-            Err(refusal) => {
-                body::discard(body.into_data_stream(), limits(route));
-                return Err(refusal);
-            }
+        let principal = match from_head? {
+            Some(principal) if !matches!(route.endpoint, Endpoint::Control(_)) => return Ok((principal, Bytes::new(), body)),
+            principal => principal,
         };
         let (bytes, mut charged) = body::read(node.ingest().write_room(), &head.headers, body, limits(route)).await?;
         let principal = match principal {

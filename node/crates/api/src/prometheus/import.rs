@@ -1,7 +1,6 @@
 //! Imports over HTTP: frames of Prometheus chunks, and the JSON lines of VictoriaMetrics.
 
 use crate::ApiHandle;
-use crate::access::discard_body;
 use crate::http::error::{ApiError, BodyError, ErrorType};
 use crate::http::extract::{ReadLimits, read_frames};
 use crate::http::mistake::{Head, Reader, hint};
@@ -80,7 +79,6 @@ pub async fn handle(node: &ApiHandle, endpoint: ImportEndpoint, workspace: &Work
         ImportEndpoint::Status => status(node, workspace),
     };
     result.unwrap_or_else(|failure| {
-        discard_body(body, ReadLimits::IMPORT);
         let reader = if endpoint == ImportEndpoint::Chunks { Reader::Frames } else { Reader::Lines };
         match (hint(reader, &head.headers, start.bytes()), failure) {
             (Some(hint), Failure::Import(error)) if error.is_malformed() => {
@@ -111,7 +109,7 @@ async fn chunks(
     Ok(success(&json!(importer.run(Source::Frames(frames)).await?)))
 }
 
-/// Answers 204, as `vmctl` requires, unless samples within retention were refused. The counts are in headers.
+/// Answers 204, as `vmctl` requires, unless samples within retention may be missing. The counts are in headers.
 async fn lines(
     node: &ApiHandle,
     workspace: &Workspace,

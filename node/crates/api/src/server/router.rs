@@ -1,6 +1,7 @@
 //! The router, built from the table of routes: admits a request, dispatches it, counts, compresses.
 
 use super::dispatch::dispatch;
+use super::drain::drain_on_drop;
 use super::{cors, host};
 use crate::access::{self, Refusal, Trail};
 use crate::http::asker::OverTls;
@@ -13,6 +14,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header::ORIGIN;
 use axum::http::{Method, Request, StatusCode};
+use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, on, options};
 use base::config::{CorsOrigin, TlsMode};
@@ -67,7 +69,7 @@ pub fn build(shared: Shared) -> Router {
         let handler = move |State(shared): State<Shared>, request: Request<Body>| async move { preflight(&shared, is_read_api, &request) };
         router = router.route(path, methods.merge(options(handler)));
     }
-    router.fallback(fallback).with_state(shared)
+    router.fallback(fallback).layer(map_request(drain_on_drop)).with_state(shared)
 }
 
 fn preflight(shared: &Shared, is_read_api: bool, request: &Request<Body>) -> Response {
@@ -95,7 +97,6 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let route = if is_check { &routes::ROOT_BASE } else { route };
     let began = Instant::now();
     let headers = request.headers().clone();
-    let request = if matches!(route.endpoint, Endpoint::Otlp(_) | Endpoint::Read(_)) { otlp::drain_on_drop(request) } else { request };
     let mut response = match shared.node.get() {
         Some(node) => Box::pin(admit(node, route, &path, request)).await,
         None if route.endpoint == Endpoint::Healthy => health::healthy(),

@@ -1,12 +1,14 @@
 //! Reads the rest of a request that is rejected before its body is read.
 
-use crate::access::body::discard;
 use crate::http::extract::ReadLimits;
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::http::Request;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::task::{Context, Poll, ready};
+
+/// The limits of reading a rejected body: those of the largest one that is read as a whole.
+const LIMITS: ReadLimits = ReadLimits::OTLP;
 
 /// The frames that have not been read.
 struct Unread(Option<BodyDataStream>);
@@ -24,15 +26,21 @@ impl Unread {
 
 impl Drop for Unread {
     fn drop(&mut self) {
-        if let Some(frames) = self.0.take() {
-            discard(frames, ReadLimits::OTLP);
-        }
+        let Some(mut frames) = self.0.take() else { return };
+        tokio::spawn(tokio::time::timeout(LIMITS.time, async move {
+            let mut bytes = 0;
+            while bytes <= LIMITS.bytes
+                && let Some(Ok(frame)) = frames.next().await
+            {
+                bytes += frame.len();
+            }
+        }));
     }
 }
 
-/// Makes the body discard its rest in the background when it is dropped. Otherwise the connection would be reset, and an exporter
-/// would retry a permanent error without ever seeing its cause.
-pub fn drain_on_drop(request: Request<Body>) -> Request<Body> {
+/// Makes the body discard its rest in the background when it is dropped. Otherwise the connection would be reset while the client is
+/// still sending, and the client would retry a permanent error without ever seeing its cause.
+pub(super) async fn drain_on_drop(request: Request<Body>) -> Request<Body> {
     if request.body().is_end_stream() {
         return request;
     }
