@@ -119,7 +119,7 @@ pub struct PartVerdict {
     pub rejected: [u32; Refusal::ALL.len()],
     /// The first of the refused.
     pub first_error: Option<FirstError>,
-    /// Whether `first_error` is an imported sample that yields to stored ones whose HA replica is unknown.
+    /// Whether imported samples yield to stored ones whose HA replica is unknown. `first_error` is then the first of those.
     pub is_source_unknown: bool,
     /// Ordinals of rows that have samples which belong to another shard; nothing is said about those samples.
     pub stale_rows: Vec<u32>,

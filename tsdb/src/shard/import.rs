@@ -71,6 +71,7 @@ impl Shard {
                 let existing = Existing::of(self, series, &stored, 0);
                 let mut comparison = Comparison::default();
                 if series.ha_replica.is_some() && existing.slot.is_some() {
+                    importer.note_unnamed(state);
                     let around = match &mut around {
                         Some(around) => around,
                         unread @ None => unread.insert(store.read(section, REACH_MS)?),
@@ -116,6 +117,8 @@ struct Importer<'a> {
     ordinal: u32,
     /// The first and the last timestamp stored.
     written: Option<(Timestamp, Timestamp)>,
+    /// The series that got samples without a replica, and their times, until they are recorded together.
+    unnamed: Vec<(u32, (Timestamp, Timestamp))>,
     pending: Pending,
     replay: Duration,
     coder: PageCoder,
@@ -135,6 +138,7 @@ impl<'a> Importer<'a> {
             verdict: PartVerdict::default(),
             ordinal: 0,
             written: None,
+            unnamed: Vec::new(),
             pending: Pending::default(),
             replay: Duration::ZERO,
             coder: PageCoder::default(),
@@ -177,7 +181,7 @@ impl<'a> Importer<'a> {
         if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
             self.note_source(state, (series, sid), hours, &comparison.foreign);
             if series.ha_replica.is_none() && state.rules_version >= RulesVersion::V3 {
-                Arc::make_mut(&mut state.import_sources).unknown.add(None, sid..=sid, range_ms);
+                self.unnamed.push((sid, range_ms));
             }
         }
         self.ordinal += 1;
@@ -216,7 +220,9 @@ impl<'a> Importer<'a> {
                         self.verdict.deduplicated += 1;
                         continue;
                     }
-                    self.verdict.is_source_unknown |= self.verdict.first_error.is_none();
+                    if !std::mem::replace(&mut self.verdict.is_source_unknown, true) {
+                        self.verdict.first_error = None;
+                    }
                     Refusal::Duplicate
                 }
                 Some(_) => Refusal::Duplicate,
@@ -344,7 +350,8 @@ impl<'a> Importer<'a> {
         }
     }
 
-    fn finish(self, state: &mut Replicated) -> PartVerdict {
+    fn finish(mut self, state: &mut Replicated) -> PartVerdict {
+        self.note_unnamed(state);
         let Self { shard, log_index, day, verdict, written, pending, replay, .. } = self;
         let samples = u64::from(verdict.accepted);
         if let Some((first_ms, last_ms)) = written {

@@ -21,6 +21,8 @@ const REPLICAS_MAX: usize = 1024;
 const RANGES_OF_ONE_MAX: usize = 16;
 /// The ranges of series IDs that count for all replicas.
 const RANGES_OF_ALL_MAX: usize = 4096;
+/// The consecutive series that share one range of time once half of that bound is reached.
+const SERIES_PER_RANGE_NEAR_BOUND: u32 = 32;
 
 /// The first and the last timestamp.
 type TimeRange = (Timestamp, Timestamp);
@@ -64,6 +66,18 @@ impl UnknownSources {
                 join_neighbors(ranges, gap_max);
                 gap_max = gap_max.saturating_mul(4).saturating_add(1);
             }
+        }
+    }
+
+    /// Records that each series may have samples of any replica in its range of time.
+    pub(crate) fn add_series(&mut self, mut series: Vec<(u32, TimeRange)>) {
+        series.sort_unstable();
+        // The bound would soon join neighbors anyway, and joining them first saves most of the work.
+        let is_near_bound = self.0.get(&None).map_or(0, Ranges::len) + series.len() >= RANGES_OF_ALL_MAX / 2;
+        let width = if is_near_bound { SERIES_PER_RANGE_NEAR_BOUND } else { 1 };
+        for run in series.chunk_by(|(a, _), (b, _)| b - a <= 1 && a / width == b / width) {
+            let times = run.iter().fold(run[0].1, |all, (_, (first_ms, last_ms))| join(Some(all), *first_ms, *last_ms));
+            self.add(None, run[0].0..=run[run.len() - 1].0, times);
         }
     }
 
@@ -147,6 +161,16 @@ mod tests {
         (0..30_000).filter(|sid| sid % 3000 != 7).for_each(|sid| unknown.add(None, sid..=sid, (0, i64::from(sid))));
         assert!((0..30_000).all(|sid| unknown.contains(1, sid, 0) == (sid % 3000 != 7)));
         assert!(unknown.0[&None].len() <= RANGES_OF_ALL_MAX);
+    }
+
+    #[test]
+    fn only_many_consecutive_series_share_their_times() {
+        for (count, is_shared) in [(2000, false), (3000, true)] {
+            let (mut unknown, sids) = (UnknownSources::default(), (0..count).filter(|sid| *sid != 7));
+            unknown.add_series(sids.clone().rev().map(|sid| (sid, (0, i64::from(sid)))).collect());
+            assert!(sids.into_iter().all(|sid| unknown.contains(1, sid, i64::from(sid))) && !unknown.contains(1, 7, 0));
+            assert_eq!([31, 32].map(|t| unknown.contains(1, 8, t)), [is_shared, false]);
+        }
     }
 
     proptest! {

@@ -130,9 +130,37 @@ fn samples_without_a_replica_never_hide_those_of_a_named_one() {
     assert_eq!(import(&tool, &["bucket", "--replica-label=", "--label=replica="]), [10, 0, 0]);
     assert_eq!(stored_times(&tool, "unnamed"), all);
 
-    // In one command, series without the replica label only fill the gaps of those that have it.
-    fs::write(tool.path("named"), text("partly{ha=\"a\"}", &all) + "# EOF\n").unwrap();
-    fs::write(tool.path("unnamed"), text("partly", &minutes(t + 20_000, 0..19)) + "# EOF\n").unwrap();
-    assert_eq!(import(&tool, &["named", "--replica-label=ha"]), [20, 0, 0]);
-    assert_eq!(import(&tool, &["named", "unnamed", "--replica-label=ha"]), [0, 20, 19]);
+    // The same in one command: with a label of the series, beside a name for the whole command, and with a label of the blocks.
+    for (metric, more) in [("partly", "--concurrency=1"), ("also_named", "--ha-replica-name=x")] {
+        fs::write(tool.path("mixed"), text(metric, &even) + &text(&format!("{metric}{{ha=\"a\"}}"), &odd) + "# EOF\n").unwrap();
+        let summary = tool.import(&["mixed", "--replica-label=ha", more]).expect(3, &[]).summary();
+        assert!(summary["conflicting"] == 10 && summary["examples"].to_string().contains("lacks a replica label"), "{summary}");
+        assert_eq!(import(&tool, &["mixed", r#"--match={__name__!="",ha=""}"#]), [10, 0, 0]);
+        assert_eq!(stored_times(&tool, metric), all);
+    }
+    thanos(own_block(&tool, "without", &text("blocks", &even)), json!({}), 0);
+    thanos(own_block(&tool, "with", &text("blocks", &odd)), json!({"replica": "a"}), 0);
+    assert_eq!(tool.import(&["without", "with"]).expect(3, &[]).summary()["conflicting"], 10);
+    assert_eq!(tool.import(&["without", "with", "--block-label=replica="]).expect(0, &[]).summary()["stored"], 10);
+    assert_eq!(stored_times(&tool, "blocks"), all);
+
+    // A server that gets its label after a restart loses no sample.
+    let later = minutes(all[19] + 5000, 0..20);
+    thanos(own_block(&tool, "before", &text("restarted", &all)), json!({}), 0);
+    thanos(own_block(&tool, "after", &text("restarted", &later)), json!({"replica": "a"}), 0);
+    assert_eq!(import(&tool, &["before", "after"]), [40, 0, 0]);
+}
+
+#[tokio::test]
+async fn posted_samples_that_yield_to_an_unknown_replica_are_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0s"]);
+    up.wait_ready();
+    let (caller, t) = (Caller::new(&up), midnight(3));
+    for (query, from_ms, value, status) in [("", t, 1, 204), ("", t, 2, 204), ("?ha_replica_name=a", t + 30_000, 1, 400)] {
+        let line = json!({"metric": {"__name__": "m"}, "values": vec![value; 10], "timestamps": minutes(from_ms, 0..10)});
+        let response = caller.client.post(format!("{}/api/v1/import{query}", caller.urls[0])).body(line.to_string()).send().await.unwrap();
+        assert_eq!(response.status(), status, "{query}");
+        assert_eq!(response.text().await.unwrap().contains("whose HA replica is not known"), status == 400);
+    }
 }

@@ -113,6 +113,13 @@ impl Importer<'_> {
         Ok(hours)
     }
 
+    /// Records the series that have got samples without a replica since the last call.
+    pub(super) fn note_unnamed(&mut self, state: &mut Replicated) {
+        if !self.unnamed.is_empty() {
+            Arc::make_mut(&mut state.import_sources).unknown.add_series(std::mem::take(&mut self.unnamed));
+        }
+    }
+
     /// Records which replica the samples are from that the series `sid` got in `added`.
     pub(super) fn note_source(&self, state: &mut Replicated, (series, sid): (&BatchSeries<'_>, u32), added: Hours, foreign: &Hours) {
         for (hour, minutes) in added {

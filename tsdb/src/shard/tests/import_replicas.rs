@@ -130,6 +130,20 @@ fn c2_samples_that_yield_to_an_unknown_source_are_conflicts() {
 }
 
 #[test]
+fn an_unknown_source_is_reported_also_after_another_conflict() {
+    let mut replica = Replica::new();
+    replica.apply(entry::enable_version(RulesVersion::V3));
+    let records = |times: &[i64], value| times.iter().map(|t| Record::float(Sample { timestamp_ms: *t, value })).collect();
+    let (own, stored, between) = (scrapes(MIDNIGHT, 0..1), scrapes(MIDNIGHT, 40..80), scrapes(MIDNIGHT + 7000, 40..70));
+    assert_eq!(replica.import_of(FIRST, 0, &own, 1.0), [1, 0, 0]);
+    replica.apply(marked_imports(T0, 100, None, &[(series(0), records(&stored, 1.0))]).remove(0));
+    let entry = marked_imports(T0, 101, Some(FIRST), &[(series(0), records(&[&own[..], &between].concat(), 2.0))]).remove(0);
+    let verdict = ApplyResponse::decode(&replica.apply(entry)).unwrap().parts.remove(0);
+    assert_eq!((verdict.rejected_total(), verdict.is_source_unknown), (31, true));
+    assert_eq!(verdict.first_error.unwrap().timestamp_ms, between[0]);
+}
+
+#[test]
 fn an_import_without_a_replica_leaves_other_series_and_times_known() {
     let mut replica = Replica::new();
     replica.apply(entry::enable_version(RulesVersion::V3));

@@ -29,12 +29,16 @@ pub struct Summary {
     pub refused: BTreeMap<&'static str, u64>,
     /// A message that names one series, for reasons in `refused` and for `conflicting`.
     pub examples: BTreeMap<&'static str, String>,
+    /// Whether some conflicting samples yield to those of an unknown HA replica. The example for `conflicting` is then one of them.
+    #[serde(skip)]
+    pub is_source_unknown: bool,
 }
 
 impl Summary {
     /// Adds the counts of `other`, and its examples where there is none yet.
     pub fn add(&mut self, other: Self) {
-        let Self { stored, present, conflicting, deduplicated, dropped, refused, examples } = other;
+        let Self { stored, present, conflicting, deduplicated, dropped, refused, examples, is_source_unknown } = other;
+        self.note_unknown_source(is_source_unknown);
         self.stored += stored;
         self.present += present;
         self.conflicting += conflicting;
@@ -48,10 +52,17 @@ impl Summary {
         }
     }
 
-    /// The samples that were refused for another reason than their age, and a message about one of them.
+    fn note_unknown_source(&mut self, is_unknown: bool) {
+        if is_unknown && !std::mem::replace(&mut self.is_source_unknown, true) {
+            self.examples.remove(CONFLICTING);
+        }
+    }
+
+    /// The samples that may be missing for another reason than their age, and a message about one of them.
     #[must_use]
     pub fn refused_within_retention(&self) -> Option<(u64, &str)> {
-        let reasons = || self.refused.iter().filter(|(reason, _)| ![TOO_OLD, RETENTION_RULE].contains(*reason));
+        let conflicts = self.is_source_unknown.then_some((&CONFLICTING, &self.conflicting));
+        let reasons = || self.refused.iter().filter(|(reason, _)| ![TOO_OLD, RETENTION_RULE].contains(*reason)).chain(conflicts);
         let (reason, _) = reasons().next()?;
         Some((reasons().map(|(_, samples)| samples).sum(), self.examples.get(reason).map_or(*reason, String::as_str)))
     }
@@ -75,6 +86,7 @@ impl Summary {
     }
 
     pub(super) fn add_verdict(&mut self, verdict: &PartVerdict) {
+        self.note_unknown_source(verdict.is_source_unknown);
         self.stored += u64::from(verdict.accepted);
         self.present += u64::from(verdict.unchanged);
         self.deduplicated += u64::from(verdict.deduplicated);

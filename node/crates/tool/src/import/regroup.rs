@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use exchange::chunk::Samples;
 use model::Labels;
 
-use super::replicas::Merged;
+use super::replicas::{Merged, rank};
 use super::spill::{BUFFER_BYTES_TARGET, Runs};
 use crate::transfer::{Series, TransferError};
 
@@ -39,8 +39,7 @@ impl Regrouper {
 
     /// Adds a series that has its final labels. `replica` is the name of its HA replica, or empty.
     pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: &str) -> Result<(), TransferError> {
-        // A label must not be empty. Samples without a replica sort last, so that they only fill gaps: the workspace would add them all.
-        let replica = if replica.is_empty() { ">".to_owned() } else { format!("={replica}") };
+        let replica = format!("{}{replica}", rank(replica));
         let labels = Labels::from_pairs(labels.iter().chain([(ORIGIN, origin), (REPLICA, replica.as_str())]));
         self.bytes +=
             size_of::<Series>() + labels.heap_bytes() + chunks.iter().map(|chunk| size_of_val(chunk) + chunk.data.len()).sum::<usize>();
@@ -67,7 +66,7 @@ impl Regrouper {
             let (labels, origin) = (key.filtered(|name| name != ORIGIN && name != REPLICA), key.get(ORIGIN).unwrap_or_default());
             current.take_if(|part| part.origin != origin || part.merged.series.labels != labels).map_or(Ok(()), &mut each)?;
             let part = current.get_or_insert_with(|| Part { origin: origin.to_owned(), merged: Merged::new(labels) });
-            part.merged.add(key.get(REPLICA).and_then(|name| name.strip_prefix('=')).unwrap_or_default().to_owned(), chunks)?;
+            part.merged.add(key.get(REPLICA).and_then(|ranked| ranked.get(1..)).unwrap_or_default().to_owned(), chunks)?;
         }
         current.map_or(Ok(()), each)
     }
@@ -110,7 +109,7 @@ mod tests {
         }
         regrouper.add(series(short, &[5], 1.0), "other", "").unwrap();
         let mut parts = Vec::new();
-        let each = |Part { origin, merged: Merged { series, owners, deduplicated } }| {
+        let each = |Part { origin, merged: Merged { series, owners, deduplicated, .. } }| {
             let names: Vec<&str> = owners.iter().map(|(name, _)| name.as_str()).collect();
             assert_eq!(names, if origin == "other" { vec![""] } else { vec!["p0", "p1"] });
             parts.push((origin, series.labels.len(), series.sample_count(), deduplicated));

@@ -1,9 +1,12 @@
 //! Merges the samples that HA replicas scraped from the same target.
 
+use std::collections::BTreeSet;
+
 use exchange::chunk::{Chunk, Samples};
-use model::Labels;
 use model::replicas::{COVERED_MS_MAX, scrape_interval_ms};
 use model::sample::STALE_NAN_BITS;
+use model::time::format_time;
+use model::{Labels, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::transfer::{Series, TransferError};
@@ -20,20 +23,80 @@ pub(super) struct Merged {
     /// Divides the chunks in their order: the name of a replica, or an empty one, and its number of chunks.
     pub(super) owners: Vec<(String, usize)>,
     pub(super) deduplicated: u64,
+    pub(super) conflicts: Option<Conflicts>,
+    /// The timestamps of the samples that were left out.
+    left_out: Vec<Timestamp>,
+}
+
+/// Samples that lack a replica label and were left out, although they may be of the replica that covers them.
+#[derive(Debug)]
+pub(super) struct Conflicts {
+    pub(super) samples: u64,
+    first_ms: Timestamp,
+    replica: String,
+}
+
+impl Conflicts {
+    pub(super) fn message(&self, labels: &Labels) -> String {
+        format!(
+            "the sample of {labels} at {} lacks a replica label, and lies between samples of the HA replica {:?}. If it is of another \
+             replica, nothing is missing. If it is of this one, import the samples that lack the label NAME again, by themselves and \
+             without a replica: select series with --match '{{__name__!=\"\",NAME=\"\"}}' or blocks with --block-label NAME=, omit \
+             --ha-replica-name, and replace any --replica-label with `--replica-label= --label OTHER=` for each other replica label",
+            format_time(self.first_ms),
+            self.replica
+        )
+    }
 }
 
 impl Merged {
     pub(super) fn new(labels: Labels) -> Self {
-        Self { series: Series { labels, chunks: Vec::new() }, owners: Vec::new(), deduplicated: 0 }
+        let series = Series { labels, chunks: Vec::new() };
+        Self { series, owners: Vec::new(), deduplicated: 0, conflicts: None, left_out: Vec::new() }
     }
 
-    /// Adds those samples of a replica that fall into the gaps of the earlier ones. `chunks` must be all that the replica has.
+    /// Adds those samples of a replica that fall into the gaps of the earlier ones. `chunks` must be all that the replica has, and
+    /// replicas must come in the order of [`rank`].
     pub(super) fn add(&mut self, replica: String, chunks: Vec<Chunk>) -> Result<(), TransferError> {
-        let (before, other) = (self.series.chunks.len(), Series { labels: self.series.labels.clone(), chunks });
-        self.deduplicated += fill_gaps(&mut self.series, other)?;
-        let added = self.series.chunks.len() - before;
-        self.owners.extend((added > 0).then_some((replica, added)));
+        let chunks = if self.series.chunks.is_empty() { chunks } else { self.keep_in_gaps(&replica, chunks)? };
+        self.owners.extend((!chunks.is_empty()).then_some((replica, chunks.len())));
+        self.series.chunks.extend(chunks);
         Ok(())
+    }
+
+    /// Returns the samples of a replica that fall into the gaps of the series, and counts the others.
+    fn keep_in_gaps(&mut self, replica: &str, chunks: Vec<Chunk>) -> Result<Vec<Chunk>, TransferError> {
+        let other = Series { labels: self.series.labels.clone(), chunks };
+        let mut samples = other.samples()?;
+        let ((times, stale_times), (other_times, other_stale_times)) = (times_of(&self.series.samples()?), times_of(&samples));
+        // Replicas have the same interval, so the one with the longer distances has missed scrapes.
+        let interval_ms = scrape_interval_ms(&times).into_iter().chain(scrape_interval_ms(&other_times)).min();
+        let covered_ms = COVERED_MS_MAX.min(interval_ms.unwrap_or(DEFAULT_INTERVAL_MS) / 4 * 3);
+        let gap_of = |time_ms: Timestamp| times.partition_point(|own_ms| *own_ms < time_ms);
+        // Between regular scrapes the nearest sample is at most half the interval away, and for a missed scrape a whole interval.
+        let is_uncovered = |time_ms: Timestamp| {
+            times[gap_of(time_ms).saturating_sub(1)..].iter().take(2).all(|own_ms| own_ms.abs_diff(time_ms) > covered_ms)
+        };
+        // A stale marker takes only its own timestamp: the scrape may have failed only on its replica.
+        let is_taken = |time_ms: Timestamp| times.binary_search(&time_ms).is_ok() || stale_times.binary_search(&time_ms).is_ok();
+        // Samples that may be of an earlier replica fill a gap up to its ends, so that none is lost where the label begins or ends.
+        let same = self.owners.iter().map(|(name, _)| name).find(|name| may_be(replica, name));
+        let filled: BTreeSet<usize> = other_times.iter().copied().filter(|t| same.is_some() && is_uncovered(*t)).map(gap_of).collect();
+        let is_kept = |time_ms: Timestamp| !is_taken(time_ms) && (is_uncovered(time_ms) || filled.contains(&gap_of(time_ms)));
+        let mut left_out: Vec<Timestamp> = other_times.into_iter().chain(other_stale_times).filter(|t| !is_kept(*t)).collect();
+        samples.retain(is_kept);
+        self.deduplicated += other.sample_count() - samples.len() as u64;
+        if let Some(same) = same {
+            self.left_out.sort_unstable();
+            let mut conflicts = left_out.iter().filter(|t| !is_taken(**t) && self.left_out.binary_search(t).is_err());
+            if let Some(&first_ms) = conflicts.next() {
+                let count = 1 + conflicts.count() as u64;
+                self.deduplicated -= count;
+                self.conflicts.get_or_insert_with(|| Conflicts { samples: 0, first_ms, replica: same.clone() }).samples += count;
+            }
+        }
+        self.left_out.append(&mut left_out);
+        Ok(samples.encode())
     }
 }
 
@@ -46,28 +109,19 @@ pub(super) fn join_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String
     format!("{:016x}", xxh3_64(joined.as_bytes()))
 }
 
-/// Adds to `series` the samples of `other` that fall into its gaps, and returns the number of the remaining ones.
-///
-/// A sample is in a gap if the nearest sample of `series` is more than three quarters of the scrape interval away. Between regular
-/// scrapes it is at most half the interval away, and in place of a missed scrape it is a whole interval away.
-fn fill_gaps(series: &mut Series, other: Series) -> Result<u64, TransferError> {
-    if series.chunks.is_empty() {
-        series.chunks = other.chunks;
-        return Ok(0);
-    }
-    let (own, mut samples) = (series.samples()?, other.samples()?);
-    let ((times, stale_times), (other_times, _)) = (times_of(&own), times_of(&samples));
-    // Replicas have the same interval, so the one with the longer distances has missed scrapes.
-    let interval_ms = scrape_interval_ms(&times).into_iter().chain(scrape_interval_ms(&other_times)).min();
-    let covered_ms = COVERED_MS_MAX.min(interval_ms.unwrap_or(DEFAULT_INTERVAL_MS) / 4 * 3);
-    samples.retain(|time_ms| {
-        let next = times.partition_point(|own_ms| *own_ms < time_ms);
-        let is_in_gap = times[next.saturating_sub(1)..].iter().take(2).all(|own_ms| own_ms.abs_diff(time_ms) > covered_ms);
-        // A stale marker takes only its own timestamp: the scrape may have failed only on its replica.
-        is_in_gap && stale_times.binary_search(&time_ms).is_err()
-    });
-    series.chunks.extend(samples.encode());
-    Ok(other.sample_count() - samples.len() as u64)
+fn parts(name: &str) -> impl Iterator<Item = &str> {
+    name.split(',').filter(|part| !part.is_empty())
+}
+
+/// A digit by which replicas are ordered. Those that lack a replica label come last, so that they only fill gaps.
+pub(super) fn rank(name: &str) -> usize {
+    9usize.saturating_sub(parts(name).count())
+}
+
+/// Whether `name` is `other` without some of its replica labels.
+fn may_be(name: &str, other: &str) -> bool {
+    let mut others = parts(other);
+    parts(name).all(|part| others.any(|other| other == part))
 }
 
 /// Returns the timestamps of the values, and those of the stale markers, in order.
@@ -114,6 +168,35 @@ mod tests {
         }
         assert_eq!(filled(&[0, 3000], &[], &[1000, 4000]), [1000, 4000]);
         assert_eq!(filled(&[0, 300, 600, 1200, 1500], &[], &every(300, 100, 1500)), [1000]);
+    }
+
+    /// Merges replicas with samples at times in seconds, and returns the numbers of kept, deduplicated and conflicting samples.
+    fn counts(replicas: &[(&str, Vec<i64>)]) -> [u64; 3] {
+        let mut merged = Merged::new(Labels::default());
+        for (name, times) in replicas {
+            let floats = times.iter().map(|time| Sample { timestamp_ms: time * 1000, value: 1.0 }).collect();
+            merged.add((*name).to_owned(), Samples { floats, ..Samples::default() }.encode()).unwrap();
+        }
+        [merged.series.sample_count(), merged.deduplicated, merged.conflicts.map_or(0, |conflicts| conflicts.samples)]
+    }
+
+    #[test]
+    fn samples_that_lack_a_replica_label_conflict_only_where_they_alternate() {
+        let (even, odd) = (every(30, 0, 300), every(30, 15, 300));
+        for (first, second) in [("a", ""), ("a,0", "0"), ("a,0", "a")] {
+            assert!(rank(first) < rank(second));
+            assert_eq!(counts(&[(first, odd.clone()), (second, even.clone())]), [10, 0, 10]);
+        }
+        for (first, second) in [("a", "b"), ("a,0", "1"), ("0,1", "1,0")] {
+            assert_eq!(counts(&[(first, odd.clone()), (second, even.clone())]), [10, 10, 0]);
+        }
+        // A copy of either replica.
+        for copy in [&even, &odd] {
+            assert_eq!(counts(&[("a", odd.clone()), ("b", even.clone()), ("", copy.clone())]), [10, 20, 0]);
+        }
+        // The label begins, and is missing for a while. The samples at the changes are less than an interval apart.
+        let (named, unnamed) = ([every(15, 302, 600), every(15, 902, 1200)].concat(), [every(15, 0, 301), every(15, 594, 900)].concat());
+        assert_eq!(counts(&[("a", named), ("", unnamed)]), [82, 0, 0]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::labels::{HA_REPLICA, is_usual_replica};
 use super::regroup::{Part, Regrouper, can_join};
-use super::replicas::{Merged, join_names};
+use super::replicas::{Merged, join_names, rank};
 use super::state::{Position, SeriesKey, StateFile};
 use super::summary::{COLLISION, EXPIRED};
 use super::{LabelArgs, Reply, Summary};
@@ -160,7 +160,7 @@ impl<'a> Sender<'a> {
     fn join(&mut self, first: &mut Part, other: Part) -> Result<(), TransferError> {
         let both = format!("{} and {} both become {}", first.origin, other.origin, first.merged.series.labels);
         let (first, mut other) = (&mut first.merged, other.merged);
-        first.deduplicated += other.deduplicated;
+        self.count_left_out(&other);
         if can_join(&first.series, &other.series)? {
             self.note_once("=joined", || {
                 format!("warning: {both}; series that do not differ at any time are joined, and only these are named")
@@ -243,7 +243,7 @@ impl<'a> Sender<'a> {
         let own_name = join_names(labels.iter().filter(|(name, _)| is_replica(name)).map(|(_, value)| value));
         let name = |of_block: &str| join_names([own_name.as_str(), of_block, args.ha_replica.as_deref().unwrap_or_default()]);
         // The same order as in a `Regrouper`.
-        replicas.sort_by_key(|(replica, _)| replica.is_empty());
+        replicas.sort_by_key(|(replica, _)| rank(replica));
         let mut replicas = replicas.into_iter().filter(|(_, chunks)| !chunks.is_empty()).map(|(replica, chunks)| (name(&replica), chunks));
         let Some(regrouper) = &mut self.regrouper else {
             let mut merged = Merged::new(args.apply(labels));
@@ -257,8 +257,16 @@ impl<'a> Sender<'a> {
         replicas.try_for_each(|(replica, chunks)| regrouper.add(Series { labels: labels.clone(), chunks }, &origin, &replica))
     }
 
-    fn send(&mut self, Merged { series: Series { labels, chunks }, owners, deduplicated }: Merged) -> Result<(), TransferError> {
-        self.left_out.deduplicated += deduplicated;
+    fn count_left_out(&mut self, merged: &Merged) {
+        self.left_out.deduplicated += merged.deduplicated;
+        if let Some(conflicts) = &merged.conflicts {
+            self.left_out.conflict(conflicts.samples, || conflicts.message(&merged.series.labels));
+        }
+    }
+
+    fn send(&mut self, merged: Merged) -> Result<(), TransferError> {
+        self.count_left_out(&merged);
+        let Merged { series: Series { labels, chunks }, owners, .. } = merged;
         let mut chunks = chunks.into_iter();
         for (rank, (replica, count)) in owners.into_iter().enumerate() {
             self.send_replica(&(rank, replica), &labels, chunks.by_ref().take(count).collect())?;

@@ -21,6 +21,9 @@ pub(super) const IN_SECONDS: &str = "timestamp_in_seconds";
 /// The reason for a series that would be mixed with another one.
 pub(super) const COLLISION: &str = "label_collision";
 
+/// The key of the example of a conflict.
+const CONFLICTING: &str = "conflicting";
+
 /// Damaged parts that are named. Further ones are only counted.
 const DAMAGE_WARNINGS_MAX: u64 = 100;
 
@@ -127,6 +130,11 @@ impl Summary {
         }
     }
 
+    pub(super) fn conflict(&mut self, samples: u64, example: impl FnOnce() -> String) {
+        self.conflicting += samples;
+        self.examples.entry(CONFLICTING.to_owned()).or_insert_with(example);
+    }
+
     /// Counts and reports a damaged part if `is_skipped`, and returns its error otherwise.
     pub(super) fn damaged(&mut self, error: TransferError, is_skipped: bool, progress: &Progress) -> Result<(), TransferError> {
         if !is_skipped {
@@ -165,7 +173,7 @@ impl fmt::Display for Summary {
         row(f, "Samples stored", self.stored)?;
         row(f, "Already present", self.present)?;
         row(f, "Conflicting (stored value kept)", self.conflicting)?;
-        example(f, "conflicting")?;
+        example(f, CONFLICTING)?;
         row(f, "Refused", self.refused_samples())?;
         for (reason, samples) in &self.refused {
             row(f, &format!("  {reason}"), *samples)?;
