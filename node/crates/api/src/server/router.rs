@@ -1,7 +1,6 @@
 //! The router, built from the table of routes: admits a request, dispatches it, counts, compresses.
 
 use super::dispatch::dispatch;
-use super::drain::drain_on_drop;
 use super::{cors, host};
 use crate::access::{self, Refusal, Trail};
 use crate::http::asker::OverTls;
@@ -14,7 +13,6 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header::ORIGIN;
 use axum::http::{Method, Request, StatusCode};
-use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, on, options};
 use base::config::{CorsOrigin, TlsMode};
@@ -69,7 +67,7 @@ pub fn build(shared: Shared) -> Router {
         let handler = move |State(shared): State<Shared>, request: Request<Body>| async move { preflight(&shared, is_read_api, &request) };
         router = router.route(path, methods.merge(options(handler)));
     }
-    router.fallback(fallback).layer(map_request(drain_on_drop)).with_state(shared)
+    router.fallback(fallback).with_state(shared)
 }
 
 fn preflight(shared: &Shared, is_read_api: bool, request: &Request<Body>) -> Response {

@@ -1,12 +1,13 @@
 //! The accept loop: HTTP/1.1 and HTTP/2 without negotiation, bounded heads, bounded connections, graceful drain.
 
+use super::drain::drain_on_drop;
 use super::request_target::EscapedQueries;
 use crate::http::alias;
 use crate::http::asker::{OverTls, PeerAddress};
 use crate::http::extract::holding;
-use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Request, Response};
+use axum::{BoxError, Router};
 use base::connections::{self, Activity, Bounded};
 use base::host::Listen;
 use base::tls::{Acceptor, MaybeTls};
@@ -17,6 +18,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use model::limits::HTTP_HEAD_BYTES_MAX;
+use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -163,7 +165,7 @@ pub async fn serve_connection<I>(
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let service = TowerToHyperService::new(WithPeer { router, peer, is_tls, activity });
+    let service = TowerToHyperService::new(WithPeer { router, peer, is_tls, activity, draining: draining.clone() });
     let connection = builder.serve_connection(TokioIo::new(EscapedQueries::new(stream)), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
@@ -185,14 +187,15 @@ struct WithPeer {
     peer: PeerAddress,
     is_tls: bool,
     activity: Option<Arc<Activity>>,
+    draining: CancellationToken,
 }
 
 impl<B> Service<Request<B>> for WithPeer
 where
-    Router: Service<Request<B>, Response = Response<Body>, Future: Send + 'static>,
+    B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
     type Response = Response<Body>;
-    type Error = <Router as Service<Request<B>>>::Error;
+    type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response<Body>, Self::Error>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
@@ -207,6 +210,7 @@ where
         }
         // A request is in progress until its response body has been sent.
         let in_progress = self.activity.as_ref().map(Activity::begin_request);
+        let request = request.map(|body| drain_on_drop(Body::new(body), &self.draining));
         self.router.call(request).map_ok(move |response| response.map(|body| holding(body, in_progress))).boxed()
     }
 }

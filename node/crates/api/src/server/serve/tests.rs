@@ -169,6 +169,16 @@ async fn a_drain_ends_by_its_deadline() {
 }
 
 #[tokio::test]
+async fn a_rejected_upload_does_not_delay_the_drain() {
+    let server = start(ServeLimits { drain: Duration::from_secs(2), ..ServeLimits::default() }).await;
+    let mut stream = TcpStream::connect(server.address).await.unwrap();
+    stream.write_all(b"POST /nothing HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nabc").await.unwrap();
+    stream.read_exact(&mut [0; 12]).await.unwrap();
+    server.stop.send(()).unwrap();
+    assert_eq!(server.ended.await.unwrap(), Drained { cut: 0 });
+}
+
+#[tokio::test]
 async fn connections_beyond_the_limit_wait_for_a_response_in_progress() {
     let server = start(ServeLimits { connections: 1, ..ServeLimits::default() }).await;
     let mut first = TcpStream::connect(server.address).await.unwrap();
