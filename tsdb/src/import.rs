@@ -43,11 +43,26 @@ const PAGE_WEIGHT_MAX: usize = 1 << 16;
 pub struct HaReplica {
     /// The hash of the name of the pair. `None` if the request names the replica, and not the labels of the series.
     pub cluster: Option<u64>,
-    /// The hash of the name of the replica.
+    /// The result of [`Self::id`].
     pub replica: u64,
 }
 
 impl HaReplica {
+    const PARTS_SHIFT: u32 = 62;
+
+    /// Returns the hash of the name of a replica. Its two highest bits count the commas in the name, which separate the values of
+    /// several replica labels.
+    #[must_use]
+    pub fn id(name: &str, placement_key: u64) -> u64 {
+        let hash = xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), placement_key);
+        ((name.matches(',').count().min(3) as u64) << Self::PARTS_SHIFT) | (hash >> 2)
+    }
+
+    /// Whether the names of two IDs have the same number of parts. Otherwise both may name one server.
+    pub(crate) fn are_comparable(a: u64, b: u64) -> bool {
+        a >> Self::PARTS_SHIFT == b >> Self::PARTS_SHIFT
+    }
+
     fn write(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&[0, u8::from(self.cluster.is_some())]);
         out.extend(self.cluster.into_iter().chain([self.replica]).flat_map(u64::to_le_bytes));

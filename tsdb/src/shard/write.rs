@@ -8,6 +8,7 @@ use super::cold::admitting_cold_day;
 use super::judge::{Decision, Newest, judge, newest_of, settled};
 use crate::entry::{Continuing, Created, EntryError, Origin, RejectedRows, RulesVersion, SeriesRef, WriteRow, WriteRows};
 use crate::head::{Decoded, Head, Line, join};
+use crate::import::HaReplica;
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
 use crate::record::{Content, Exemplar, Item, Record, Value};
@@ -22,7 +23,6 @@ use model::{Labels, Timestamp};
 use parking_lot::RwLockWriteGuard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Rows after which waiting readers get their turn.
 const ROWS_PER_SECTION: usize = 1024;
@@ -105,7 +105,7 @@ impl<'a> Writer<'a> {
     /// Names the sender of the part.
     pub(super) fn with_origin(self, origin: Origin<'_>, placement_key: u64) -> Self {
         let Origin::Twin(twin) = origin else { return self };
-        Self { replica: Some(xxh3_64_with_seed(twin.replica.as_bytes(), placement_key)), ..self }
+        Self { replica: Some(HaReplica::id(twin.replica, placement_key)), ..self }
     }
 
     /// Applies a part; nothing of it if it names a series that the shard never had, or needs a cold day.

@@ -8,9 +8,10 @@ mod discover;
 mod files;
 mod input;
 mod labels;
+mod merge;
 mod regroup;
 mod remote;
-mod replicas;
+mod replica;
 mod selected;
 mod sender;
 mod skipped;
@@ -39,7 +40,7 @@ use state::{Position, StateFile};
 use summary::{Cause, LeftBehind, Summary};
 
 /// Part of the fingerprint. It changes with the order in which an import proceeds, so that older positions are not used.
-const ORDER_VERSION: u8 = 2;
+const ORDER_VERSION: u8 = 3;
 
 /// Arguments of `flotilla tool import`.
 #[derive(Debug, Args)]

@@ -130,19 +130,34 @@ fn samples_without_a_replica_never_hide_those_of_a_named_one() {
     assert_eq!(import(&tool, &["bucket", "--replica-label=", "--label=replica="]), [10, 0, 0]);
     assert_eq!(stored_times(&tool, "unnamed"), all);
 
-    // The same in one command: with a label of the series, beside a name for the whole command, and with a label of the blocks.
-    for (metric, more) in [("partly", "--concurrency=1"), ("also_named", "--ha-replica-name=x")] {
-        fs::write(tool.path("mixed"), text(metric, &even) + &text(&format!("{metric}{{ha=\"a\"}}"), &odd) + "# EOF\n").unwrap();
-        let summary = tool.import(&["mixed", "--replica-label=ha", more]).expect(3, &[]).summary();
-        assert!(summary["conflicting"] == 10 && summary["examples"].to_string().contains("lacks a replica label"), "{summary}");
-        assert_eq!(import(&tool, &["mixed", r#"--match={__name__!="",ha=""}"#]), [10, 0, 0]);
+    // The same in one command. The summary names the option that completes the data.
+    for (metric, of_even, more, advice) in [
+        ("partly", "", "--concurrency=1", "--ha-replica-name=a"),
+        ("also_named", "", "--ha-replica-name=x", "--ha-replica-alias=x=a"),
+        ("renamed", "{old=\"z\"}", "--concurrency=1", "--ha-replica-alias=z=a"),
+    ] {
+        let (even, odd) = (text(&format!("{metric}{of_even}"), &even), text(&format!("{metric}{{ha=\"a\"}}"), &odd));
+        fs::write(tool.path("mixed"), even + &odd + "# EOF\n").unwrap();
+        let summary = tool.import(&["mixed", "--replica-label=ha,old", more]).expect(3, &[]).summary();
+        assert!(summary["conflicting"] == 10 && summary["examples"].to_string().contains(advice), "{summary}");
+        assert_eq!(tool.import(&["mixed", "--replica-label=ha,old", more, advice]).expect(0, &[]).counts(), [10, 10, 0]);
         assert_eq!(stored_times(&tool, metric), all);
     }
     thanos(own_block(&tool, "without", &text("blocks", &even)), json!({}), 0);
     thanos(own_block(&tool, "with", &text("blocks", &odd)), json!({"replica": "a"}), 0);
     assert_eq!(tool.import(&["without", "with"]).expect(3, &[]).summary()["conflicting"], 10);
-    assert_eq!(tool.import(&["without", "with", "--block-label=replica="]).expect(0, &[]).summary()["stored"], 10);
+    assert_eq!(import(&tool, &["without", "with", "--ha-replica-name=a"]), [10, 10, 0]);
     assert_eq!(stored_times(&tool, "blocks"), all);
+
+    // Between two commands, the server gets one more replica label.
+    for (metric, label, code, counts) in [("received", "receive_replica", 0, [10, 0]), ("extended", "replica", 3, [0, 10])] {
+        let (first, second) = (format!("{metric}-first"), format!("{metric}-second"));
+        own_block(&tool, &first, &text(metric, &even));
+        thanos(own_block(&tool, &second, &text(metric, &odd)), json!({"prometheus_replica": "a", label: "0"}), 0);
+        assert_eq!(import(&tool, &[&first, "--ha-replica-name=a"]), [10, 0, 0]);
+        let summary = tool.import(&[&second, "--ha-replica-name=a"]).expect(code, &[]).summary();
+        assert_eq!(["stored", "conflicting"].map(|name| summary[name].as_u64().unwrap()), counts, "{metric}");
+    }
 
     // A server that gets its label after a restart loses no sample.
     let later = minutes(all[19] + 5000, 0..20);

@@ -4,7 +4,7 @@ use super::Importer;
 use super::duplicates::{REACH_MS, Times};
 use super::existing::{Existing, extended};
 use crate::head::EncodedPage;
-use crate::import::BatchSeries;
+use crate::import::{BatchSeries, HaReplica};
 use crate::rows::labels_of;
 use crate::shard::apply::Fault;
 use crate::state::{ImportSource, Minutes, Replicated, hour_of, minute_of};
@@ -31,7 +31,9 @@ pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: T
 
 /// Whether the stored samples around a timestamp may be of the series' own replica, although that is not recorded.
 pub(super) fn is_source_unknown(state: &Replicated, (series, sid): (&BatchSeries<'_>, u32), timestamp_ms: Timestamp) -> bool {
-    replica_of(series).is_some_and(|replica| state.import_sources.unknown.contains(replica, sid, timestamp_ms))
+    let (Some(replica), sources) = (replica_of(series), &state.import_sources) else { return false };
+    sources.unknown.contains(replica, sid, timestamp_ms)
+        || sources.of(sid, hour_of(timestamp_ms)).iter().any(|source| !HaReplica::are_comparable(source.replica, replica))
 }
 
 /// Minutes by the number of their hour.

@@ -83,8 +83,7 @@ fn live_samples_cover_their_time_and_deleted_ones_do_not() {
 
 #[test]
 fn live_samples_after_an_import_cover_their_time_unless_they_are_of_its_replica() {
-    let hash = xxhash_rust::xxh3::xxh3_64_with_seed(b"a", KEY);
-    let a = HaReplica { cluster: Some(1), replica: hash };
+    let a = HaReplica { cluster: Some(1), replica: HaReplica::id("a", KEY) };
     for (sender, counts) in [("a", [9, 0, 0]), ("b", [0, 0, 9])] {
         let mut replica = Replica::new();
         assert_eq!(replica.import_of(a, 0, &scrapes(T0, -30..-20), 1.0), [10, 0, 0]);

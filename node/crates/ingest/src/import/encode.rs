@@ -154,9 +154,10 @@ impl<'a> Encoder<'a> {
         }
         let follows_twins = !is_internal && self.plan.workspace.record.service.ingest.ha_deduplication;
         let twin = if follows_twins { twins::take_from(&mut stored) } else { None };
-        let hash = |value: &str| xxh3_64_with_seed(value.as_bytes(), self.plan.workspace.record.placement_key);
-        let labeled = twin.map(|(cluster, replica)| HaReplica { cluster: Some(hash(cluster)), replica: hash(replica) });
-        let replica = labeled.or_else(|| Some(HaReplica { cluster: None, replica: hash(self.plan.ha_replica.as_deref()?) }));
+        let key = self.plan.workspace.record.placement_key;
+        let (hash, id) = (|value: &str| xxh3_64_with_seed(value.as_bytes(), key), |name: &str| HaReplica::id(name, key));
+        let labeled = twin.map(|(cluster, replica)| HaReplica { cluster: Some(hash(cluster)), replica: id(replica) });
+        let replica = labeled.or_else(|| Some(HaReplica { cluster: None, replica: id(self.plan.ha_replica.as_deref()?) }));
         let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
         let labels = Labels::from_sorted(stored.iter().map(|(name, value)| (text(name), text(value))));
         let scope = &self.plan.scope;

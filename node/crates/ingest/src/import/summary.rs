@@ -114,9 +114,10 @@ impl Summary {
 fn unknown_source_message(FirstError { labels, timestamp_ms, .. }: &FirstError) -> String {
     format!(
         "timestamp {timestamp_ms} of series {labels} is covered by stored samples whose HA replica is not known, as after an import \
-         without a replica name, a restore or an upgrade. If they are of another replica, nothing is missing. If they are of this one, \
-         import it again without a replica name or label, which adds all its samples: in `tool import`, omit --ha-replica-name, and \
-         replace any --replica-label with `--replica-label= --label NAME=` to remove a replica label NAME"
+         without a replica name or with other replica labels, a restore or an upgrade. If they are of another replica, nothing is \
+         missing. If they are of this one, import it again without a replica name or label, which adds all its samples: in `tool \
+         import`, omit --ha-replica-name, and replace any --replica-label with `--replica-label= --label NAME=` to remove a replica \
+         label NAME"
     )
 }
 

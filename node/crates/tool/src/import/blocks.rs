@@ -15,7 +15,7 @@ use super::labels::{HA_REPLICA, is_usual_replica};
 use super::sender::BlockSeries;
 use super::skipped::{self, Skipped, external_labels};
 use super::summary::{Cause, EXPIRED};
-use super::{LabelArgs, Selected, Sender, Survey, discover, replicas};
+use super::{LabelArgs, Selected, Sender, Survey, discover};
 use crate::transfer::{DAY_MS, Merge, Selection, Series, TimeRange, TransferError, day_of};
 
 /// A longer time range in `meta.json` is taken as damage, because each of its days would be read.
@@ -254,7 +254,7 @@ struct Reader<'a> {
     tombstones: Tombstones,
 }
 
-/// Reads one series from all blocks that have it, and returns the name and the chunks of each replica. `entries` refer to `readers` by
+/// Reads one series from all blocks that have it, and returns the labels and the chunks of each replica. `entries` refer to `readers` by
 /// position.
 fn read_series(
     labels: &Labels,
@@ -262,7 +262,7 @@ fn read_series(
     readers: &mut [Reader<'_>],
     range: &TimeRange,
     sender: &mut Sender<'_>,
-) -> Result<Vec<(String, Vec<Chunk>)>, TransferError> {
+) -> Result<Vec<(Labels, Vec<Chunk>)>, TransferError> {
     let mut by_replica: Vec<(&Labels, Series)> = Vec::new();
     for (position, entry) in entries {
         let reader = &mut readers[*position];
@@ -282,8 +282,7 @@ fn read_series(
             None => by_replica.push((reader.replica, part)),
         }
     }
-    let name = |replica: &Labels| replicas::join_names(replica.iter().map(|(_, value)| value));
-    Ok(by_replica.into_iter().map(|(replica, series)| (name(replica), series.chunks)).collect())
+    Ok(by_replica.into_iter().map(|(replica, series)| (replica.clone(), series.chunks)).collect())
 }
 
 /// Returns `None` for a block that is skipped, and says why.

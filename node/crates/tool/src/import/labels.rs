@@ -8,13 +8,16 @@ use model::{Labels, LabelsBuilder};
 
 /// The replica labels without `--replica-label`.
 const REPLICA_LABELS: [&str; 7] =
-    ["replica", "prometheus_replica", "rule_replica", "ruler_replica", "thanos_ruler_replica", "receive_replica", HA_REPLICA];
+    ["replica", "prometheus_replica", "rule_replica", "ruler_replica", "thanos_ruler_replica", RECEIVE_REPLICA, HA_REPLICA];
+
+/// The label of an instance of Thanos Receive.
+pub(super) const RECEIVE_REPLICA: &str = "receive_replica";
 
 /// The labels by which a workspace recognizes the series of an HA pair.
 pub(super) const HA_REPLICA: &str = "__replica__";
 const HA_CLUSTER: &str = "cluster";
 
-#[derive(Debug, Args, Hash)]
+#[derive(Debug, Default, Args, Hash)]
 pub(super) struct LabelArgs {
     /// Add a label to the series that lack it, as Prometheus adds its external labels. NAME= removes the label. Can be repeated.
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
@@ -24,10 +27,13 @@ pub(super) struct LabelArgs {
     /// label replica. If the workspace deduplicates HA pairs, __replica__ always counts on series that have a cluster label.
     #[arg(long = "replica-label", value_name = "A,B,C", value_delimiter = ',', value_parser = parse_name)]
     pub(super) replica_labels: Vec<String>,
-    /// Name the one server of an HA pair that all sources come from, if no label does, as with a snapshot of Prometheus. Their samples only
-    /// fill the gaps of those that the workspace has from elsewhere. Use the same name in every import from that server.
+    /// Name the server of an HA pair that the series without a replica label come from, as with a snapshot of Prometheus. Their samples
+    /// only fill the gaps of those that the workspace has from elsewhere. Use the same name in every import from that server.
     #[arg(long = "ha-replica-name", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(super) ha_replica: Option<String>,
+    /// Count the HA replica OLD as NEW, if one server has had different replica labels. Can be repeated.
+    #[arg(long = "ha-replica-alias", value_name = "OLD=NEW", value_parser = parse_alias)]
+    pub(super) replica_aliases: Vec<(String, String)>,
     /// Import only the blocks that have this external label, and do not add it to their series. Can be repeated; a block needs all.
     #[arg(long = "block-label", value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "Blocks")]
     pub(super) block_labels: Vec<(String, String)>,
@@ -41,6 +47,14 @@ pub(super) fn is_usual_replica(name: &str) -> bool {
 #[derive(Debug, thiserror::Error)]
 #[error("expected NAME=VALUE, such as cluster=eu, without quotes around the value")]
 struct NotALabel;
+
+#[derive(Debug, thiserror::Error)]
+#[error("expected OLD=NEW with the names of two replicas, such as prometheus-0=prometheus-k8s-0")]
+struct NotAnAlias;
+
+fn parse_alias(text: &str) -> Result<(String, String), NotAnAlias> {
+    parse_label(text).ok().filter(|(_, new)| !new.is_empty()).ok_or(NotAnAlias)
+}
 
 fn parse_name(text: &str) -> Result<String, Infallible> {
     Ok(text.trim().to_owned())

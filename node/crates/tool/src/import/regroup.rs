@@ -4,16 +4,19 @@
 
 use std::path::PathBuf;
 
-use exchange::chunk::Samples;
+use exchange::chunk::{Chunk, Samples};
 use model::Labels;
 
-use super::replicas::{Merged, rank};
+use super::merge::Merged;
+use super::replica::Replica;
 use super::spill::{BUFFER_BYTES_TARGET, Runs};
 use crate::transfer::{Series, TransferError};
 
-/// Two labels that are appended to the final labels for sorting. Their names sort after all others.
+/// Labels that are appended to the final labels for sorting. Their names sort after all others.
 const ORIGIN: &str = "\u{10ffff}1";
-const REPLICA: &str = "\u{10ffff}2";
+const REPLICA_NAME: &str = "\u{10ffff}2";
+/// The prefix of the replica's labels.
+const REPLICA_LABEL: &str = "\u{10ffff}3";
 
 /// The series of one day.
 #[derive(Debug)]
@@ -37,10 +40,14 @@ impl Regrouper {
         Ok(Self { runs: Runs::create(directory)?, buffer: Vec::new(), bytes: 0 })
     }
 
-    /// Adds a series that has its final labels. `replica` is the name of its HA replica, or empty.
-    pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: &str) -> Result<(), TransferError> {
-        let replica = format!("{}{replica}", rank(replica));
-        let labels = Labels::from_pairs(labels.iter().chain([(ORIGIN, origin), (REPLICA, replica.as_str())]));
+    /// Adds a series that has its final labels.
+    pub(super) fn add(&mut self, Series { labels, chunks }: Series, origin: &str, replica: &Replica) -> Result<(), TransferError> {
+        let of_replica = replica.labels.iter().enumerate().map(|(index, (name, value))| (format!("{REPLICA_LABEL}{index}={name}"), value));
+        let of_replica: Vec<_> = of_replica.collect();
+        // A label must not be empty.
+        let name = format!("={}", replica.name);
+        let appended = of_replica.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let labels = Labels::from_pairs(labels.iter().chain([(ORIGIN, origin), (REPLICA_NAME, name.as_str())]).chain(appended));
         self.bytes +=
             size_of::<Series>() + labels.heap_bytes() + chunks.iter().map(|chunk| size_of_val(chunk) + chunk.data.len()).sum::<usize>();
         self.buffer.push(Series { labels, chunks });
@@ -56,20 +63,31 @@ impl Regrouper {
     /// Calls `each` for every part. Parts with equal labels follow each other.
     pub(super) fn finish(mut self, mut each: impl FnMut(Part) -> Result<(), TransferError>) -> Result<(), TransferError> {
         self.flush()?;
-        let (mut current, mut all) = (None::<Part>, self.runs.series(0).peekable());
+        let mut merge = |((labels, origin), replicas): Gathered| each(Part { origin, merged: Merged::of(labels, replicas, Err)? });
+        let (mut current, mut all) = (None::<Gathered>, self.runs.series(0).peekable());
         while let Some(sorted) = all.next() {
             let Series { labels: key, mut chunks } = sorted?;
             // One replica can be divided between sources.
             while let Some(same) = all.next_if(|next| next.as_ref().is_ok_and(|next| next.labels == key)) {
                 chunks.append(&mut same?.chunks);
             }
-            let (labels, origin) = (key.filtered(|name| name != ORIGIN && name != REPLICA), key.get(ORIGIN).unwrap_or_default());
-            current.take_if(|part| part.origin != origin || part.merged.series.labels != labels).map_or(Ok(()), &mut each)?;
-            let part = current.get_or_insert_with(|| Part { origin: origin.to_owned(), merged: Merged::new(labels) });
-            part.merged.add(key.get(REPLICA).and_then(|ranked| ranked.get(1..)).unwrap_or_default().to_owned(), chunks)?;
+            let labels = key.filtered(|name| name != ORIGIN && name != REPLICA_NAME && !name.starts_with(REPLICA_LABEL));
+            let part = (labels, key.get(ORIGIN).unwrap_or_default().to_owned());
+            current.take_if(|(before, _)| *before != part).map_or(Ok(()), &mut merge)?;
+            current.get_or_insert_with(|| (part, Vec::new())).1.push((replica_of(&key), chunks));
         }
-        current.map_or(Ok(()), each)
+        current.map_or(Ok(()), merge)
     }
+}
+
+/// The labels and the origin of a part, and its replicas.
+type Gathered = ((Labels, String), Vec<(Replica, Vec<Chunk>)>);
+
+/// Reads the replica from the labels that [`Regrouper::add`] has appended.
+fn replica_of(key: &Labels) -> Replica {
+    let labels =
+        key.iter().filter_map(|(name, value)| Some((name.strip_prefix(REPLICA_LABEL)?.split_once('=')?.1.to_owned(), value.to_owned())));
+    Replica { name: key.get(REPLICA_NAME).and_then(|name| name.strip_prefix('=')).unwrap_or_default().to_owned(), labels: labels.collect() }
 }
 
 /// Whether two series can be one: in the time that both cover, they have the same samples.
@@ -103,11 +121,12 @@ mod tests {
         let (short, long) = (&[("a", "1")], &[("a", "1"), ("b", "2")]);
         let mut regrouper = Regrouper::create(std::env::temp_dir()).unwrap();
         for (replica, times) in [("p1", &[1, 11, 21, 31, 41][..]), ("p0", &[0, 10, 40])] {
+            let replica = &Replica { name: replica.to_owned(), labels: vec![("p".to_owned(), replica.to_owned())] };
             regrouper.add(series(long, times, 1.0), "long", replica).unwrap();
             regrouper.add(series(short, times, 1.0), "short", replica).unwrap();
             regrouper.flush().unwrap();
         }
-        regrouper.add(series(short, &[5], 1.0), "other", "").unwrap();
+        regrouper.add(series(short, &[5], 1.0), "other", &Replica::default()).unwrap();
         let mut parts = Vec::new();
         let each = |Part { origin, merged: Merged { series, owners, deduplicated, .. } }| {
             let names: Vec<&str> = owners.iter().map(|(name, _)| name.as_str()).collect();

@@ -13,8 +13,9 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 use super::labels::{HA_REPLICA, is_usual_replica};
+use super::merge::Merged;
 use super::regroup::{Part, Regrouper, can_join};
-use super::replicas::{Merged, join_names, rank};
+use super::replica::Replica;
 use super::state::{Position, SeriesKey, StateFile};
 use super::summary::{COLLISION, EXPIRED};
 use super::{LabelArgs, Reply, Summary};
@@ -201,14 +202,14 @@ impl<'a> Sender<'a> {
 
     /// Removes the replica labels of a series, applies `--label`, and sends it.
     pub(super) fn push(&mut self, Series { labels, chunks }: Series) -> Result<(), TransferError> {
-        self.push_replicas(labels, vec![(String::new(), chunks)], None)
+        self.push_replicas(labels, vec![(Labels::default(), chunks)], None)
     }
 
     /// As [`Sender::push`], for the chunks of each replica that the external labels of blocks name.
     pub(super) fn push_replicas(
         &mut self,
         labels: Labels,
-        mut replicas: Vec<(String, Vec<Chunk>)>,
+        replicas: Vec<(Labels, Vec<Chunk>)>,
         block: Option<BlockSeries<'_>>,
     ) -> Result<(), TransferError> {
         let (args, is_thanos) = (self.settings.labels, block.is_some_and(|block| block.is_thanos));
@@ -240,14 +241,11 @@ impl<'a> Sender<'a> {
         if is_of_ha_pair && self.regrouper.is_none() {
             self.regroup_day()?;
         }
-        let own_name = join_names(labels.iter().filter(|(name, _)| is_replica(name)).map(|(_, value)| value));
-        let name = |of_block: &str| join_names([own_name.as_str(), of_block, args.ha_replica.as_deref().unwrap_or_default()]);
-        // The same order as in a `Regrouper`.
-        replicas.sort_by_key(|(replica, _)| rank(replica));
-        let mut replicas = replicas.into_iter().filter(|(_, chunks)| !chunks.is_empty()).map(|(replica, chunks)| (name(&replica), chunks));
+        let of_series = labels.filtered(is_replica);
+        let replicas = replicas.into_iter().filter(|(_, chunks)| !chunks.is_empty());
+        let mut replicas = replicas.map(|(of_block, chunks)| (Replica::new(&of_series, &of_block, args), chunks));
         let Some(regrouper) = &mut self.regrouper else {
-            let mut merged = Merged::new(args.apply(labels));
-            replicas.try_for_each(|(replica, chunks)| merged.add(replica, chunks).or_else(|error| self.damaged(error)))?;
+            let merged = Merged::of(args.apply(labels), replicas, |error| self.damaged(error))?;
             return self.send(merged);
         };
         let own = block.map_or(&labels, |block| block.own).filtered(|name| !is_replica(name));
@@ -260,7 +258,7 @@ impl<'a> Sender<'a> {
     fn count_left_out(&mut self, merged: &Merged) {
         self.left_out.deduplicated += merged.deduplicated;
         if let Some(conflicts) = &merged.conflicts {
-            self.left_out.conflict(conflicts.samples, || conflicts.message(&merged.series.labels));
+            self.left_out.replica_conflict(conflicts.samples, || conflicts.message(&merged.series.labels));
         }
     }
 

@@ -21,8 +21,8 @@ pub(super) const IN_SECONDS: &str = "timestamp_in_seconds";
 /// The reason for a series that would be mixed with another one.
 pub(super) const COLLISION: &str = "label_collision";
 
-/// The key of the example of a conflict.
-const CONFLICTING: &str = "conflicting";
+/// The key of the example of a conflict between the replicas of one command. It must not hide the server's example of a conflict.
+const CONFLICTING_REPLICAS: &str = "conflicting_replicas";
 
 /// Damaged parts that are named. Further ones are only counted.
 const DAMAGE_WARNINGS_MAX: u64 = 100;
@@ -36,7 +36,7 @@ pub(super) struct Summary {
     conflicting: u64,
     dropped: u64,
     refused: BTreeMap<String, u64>,
-    /// One message for each reason, and for `conflicting`.
+    /// One message for each reason and each kind of conflict.
     examples: BTreeMap<String, String>,
     /// Covered by tombstones.
     #[serde(default)]
@@ -130,9 +130,9 @@ impl Summary {
         }
     }
 
-    pub(super) fn conflict(&mut self, samples: u64, example: impl FnOnce() -> String) {
+    pub(super) fn replica_conflict(&mut self, samples: u64, example: impl FnOnce() -> String) {
         self.conflicting += samples;
-        self.examples.entry(CONFLICTING.to_owned()).or_insert_with(example);
+        self.examples.entry(CONFLICTING_REPLICAS.to_owned()).or_insert_with(example);
     }
 
     /// Counts and reports a damaged part if `is_skipped`, and returns its error otherwise.
@@ -173,7 +173,8 @@ impl fmt::Display for Summary {
         row(f, "Samples stored", self.stored)?;
         row(f, "Already present", self.present)?;
         row(f, "Conflicting (stored value kept)", self.conflicting)?;
-        example(f, CONFLICTING)?;
+        example(f, "conflicting")?;
+        example(f, CONFLICTING_REPLICAS)?;
         row(f, "Refused", self.refused_samples())?;
         for (reason, samples) in &self.refused {
             row(f, &format!("  {reason}"), *samples)?;

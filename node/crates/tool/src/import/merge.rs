@@ -1,20 +1,18 @@
 //! Merges the samples that HA replicas scraped from the same target.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use exchange::chunk::{Chunk, Samples};
 use model::replicas::{COVERED_MS_MAX, scrape_interval_ms};
 use model::sample::STALE_NAN_BITS;
 use model::time::format_time;
 use model::{Labels, Timestamp};
-use xxhash_rust::xxh3::xxh3_64;
 
+use super::replica::Replica;
 use crate::transfer::{Series, TransferError};
 
 /// The scrape interval that is assumed where no replica has two samples.
 const DEFAULT_INTERVAL_MS: u64 = 60_000;
-/// The length from which a name is replaced by its hash, so that it fits into a URL.
-const NAME_BYTES_MAX: usize = 512;
 
 /// A series whose samples may come from several HA replicas. Each is sent under its own name, so that later imports can tell them apart.
 #[derive(Debug)]
@@ -24,48 +22,81 @@ pub(super) struct Merged {
     pub(super) owners: Vec<(String, usize)>,
     pub(super) deduplicated: u64,
     pub(super) conflicts: Option<Conflicts>,
+    /// The replicas that were added, also those that filled no gap.
+    replicas: Vec<Replica>,
     /// The timestamps of the samples that were left out.
     left_out: Vec<Timestamp>,
 }
 
-/// Samples that lack a replica label and were left out, although they may be of the replica that covers them.
+/// Samples that were left out, although they may be of the server whose samples cover them.
 #[derive(Debug)]
 pub(super) struct Conflicts {
     pub(super) samples: u64,
     first_ms: Timestamp,
-    replica: String,
+    /// The name of their replica.
+    own: String,
+    /// The names of the replicas that may be the same server. There is at least one.
+    candidates: Vec<String>,
 }
 
 impl Conflicts {
     pub(super) fn message(&self, labels: &Labels) -> String {
+        let Self { own, candidates, .. } = self;
+        let subject = if own.is_empty() { "has no HA replica".to_owned() } else { format!("is of the HA replica {own:?}") };
+        let option = |name| if own.is_empty() { format!("--ha-replica-name={name}") } else { format!("--ha-replica-alias={own}={name}") };
+        let choices: Vec<String> = candidates.iter().map(|name| format!("`{}` if it is {name:?}", option(name))).collect();
         format!(
-            "the sample of {labels} at {} lacks a replica label, and lies between samples of the HA replica {:?}. If it is of another \
-             replica, nothing is missing. If it is of this one, import the samples that lack the label NAME again, by themselves and \
-             without a replica: select series with --match '{{__name__!=\"\",NAME=\"\"}}' or blocks with --block-label NAME=, omit \
-             --ha-replica-name, and replace any --replica-label with `--replica-label= --label OTHER=` for each other replica label",
+            "the sample of {labels} at {} {subject}, and lies between samples that may be of the same server. If they are of another \
+             server, nothing is missing. Otherwise repeat the command with {}. A wrong name interleaves two servers",
             format_time(self.first_ms),
-            self.replica
+            choices.join(", or ")
         )
     }
 }
 
 impl Merged {
-    pub(super) fn new(labels: Labels) -> Self {
+    /// Merges all replicas of a series. `damaged` gets the error of a replica that cannot be decoded, and may end the merge.
+    pub(super) fn of(
+        labels: Labels,
+        replicas: impl IntoIterator<Item = (Replica, Vec<Chunk>)>,
+        mut damaged: impl FnMut(TransferError) -> Result<(), TransferError>,
+    ) -> Result<Self, TransferError> {
         let series = Series { labels, chunks: Vec::new() };
-        Self { series, owners: Vec::new(), deduplicated: 0, conflicts: None, left_out: Vec::new() }
+        let mut merged = Self { series, owners: Vec::new(), deduplicated: 0, conflicts: None, replicas: Vec::new(), left_out: Vec::new() };
+        let mut by_name = BTreeMap::<String, (Replica, Vec<Chunk>)>::new();
+        for (mut replica, chunks) in replicas {
+            if let Some((same, own)) = by_name.get_mut(&replica.name) {
+                same.labels.append(&mut replica.labels);
+                merged.unite(own, chunks).or_else(&mut damaged)?;
+            } else {
+                by_name.insert(replica.name.clone(), (replica, chunks));
+            }
+        }
+        let mut replicas: Vec<_> = by_name.into_values().collect();
+        replicas.sort_by_key(|(replica, _)| replica.rank());
+        replicas.into_iter().try_for_each(|(replica, chunks)| merged.add(replica, chunks).or_else(&mut damaged))?;
+        Ok(merged)
     }
 
-    /// Adds those samples of a replica that fall into the gaps of the earlier ones. `chunks` must be all that the replica has, and
-    /// replicas must come in the order of [`rank`].
-    pub(super) fn add(&mut self, replica: String, chunks: Vec<Chunk>) -> Result<(), TransferError> {
+    /// Adds to `own` the samples of another copy of the same replica that it lacks.
+    fn unite(&mut self, own: &mut Vec<Chunk>, copy: Vec<Chunk>) -> Result<(), TransferError> {
+        let both = Series { labels: self.series.labels.clone(), chunks: own.iter().cloned().chain(copy).collect() };
+        let samples = both.samples()?;
+        self.deduplicated += both.sample_count() - samples.len() as u64;
+        *own = samples.encode();
+        Ok(())
+    }
+
+    fn add(&mut self, replica: Replica, chunks: Vec<Chunk>) -> Result<(), TransferError> {
         let chunks = if self.series.chunks.is_empty() { chunks } else { self.keep_in_gaps(&replica, chunks)? };
-        self.owners.extend((!chunks.is_empty()).then_some((replica, chunks.len())));
+        self.owners.extend((!chunks.is_empty()).then(|| (replica.name.clone(), chunks.len())));
         self.series.chunks.extend(chunks);
+        self.replicas.push(replica);
         Ok(())
     }
 
     /// Returns the samples of a replica that fall into the gaps of the series, and counts the others.
-    fn keep_in_gaps(&mut self, replica: &str, chunks: Vec<Chunk>) -> Result<Vec<Chunk>, TransferError> {
+    fn keep_in_gaps(&mut self, replica: &Replica, chunks: Vec<Chunk>) -> Result<Vec<Chunk>, TransferError> {
         let other = Series { labels: self.series.labels.clone(), chunks };
         let mut samples = other.samples()?;
         let ((times, stale_times), (other_times, other_stale_times)) = (times_of(&self.series.samples()?), times_of(&samples));
@@ -80,48 +111,26 @@ impl Merged {
         // A stale marker takes only its own timestamp: the scrape may have failed only on its replica.
         let is_taken = |time_ms: Timestamp| times.binary_search(&time_ms).is_ok() || stale_times.binary_search(&time_ms).is_ok();
         // Samples that may be of an earlier replica fill a gap up to its ends, so that none is lost where the label begins or ends.
-        let same = self.owners.iter().map(|(name, _)| name).find(|name| may_be(replica, name));
-        let filled: BTreeSet<usize> = other_times.iter().copied().filter(|t| same.is_some() && is_uncovered(*t)).map(gap_of).collect();
+        let candidates: Vec<&String> = self.replicas.iter().filter(|other| !other.differs_from(replica)).map(|other| &other.name).collect();
+        let may_be_same = self.owners.iter().any(|(name, _)| candidates.contains(&name));
+        let filled: BTreeSet<usize> = other_times.iter().copied().filter(|t| may_be_same && is_uncovered(*t)).map(gap_of).collect();
         let is_kept = |time_ms: Timestamp| !is_taken(time_ms) && (is_uncovered(time_ms) || filled.contains(&gap_of(time_ms)));
         let mut left_out: Vec<Timestamp> = other_times.into_iter().chain(other_stale_times).filter(|t| !is_kept(*t)).collect();
         samples.retain(is_kept);
         self.deduplicated += other.sample_count() - samples.len() as u64;
-        if let Some(same) = same {
+        if may_be_same {
             self.left_out.sort_unstable();
             let mut conflicts = left_out.iter().filter(|t| !is_taken(**t) && self.left_out.binary_search(t).is_err());
             if let Some(&first_ms) = conflicts.next() {
                 let count = 1 + conflicts.count() as u64;
                 self.deduplicated -= count;
-                self.conflicts.get_or_insert_with(|| Conflicts { samples: 0, first_ms, replica: same.clone() }).samples += count;
+                let (own, candidates) = (replica.name.clone(), candidates.into_iter().cloned().collect());
+                self.conflicts.get_or_insert(Conflicts { samples: 0, first_ms, own, candidates }).samples += count;
             }
         }
         self.left_out.append(&mut left_out);
         Ok(samples.encode())
     }
-}
-
-/// Joins the parts of the name of a replica. The result is empty if all of them are.
-pub(super) fn join_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let joined = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(",");
-    if joined.len() <= NAME_BYTES_MAX {
-        return joined;
-    }
-    format!("{:016x}", xxh3_64(joined.as_bytes()))
-}
-
-fn parts(name: &str) -> impl Iterator<Item = &str> {
-    name.split(',').filter(|part| !part.is_empty())
-}
-
-/// A digit by which replicas are ordered. Those that lack a replica label come last, so that they only fill gaps.
-pub(super) fn rank(name: &str) -> usize {
-    9usize.saturating_sub(parts(name).count())
-}
-
-/// Whether `name` is `other` without some of its replica labels.
-fn may_be(name: &str, other: &str) -> bool {
-    let mut others = parts(other);
-    parts(name).all(|part| others.any(|other| other == part))
 }
 
 /// Returns the timestamps of the values, and those of the stale markers, in order.
@@ -137,7 +146,14 @@ fn times_of(samples: &Samples) -> (Vec<i64>, Vec<i64>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::import::LabelArgs;
     use model::Sample;
+
+    /// Returns the replica with labels such as `p=a,r=0`.
+    fn replica(labels: &str) -> Replica {
+        let labels = Labels::from_pairs(labels.split(',').filter_map(|label| label.split_once('=')));
+        Replica::new(&labels, &Labels::default(), &LabelArgs::default())
+    }
 
     /// Returns the times of `second` that fill the gaps of `first`, which has stale markers at `stale`. All are in seconds.
     fn filled(first: &[i64], stale: &[i64], second: &[i64]) -> Vec<i64> {
@@ -146,9 +162,8 @@ mod tests {
             let floats = times.iter().map(|time| Sample { timestamp_ms: time * 1000, value: value(time) }).collect();
             Samples { floats, ..Samples::default() }.encode()
         };
-        let mut merged = Merged::new(Labels::default());
-        merged.add("a".to_owned(), chunks(first, stale, 1.0)).unwrap();
-        merged.add("b".to_owned(), chunks(second, &[], 2.0)).unwrap();
+        let replicas = [(replica("p=a"), chunks(first, stale, 1.0)), (replica("p=b"), chunks(second, &[], 2.0))];
+        let merged = Merged::of(Labels::default(), replicas, Err).unwrap();
         let floats = merged.series.samples().unwrap().floats;
         assert_eq!(floats.len() as u64 + merged.deduplicated, (first.len() + second.len()) as u64);
         floats.iter().filter(|sample| sample.value > 1.0).map(|sample| sample.timestamp_ms / 1000).collect()
@@ -172,31 +187,38 @@ mod tests {
 
     /// Merges replicas with samples at times in seconds, and returns the numbers of kept, deduplicated and conflicting samples.
     fn counts(replicas: &[(&str, Vec<i64>)]) -> [u64; 3] {
-        let mut merged = Merged::new(Labels::default());
-        for (name, times) in replicas {
+        let replicas = replicas.iter().map(|(labels, times)| {
             let floats = times.iter().map(|time| Sample { timestamp_ms: time * 1000, value: 1.0 }).collect();
-            merged.add((*name).to_owned(), Samples { floats, ..Samples::default() }.encode()).unwrap();
-        }
+            (replica(labels), Samples { floats, ..Samples::default() }.encode())
+        });
+        let merged = Merged::of(Labels::default(), replicas, Err).unwrap();
         [merged.series.sample_count(), merged.deduplicated, merged.conflicts.map_or(0, |conflicts| conflicts.samples)]
     }
 
     #[test]
-    fn samples_that_lack_a_replica_label_conflict_only_where_they_alternate() {
+    fn samples_that_may_be_of_the_same_server_conflict_where_they_alternate() {
         let (even, odd) = (every(30, 0, 300), every(30, 15, 300));
-        for (first, second) in [("a", ""), ("a,0", "0"), ("a,0", "a")] {
-            assert!(rank(first) < rank(second));
-            assert_eq!(counts(&[(first, odd.clone()), (second, even.clone())]), [10, 0, 10]);
-        }
-        for (first, second) in [("a", "b"), ("a,0", "1"), ("0,1", "1,0")] {
-            assert_eq!(counts(&[(first, odd.clone()), (second, even.clone())]), [10, 10, 0]);
+        for (first, second, expected) in [
+            ("p=a", "", [10, 0, 10]),
+            ("p=a", "p=a,r=0", [10, 0, 10]),
+            ("p=a", "q=b", [10, 0, 10]),
+            ("p=a", "receive_replica=0", [10, 0, 10]),
+            ("receive_replica=0", "receive_replica=1", [10, 0, 10]),
+            ("p=a", "p=b", [10, 10, 0]),
+            ("p=a,r=0", "r=1", [10, 10, 0]),
+            ("p=a", "q=a", [20, 0, 0]),
+            ("p=a", "p=a,receive_replica=0", [20, 0, 0]),
+            ("p=a,receive_replica=0", "p=a,receive_replica=1", [20, 0, 0]),
+        ] {
+            assert_eq!(counts(&[(first, odd.clone()), (second, even.clone())]), expected, "{first} {second}");
         }
         // A copy of either replica.
         for copy in [&even, &odd] {
-            assert_eq!(counts(&[("a", odd.clone()), ("b", even.clone()), ("", copy.clone())]), [10, 20, 0]);
+            assert_eq!(counts(&[("p=a", odd.clone()), ("p=b", even.clone()), ("", copy.clone())]), [10, 20, 0]);
         }
         // The label begins, and is missing for a while. The samples at the changes are less than an interval apart.
         let (named, unnamed) = ([every(15, 302, 600), every(15, 902, 1200)].concat(), [every(15, 0, 301), every(15, 594, 900)].concat());
-        assert_eq!(counts(&[("a", named), ("", unnamed)]), [82, 0, 0]);
+        assert_eq!(counts(&[("p=a", named), ("", unnamed)]), [82, 0, 0]);
     }
 
     #[test]
