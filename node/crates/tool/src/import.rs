@@ -254,6 +254,9 @@ fn import(args: &ImportArgs, runtime: &Runtime, progress: &Progress) -> Result<O
     };
     let mut sender = Sender::new(server, runtime, progress, settings, state, summary);
     let sent = send(&sources, &position, &selected, &args.labels, &mut sender, progress);
+    if sent.is_ok() && !is_resumed {
+        sender.warn_unused_aliases();
+    }
     let finished = sender.finish(sent);
     progress.finish();
     let mut summary = finished?;

@@ -4,6 +4,7 @@ use super::completeness::{own_block, thanos};
 use super::*;
 use crate::cluster::{Caller, series};
 use crate::local::Up;
+use crate::single::Single;
 use serde_json::json;
 
 fn minutes(start_ms: i64, minutes: impl IntoIterator<Item = i64>) -> Vec<i64> {
@@ -159,11 +160,34 @@ fn samples_without_a_replica_never_hide_those_of_a_named_one() {
         assert_eq!(["stored", "conflicting"].map(|name| summary[name].as_u64().unwrap()), counts, "{metric}");
     }
 
+    tool.import(&["with", "--ha-replica-alias=typo=a"]).expect(0, &["no replica has the name \"typo\""]);
+
     // A server that gets its label after a restart loses no sample.
     let later = minutes(all[19] + 5000, 0..20);
     thanos(own_block(&tool, "before", &text("restarted", &all)), json!({}), 0);
     thanos(own_block(&tool, "after", &text("restarted", &later)), json!({"replica": "a"}), 0);
     assert_eq!(import(&tool, &["before", "after"]), [40, 0, 0]);
+}
+
+#[test]
+fn copies_of_one_server_complete_each_other() {
+    let node = Single::start(&[]);
+    let (tool, all) = (Tool::new(&node.url), minutes(midnight(3), 0..120));
+    // The first copy lacks every second sample for a while. The second has all samples, or only that stretch and a few more.
+    let is_missed = |index: &usize| (40..80).contains(index) && index % 2 == 1;
+    let pick = |is_picked: &dyn Fn(&usize) -> bool| (0..120).filter(is_picked).map(|index| all[index]).collect::<Vec<_>>();
+    let (first, rest) = (pick(&|index| !is_missed(index) && *index < 100), pick(&|index| is_missed(index) || *index >= 100));
+    for (metric, labels, second) in [
+        ("received", [json!({"receive_replica": "0"}), json!({"receive_replica": "1"})], &all),
+        ("renamed", [json!({"replica": "a"}), json!({"prometheus_replica": "b"})], &all),
+        ("divided", [json!({"replica": "a"}), json!({"prometheus_replica": "b"})], &rest),
+    ] {
+        for (labels, times) in labels.into_iter().zip([&first, second]) {
+            thanos(own_block(&tool, metric, &text(metric, times)), labels, 0);
+        }
+        assert_eq!(import(&tool, &[metric])[0], 120, "{metric}");
+        assert_eq!(stored_times(&tool, metric), all);
+    }
 }
 
 #[tokio::test]

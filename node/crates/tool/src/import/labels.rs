@@ -17,7 +17,7 @@ pub(super) const RECEIVE_REPLICA: &str = "receive_replica";
 pub(super) const HA_REPLICA: &str = "__replica__";
 const HA_CLUSTER: &str = "cluster";
 
-#[derive(Debug, Default, Args, Hash)]
+#[derive(Debug, Args, Hash)]
 pub(super) struct LabelArgs {
     /// Add a label to the series that lack it, as Prometheus adds its external labels. NAME= removes the label. Can be repeated.
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]

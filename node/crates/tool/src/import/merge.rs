@@ -1,6 +1,6 @@
 //! Merges the samples that HA replicas scraped from the same target.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use exchange::chunk::{Chunk, Samples};
 use model::replicas::{COVERED_MS_MAX, scrape_interval_ms};
@@ -13,6 +13,8 @@ use crate::transfer::{Series, TransferError};
 
 /// The scrape interval that is assumed where no replica has two samples.
 const DEFAULT_INTERVAL_MS: u64 = 60_000;
+/// Two replicas are copies if the other one has at least one in this many timestamps of the smaller one.
+const SHARED_ONE_IN: usize = 4;
 
 /// A series whose samples may come from several HA replicas. Each is sent under its own name, so that later imports can tell them apart.
 #[derive(Debug)]
@@ -43,15 +45,25 @@ impl Conflicts {
     pub(super) fn message(&self, labels: &Labels) -> String {
         let Self { own, candidates, .. } = self;
         let subject = if own.is_empty() { "has no HA replica".to_owned() } else { format!("is of the HA replica {own:?}") };
-        let option = |name| if own.is_empty() { format!("--ha-replica-name={name}") } else { format!("--ha-replica-alias={own}={name}") };
+        let option = |name: &str| match own.as_str() {
+            "" => format!("--ha-replica-name={}", quoted(name)),
+            own => format!("--ha-replica-alias={}={}", quoted(own), quoted(name)),
+        };
         let choices: Vec<String> = candidates.iter().map(|name| format!("`{}` if it is {name:?}", option(name))).collect();
         format!(
             "the sample of {labels} at {} {subject}, and lies between samples that may be of the same server. If they are of another \
-             server, nothing is missing. Otherwise repeat the command with {}. A wrong name interleaves two servers",
+             server, this series lacks nothing. Otherwise repeat the command, and later ones, with {}. The option applies to all series, \
+             and a wrong name interleaves two servers, so use --match if it holds only for some, such as those of one cluster",
             format_time(self.first_ms),
             choices.join(", or ")
         )
     }
+}
+
+/// Quotes a name for a shell, unless it needs no quotes.
+fn quoted(name: &str) -> String {
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/".contains(c));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
 impl Merged {
@@ -63,45 +75,65 @@ impl Merged {
     ) -> Result<Self, TransferError> {
         let series = Series { labels, chunks: Vec::new() };
         let mut merged = Self { series, owners: Vec::new(), deduplicated: 0, conflicts: None, replicas: Vec::new(), left_out: Vec::new() };
-        let mut by_name = BTreeMap::<String, (Replica, Vec<Chunk>)>::new();
-        for (mut replica, chunks) in replicas {
-            if let Some((same, own)) = by_name.get_mut(&replica.name) {
-                same.labels.append(&mut replica.labels);
-                merged.unite(own, chunks).or_else(&mut damaged)?;
-            } else {
-                by_name.insert(replica.name.clone(), (replica, chunks));
-            }
+        let mut replicas: Vec<_> = replicas.into_iter().collect();
+        replicas.sort_by_cached_key(|(replica, _)| replica.rank());
+        let mut servers = Vec::new();
+        for (replica, chunks) in replicas {
+            merged.gather(&mut servers, replica, chunks).or_else(&mut damaged)?;
         }
-        let mut replicas: Vec<_> = by_name.into_values().collect();
-        replicas.sort_by_key(|(replica, _)| replica.rank());
-        replicas.into_iter().try_for_each(|(replica, chunks)| merged.add(replica, chunks).or_else(&mut damaged))?;
+        servers.into_iter().try_for_each(|(replica, chunks)| merged.add(replica, chunks).or_else(&mut damaged))?;
         Ok(merged)
     }
 
-    /// Adds to `own` the samples of another copy of the same replica that it lacks.
-    fn unite(&mut self, own: &mut Vec<Chunk>, copy: Vec<Chunk>) -> Result<(), TransferError> {
-        let both = Series { labels: self.series.labels.clone(), chunks: own.iter().cloned().chain(copy).collect() };
-        let samples = both.samples()?;
-        self.deduplicated += both.sample_count() - samples.len() as u64;
-        *own = samples.encode();
+    /// Adds a replica to `servers`. If it is a copy of one of them, that one gets the samples that it lacks instead.
+    ///
+    /// A copy has the same name, or many of the same timestamps and no label that sets it apart: two servers scrape at different times.
+    fn gather(&mut self, servers: &mut Vec<(Replica, Vec<Chunk>)>, mut replica: Replica, chunks: Vec<Chunk>) -> Result<(), TransferError> {
+        let is_known = servers.iter().any(|(server, _)| server.name == replica.name);
+        let copy = Series { labels: self.series.labels.clone(), chunks };
+        for (server, own) in servers.iter_mut() {
+            if server.name != replica.name && (is_known || server.differs_from(&replica)) {
+                continue;
+            }
+            let mut samples = copy.samples()?;
+            let (times, stale_times) = times_of(&Series { labels: copy.labels.clone(), chunks: own.clone() }.samples()?);
+            let count = samples.len();
+            samples.retain(|time_ms| times.binary_search(&time_ms).is_err() && stale_times.binary_search(&time_ms).is_err());
+            let shared = count - samples.len();
+            if is_known || (shared > 0 && shared * SHARED_ONE_IN >= count.min(times.len())) {
+                self.deduplicated += copy.sample_count() - samples.len() as u64;
+                server.labels.append(&mut replica.labels);
+                own.extend(samples.encode());
+                return Ok(());
+            }
+        }
+        servers.push((replica, copy.chunks));
         Ok(())
     }
 
     fn add(&mut self, replica: Replica, chunks: Vec<Chunk>) -> Result<(), TransferError> {
-        let chunks = if self.series.chunks.is_empty() { chunks } else { self.keep_in_gaps(&replica, chunks)? };
-        self.owners.extend((!chunks.is_empty()).then(|| (replica.name.clone(), chunks.len())));
+        let candidates: Vec<String> =
+            self.replicas.iter().filter(|other| !other.differs_from(&replica)).map(|other| other.name.clone()).collect();
+        let same = self.owners.iter().map(|(name, _)| name).find(|name| candidates.contains(name)).cloned();
+        let candidates = same.is_some().then_some(candidates);
+        let chunks = if self.series.chunks.is_empty() { chunks } else { self.keep_in_gaps(&replica.name, chunks, candidates)? };
+        // Under another name, the workspace would drop samples that alternate with those of what may be the same server.
+        let owner = same.filter(|_| !replica.name.is_empty()).unwrap_or_else(|| replica.name.clone());
+        self.owners.extend((!chunks.is_empty()).then_some((owner, chunks.len())));
         self.series.chunks.extend(chunks);
         self.replicas.push(replica);
         Ok(())
     }
 
-    /// Returns the samples of a replica that fall into the gaps of the series, and counts the others.
-    fn keep_in_gaps(&mut self, replica: &Replica, chunks: Vec<Chunk>) -> Result<Vec<Chunk>, TransferError> {
+    /// Returns the samples of a replica that fall into the gaps of the series, and counts the others. `candidates` are the
+    /// replicas that may be the same server, if the series has samples of one.
+    fn keep_in_gaps(&mut self, name: &str, chunks: Vec<Chunk>, candidates: Option<Vec<String>>) -> Result<Vec<Chunk>, TransferError> {
         let other = Series { labels: self.series.labels.clone(), chunks };
         let mut samples = other.samples()?;
         let ((times, stale_times), (other_times, other_stale_times)) = (times_of(&self.series.samples()?), times_of(&samples));
         // Replicas have the same interval, so the one with the longer distances has missed scrapes.
-        let interval_ms = scrape_interval_ms(&times).into_iter().chain(scrape_interval_ms(&other_times)).min();
+        let own_interval_ms = scrape_interval_ms(&times);
+        let interval_ms = own_interval_ms.into_iter().chain(scrape_interval_ms(&other_times)).min();
         let covered_ms = COVERED_MS_MAX.min(interval_ms.unwrap_or(DEFAULT_INTERVAL_MS) / 4 * 3);
         let gap_of = |time_ms: Timestamp| times.partition_point(|own_ms| *own_ms < time_ms);
         // Between regular scrapes the nearest sample is at most half the interval away, and for a missed scrape a whole interval.
@@ -110,22 +142,24 @@ impl Merged {
         };
         // A stale marker takes only its own timestamp: the scrape may have failed only on its replica.
         let is_taken = |time_ms: Timestamp| times.binary_search(&time_ms).is_ok() || stale_times.binary_search(&time_ms).is_ok();
-        // Samples that may be of an earlier replica fill a gap up to its ends, so that none is lost where the label begins or ends.
-        let candidates: Vec<&String> = self.replicas.iter().filter(|other| !other.differs_from(replica)).map(|other| &other.name).collect();
-        let may_be_same = self.owners.iter().any(|(name, _)| candidates.contains(&name));
-        let filled: BTreeSet<usize> = other_times.iter().copied().filter(|t| may_be_same && is_uncovered(*t)).map(gap_of).collect();
+        // Samples that may be of the same server fill an outage up to its ends, so that none is lost where a label begins or ends.
+        let is_outage = |gap: &usize| {
+            let ends = gap.checked_sub(1).map(|before| times[before]).zip(times.get(*gap));
+            ends.zip(own_interval_ms).is_none_or(|((first_ms, last_ms), interval_ms)| last_ms.abs_diff(first_ms) > interval_ms / 2 * 3)
+        };
+        let uncovered = other_times.iter().copied().filter(|t| candidates.is_some() && is_uncovered(*t));
+        let filled: BTreeSet<usize> = uncovered.map(gap_of).filter(is_outage).collect();
         let is_kept = |time_ms: Timestamp| !is_taken(time_ms) && (is_uncovered(time_ms) || filled.contains(&gap_of(time_ms)));
         let mut left_out: Vec<Timestamp> = other_times.into_iter().chain(other_stale_times).filter(|t| !is_kept(*t)).collect();
         samples.retain(is_kept);
         self.deduplicated += other.sample_count() - samples.len() as u64;
-        if may_be_same {
+        if let Some(candidates) = candidates {
             self.left_out.sort_unstable();
             let mut conflicts = left_out.iter().filter(|t| !is_taken(**t) && self.left_out.binary_search(t).is_err());
             if let Some(&first_ms) = conflicts.next() {
                 let count = 1 + conflicts.count() as u64;
                 self.deduplicated -= count;
-                let (own, candidates) = (replica.name.clone(), candidates.into_iter().cloned().collect());
-                self.conflicts.get_or_insert(Conflicts { samples: 0, first_ms, own, candidates }).samples += count;
+                self.conflicts.get_or_insert(Conflicts { samples: 0, first_ms, own: name.to_owned(), candidates }).samples += count;
             }
         }
         self.left_out.append(&mut left_out);
@@ -146,13 +180,12 @@ fn times_of(samples: &Samples) -> (Vec<i64>, Vec<i64>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::import::LabelArgs;
     use model::Sample;
 
     /// Returns the replica with labels such as `p=a,r=0`.
     fn replica(labels: &str) -> Replica {
         let labels = Labels::from_pairs(labels.split(',').filter_map(|label| label.split_once('=')));
-        Replica::new(&labels, &Labels::default(), &LabelArgs::default())
+        Replica::new(&labels, &Labels::default(), None)
     }
 
     /// Returns the times of `second` that fill the gaps of `first`, which has stale markers at `stale`. All are in seconds.
@@ -204,6 +237,7 @@ mod tests {
             ("p=a", "q=b", [10, 0, 10]),
             ("p=a", "receive_replica=0", [10, 0, 10]),
             ("receive_replica=0", "receive_replica=1", [10, 0, 10]),
+            ("p=0", "receive_replica=0", [10, 0, 10]),
             ("p=a", "p=b", [10, 10, 0]),
             ("p=a,r=0", "r=1", [10, 10, 0]),
             ("p=a", "q=a", [20, 0, 0]),
@@ -216,6 +250,12 @@ mod tests {
         for copy in [&even, &odd] {
             assert_eq!(counts(&[("p=a", odd.clone()), ("p=b", even.clone()), ("", copy.clone())]), [10, 20, 0]);
         }
+        // Copies that share samples, and servers with different intervals.
+        let all = every(15, 0, 300);
+        for (first, second) in [("receive_replica=0", "receive_replica=1"), ("p=a", "q=b"), ("p=a", "")] {
+            assert_eq!(counts(&[(first, even.clone()), (second, all.clone())]), [20, 10, 0], "{first} {second}");
+        }
+        assert_eq!(counts(&[("p=a", every(60, 0, 301)), ("", every(30, 7, 300))]), [11, 0, 5]);
         // The label begins, and is missing for a while. The samples at the changes are less than an interval apart.
         let (named, unnamed) = ([every(15, 302, 600), every(15, 902, 1200)].concat(), [every(15, 0, 301), every(15, 594, 900)].concat());
         assert_eq!(counts(&[("p=a", named), ("", unnamed)]), [82, 0, 0]);

@@ -77,6 +77,8 @@ pub(super) struct Sender<'a> {
     regrouper: Option<Regrouper>,
     /// The subjects of the messages that are shown only once.
     noted: BTreeSet<String>,
+    /// The positions of the aliases that have matched no replica.
+    unused_aliases: BTreeSet<usize>,
     /// The frames by the rank and the name of their HA replica, which is empty for other series. Each becomes a request. A replica is
     /// stored before those that fill its gaps.
     bodies: BTreeMap<(usize, String), Vec<u8>>,
@@ -111,6 +113,7 @@ impl<'a> Sender<'a> {
             resume_after: None,
             regrouper: None,
             noted: BTreeSet::new(),
+            unused_aliases: (0..settings.labels.replica_aliases.len()).collect(),
             bodies: BTreeMap::new(),
             body_bytes: 0,
             body_samples: 0,
@@ -243,7 +246,7 @@ impl<'a> Sender<'a> {
         }
         let of_series = labels.filtered(is_replica);
         let replicas = replicas.into_iter().filter(|(_, chunks)| !chunks.is_empty());
-        let mut replicas = replicas.map(|(of_block, chunks)| (Replica::new(&of_series, &of_block, args), chunks));
+        let replicas: Vec<_> = replicas.map(|(of_block, chunks)| (self.replica(&of_series, &of_block), chunks)).collect();
         let Some(regrouper) = &mut self.regrouper else {
             let merged = Merged::of(args.apply(labels), replicas, |error| self.damaged(error))?;
             return self.send(merged);
@@ -252,7 +255,26 @@ impl<'a> Sender<'a> {
         let external = block.map(|block| block.external).filter(|external| !external.is_empty());
         let origin = external.map_or_else(|| own.to_string(), |external| format!("{own} of the blocks {external}"));
         let labels = args.apply(labels.filtered(|name| !is_replica(name)));
-        replicas.try_for_each(|(replica, chunks)| regrouper.add(Series { labels: labels.clone(), chunks }, &origin, &replica))
+        replicas.into_iter().try_for_each(|(replica, chunks)| regrouper.add(Series { labels: labels.clone(), chunks }, &origin, &replica))
+    }
+
+    /// Names a replica, and applies the aliases in their order.
+    fn replica(&mut self, of_series: &Labels, of_block: &Labels) -> Replica {
+        let args = self.settings.labels;
+        let mut replica = Replica::new(of_series, of_block, args.ha_replica.as_deref());
+        for (index, (old, new)) in args.replica_aliases.iter().enumerate() {
+            if replica.name == *old {
+                replica.name.clone_from(new);
+                self.unused_aliases.remove(&index);
+            }
+        }
+        replica
+    }
+
+    pub(super) fn warn_unused_aliases(&self) {
+        for (old, new) in self.unused_aliases.iter().map(|index| &self.settings.labels.replica_aliases[*index]) {
+            self.progress.warn(format_args!("--ha-replica-alias {old}={new} has no effect, because no replica has the name {old:?}"));
+        }
     }
 
     fn count_left_out(&mut self, merged: &Merged) {
