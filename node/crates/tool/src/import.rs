@@ -4,6 +4,7 @@
 //! Repeating any part of an import is harmless, so the saved position only has to be at or before the true one.
 
 mod blocks;
+mod conflicts;
 mod discover;
 mod files;
 mod input;
@@ -18,6 +19,7 @@ mod skipped;
 mod spill;
 mod state;
 mod summary;
+mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;

@@ -180,6 +180,7 @@ fn copies_of_one_server_complete_each_other() {
     for (metric, labels, second) in [
         ("received", [json!({"receive_replica": "0"}), json!({"receive_replica": "1"})], &all),
         ("renamed", [json!({"replica": "a"}), json!({"prometheus_replica": "b"})], &all),
+        ("labeled", [json!({"replica": "0"}), json!({"replica": "1"})], &all),
         ("divided", [json!({"replica": "a"}), json!({"prometheus_replica": "b"})], &rest),
     ] {
         for (labels, times) in labels.into_iter().zip([&first, second]) {
@@ -188,6 +189,14 @@ fn copies_of_one_server_complete_each_other() {
         assert_eq!(import(&tool, &[metric])[0], 120, "{metric}");
         assert_eq!(stored_times(&tool, metric), all);
     }
+
+    // Both servers get new labels at half time. The true names complete the import, and do not interleave the servers.
+    let other = minutes(all[0] + 20_000, 0..120);
+    let pieces = [("", &all[..60]), ("new=\"a\"", &all[60..]), ("old=\"x\"", &other[..60]), ("new=\"b\"", &other[60..])];
+    fs::write(tool.path("pair"), pieces.map(|(label, times)| text(&format!("pair{{{label}}}"), times)).concat() + "# EOF\n").unwrap();
+    tool.import(&["pair", "--replica-label=old,new"]).expect(3, &[]);
+    import(&tool, &["pair", "--replica-label=old,new", "--ha-replica-name=a", "--ha-replica-alias=x=b"]);
+    assert_eq!(stored_times(&tool, "pair"), [&other[..60], &all[60..]].concat());
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use super::regroup::{Part, Regrouper, can_join};
 use super::replica::Replica;
 use super::state::{Position, SeriesKey, StateFile};
 use super::summary::{COLLISION, EXPIRED};
-use super::{LabelArgs, Reply, Summary};
+use super::{LabelArgs, Reply, Summary, conflicts};
 use crate::transfer::{Progress, Series, Server, TransferError};
 
 /// Size at which a request is sent. With one more chunk of the largest size it stays below the server's 16 MiB.
@@ -279,8 +279,9 @@ impl<'a> Sender<'a> {
 
     fn count_left_out(&mut self, merged: &Merged) {
         self.left_out.deduplicated += merged.deduplicated;
-        if let Some(conflicts) = &merged.conflicts {
-            self.left_out.replica_conflict(conflicts.samples, || conflicts.message(&merged.series.labels));
+        if !merged.conflicts.is_empty() {
+            let samples = merged.conflicts.iter().map(|conflict| conflict.samples).sum();
+            self.left_out.replica_conflict(samples, || conflicts::message(&merged.series.labels, &merged.conflicts));
         }
     }
 
