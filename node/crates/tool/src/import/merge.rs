@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use exchange::chunk::Chunk;
+use exchange::chunk::{Chunk, Samples};
 use model::replicas::{COVERED_MS_MAX, scrape_interval_ms};
 use model::{Labels, Timestamp};
 
@@ -72,11 +72,11 @@ impl Merged {
         let mut samples = rest.samples()?;
         let (times, known) = (Times::of(&samples), servers.iter().position(|server| server.replica.name == replica.name));
         for (_, server) in servers.iter_mut().enumerate().filter(|(index, _)| known.is_none_or(|known| known == *index)) {
-            let is_shared = |time_ms: &Timestamp| times.values.binary_search(time_ms).is_ok();
-            let is_copy = |time_ms| known.is_some() || server.times.has(time_ms) || server.times.neighbors(time_ms).iter().any(is_shared);
-            if !times.all().any(is_copy) {
+            if known.is_none() && !server.times.intersects(&times) {
                 continue;
             }
+            let is_shared = |time_ms: &Timestamp| times.values.binary_search(time_ms).is_ok();
+            let is_copy = |time_ms| known.is_some() || server.times.has(time_ms) || server.times.neighbors(time_ms).iter().any(is_shared);
             let mut lacking = samples.clone();
             lacking.retain(|time_ms| is_copy(time_ms) && !server.times.has(time_ms));
             samples.retain(|time_ms| !is_copy(time_ms));
@@ -109,7 +109,7 @@ impl Merged {
 
     /// Adds the samples of a replica that fall into the gaps of the series, and counts the others.
     fn fill_gaps(&mut self, replica: &Replica, other: &Series, other_times: &Times) -> Result<(), TransferError> {
-        let (times, mut samples) = (Times::of(&self.series.samples()?), other.samples()?);
+        let times = Times::of(&self.series.samples()?);
         let candidates: Vec<String> =
             self.replicas.iter().filter(|known| !known.differs_from(replica)).map(|known| known.name.clone()).collect();
         let may_be_same = self.owners.iter().any(|(name, _)| candidates.contains(name));
@@ -124,9 +124,11 @@ impl Merged {
         let in_outages = other_times.values.iter().filter(|t| may_be_same && is_uncovered(**t) && is_in_outage(**t));
         let filled: BTreeSet<usize> = in_outages.map(|t| times.position(*t)).collect();
         // A stale marker takes only its own timestamp: the scrape may have failed only on its replica.
-        let is_kept = |time_ms: Timestamp| !times.has(time_ms) && (is_uncovered(time_ms) || filled.contains(&times.position(time_ms)));
-        let mut left_out: Vec<Timestamp> = other_times.all().filter(|t| !is_kept(*t)).collect();
-        samples.retain(is_kept);
+        let is_kept = |t: &Timestamp| (is_uncovered(*t) || (may_be_same && filled.contains(&times.position(*t)))) && !times.has(*t);
+        let (mut kept, mut left_out): (Vec<Timestamp>, Vec<Timestamp>) = other_times.all().partition(is_kept);
+        kept.sort_unstable();
+        let mut samples = if kept.is_empty() { Samples::default() } else { other.samples()? };
+        samples.retain(|time_ms| kept.binary_search(&time_ms).is_ok());
         self.deduplicated += other.sample_count() - samples.len() as u64;
         if may_be_same {
             self.left_out.sort_unstable();
@@ -151,7 +153,6 @@ impl Merged {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use exchange::chunk::Samples;
     use model::Sample;
     use model::sample::STALE_NAN_BITS;
 

@@ -37,6 +37,18 @@ impl Times {
         self.values.binary_search(&time_ms).is_ok() || self.stale_markers.binary_search(&time_ms).is_ok()
     }
 
+    /// Whether both have a value or a stale marker at the same time.
+    pub(super) fn intersects(&self, other: &Self) -> bool {
+        let mut others = other.values.iter().peekable();
+        let is_shared = |time_ms: &Timestamp| {
+            while others.next_if(|other_ms| *other_ms < time_ms).is_some() {}
+            others.peek() == Some(&time_ms)
+        };
+        self.values.iter().any(is_shared)
+            || self.stale_markers.iter().any(|t| other.has(*t))
+            || other.stale_markers.iter().any(|t| self.has(*t))
+    }
+
     /// The number of values before a time.
     pub(super) fn position(&self, time_ms: Timestamp) -> usize {
         self.values.partition_point(|own_ms| *own_ms < time_ms)
