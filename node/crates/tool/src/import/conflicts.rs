@@ -31,7 +31,8 @@ pub(super) fn message(labels: &Labels, conflicts: &[Conflict]) -> String {
     format!(
         "samples of {labels} lie between samples that may be of the same server. They are not needed if they are of another server. \
          Otherwise repeat the command, and later ones, with an option. {} An option applies to all series, and a wrong name interleaves \
-         two servers, so use --match if it holds only for some, such as those of one cluster",
+         two servers, so use --match if it holds only for some, such as those of one cluster. This is the first series and day \
+         with such samples: check the others with --match and --start, because they may need other options",
         advice.join(" ")
     )
 }
