@@ -14,6 +14,7 @@ use proto::prometheus::{Label, Sample, TimeSeries, WriteRequest};
 use std::collections::HashMap;
 use std::hint::black_box;
 
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -3,17 +3,27 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use base::config::{Config, is_allocator_told};
+use base::config::Config;
 use base::signals::StopOn;
-use base::{client, memory, task, telemetry};
+use base::{client, task, telemetry};
 use clap::Parser;
 use node::app;
 use node::cli::args::{Cli, Command, ServeArgs};
 use node::cli::probe::{Target, check};
 use node::cli::{ctl, up};
 
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+#[cfg(feature = "jemalloc")]
+mod allocator;
+
+/// The system's allocator needs no configuration.
+#[cfg(not(feature = "jemalloc"))]
+mod allocator {
+    pub(crate) fn restart_with_options() -> std::io::Result<()> {
+        Ok(())
+    }
+
+    pub(crate) fn return_freed_memory() {}
+}
 
 /// Exit code of a command line or configuration that cannot be used.
 const EXIT_USAGE: u8 = 2;
@@ -35,7 +45,7 @@ fn main() -> ExitCode {
 }
 
 fn serve(args: &ServeArgs) -> ExitCode {
-    let unchanged = (!is_allocator_told()).then(memory::restart_with_allocator_options);
+    let unchanged = allocator::restart_with_options().err();
     let (config, effective) = match Config::load(&args.flags, &args.file) {
         Ok(loaded) => loaded,
         Err(error) => return fail(EXIT_USAGE, &error),
@@ -64,7 +74,7 @@ fn run(args: &ServeArgs, config: Config, warnings: &[String], unchanged: Option<
         tracing::warn!(%error, "cannot set the allocator's options");
     }
     task::watch_panics();
-    memory::return_freed_memory();
+    allocator::return_freed_memory();
     let stop_on = if args.supervisor_pid.is_some() { StopOn::Terminate } else { StopOn::InterruptOrTerminate };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -61,7 +61,7 @@ pub use time::Timestamp;
 
 #[cfg(test)]
 mod tests {
-    /// Fails if cargo does not run rustc through `scripts/rustc-test-flags`.
+    /// Fails in the release profile, in which overflow wraps.
     #[test]
     #[should_panic(expected = "attempt to add with overflow")]
     fn unit_tests_have_overflow_checks() {

@@ -398,9 +398,9 @@ impl LogFormat {
 }
 
 /// Where the allocator looks for its options.
-pub(crate) const ALLOCATOR_VARIABLE: &str = "MALLOC_CONF";
+pub const ALLOCATOR_VARIABLE: &str = "MALLOC_CONF";
 
-/// Whether the environment has options for the allocator, an operator's or [`crate::memory::restart_with_allocator_options`]'s.
+/// Whether the environment has options for the allocator, set by an operator or by the node before it restarted itself.
 #[must_use]
 pub fn is_allocator_told() -> bool {
     std::env::var_os(ALLOCATOR_VARIABLE).is_some()

@@ -9,11 +9,6 @@ pub use room::{HeadRoom, UnverifiedBody, WriteRoom};
 
 use crate::metrics;
 use model::limits;
-use std::num::NonZero;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-use std::time::Duration;
-use tikv_jemalloc_ctl::{Access, AsName};
 
 /// Memtables of the log: more of them buys nothing once a batch of it is written.
 const LOG_MEMTABLES_MAX: u64 = 8 << 20;
@@ -23,10 +18,6 @@ const LOG_TAIL_MAX: u64 = 4 << 20;
 const LOG_CACHE_MAX: u64 = 4 << 20;
 /// Entries that wait for the log's disk.
 const LOG_QUEUE_MAX: u64 = 64 << 20;
-/// Largest block that a thread keeps for itself when it is freed.
-const THREAD_CACHED_BYTES_MAX: usize = 4096;
-/// How long the allocator keeps memory that was freed before it gives it back.
-const DECAY: Duration = Duration::from_secs(1);
 
 /// Bytes that each user of memory may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,45 +126,6 @@ pub(crate) fn default_query_bytes(storage_bytes: u64, machine_bytes: u64) -> u64
     const BYTES_MIN: u64 = 32 << 20;
     let left = (machine_bytes / 16 * 13).saturating_sub(storage_bytes).max(machine_bytes / 8);
     (storage_bytes / 4).saturating_mul(9).min(left).max(BYTES_MIN)
-}
-
-/// Options that the allocator takes only as it starts. One arena for each processor instead of four: what lies free in one arena
-/// serves no other. Threads keep only small blocks to themselves, and a large block gets no page of slack for the sake of caches.
-fn allocator_options(processors: usize) -> String {
-    let arenas = processors.max(2);
-    format!("narenas:{arenas},tcache_max:{THREAD_CACHED_BYTES_MAX},cache_oblivious:false")
-}
-
-/// Begins this program anew, in this process, with the allocator's options in its environment. Gives the error if that cannot be;
-/// the program then goes on with the allocator's own options.
-///
-/// To be called first, while there is one thread and nothing is open; not where [`crate::config::is_allocator_told`].
-#[must_use]
-pub fn restart_with_allocator_options() -> std::io::Error {
-    let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let mut arguments = std::env::args_os();
-    let name = arguments.next();
-    match std::env::current_exe() {
-        Ok(program) => {
-            let mut command = Command::new(&program);
-            command.arg0(name.unwrap_or(program.into_os_string())).args(arguments);
-            command.env(crate::config::ALLOCATOR_VARIABLE, allocator_options(processors)).exec()
-        }
-        Err(error) => error,
-    }
-}
-
-/// Lets the allocator give freed memory back soon, on a thread of its own: what one burst took must not stay with the process. A
-/// process that runs on another allocator goes on as it is.
-pub fn return_freed_memory() {
-    let decay_ms = isize::try_from(DECAY.as_millis()).unwrap_or(isize::MAX);
-    let background = "background_thread\0".name().write(true);
-    let of_new_arenas = "arenas.dirty_decay_ms\0".name().write(decay_ms);
-    if let Err(error) = background.and(of_new_arenas) {
-        tracing::warn!(%error, "cannot configure when the allocator releases freed memory");
-    }
-    // The arena of the main thread exists already.
-    let _ = "arena.0.dirty_decay_ms\0".name().write(decay_ms);
 }
 
 #[cfg(test)]
