@@ -1,6 +1,7 @@
 //! Records the Git commit and its time, and embeds the web UI. This is the topmost crate, so a change of these rebuilds no other.
 //!
-//! Without Git, both are empty unless the environment has `FLOTILLA_REVISION` and `FLOTILLA_BUILD_DATE`.
+//! Without Git and in the quick profile, the commit and its time are empty unless the environment has `FLOTILLA_REVISION` and
+//! `FLOTILLA_BUILD_DATE`.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -20,6 +21,14 @@ const UI_SOURCES: &[&str] = &[
 
 fn main() -> io::Result<()> {
     let mut out = io::stdout().lock();
+    record_commit(&mut out)?;
+    embed_ui(&mut out)
+}
+
+/// Only the release profile asks Git, because every commit would otherwise recompile this crate and its tests.
+fn record_commit(out: &mut impl Write) -> io::Result<()> {
+    let is_release = std::env::var_os("PROFILE").is_some_and(|profile| profile == "release");
+    let git = |arguments: &[&str]| if is_release { git(arguments) } else { None };
     for (name, format) in [("REVISION", "--format=%H"), ("BUILD_DATE", "--format=%cd")] {
         let given = std::env::var_os(format!("FLOTILLA_{name}")).and_then(|value| value.into_string().ok());
         let value = given.or_else(|| git(&["log", "-1", "--no-show-signature", "--date=format-local:%Y%m%d-%H:%M:%S", format]));
@@ -33,25 +42,33 @@ fn main() -> io::Result<()> {
             writeln!(out, "cargo:rerun-if-changed={path}")?;
         }
     }
-    writeln!(out, "cargo:rerun-if-env-changed=UI_ASSETS")?;
-    embed_ui(&mut out)
+    Ok(())
 }
 
-/// Lists the compressed files in the directory `UI_ASSETS`, which `scripts/with-ui` sets. Its name changes with its content.
-/// If the variable is empty, there is no UI. If it is not set, as in `cargo install`, the UI is built here.
+/// Builds the UI and lists its compressed files. `UI_ASSETS` names a directory with a finished build, or is empty for no UI.
+///
+/// A failed build is a warning, unless `UI_REQUIRED` is set. `scripts/install` sets it if the machine has Node.js.
 fn embed_ui(out: &mut impl Write) -> io::Result<()> {
+    writeln!(out, "cargo:rerun-if-env-changed=UI_ASSETS\ncargo:rerun-if-env-changed=UI_REQUIRED")?;
     let output = PathBuf::from(std::env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?);
     let directory = match std::env::var_os("UI_ASSETS") {
-        Some(directory) => (!directory.is_empty()).then(|| PathBuf::from(directory)),
+        Some(directory) if directory.is_empty() => None,
+        Some(directory) => {
+            writeln!(out, "cargo:rerun-if-changed={}", directory.display())?;
+            Some(PathBuf::from(directory))
+        }
         None => {
             for source in UI_SOURCES.iter().filter(|source| Path::new("..").join(source).exists()) {
                 writeln!(out, "cargo:rerun-if-changed=../{source}")?;
             }
-            let built = build_ui(&output);
-            if let Err(error) = &built {
-                writeln!(out, "cargo:warning=building without the web UI, which needs npm and Node.js 18 or later: {error}")?;
+            match build_ui(&output) {
+                Ok(directory) => Some(directory),
+                Err(error) if std::env::var_os("UI_REQUIRED").is_some() => return Err(error),
+                Err(error) => {
+                    writeln!(out, "cargo:warning=building without the web UI, which needs npm and Node.js 18 or later: {error}")?;
+                    None
+                }
             }
-            built.ok()
         }
     };
     let mut entries = Vec::new();
@@ -74,7 +91,7 @@ fn build_ui(output: &Path) -> io::Result<PathBuf> {
     let built = UI_SOURCES
         .iter()
         .try_for_each(|source| copy_tree(&Path::new("..").join(source), &copy.join(source)))
-        .and_then(|()| npm(&["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"]))
+        .and_then(|()| npm(&["ci", "--include=dev", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"]))
         .and_then(|()| npm(&["run", "build", "--", "--emptyOutDir", "--outDir", "../../ui"]));
     let removed = std::fs::remove_dir_all(&copy);
     built.and(removed).map(|()| assets)

@@ -7,7 +7,6 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use limits::{leases, series, usage};
 use meta::MetaCommand;
-use meta::command::{decode, encode};
 use model::{ShardId, StoreId};
 use proto::node::node_rpc_server::NodeRpc;
 use proto::node::{
@@ -120,7 +119,7 @@ impl NodeRpc for NodeService {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
         // What cannot be read must not get into the log: every replica would stop at it.
-        let command = decode::<MetaCommand>(&request.command).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let command = MetaCommand::decode(&request.command).map_err(|e| Status::invalid_argument(e.to_string()))?;
         // Who joins has no id yet, and may know no node but this one. Members find the leader by themselves, so nothing goes in circles.
         if request.header.as_ref().is_some_and(|header| header.from_store == 0) {
             // Until the first initial member has registered, the meta group would give this node the ID of that member.
@@ -128,7 +127,7 @@ impl NodeRpc for NodeService {
                 return Err(Status::unavailable("the initial members of the cluster have not registered yet"));
             }
             let answer = meta_client::propose(&self.node, command).await.map_err(|e| Status::unavailable(e.to_string()))?;
-            return Ok(Response::new(ProposeMetaReply { response: encode(&answer), store_id: self.node.store_id().0 }));
+            return Ok(Response::new(ProposeMetaReply { response: answer.encode(), store_id: self.node.store_id().0 }));
         }
         let group = self.node.groups().group(ShardId::META).ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
         let answer = tokio::time::timeout(left, group.propose(request.command, None)).await;

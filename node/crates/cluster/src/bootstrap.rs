@@ -9,7 +9,6 @@ use crate::meta_client::store_report;
 use crate::peers::{Peers, header, request};
 use base::config::Config;
 use futures::future::join_all;
-use meta::command::{decode, encode};
 use meta::{MetaCommand, MetaResponse};
 use proto::node::{ProbeReply, ProbeRequest, ProposeMetaRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -235,9 +234,9 @@ async fn join(
         if probe.cluster_id.is_empty() || is_other_cluster(&config.cluster.name, &probe.cluster_name) {
             continue;
         }
-        let message = ProposeMetaRequest { header: Some(header(&probe.cluster_id, 0, JOIN_TIMEOUT)), command: encode(&command) };
+        let message = ProposeMetaRequest { header: Some(header(&probe.cluster_id, 0, JOIN_TIMEOUT)), command: command.encode() };
         match client.propose_meta(request(message, JOIN_TIMEOUT)).await {
-            Ok(reply) => match decode(&reply.into_inner().response) {
+            Ok(reply) => match MetaResponse::decode(&reply.into_inner().response) {
                 Ok(MetaResponse::Store { store }) => {
                     // This member may be the only node of the cluster that it knows.
                     let (cluster_id, founders, peers) = (Some(probe.cluster_id), BTreeMap::new(), BTreeSet::from([address.clone()]));

@@ -5,7 +5,6 @@ use crate::peers::{header, request};
 use base::config::Config;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meta::command::{decode, encode};
 use meta::state::StoreReport;
 use meta::{MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
@@ -59,15 +58,15 @@ pub fn store_report(config: &Config, incarnation: &str) -> StoreReport {
 /// See [`MetaError`].
 pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
     Box::pin(async move {
-        let bytes = encode(&command);
+        let bytes = command.encode();
         // What cannot be read must not get into the log: every replica would stop at it.
-        decode::<MetaCommand>(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
+        MetaCommand::decode(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
         let deadline = Instant::now() + BUDGET;
         let mut repeated = false;
         loop {
             let reason = match propose_once(node, bytes.clone(), deadline).await {
                 Ok(answer) => {
-                    let response = decode(&answer).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
+                    let response = MetaResponse::decode(&answer).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
                     return Ok(if repeated { settle(node, &command, response) } else { response });
                 }
                 Err((reason, unknown)) => {

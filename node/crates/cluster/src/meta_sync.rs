@@ -4,7 +4,7 @@ use crate::ClusterHandle;
 use crate::peers::{header, request};
 use base::task;
 use bytes::Bytes;
-use meta::command::{DecodeError, decode, encode};
+use meta::command::DecodeError;
 use meta::state::{Delta, Version};
 use meta::{LEVEL_SMALL_STATE, MetaState};
 use proto::node::{FetchMetaReply, FetchMetaRequest, MetaPiece};
@@ -36,7 +36,7 @@ impl History {
             *self = Self::default();
             return;
         };
-        let encoded = encode(&delta);
+        let encoded = delta.encode();
         self.bytes += encoded.len();
         self.deltas.push_back((before.version(), encoded));
         while self.bytes > HISTORY_BYTES_MAX || self.deltas.len() > HISTORY_DELTAS_MAX {
@@ -59,7 +59,7 @@ pub fn answer(node: &ClusterHandle, request: &FetchMetaRequest) -> FetchMetaRepl
     if reply.deltas.is_empty() && (state.revision, state.time_reports) > (known.revision, known.time_reports) {
         reply.is_large = is_large(&state);
         if !reply.is_large {
-            reply.state = encode(state.as_ref());
+            reply.state = state.encode();
         }
     }
     reply
@@ -76,7 +76,7 @@ fn is_large(state: &MetaState) -> bool {
 /// The node is stopping.
 pub async fn pieces(node: &ClusterHandle) -> Result<Vec<MetaPiece>, Status> {
     let state = node.meta().get();
-    let encoded = task::blocking(move || encode(state.as_ref())).await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let encoded = task::blocking(move || state.encode()).await.map_err(|error| Status::unavailable(error.to_string()))?;
     Ok(encoded.chunks(PIECE_BYTES).map(|piece| MetaPiece { data: encoded.slice_ref(piece) }).collect())
 }
 
@@ -109,7 +109,7 @@ async fn fetch_since(node: &ClusterHandle, address: &str, known: Arc<MetaState>)
     if whole.is_empty() {
         return Some(node.meta().publish_deltas(known, &reply.deltas));
     }
-    Some(decode(&whole).map(|state| node.meta().publish(Arc::new(state))))
+    Some(MetaState::decode(&whole).map(|state| node.meta().publish(Arc::new(state))))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use crate::contents::Contents;
 use crate::meta_sync::History;
 use bytes::Bytes;
 use meta::clock::ClockState;
-use meta::command::{DecodeError, decode};
+use meta::command::DecodeError;
 use meta::relabel::LazyRelabel;
 use meta::state::{Delta, MetaState, SharedMap, Version, WorkspaceRecord};
 use model::generation::{GenerationError, GenerationList};
@@ -181,7 +181,7 @@ impl MetaView {
     /// Applies `deltas` to `state` and publishes every step, so that this node can pass the same deltas on.
     pub(crate) fn publish_deltas(&self, mut state: Arc<MetaState>, deltas: &[Bytes]) -> Result<(), DecodeError> {
         for delta in deltas {
-            state = Arc::new(decode::<Delta>(delta)?.apply(&state)?);
+            state = Arc::new(Delta::decode(delta)?.apply(&state)?);
             self.publish(Arc::clone(&state));
         }
         Ok(())

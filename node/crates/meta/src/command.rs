@@ -1,7 +1,9 @@
 //! Commands and responses of the meta group, as they stand in its log: JSON behind a version byte.
 
+mod codec;
 mod response;
 
+pub use codec::{Checkpoint, DecodeError, decode, encode};
 pub use response::MetaResponse;
 
 use super::audit::{Batch, Filter, Put};
@@ -14,11 +16,8 @@ use super::scraper::ScraperCommand;
 use super::service::ServiceCommand;
 use super::state::{ChangeReason, Limits, ScaleReason, StoreReport};
 use super::usage::{Taken, UsageCommand};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-const VERSION: u8 = 2;
 
 /// What can be asked of the audit log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -377,49 +376,6 @@ pub enum MetaCommand {
         /// What.
         command: UsageCommand,
     },
-}
-
-/// Why bytes are not a command, a response or a state.
-#[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
-    /// Written by a binary that knows another form.
-    #[error(
-        "the format of a record of the meta group is {}, this binary knows {known}: use another version of flotilla",
-        .0.map_or_else(|| "missing".to_owned(), |found| found.to_string()),
-        known = VERSION
-    )]
-    Version(Option<u8>),
-    /// Not the JSON it should be, or with something that only a newer binary knows.
-    #[error("a record of the meta group is not known to this binary, whose feature level is {level}: {0}", level = super::LEVEL)]
-    Json(#[from] serde_json::Error),
-    /// The cluster is past what this binary can.
-    #[error("the cluster's feature level is {cluster}, this binary's is {level}: use a newer version of flotilla", level = super::LEVEL)]
-    Level {
-        /// The cluster's.
-        cluster: u32,
-    },
-}
-
-/// Encodes a command, a response or the state.
-///
-/// # Panics
-/// Never: the types hold nothing that JSON cannot.
-#[must_use]
-pub fn encode<T: Serialize>(value: &T) -> Bytes {
-    let mut out = vec![VERSION];
-    serde_json::to_writer(&mut out, value).expect("meta records have only text keys");
-    Bytes::from(out)
-}
-
-/// Decodes what [`encode`] wrote.
-///
-/// # Errors
-/// See [`DecodeError`].
-pub fn decode<T: for<'d> Deserialize<'d>>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match bytes.split_first() {
-        Some((&VERSION, json)) => Ok(serde_json::from_slice(json)?),
-        other => Err(DecodeError::Version(other.map(|(v, _)| *v))),
-    }
 }
 
 #[cfg(test)]

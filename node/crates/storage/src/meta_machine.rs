@@ -10,13 +10,12 @@ use cluster::view::MetaView;
 use contents::StoredContents;
 use meta::LEVEL;
 use meta::audit::AuditLog;
-use meta::command::{AuditCommand, DecodeError, MetaCommand, MetaResponse, decode, encode};
+use meta::command::{AuditCommand, Checkpoint, DecodeError, MetaCommand, MetaResponse};
 use meta::state::{MetaState, Version};
 use meta::usage::{UsageCommand, UsageLog};
 use model::LogPoint;
 use parking_lot::Mutex;
 use raft::{AppliedEntry, Durable, Halt, SnapshotSink, SnapshotSource, StateMachine, StateMachineError};
-use serde::Deserialize;
 use std::sync::Arc;
 use tsdb::store::ShardStore;
 
@@ -80,10 +79,9 @@ impl Applied {
         }
     }
 
-    /// What a checkpoint holds. Without the last part, which is there once the cluster's level allows it, older binaries read it too.
     fn encode(&self) -> Bytes {
         let Self { state, audit, usage, point: _, membership: _, pending: _, pending_bytes: _, document_bytes: _, has_deleted: _ } = self;
-        if usage.is_empty() { encode(&(state, audit)) } else { encode(&(state, audit, usage)) }
+        Checkpoint::encode(state, audit, usage)
     }
 }
 
@@ -91,10 +89,6 @@ impl Applied {
 fn unknown(error: DecodeError) -> StateMachineError {
     StateMachineError::new(error).halting(Some(Halt::UnknownFormat))
 }
-
-/// What a checkpoint of the meta group holds.
-#[derive(Deserialize)]
-struct Kept(MetaState, AuditLog, #[serde(default)] UsageLog);
 
 impl MetaMachine {
     /// Opens the replica on what its last checkpoint holds and shows that state.
@@ -152,7 +146,7 @@ impl Inner {
         let mut applied = Applied::default();
         let (bytes, index) = contents::read_checkpoint(&store.view())?;
         if let Some(Durable { point, membership }) = document::durable(&store) {
-            let Kept(state, audit, usage) = decode(&bytes).map_err(unknown)?;
+            let Checkpoint(state, audit, usage) = Checkpoint::decode(&bytes).map_err(unknown)?;
             if state.level > LEVEL {
                 return Err(unknown(DecodeError::Level { cluster: state.level }));
             }
@@ -197,14 +191,14 @@ impl StateMachine for MetaMachine {
             } else if entry.payload.is_empty() {
                 MetaResponse::None
             } else {
-                let command: MetaCommand = decode(&entry.payload).map_err(unknown)?;
+                let command = MetaCommand::decode(&entry.payload).map_err(unknown)?;
                 applied.apply(command)
             };
             applied.point = Some(entry.point);
             applied.pending += 1;
             applied.pending_bytes += entry.payload.len() + ENTRY_COST_BYTES;
             self.0.show(&mut applied.state, before);
-            responses.push(encode(&response));
+            responses.push(response.encode());
         }
         Ok(responses)
     }
@@ -226,6 +220,7 @@ mod content_tests;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use meta::command::{decode, encode};
     use meta::testing;
     use meta::usage::{Batch, Taken};
     use model::seal::Seal;
@@ -304,12 +299,12 @@ mod tests {
         testing::workspace(&mut applied.state, "w", 1);
         let (state, _): (MetaState, AuditLog) = decode(&applied.encode()).unwrap();
         assert_eq!(state, applied.state);
-        let Kept(state, _, usage) = decode(&applied.encode()).unwrap();
+        let Checkpoint(state, _, usage) = decode(&applied.encode()).unwrap();
         assert_eq!((&state, usage), (&applied.state, UsageLog::default()));
         let taken = BTreeMap::from([("w".to_owned(), Taken { queried: 5, ..Taken::default() })]);
         let batch = Batch { store: 1, start: 1, number: 1, taken: taken.clone() };
         applied.apply(MetaCommand::Usage { command: UsageCommand::Add { batch } });
-        let Kept(_, _, usage) = decode(&applied.encode()).unwrap();
+        let Checkpoint(_, _, usage) = decode(&applied.encode()).unwrap();
         assert_eq!(usage.taken(), &taken);
         applied.apply(MetaCommand::DeleteWorkspace { id: "w".into(), token: None });
         assert_eq!(applied.apply(MetaCommand::Usage { command: UsageCommand::Read }), MetaResponse::Usage { taken: BTreeMap::new() });

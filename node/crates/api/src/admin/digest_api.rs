@@ -5,7 +5,6 @@ use crate::http::error::{ApiError, ErrorType};
 use crate::http::respond;
 use axum::response::Response;
 use base::task;
-use meta::command::encode;
 use model::ShardId;
 use serde_json::json;
 use std::sync::Arc;
@@ -23,7 +22,7 @@ pub async fn answer(node: &Arc<ApiHandle>, shard: &str) -> Result<Response, ApiE
     let shard = shard.parse().map(ShardId).map_err(|_| ApiError::bad_data(format_args!("{shard:?} is not a number")))?;
     let (applied, digest) = if shard == ShardId::META {
         let meta = node.meta().get();
-        (meta.revision + meta.time_reports, xxh3_64(&encode(&*meta)))
+        (meta.revision + meta.time_reports, xxh3_64(&meta.encode()))
     } else if let Some(digest) = rules::group::digest(node.rules(), shard).await {
         digest
     } else {
@@ -31,7 +30,7 @@ pub async fn answer(node: &Arc<ApiHandle>, shard: &str) -> Result<Response, ApiE
     };
     let mut data = json!({"shard": shard.0, "node": node.store_id().0, "applied": applied, "digest": format!("{digest:016x}")});
     if shard == ShardId::META {
-        data["bytes"] = json!(encode(&*node.meta().get()).len());
+        data["bytes"] = json!(node.meta().get().encode().len());
     }
     Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
 }

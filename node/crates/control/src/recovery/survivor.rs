@@ -74,7 +74,7 @@ async fn act(node: &ControlHandle, action: Action) -> Result<Survey, String> {
             fence::add(node.cluster(), stores).await.map_err(|error| format!("cannot store the lost nodes: {error}"))?
         }
         Action::RestartMeta(restart, decision) => {
-            stand_alone(node, ShardId::META, restart, Some(encode(&MetaCommand::Recover { decision }))).await?;
+            stand_alone(node, ShardId::META, restart, Some(MetaCommand::Recover { decision }.encode())).await?;
         }
     }
     Ok(survey(node).await)

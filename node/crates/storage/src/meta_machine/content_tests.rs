@@ -2,6 +2,7 @@
 
 use super::tests::store;
 use super::*;
+use meta::command::{decode, encode};
 use meta::content::ContentId;
 use meta::service::ServiceCommand;
 use meta::{LEVEL_SMALL_STATE, testing};
