@@ -37,9 +37,10 @@ COPY . .
 RUN scripts/cargo-skeleton /skeleton
 
 FROM toolchain AS build
-COPY scripts/with-rocksdb scripts/rocksdb scripts/rocksdb-cxx scripts/
+COPY .cargo/config.toml .cargo/
+COPY scripts/rocksdb-cxx scripts/rustc-per-checkout scripts/
 COPY --from=skeleton /skeleton .
-RUN scripts/with-rocksdb cargo build --release --locked --package node --bin flotilla
+RUN cargo build --release --locked --package node --bin flotilla
 COPY scripts/npm-ui scripts/nodejs scripts/
 COPY ui/package.json ui/package-lock.json ui/
 # The script installs the locked packages before it runs any command.
@@ -47,7 +48,7 @@ RUN scripts/npm-ui --version
 COPY . .
 # Cargo compares modification times. The sources must be newer than the skeleton's build.
 RUN find . -path ./ui -prune -o -type f -exec touch {} + && \
-    scripts/with-ui scripts/with-rocksdb cargo build --release --locked --package node --bin flotilla
+    UI_REQUIRED=1 cargo build --release --locked --package node --bin flotilla
 RUN scripts/third_party_licenses.py >THIRD_PARTY_LICENSES
 
 FROM runtime

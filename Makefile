@@ -1,5 +1,5 @@
 # Builds go to $CARGO_TARGET_DIR, by default outside the repository, so that every clone and every run shares them.
-# CONTRIBUTING.md describes the build profile and the features.
+# CONTRIBUTING.md describes the two build profiles.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -10,20 +10,22 @@ CARGO_TARGET_DIR ?= $(HOME)/.cache/flotilla/target
 absolute = $(shell realpath --canonicalize-missing --no-symlinks -- "$(1)")
 override CARGO_TARGET_DIR := $(call absolute,$(CARGO_TARGET_DIR))
 export CARGO_TARGET_DIR
-# ccache stands in for the C and C++ compilers of RocksDB where it is installed; a folder that is missing does no harm.
-export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
+export PATH := $(PATH):$(HOME)/.cargo/bin
 ifdef FLOTILLA_CONFORMANCE
 override FLOTILLA_CONFORMANCE := $(call absolute,$(FLOTILLA_CONFORMANCE))
 export FLOTILLA_CONFORMANCE
 endif
+ifdef FLOTILLA_BINARY
+override FLOTILLA_BINARY := $(call absolute,$(FLOTILLA_BINARY))
+export FLOTILLA_BINARY
+endif
 
-# Prefix for commands that compile: it points cargo at the built web UI and the prebuilt RocksDB, if they can be had.
-BUILD_ENV := scripts/with-ui scripts/with-rocksdb
-# Selects the features that `cargo test --workspace` selects, so that the builds share their crates. `--examples` makes cargo count
+# Selects the features of `make test`, so that the builds share their crates. `--examples` makes cargo count
 # dev-dependencies. Only jepsen has an example, which is not needed.
-TEST_FEATURES := --workspace --exclude jepsen --examples
+TEST_FEATURES := --workspace --no-default-features --exclude jepsen --examples
 
 RELEASE := $(CARGO_TARGET_DIR)/release
+FLOTILLA := $(or $(FLOTILLA_BINARY),$(CARGO_TARGET_DIR)/debug/flotilla)
 NODES ?= 3
 HTTP_PORT ?= 9480
 DATA ?= data
@@ -35,26 +37,32 @@ BENCH_FLAGS ?= --instances 20 --hours 2
 COMPARE_FLAGS ?= --instances 20 --hours 2
 FUZZ_SECONDS ?= 120
 
-.PHONY: help run demo test test-conformance check build tools install lint fmt dist image tsload bench compare live bench-scrape fuzz test-deploy
+.PHONY: help run demo test test-all test-conformance build tools install lint fmt dist image tsload bench compare live bench-scrape fuzz test-deploy
 
 help: ## Show what can be made
 	@grep -E '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) | sed -E 's/:.*## /\t/' | expand -t 18
 
 run: install ## Run a local cluster with its data in ./data; NODES=, HTTP_PORT=, DATA=, PROMETHEUS_CONFIG= and UP_FLAGS= change it
-	$(BUILD_ENV) cargo build --release --locked $(TEST_FEATURES) --bin flotilla
+ifndef FLOTILLA_BINARY
+	cargo build --locked $(TEST_FEATURES) --bin flotilla
+	@echo 'This is the quick build, which is not optimized. For real load: make build run FLOTILLA_BINARY=$(RELEASE)/flotilla'
+endif
 	@[[ -e "$(DATA)/prometheus.yml" ]] || install -D --mode=644 deploy/demo/prometheus.yml "$(DATA)/prometheus.yml"
-	@FLOTILLA_SCRAPE__CONFIG_FILE="$(PROMETHEUS_CONFIG)" exec "$(RELEASE)/flotilla" up --nodes $(NODES) --data "$(DATA)" \
+	@FLOTILLA_SCRAPE__CONFIG_FILE="$(PROMETHEUS_CONFIG)" exec "$(FLOTILLA)" up --nodes $(NODES) --data "$(DATA)" \
 	  --http-port $(HTTP_PORT) $(UP_FLAGS) > >(exec scripts/welcome)
 
 demo: ## Monitor this machine in the cluster of `make run`, with node_exporter, an alert and a webhook; takes its HTTP_PORT= and DATA=
-	@exec scripts/demo.py --flotilla "$(RELEASE)/flotilla" --url http://127.0.0.1:$(HTTP_PORT) --data "$(DATA)" \
+	@exec scripts/demo.py --flotilla "$(FLOTILLA)" --url http://127.0.0.1:$(HTTP_PORT) --data "$(DATA)" \
 	  --downloads "$(PEERS)/exporter" $(DEMO_FLAGS)
 
-test: install ## Run the tests that this machine can; with FLOTILLA_CONFORMANCE=DIR also those that need the conformance data
-	@$(BUILD_ENV) scripts/run_tests.py $(TEST_FLAGS)
+test: install ## Run the quick tests; TESTS= selects them by parts of their names
+	@scripts/run_tests.py --names="$(TESTS)" $(TEST_FLAGS)
+
+test-all: install ## Also run real clients, browsers, jepsen and sweeps of seeds; with FLOTILLA_CONFORMANCE=DIR also the conformance tests
+	@scripts/run_tests.py --tier=all --names="$(TESTS)" $(TEST_FLAGS)
 
 test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR
-	@$(BUILD_ENV) scripts/run_tests.py conformance
+	@scripts/run_tests.py --tier=conformance --names="$(TESTS)" $(TEST_FLAGS)
 
 fuzz: install ## Fuzz each parser for two minutes; FUZZ_SECONDS= and FUZZ_TARGETS= change that
 	@scripts/fuzz $(FUZZ_SECONDS) $(FUZZ_TARGETS)
@@ -62,14 +70,11 @@ fuzz: install ## Fuzz each parser for two minutes; FUZZ_SECONDS= and FUZZ_TARGET
 test-deploy: build ## Test the Helm chart and the other files in ./deploy with real tools from conda-forge
 	FLOTILLA_BINARY="$(RELEASE)/flotilla" scripts/test-deploy
 
-check: lint ## Lint, and run the tests that start no cluster
-	@$(BUILD_ENV) scripts/run_tests.py fast
+build: install ## Build the optimized flotilla binary, to install or to measure
+	cargo build --release --locked --package node --bin flotilla
 
-build: install ## Build the flotilla binary to install, without the features that tests need
-	$(BUILD_ENV) cargo build --release --locked --package node --bin flotilla
-
-tools: install ## Build flotilla with the test harnesses jepsen and sim and the load generator tsload
-	$(BUILD_ENV) cargo build --release --locked --workspace --examples --bins
+tools: install ## Build optimized: flotilla, the test harnesses jepsen and sim and the load generator tsload
+	cargo build --release --locked --workspace --examples --bins
 
 install:
 	@scripts/install
@@ -80,8 +85,8 @@ lint: install ## Check format, lints and documentation; changes nothing
 	scripts/lint-python
 	scripts/lint-release
 	scripts/npm-ui run lint
-	$(BUILD_ENV) cargo clippy --release --locked --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(BUILD_ENV) cargo doc --release --locked --workspace --no-deps --lib --bin flotilla --examples
+	cargo clippy --locked --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --lib --bin flotilla --examples
 
 fmt: ## Format all code
 	cargo fmt --all
@@ -97,7 +102,7 @@ dist: build ## Write a tarball and a Debian package to ./dist
 image: build ## Build the container image from the built binary; IMAGE= names it
 	scripts/image "$(RELEASE)/flotilla" $(IMAGE)
 
-tsload: ## Build the load generator
+tsload: install ## Build the load generator
 	cargo build --release --locked --package tsload
 
 # Benchmarks do not use `tools`, which builds flotilla with features that only the test harnesses need.

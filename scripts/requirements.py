@@ -71,10 +71,7 @@ def azurite() -> list[str]:
 
 
 def chromium() -> list[str]:
-    program = set_up("chromium")
-    if not os.environ.get("UI_ASSETS"):
-        raise UnavailableError("run the tests with make, which builds the web UI")
-    return [version(program)]
+    return [version(set_up("chromium"))]
 
 
 def loop_devices() -> list[str]:
@@ -91,7 +88,6 @@ class Requirements:
     """The requirements that tests have asked for, with the versions of their peers or the reason why they are not met."""
 
     def __init__(self) -> None:
-        # Only the tests that declare the data get the variable, so that no other test comes to depend on it.
         self.conformance = os.environ.pop(CONFORMANCE, "")
         self.versions: dict[str, list[str]] = {}
         self.advice: dict[str, str] = {}

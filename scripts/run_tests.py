@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""Builds and runs the tests of the workspace. The last line is `tests: N passed, M failed, K skipped`.
+"""Runs the tests with cargo-nextest, and counts them. The last line is `tests: N passed, M failed, K skipped`.
 
-A test that needs something is marked `#[ignore = "needs A, B"]`. It runs if all of that is available and counts as skipped otherwise.
-A test that is ignored for another reason is the subprocess of another test, and is not counted.
+The quick tier is every test without `#[ignore]`. The slow tier is the tests marked `#[ignore = "slow"]` or `#[ignore = "needs A, B"]`,
+the browser tests and the documentation examples. A test whose requirements cannot be set up counts as skipped. A test that is ignored
+for another reason is the subprocess of another test, and is not counted.
+
+Other arguments go to `cargo nextest run`.
 """
 
 import argparse
@@ -14,51 +17,31 @@ import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TextIO
+from xml.etree import ElementTree
 
 from requirements import CONFORMANCE, Requirements
 
 ROOT = Path(__file__).resolve().parent.parent
-CARGO_TEST = ["cargo", "test", "--release", "--locked", "--workspace"]
-# The tests of these codecs are integration tests, which scripts/rustc-test-flags does not cover.
-CARGO_TEST_OVERFLOW = ["cargo", "test", "--profile", "overflow-checks", "--locked", "--package", "exchange", "--test", "it"]
-# Packages whose integration tests start processes and take most of the time.
-SLOW_PACKAGES = {"node", "jepsen", "sim"}
+TARGET = Path(os.environ.setdefault("CARGO_TARGET_DIR", str(Path.home() / ".cache/flotilla/target"))).resolve()
+# `make run` selects the same features. With `--package`, cargo would select others and compile the dependencies again.
+BUILD = ["--locked", "--workspace", "--no-default-features"]
 
 
 @dataclass
-class Program:
-    """A compiled test program."""
+class Test:
+    """A test of the slow tier."""
 
-    path: str
-    package: Path
-    is_integration: bool
-    has_overflow_checks: bool
+    program: str
+    name: str
+    needs: list[str]
 
     def __str__(self) -> str:
-        kind = "integration" if self.is_integration else "unit"
-        return f"{self.package.name} ({kind}{', overflow checks' if self.has_overflow_checks else ''})"
-
-    def output(self, *arguments: str) -> str:
-        return subprocess.run([self.path, *arguments], cwd=self.package, check=True, capture_output=True, text=True).stdout
-
-    def tests(self) -> dict[str, str | None]:
-        """Returns each test with the reason for which it is ignored, if it is."""
-
-        def listed(*flags: str) -> list[str]:
-            return re.findall(r"^(.+): test$", self.output("--list", *flags), re.MULTILINE)
-
-        # The harness prints a reason only when it skips the test.
-        ignored = listed("--ignored")
-        skipping = self.output("--exact", *ignored) if ignored else ""
-        reasons = dict(re.findall(r"^test (\S+) .*\.\.\. ignored, (.+)$", skipping, re.MULTILINE))
-        if unexplained := set(ignored) - set(reasons):
-            sys.exit(f"{self}: ignored without a reason: {sorted(unexplained)}")
-        return {name: reasons.get(name) for name in listed()}
+        return f"{self.program} {self.name}"
 
 
 @dataclass
 class Results:
-    """Counts tests, and copies their output to the terminal and a log."""
+    """Counts tests, and copies the output of their runners to the terminal and a log."""
 
     log: TextIO
     requirements: Requirements
@@ -67,33 +50,34 @@ class Results:
     # The names of tests, by the requirement that they lack.
     skipped: dict[str, list[str]] = field(default_factory=dict)
 
-    def can_run(self, tests: list[str], needs: list[str]) -> bool:
-        """Returns whether the requirements are met, and counts the tests as skipped if not."""
-        if missing := self.requirements.first_missing(needs):
-            self.skipped.setdefault(missing, []).extend(tests)
+    def can_run(self, test: Test) -> bool:
+        """Returns whether the test's requirements are met, and counts it as skipped if not."""
+        if missing := self.requirements.first_missing(test.needs):
+            self.skipped.setdefault(missing, []).append(str(test))
         return not missing
 
-    def run(self, title: str, command: list[str], directory: Path) -> None:
-        self.write(f"== {title}\n")
-        failed_before = len(self.failed)
-        pipes = subprocess.Popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        with pipes as process:
-            for line in (raw.decode(errors="replace") for raw in process.stdout or []):
-                self.write(line)
-                if summary := re.match(r"test result: \w+\. (\d+) passed;", line):
-                    self.passed += int(summary[1])
-                elif failure := re.match(r"test (.+) \.\.\. FAILED", line):
-                    self.failed.append(f"{title}: {failure[1]}")
-        if process.returncode != 0 and len(self.failed) == failed_before:
-            self.failed.append(f"{title}: exit status {process.returncode}")
+    def run(self, command: list[str]) -> tuple[int, str]:
+        """Returns the exit status and the output of a command."""
+        lines = []
+        with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+            for raw in process.stdout or []:
+                lines.append(raw.decode(errors="replace"))
+                self.write(lines[-1])
+        return process.returncode, "".join(lines)
+
+    def count(self, runner: str, status: int, outcomes: list[tuple[str, bool]]) -> None:
+        """Adds the names of tests with whether they passed. A runner that fails without a failed test counts as one."""
+        self.passed += sum(has_passed for _, has_passed in outcomes)
+        failed = [name for name, has_passed in outcomes if not has_passed]
+        self.failed += failed or ([f"{runner}: exit status {status}"] if status else [])
 
     def write(self, text: str) -> None:
         self.log.write(text)
         print(text, end="", flush=True)
 
     def summarize(self, may_skip: bool) -> None:
-        if not self.passed:
-            self.failed.append("no test passed")
+        if not self.passed and not self.failed:
+            self.failed.append("no test ran")
         for name, versions in self.requirements.versions.items():
             if versions:
                 self.write(f"versions of {name}: {', '.join(versions)}\n")
@@ -113,84 +97,94 @@ class Results:
         self.write(f"tests: {self.passed} passed, {len(self.failed)} failed, {skipped} skipped\n")
 
 
-def build(command: list[str]) -> list[Program]:
-    built = subprocess.run([*command, "--no-run", "--message-format=json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE, check=False)
-    if built.returncode != 0:
-        sys.exit("the tests could not be built")
-    artifacts = [message for message in map(json.loads, built.stdout.splitlines()) if message.get("executable")]
-    programs = [
-        Program(
-            artifact["executable"],
-            Path(artifact["manifest_path"]).parent,
-            artifact["target"]["kind"] == ["test"],
-            artifact["profile"]["overflow_checks"],
-        )
-        for artifact in artifacts
-        if artifact["profile"]["test"]
-    ]
-    return sorted(programs, key=lambda program: (program.is_integration, program.package))
+def output_of(command: list[str], failure: str) -> str:
+    ran = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if ran.returncode != 0:
+        sys.exit(failure)
+    return ran.stdout
 
 
-def run_program(program: Program, selection: str, results: Results) -> None:
-    if selection == "fast" and program.is_integration and program.package.name in SLOW_PACKAGES:
-        return
-    plain: list[str] = []
-    with_data: list[str] = []
-    for name, reason in program.tests().items():
-        if reason and not reason.startswith("needs "):
-            continue
-        needs = reason.removeprefix("needs ").split(", ") if reason else []
-        if (selection != "conformance" or CONFORMANCE in needs) and results.can_run([f"{program}: {name}"], needs):
-            (with_data if CONFORMANCE in needs else plain).append(name)
-    # The tests of `node` mostly wait for clusters. Those of `jepsen` measure recovery times, so they keep one core each.
-    is_waiting = program.is_integration and program.package.name == "node"
-    threads = [f"--test-threads={2 * len(os.sched_getaffinity(0))}"] if is_waiting else []
-    command = [program.path, *threads, "--include-ignored", "--exact"]
-    if plain:
-        results.run(str(program), [*command, *plain], program.package)
-    if with_data:
-        data = f"{CONFORMANCE}={results.requirements.conformance}"
-        results.run(f"{program}, conformance", ["env", data, *command, *with_data], program.package)
+def slow_tests(nextest: list[str]) -> list[Test]:
+    """Builds the test programs, and returns their tests of the slow tier."""
+    listing = json.loads(output_of([*nextest, "list", *BUILD, "--message-format=json"], "the tests could not be built"))
+    tests = []
+    for program, suite in listing["rust-suites"].items():
+        ignored = [name for name, case in suite["testcases"].items() if case["ignored"]]
+        # nextest does not know why a test is ignored. The program prints the reason when it skips the test.
+        skipping = output_of([suite["binary-path"], "--exact", *ignored], f"{program} does not run") if ignored else ""
+        reasons = dict(re.findall(r"^test (\S+) .*\.\.\. ignored, (.+)$", skipping, re.MULTILINE))
+        for name in ignored:
+            reason = reasons.get(name, "")
+            if reason == "slow" or reason.startswith("needs "):
+                tests.append(Test(program, name, [] if reason == "slow" else reason.removeprefix("needs ").split(", ")))
+            elif " runs it in " not in reason:
+                sys.exit(f'{program} {name}: the reason of #[ignore] must be "slow", "needs A, B" or "TEST runs it in ...", not {reason!r}')
+    return tests
 
 
-def browser_tests(report: Path) -> dict[str, list[str]]:
-    """Returns the title of each test in a JSON report of Playwright with the statuses of its runs."""
+def browser_tests() -> list[Test]:
+    sources = "".join(path.read_text(encoding="utf-8") for path in sorted((ROOT / "ui/tests").glob("*.spec.ts")))
+    return [Test("ui", title, ["Chromium", "FLOTILLA_CLIENTS"]) for title in re.findall(r'^test\("(.+?)",', sources, re.MULTILINE)]
+
+
+def run_nextest(command: list[str], results: Results) -> None:
+    report = ROOT / "target/nextest/default/junit.xml"
+    report.unlink(missing_ok=True)
+    status, _ = results.run(command)
+    cases = ElementTree.parse(report).iter("testcase") if report.exists() else []
+    outcomes = [(f"{case.get('classname')} {case.get('name')}", {"failure", "error"}.isdisjoint(c.tag for c in case)) for case in cases]
+    results.count("nextest", status, outcomes)
+
+
+def run_browser_tests(results: Results) -> None:
+    report = TARGET / "test-ui.json"
+    report.unlink(missing_ok=True)
+    binary = os.environ.get("FLOTILLA_BINARY", TARGET / "debug/flotilla")
+    settings = ["env", f"UI_BINARY={binary}", f"PLAYWRIGHT_JSON_OUTPUT_FILE={report}"]
+    status, _ = results.run([*settings, "scripts/npm-ui", "test", "--", "--reporter=list,json"])
     suites = json.loads(report.read_text(encoding="utf-8"))["suites"] if report.exists() else []
     specs = [spec for suite in suites for spec in suite["specs"]]
-    return {spec["title"]: [run["status"] for test in spec["tests"] for run in test["results"]] for spec in specs}
+    statuses = {spec["title"]: [run["status"] for test in spec["tests"] for run in test["results"]] for spec in specs}
+    results.count("ui", status, [(f"ui {title}", runs == ["passed"]) for title, runs in statuses.items()])
 
 
-def run_browser_tests(target: Path, results: Results) -> None:
-    sources = "".join(path.read_text(encoding="utf-8") for path in sorted((ROOT / "ui/tests").glob("*.spec.ts")))
-    titles = [f"ui: {title}" for title in re.findall(r'^test\("(.+?)",', sources, re.MULTILINE)]
-    if not results.can_run(titles, ["Chromium", "FLOTILLA_CLIENTS"]):
-        return
-    report = target.resolve() / "test-ui.json"
-    report.unlink(missing_ok=True)
-    settings = ["env", f"UI_BINARY={target.resolve() / 'release/flotilla'}", f"PLAYWRIGHT_JSON_OUTPUT_FILE={report}"]
-    results.run("ui", [*settings, str(ROOT / "scripts/npm-ui"), "test", "--", "--reporter=list,json"], ROOT)
-    tests = browser_tests(report)
-    results.passed += sum(statuses == ["passed"] for statuses in tests.values())
-    if failed := [f"ui: {title}" for title, statuses in tests.items() if statuses != ["passed"]]:
-        results.failed = [name for name in results.failed if not name.startswith("ui: exit status")] + failed
+def run_documentation_examples(results: Results) -> None:
+    status, output = results.run(["cargo", "test", *BUILD, "--doc", "--no-fail-fast"])
+    outcomes = re.findall(r"^test (.+) \.\.\. (ok|FAILED)$", output, re.MULTILINE)
+    results.count("documentation examples", status, [(name, outcome == "ok") for name, outcome in outcomes])
+
+
+def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser.add_argument("--tier", default="quick", choices=["quick", "slow", "all", "conformance"], help="conformance is part of slow")
+    parser.add_argument("--names", default="", help="run only the Rust tests whose name contains one of these words")
+    parser.add_argument("--no-skips", action="store_true", help="count a test that lacks anything but the conformance data as failed")
+    return parser.parse_known_args()
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    explanation = "fast: without the tests that start clusters; conformance: only the tests that read FLOTILLA_CONFORMANCE"
-    parser.add_argument("selection", nargs="?", default="all", choices=["all", "fast", "conformance"], help=explanation)
-    parser.add_argument("--no-skips", action="store_true", help="count a test that lacks anything but the conformance data as failed")
-    arguments = parser.parse_args()
-    selection = arguments.selection
-    target = Path(os.environ.setdefault("CARGO_TARGET_DIR", str(Path.home() / ".cache/flotilla/target")))
-    programs = build(CARGO_TEST) + (build(CARGO_TEST_OVERFLOW) if selection == "all" else [])
-    with open(target / f"test-{selection}.log", "w", encoding="utf-8") as log:
-        results = Results(log, Requirements())
-        for program in programs:
-            run_program(program, selection, results)
-        if selection == "all":
-            run_browser_tests(target, results)
-            results.run("documentation examples", [*CARGO_TEST, "--doc", "--no-fail-fast"], ROOT)
+    arguments, extra = parse_arguments()
+    tier, names = arguments.tier, arguments.names.split()
+    requirements = Requirements()
+    nextest = [output_of(["scripts/nextest"], "cargo-nextest could not be installed").strip(), "nextest"]
+    slow = [test for test in slow_tests(nextest) if not names or any(name in test.name for name in names)]
+    run = [*nextest, "run", *BUILD, "--cargo-quiet", "--no-tests=pass", *extra]
+    with open(TARGET / f"test-{tier}.log", "w", encoding="utf-8") as log:
+        results = Results(log, requirements)
+        if tier in ("quick", "all"):
+            run_nextest([*run, "--", *names], results)
+        if tier == "quick":
+            if count := len(slow) + (0 if names else len(browser_tests())):
+                results.write(f"`make test-all` also runs the slow tier: {count} more\n")
+        elif runnable := [test for test in slow if (tier != "conformance" or CONFORMANCE in test.needs) and results.can_run(test)]:
+            selected = [f"--filterset=binary_id(={test.program}) & test(={test.name})" for test in runnable]
+            # The quick tier does not get the variable, so that none of its tests comes to depend on it.
+            data = ["env", f"{CONFORMANCE}={requirements.conformance}"] if requirements.conformance else []
+            run_nextest([*data, *run, "--run-ignored=only", *selected], results)
+        if tier in ("slow", "all") and not names:
+            if [test for test in browser_tests() if results.can_run(test)]:
+                run_browser_tests(results)
+            run_documentation_examples(results)
         results.summarize(may_skip=not arguments.no_skips)
     sys.exit(1 if results.failed else 0)
 

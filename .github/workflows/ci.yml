@@ -30,11 +30,6 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
           scripts/packages iproute2 e2fsprogs
-      # The backup tests install their S3 server from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - uses: actions/cache@v4
         with:
           path: |

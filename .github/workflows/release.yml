@@ -64,7 +64,9 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     # The binary must not need a newer C library than the image's Debian has.
-    container: rust:1.95-bookworm
+    container:
+      image: rust:1.95-bookworm
+      options: --init
     steps:
       - uses: actions/checkout@v5
         with:
@@ -77,6 +79,8 @@ jobs:
       # Without Node.js, make would build a binary that has no web UI.
       - run: scripts/npm-ui --version
       - run: make dist
+      - name: Test the optimized binary
+        run: make test FLOTILLA_BINARY="$HOME/.cache/flotilla/target/release/flotilla"
       - uses: actions/upload-artifact@v4
         with:
           name: dist-packages-${{ matrix.architecture }}

@@ -78,6 +78,7 @@ fn assert_caught(lie: &str, by: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn honest_nodes_pass_under_faults() {
     let output = fake(None, 3, "10s");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
@@ -90,71 +91,85 @@ fn honest_nodes_pass_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_sample_fails_the_run() {
     assert_caught("lose", &["missing"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_fails_the_run() {
     assert_caught("corrupt", &["wrong"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_invented_sample_fails_the_run() {
     assert_caught("phantom", &["phantom"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_point_given_twice_fails_the_run() {
     assert_caught("duplicate", &["duplicated"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_forgotten_by_a_restart_fail_the_run() {
     assert_caught("forget", &["missing"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_read_fails_the_run() {
     assert_caught("stale", &["missing"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_valid_write_fails_the_run() {
     assert_caught("refuse", &["refused"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_nan_payload_fails_the_run() {
     assert_caught("payload", &["wrong", "refused"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_stale_marker_fails_the_run() {
     assert_caught("marker", &["missing"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_panic_in_a_log_fails_the_run() {
     assert_caught("panic", &["crashed"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn i5_two_values_acknowledged_at_one_place_fail_the_run() {
     assert_caught("rival", &["contested"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn i11_a_forgotten_delete_fails_the_run() {
     assert_caught("undelete", &["reappeared"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn i20_samples_counted_twice_fail_the_run() {
     assert_caught("meter", &["metering"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn i23_a_rolling_restart_passes_with_honest_nodes_and_not_with_a_version_that_loses_samples() {
     let output = rolled(None, None);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
@@ -166,12 +181,14 @@ fn i23_a_rolling_restart_passes_with_honest_nodes_and_not_with_a_version_that_lo
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_ends_with_an_error_when_it_is_asked_to_fails_a_rolling_restart() {
     let output = rolled(Some("unclean"), None);
     assert!(output.status.code() == Some(1) && figure(&last_line(&output), "unclean") == 3, "{}", text(&output));
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_do_not_start_give_no_verdict() {
     let output = fake(Some("crash"), 1, "5s");
     assert_eq!(output.status.code(), Some(2), "{}", text(&output));
@@ -188,7 +205,7 @@ fn a_missing_binary_gives_no_verdict() {
 /// The built node.
 fn flotilla() -> PathBuf {
     let binary = std::env::var_os("FLOTILLA_BINARY").map_or_else(|| built().join("flotilla"), PathBuf::from);
-    assert!(binary.exists(), "{} is not built: run `cargo build --release --bin flotilla`, or set FLOTILLA_BINARY", binary.display());
+    assert!(binary.exists(), "{} is not built: run `make test`, or set FLOTILLA_BINARY", binary.display());
     binary
 }
 
@@ -203,6 +220,7 @@ fn assert_passed(seed: u64, (output, out): (Output, tempfile::TempDir)) -> (Outp
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_real_cluster_survives_a_short_run() {
     let _alone = REAL.lock().unwrap_or_else(PoisonError::into_inner);
     assert_passed(1, jepsen(&flotilla(), 1, "12s", 2000));

@@ -267,6 +267,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn i1_acknowledged_samples_survive_power_cuts_at_file_drops_day_rewrites_and_retention() {
     let _alone = REAL.lock().unwrap_or_else(PoisonError::into_inner);
     let out = tempfile::tempdir().unwrap();

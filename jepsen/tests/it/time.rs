@@ -57,6 +57,7 @@ async fn deliver(client: &Client, node: usize, t_ms: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn c5_samples_of_the_present_are_not_refused_after_a_long_outage() {
     on_three_nodes(async |cluster, client| {
         for outage in 1..=3 {
@@ -72,6 +73,7 @@ fn c5_samples_of_the_present_are_not_refused_after_a_long_outage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn c5_a_clock_that_is_a_year_ahead_expires_nothing_while_the_third_is_not_known() {
     on_three_nodes(async |cluster, client| {
         let (t_ms, ahead) = (SystemClock::default().now_ms(), &cluster.specs()[1].clock);

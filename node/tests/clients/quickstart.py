@@ -28,9 +28,8 @@ ENV = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "HOME": os
 def recipe(command: str, data: Path) -> str:
     """Returns what a make command runs, without the build."""
     ports = f"--exporter-port={PORT + 6} --webhook-port={PORT + 7}"
-    variables = [f"RELEASE={FLOTILLA.parent}", f"DATA={data}", f"HTTP_PORT={PORT}", f"DEMO_FLAGS={ports}"]
-    text = subprocess.check_output([*command.split(), "--dry-run", "--old-file=install", *variables], cwd=ROOT, env=ENV, text=True)
-    return "\n".join(line for line in text.splitlines() if "cargo build" not in line)
+    variables = [f"FLOTILLA_BINARY={FLOTILLA}", f"DATA={data}", f"HTTP_PORT={PORT}", f"DEMO_FLAGS={ports}"]
+    return subprocess.check_output([*command.split(), "--dry-run", "--old-file=install", *variables], cwd=ROOT, env=ENV, text=True)
 
 
 @contextlib.contextmanager

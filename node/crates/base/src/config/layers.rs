@@ -13,6 +13,7 @@ use super::{Fact, Flags, Origin, Problem, Setting};
 const NO_SETTINGS: &[&str] = &[
     "FLOTILLA_CONFORMANCE",
     "FLOTILLA_CLIENTS",
+    "FLOTILLA_BINARY",
     "FLOTILLA_URL",
     "FLOTILLA_USER",
     "FLOTILLA_TOKEN",
