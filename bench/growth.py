@@ -10,17 +10,20 @@ The exit code is 1 if a cluster cannot be run or falls behind, or if a figure of
 
 import argparse
 import contextlib
+import http.client
 import json
 import math
 import shutil
 import sys
 import time
+import urllib.error
+import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from launcher import BenchmarkError, Process, Server, local_cluster, node_urls, run_main, running, wait_for
+from launcher import OPENER, BenchmarkError, Process, Server, local_cluster, node_urls, run_main, running, wait_for
 from live import DELIVERED_MIN, PEER_BYTES, sum_metric
-from meta_state import call
 from sidebyside import HERE
 
 PROFILE = HERE / "node.json"
@@ -32,6 +35,21 @@ WARM_UP_TIMEOUT_S = 120
 BURST_SAMPLES = 3 * 2000
 # A node routes a series with its labels, then with its hashes, and then with its ID.
 WARM_UP_STEPS = 3
+RETRY_S = 60
+
+
+def call(url: str, body: dict[str, str] | None = None) -> Any:
+    """Sends a GET, or a POST if there is a body, and repeats it while the cluster is unavailable."""
+    data = None if body is None else json.dumps(body).encode()
+    deadline = time.monotonic() + RETRY_S
+    while True:
+        try:
+            with OPENER.open(urllib.request.Request(url, data, {"Content-Type": "application/json"}), timeout=RETRY_S) as response:
+                return json.load(response)
+        except urllib.error.HTTPError as error:
+            if error.code < http.client.INTERNAL_SERVER_ERROR or time.monotonic() > deadline:
+                raise SystemExit(f"{url}: {error.code} {error.read().decode()}") from error
+        time.sleep(0.2)
 
 
 @dataclass(frozen=True)
