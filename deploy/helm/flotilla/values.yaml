@@ -203,7 +203,7 @@ collection:
     insecureSkipVerify: false
   extraScrapeConfigs: []
 
-# The nodes scrape this Kubernetes cluster themselves. See docs/guides/scrape-kubernetes.md.
+# The nodes scrape this Kubernetes cluster themselves. See docs/reference/scrape-kubernetes.md.
 scrape:
   enabled: false
   # default, a workspace that has an id under workspaces, or the generated ID of an existing one.
