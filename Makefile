@@ -82,6 +82,7 @@ install:
 lint: install ## Check format, lints and documentation; changes nothing
 	cargo fmt --all --check
 	scripts/check-features
+	scripts/check_links.py
 	scripts/lint-python
 	scripts/lint-release
 	scripts/npm-ui run lint
