@@ -5,10 +5,12 @@ mod panics;
 pub use panics::{essential, isolated, watch_panics};
 
 use futures::future::BoxFuture;
+use std::any::Any;
 use std::future::Future;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -22,20 +24,35 @@ const LONG_SLICE: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 /// The work panicked, or the runtime is closing.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, tokio::task::JoinError> {
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+    run_on(spawn_blocking, work).await
+}
+
+/// Work and its result without their types, so that tokio's task code is compiled once and not for every caller.
+type Job = Box<dyn FnOnce() -> Outcome + Send>;
+type Outcome = Box<dyn Any + Send>;
+
+async fn run_on<T: Send + 'static>(
+    spawn: fn(Job) -> JoinHandle<Outcome>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
     if model::threads::are_inline() {
         return Ok(work());
     }
-    #[allow(clippy::disallowed_methods, reason = "the one place of this crate")]
-    let done = tokio::task::spawn_blocking(work);
-    done.await
+    let outcome = spawn(Box::new(move || Box::new(work()))).await?;
+    Ok(*outcome.downcast().expect("the job returns the result of the work"))
+}
+
+#[allow(clippy::disallowed_methods, reason = "the one place of this crate")]
+fn spawn_blocking(job: Job) -> JoinHandle<Outcome> {
+    tokio::task::spawn_blocking(job)
 }
 
 /// As [`blocking`], for checkpoints and compactions, which run [`preemptible`].
 ///
 /// # Errors
 /// See [`blocking`].
-pub async fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, tokio::task::JoinError> {
+pub async fn background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     blocking(move || preemptible(work)).await
 }
 
@@ -57,13 +74,14 @@ pub fn preemptible<T>(work: impl FnOnce() -> T) -> T {
 ///
 /// # Errors
 /// See [`blocking`].
-pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, tokio::task::JoinError> {
+pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+    run_on(spawn_evaluation, work).await
+}
+
+fn spawn_evaluation(job: Job) -> JoinHandle<Outcome> {
     /// Beside a thread of the usual niceness, 0, one gets a quarter of a core.
     const NICENESS: i32 = 5;
     static THREADS: OnceLock<Option<Runtime>> = OnceLock::new();
-    if model::threads::are_inline() {
-        return Ok(work());
-    }
     let start = || {
         // Where the kernel refuses, queries are as important as all else.
         let go_behind = || {
@@ -72,8 +90,8 @@ pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
         Builder::new_current_thread().thread_name("query").on_thread_start(go_behind).build().ok()
     };
     match THREADS.get_or_init(start) {
-        Some(threads) => threads.spawn_blocking(work).await,
-        None => blocking(work).await,
+        Some(threads) => threads.spawn_blocking(job),
+        None => spawn_blocking(job),
     }
 }
 
@@ -89,10 +107,12 @@ impl Tasks {
     ///
     /// A panic ends the process. Wrap the work of one request or workspace in [`isolated`], so that its input cannot stop every node.
     pub fn spawn(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
-        // One instance of the wrappers for all tasks keeps them small and quick to compile.
-        let work: BoxFuture<'static, ()> = Box::pin(work);
-        self.tracker.spawn(stop.run_until_cancelled_owned(essential(name, work)));
+        self.spawn_boxed(name, Box::pin(work));
+    }
+
+    /// Not generic, so that the wrappers and tokio's task code are compiled once.
+    fn spawn_boxed(&self, name: &'static str, work: BoxFuture<'static, ()>) {
+        self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(essential(name, work)));
     }
 
     /// Resolves when draining begins.
