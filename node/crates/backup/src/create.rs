@@ -27,7 +27,7 @@ const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(30);
 const LATE_WORKSPACE_MS: i64 = 60_000;
 
 fn unavailable_timeout(attempt: &Attempt) -> Duration {
-    UNAVAILABLE_TIMEOUT.min(attempt.node.config().backup.timeout)
+    UNAVAILABLE_TIMEOUT.min(attempt.node.config().backup.store.timeout)
 }
 
 /// The workspaces that the backup includes.

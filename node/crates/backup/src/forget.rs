@@ -124,6 +124,6 @@ impl Removal<'_> {
         };
         self.lost += began.elapsed();
         let first = self.failed.get_or_insert(error.into());
-        if self.lost >= self.attempt.node.config().backup.timeout { Err(first.clone()) } else { Ok(false) }
+        if self.lost >= self.attempt.node.config().backup.store.timeout { Err(first.clone()) } else { Ok(false) }
     }
 }

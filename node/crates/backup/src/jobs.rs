@@ -219,7 +219,7 @@ pub(crate) fn lacked_space(job: &Job) -> bool {
 
 /// Publishes the metrics, and starts the jobs of the schedule.
 async fn watch(node: &ClusterHandle) {
-    while node.config().backup.location.is_some() {
+    while node.config().backup.store.location.is_some() {
         tokio::time::sleep(ROUND).await;
         let (meta, now_ms) = (node.meta().get(), now_ms(node));
         metrics::publish(&meta.backup, now_ms);

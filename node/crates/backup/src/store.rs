@@ -2,10 +2,9 @@
 
 use crate::error::{BackupError, Result};
 use crate::metrics;
-use base::config::{BackupConfig, Config};
+use base::config::Config;
 use base::task;
 pub use objects::Store;
-use objects::StoreConfig;
 use std::time::Duration;
 
 /// How long an operation is retried while a client waits for it. `flotilla ctl` waits 30 seconds, and should see the store's error.
@@ -16,20 +15,17 @@ const REQUEST_RETRY_PERIOD: Duration = Duration::from_secs(20);
 /// # Errors
 /// No store is configured, the folder does not exist, or a CA or key file cannot be used.
 pub async fn open(config: &Config) -> Result<Store> {
-    open_with(config, config.backup.timeout.min(REQUEST_RETRY_PERIOD)).await
+    open_with(config, config.backup.store.timeout.min(REQUEST_RETRY_PERIOD)).await
 }
 
 /// As [`open`], but each operation is retried for the whole timeout.
 pub(crate) async fn open_for_job(config: &Config) -> Result<Store> {
-    open_with(config, config.backup.timeout).await
+    open_with(config, config.backup.store.timeout).await
 }
 
 async fn open_with(config: &Config, retry_period: Duration) -> Result<Store> {
-    let BackupConfig { location, endpoint, ca_file, s3, gcs_key_file, azure, timeout, .. } = config.backup.clone();
-    let location = location.ok_or_else(|| BackupError::NotConfigured { node: config.node.name.clone() })?;
-    let config =
-        StoreConfig { name: "backup", endpoint, ca_file, s3, gcs_key_file, azure, timeout, count_written: metrics::count_uploaded };
-    Ok(Store::open(location, config, retry_period).await?)
+    let store = Store::open(config.backup.store.clone(), retry_period, metrics::count_uploaded).await?;
+    store.ok_or_else(|| BackupError::NotConfigured { node: config.node.name.clone() })
 }
 
 /// Runs `work` on a thread that gives way to writes.

@@ -95,7 +95,7 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
 
 /// An outage of the key provider is waited out until `--backup.timeout` after the start of the job, once for all workspaces.
 async fn keys_with_retries(node: &RulesHandle, job: &Job, workspace: &WorkspaceRecord) -> Result<Keys> {
-    let timeout = node.config().backup.timeout;
+    let timeout = node.config().backup.store.timeout;
     let has_time = || u128::from(jobs::now_ms(node).abs_diff(job.started_ms)) < timeout.as_millis();
     while workspace.wrapped_key.is_some() && has_time() {
         match node.keys().open_keys(workspace).boxed().await {

@@ -47,7 +47,7 @@ pub use resolve::Effective;
 pub use rules::RulesConfig;
 pub use scrape::{ScrapeConfig, ScrapeEnvironment};
 pub use settings::{Flags, Setting};
-pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3Config};
+pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3Config, StoreConfig};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
 

@@ -15,5 +15,5 @@ mod writer;
 
 pub use encoder::DayEncoder;
 pub use error::{Fault, ObjectError};
-pub use store::{Objects, Store, StoreConfig};
+pub use store::{Objects, Store};
 pub use writer::{DayWriter, Segments};

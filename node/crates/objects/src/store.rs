@@ -13,7 +13,7 @@ mod walk;
 use crate::error::{Fault, ObjectError, Result};
 use crate::format::document;
 use crate::format::envelope::Keys;
-use base::config::{AzureConfig, BackupLocation, BucketService, S3Config};
+use base::config::{BackupLocation, BucketService, StoreConfig};
 use base::task;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -35,27 +35,6 @@ const OBJECT_BYTES_MAX: usize = 128 << 20;
 /// Characters of a store's error that are kept.
 const CAUSE_CHARS_MAX: usize = 1000;
 
-/// How to reach a store.
-#[derive(Clone, Debug)]
-pub struct StoreConfig {
-    /// What messages call the store. It is also the section of its settings, such as `backup`.
-    pub name: &'static str,
-    /// The URL of the server, or `None` for that of the cloud provider.
-    pub endpoint: Option<String>,
-    /// CAs that verify the server, or `None` for those of the system.
-    pub ca_file: Option<PathBuf>,
-    /// The settings for `s3://`.
-    pub s3: S3Config,
-    /// The key of the service account for `gs://`.
-    pub gcs_key_file: Option<PathBuf>,
-    /// The settings for `az://`.
-    pub azure: Option<AzureConfig>,
-    /// The time allowed for one operation.
-    pub timeout: Duration,
-    /// Receives the size of each object that has been written.
-    pub count_written: fn(u64),
-}
-
 /// A folder of the store. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Store {
@@ -71,14 +50,18 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the root of a store. It sends nothing. Each later operation is retried for `retry_period`.
+    /// Opens the root of a store, or returns `None` if `config` has no location. It sends nothing.
+    ///
+    /// Each later operation is retried for `retry_period`. `count_written` receives the size of each object that has been written.
     ///
     /// # Errors
     /// The folder does not exist, or a CA or key file cannot be used.
-    pub async fn open(location: BackupLocation, config: StoreConfig, retry_period: Duration) -> Result<Self> {
+    pub async fn open(config: StoreConfig, retry_period: Duration, count_written: fn(u64)) -> Result<Option<Self>> {
+        let Some(location) = config.location.clone() else { return Ok(None) };
         let (name, timeout, retries) = (config.name, config.timeout, Retries::new(retry_period));
         let opened = tokio::time::timeout(timeout, task::blocking(move || Self::open_at(&location, &config, &retries))).await;
-        opened.map_err(|_| failed(name, "open", "the store", no_answer(name, timeout)))?.map_err(ObjectError::aborted)?
+        let store = opened.map_err(|_| failed(name, "open", "the store", no_answer(name, timeout)))?.map_err(ObjectError::aborted)??;
+        Ok(Some(Self { count_written, ..store }))
     }
 
     /// Wraps a store that a simulation provides. Its operations are not retried.
@@ -94,7 +77,7 @@ impl Store {
             folder: String::new(),
             timeout: config.timeout,
             retries: retries.clone(),
-            count_written: config.count_written,
+            count_written: drop,
             directory: None,
         };
         match location {

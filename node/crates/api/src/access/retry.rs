@@ -102,7 +102,7 @@ pub(super) fn awaits_restore(node: &ApiHandle, meta: &MetaState, now_ms: Timesta
     let is_empty =
         || meta.directory.users.is_empty() && meta.directory.roles.is_empty() && meta.workspaces.values().all(|one| one.is_built_in());
     meta.backup.jobs.iter().any(is_preparing)
-        || (node.config().backup.location.is_some() && is_recent(bootstrapped_ms(meta, now_ms)) && is_empty())
+        || (node.config().backup.store.location.is_some() && is_recent(bootstrapped_ms(meta, now_ms)) && is_empty())
 }
 
 #[cfg(test)]

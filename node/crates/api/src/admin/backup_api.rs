@@ -70,7 +70,7 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
     let not_found = |what: String| ApiError::from(BackupError::NotFound { what });
     let workspace = Some(params.get("workspace").to_owned()).filter(|id| !id.is_empty());
     if endpoint == BackupEndpoint::Create {
-        if node.config().backup.location.is_none() {
+        if node.config().backup.store.location.is_none() {
             return Err(BackupError::NotConfigured { node: node.config().node.name.clone() }.into());
         }
         let meta = newest(node).await.map_err(unavailable)?;

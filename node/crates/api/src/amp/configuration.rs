@@ -130,7 +130,7 @@ async fn check_cold_after(
     if given.is_none() {
         return Ok(None);
     }
-    if days.is_some_and(|days| days > 0) && node.config().cold.location.is_none() {
+    if days.is_some_and(|days| days > 0) && node.config().cold.store.location.is_none() {
         return Err(ControlError::field(FIELD, "the cluster has no cold store (--cold.url)"));
     }
     if meta.level < LEVEL_COLD {

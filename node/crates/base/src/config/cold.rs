@@ -2,9 +2,9 @@
 
 use super::resolve::Reader;
 use super::settings as s;
-use super::store::{Access, Section};
+use super::store::Section;
 use super::value::{self, ValueError};
-use super::{AwsConfig, AzureConfig, BackupLocation, Config, Fact, S3Config};
+use super::{AwsConfig, BackupLocation, Config, Fact, StoreConfig};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -12,19 +12,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColdConfig {
     /// The store. Without one, all days stay on the disks.
-    pub location: Option<BackupLocation>,
-    /// The URL of the server, or `None` for that of the cloud provider.
-    pub endpoint: Option<String>,
-    /// CAs that verify the server, or `None` for those of the system.
-    pub ca_file: Option<PathBuf>,
-    /// The settings for `s3://`.
-    pub s3: S3Config,
-    /// The key of the service account for `gs://`.
-    pub gcs_key_file: Option<PathBuf>,
-    /// The settings for `az://`.
-    pub azure: Option<AzureConfig>,
-    /// The time allowed for one operation on the store.
-    pub timeout: Duration,
+    pub store: StoreConfig,
     /// The age at which a day cools in a workspace without its own setting. With `None`, such a workspace keeps all days local.
     pub after: Option<Duration>,
     /// How long an object stays in the store after its last use.
@@ -47,15 +35,9 @@ pub struct ColdConfig {
 
 pub(super) fn read(reader: &mut Reader<'_>, aws: &AwsConfig) -> ColdConfig {
     let section = Section { name: "cold", session_name: "flotilla-cold" };
-    let Access { location, endpoint, ca_file, s3, gcs_key_file, azure, timeout } = section.read(reader, aws);
+    let store = section.read(reader, aws);
     ColdConfig {
-        location,
-        endpoint,
-        ca_file,
-        s3,
-        gcs_key_file,
-        azure,
-        timeout,
+        store,
         after: reader.read(&s::COLD_AFTER, after),
         delete_after: reader.read(&s::COLD_DELETE_AFTER, value::duration),
         settle: reader.read(&s::COLD_SETTLE, value::duration),
@@ -81,9 +63,9 @@ fn positive_bytes(text: &str) -> Result<u64, ValueError> {
 
 /// Refuses a store whose objects would be deleted together with a backup or with the data of a node.
 pub(super) fn check_location(reader: &mut Reader<'_>, config: &Config) {
-    let Some(cold) = &config.cold.location else { return };
+    let Some(cold) = &config.cold.store.location else { return };
     let data = BackupLocation::Folder(config.node.data.clone());
-    for (setting, other) in [(&s::BACKUP_URL, config.backup.location.as_ref()), (&s::NODE_DATA, Some(&data))] {
+    for (setting, other) in [(&s::BACKUP_URL, config.backup.store.location.as_ref()), (&s::NODE_DATA, Some(&data))] {
         if other.is_some_and(|other| cold.overlaps(other)) {
             reader.problem(reader.origin(&s::COLD_URL).max(reader.origin(setting)), Fact::ColdOverlap { key: setting.key });
         }

@@ -73,15 +73,25 @@ pub enum AzureCredentials {
     },
 }
 
-/// Where a store is, and how to reach it.
-pub(super) struct Access {
-    pub(super) location: Option<BackupLocation>,
-    pub(super) endpoint: Option<String>,
-    pub(super) ca_file: Option<PathBuf>,
-    pub(super) s3: S3Config,
-    pub(super) gcs_key_file: Option<PathBuf>,
-    pub(super) azure: Option<AzureConfig>,
-    pub(super) timeout: Duration,
+/// Where an object store is, and how to reach it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreConfig {
+    /// What messages call the store. It is also the section of its settings, such as `backup`.
+    pub name: &'static str,
+    /// The location, or `None` if no store is configured.
+    pub location: Option<BackupLocation>,
+    /// The URL of the server, or `None` for that of the cloud provider.
+    pub endpoint: Option<String>,
+    /// CAs that verify the server, or `None` for those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// The settings for `s3://`.
+    pub s3: S3Config,
+    /// The key of the service account for `gs://`.
+    pub gcs_key_file: Option<PathBuf>,
+    /// The settings for `az://`.
+    pub azure: Option<AzureConfig>,
+    /// The time allowed for one operation.
+    pub timeout: Duration,
 }
 
 /// A section of the configuration that describes a store.
@@ -93,12 +103,13 @@ pub(super) struct Section {
 }
 
 impl Section {
-    pub(super) fn read(self, reader: &mut Reader<'_>, aws: &AwsConfig) -> Access {
+    pub(super) fn read(self, reader: &mut Reader<'_>, aws: &AwsConfig) -> StoreConfig {
         let location = reader.read(self.setting("url"), location);
         let endpoint = reader.read(self.setting("endpoint"), value::optional_url);
         let region = reader.read(self.setting("region"), value::region);
         let ca_file = reader.read(self.setting("ca_file"), value::optional_path);
-        let access = Access {
+        let store = StoreConfig {
+            name: self.name,
             location,
             endpoint,
             s3: S3Config {
@@ -112,26 +123,26 @@ impl Section {
             azure: self.azure(reader),
             timeout: reader.read(self.setting("timeout"), value::positive_duration),
         };
-        self.check(reader, &access);
-        access
+        self.check(reader, &store);
+        store
     }
 
     fn setting(self, name: &str) -> &'static Setting {
         settings::by_key(&format!("{}.{name}", self.name)).expect("both sections have all settings of a store, which a test checks")
     }
 
-    fn check(self, reader: &mut Reader<'_>, access: &Access) {
+    fn check(self, reader: &mut Reader<'_>, store: &StoreConfig) {
         let section = self.name;
-        let service = match &access.location {
+        let service = match &store.location {
             Some(BackupLocation::Bucket { service, .. }) => Some(*service),
             _ => None,
         };
         let needed = match service {
-            Some(BucketService::S3) if access.s3.credentials.is_none() => {
+            Some(BucketService::S3) if store.s3.credentials.is_none() => {
                 Some(format!("{section}.access_key, {section}.credentials_file or {section}.web_identity_token_file, or aws.credentials"))
             }
-            Some(BucketService::Gcs) if access.gcs_key_file.is_none() => Some(format!("{section}.gcs_key_file")),
-            Some(BucketService::Azure) if access.azure.is_none() => Some(format!(
+            Some(BucketService::Gcs) if store.gcs_key_file.is_none() => Some(format!("{section}.gcs_key_file")),
+            Some(BucketService::Azure) if store.azure.is_none() => Some(format!(
                 "{section}.azure_account, and either {section}.azure_key or {section}.azure_token_file with {section}.azure_client_id and \
                  {section}.azure_tenant_id"
             )),
@@ -144,7 +155,7 @@ impl Section {
         if service != Some(BucketService::S3) {
             reader.refuse_without(&[self.setting("sse_kms_key")], &format!("an s3:// store in {section}.url"));
         }
-        if access.s3.is_virtual_hosted && access.endpoint.as_deref().is_some_and(has_ip_address) {
+        if store.s3.is_virtual_hosted && store.endpoint.as_deref().is_some_and(has_ip_address) {
             reader.needs(self.setting("virtual_hosted"), &format!("a host name in {section}.endpoint, not an IP address"));
         }
     }

@@ -40,7 +40,7 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
     });
     family(text, REACHABLE, reachable);
 
-    let backup_interval = config.backup.location.as_ref().map(|_| config.backup.interval.unwrap_or_default().as_secs_f64());
+    let backup_interval = config.backup.store.location.as_ref().map(|_| config.backup.interval.unwrap_or_default().as_secs_f64());
     for (gauge, value) in [
         (LEADERLESS, Some(node.leaderless_groups().len() as f64)),
         (CLOCK_OFFSET, clock_offset_ms(node).map(|offset_ms| offset_ms as f64 / 1000.0)),

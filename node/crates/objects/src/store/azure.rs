@@ -1,9 +1,8 @@
 //! Containers of Azure Blob Storage.
 
-use super::StoreConfig;
 use super::crypto::Ring;
 use super::transport::{OpenError, Retries, Transport};
-use base::config::{AzureConfig, AzureCredentials};
+use base::config::{AzureConfig, AzureCredentials, StoreConfig};
 use object_store::azure::{MicrosoftAzure, MicrosoftAzureBuilder};
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Buckets of Google Cloud Storage.
 
-use super::StoreConfig;
 use super::crypto::Ring;
 use super::transport::{OpenError, Retries, Transport};
+use base::config::StoreConfig;
 use base::config::read_text;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use serde::{Deserialize, Serialize};

@@ -1,10 +1,10 @@
 //! Buckets of S3.
 
-use super::StoreConfig;
 use super::crypto::Ring;
 use super::transport::{Failure, OpenError, Retries, Transport};
 use axum::http::{HeaderValue, Method, Request};
 use base::aws::{self, Provider};
+use base::config::StoreConfig;
 use base::task;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

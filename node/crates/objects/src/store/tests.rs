@@ -46,12 +46,12 @@ impl Server {
         let credentials = Some(CredentialSource::Keys("KEY".to_owned(), SecretText::new("secret".to_owned())));
         StoreConfig {
             name: "backup",
+            location: None,
             endpoint: Some(self.url.clone()),
             ca_file: None,
             s3: S3Config { region: "r".to_owned(), credentials, is_virtual_hosted: false, sse_kms_key: None },
             gcs_key_file: None,
             azure: None,
-            count_written: |_| {},
             timeout: Duration::from_secs(timeout_seconds),
         }
     }

@@ -1,10 +1,11 @@
 //! Connects `object_store` to the project's HTTP client, and decides which failures it retries.
 
+use super::OBJECT_BYTES_MAX;
 use super::s3::Signer;
-use super::{OBJECT_BYTES_MAX, StoreConfig};
 use axum::http::{Request, Response, StatusCode};
 use base::aws;
 use base::client::{ClientError, HttpClient, Trust};
+use base::config::StoreConfig;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use object_store::client::{self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};

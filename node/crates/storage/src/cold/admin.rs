@@ -46,7 +46,7 @@ pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
         let unchecked = unchecked.filter(|text| !problems.iter().any(|problem| problem.ends_with(text)));
         problems.extend(unchecked);
         ColdStatus {
-            is_configured: node.config().cold.location.is_some(),
+            is_configured: node.config().cold.store.location.is_some(),
             is_read_only: health::is_read_only(node),
             store_id: meta.cold.as_ref().map(|cold| cold.store_id.clone()),
             default_after_seconds: meta.cold.as_ref().and_then(|cold| cold.after_ms).map(|ms| ms / 1000),

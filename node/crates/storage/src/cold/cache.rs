@@ -255,7 +255,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             tracing::warn!(%error, "cannot empty the cache of the cold tier, so it is not used");
             return;
         }
-        while config.cold.location.is_some() {
+        while config.cold.store.location.is_some() {
             let room_bytes = cache.used_bytes().saturating_add(node.disk_state().free_bytes());
             let limit_bytes = config.cold.cache_bytes.min(room_bytes.saturating_sub(config.storage.min_free_bytes.saturating_mul(2)));
             let (shards, trimmed) = (node.shards().all(), cache.clone());

@@ -122,7 +122,7 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
     }
     metrics::set_cold_bytes(bytes);
     let damage = damage.map(|first| format!("{} cold object(s) are missing or damaged, among them {first}", counts[4]));
-    let store = match node.config().cold.location {
+    let store = match node.config().cold.store.location {
         None => has_cold_days.then(|| "days are in the cold store and cannot be read: set --cold.url again".to_owned()),
         Some(_) => store_failure.map(ToString::to_string),
     };
@@ -140,7 +140,7 @@ pub(super) fn unchecked_text(shard: u64) -> String {
 
 /// Only nodes with a store report it.
 fn lasting_difference(node: &StorageHandle) -> Option<String> {
-    let difference = differing_flags(node).filter(|_| node.config().cold.location.is_some());
+    let difference = differing_flags(node).filter(|_| node.config().cold.store.location.is_some());
     lasting(difference, &node.cold().findings.flags_differ_since, GRACE)
 }
 

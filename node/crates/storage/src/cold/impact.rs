@@ -13,7 +13,7 @@ pub fn lacks_backups(node: &StorageHandle) -> bool {
 /// The workspaces with cold days that this node cannot read, because it cannot use the store or has found damage.
 #[must_use]
 pub fn unreadable_workspaces(node: &StorageHandle) -> BTreeSet<String> {
-    let lacks_store = node.config().cold.location.is_none() || store::last_check(node).is_some_and(|check| check.outcome.is_err());
+    let lacks_store = node.config().cold.store.location.is_none() || store::last_check(node).is_some_and(|check| check.outcome.is_err());
     let mut shards = node.shards().all();
     shards.retain(|local| {
         let (cold, work) = (local.shard.cold(), local.cold.lock());

@@ -155,7 +155,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     let (meta, now_ms) = (node.meta().get(), node.time().now().ok()?);
     let workspace = meta.workspaces.get(local.workspace.as_str())?;
     let (ages, cold) = (Ages::of(node, &meta, workspace)?, local.shard.cold());
-    let has_store = node.config().cold.location.is_some();
+    let has_store = node.config().cold.store.location.is_some();
     let may_write = has_store && !health::is_read_only(node) && meta.cold_pause() != Some(Pause::Conflict);
     let to_cool = ages.days_to_cool(local, workspace, now_ms);
     let outdated = if local.shard.has_due_cold_deletes() { local.shard.cold_days_with_deletes() } else { Vec::new() };

@@ -9,9 +9,8 @@
 
 use super::ColdError;
 use crate::{StorageHandle, metrics};
-use base::config::ColdConfig;
 use futures::future::BoxFuture;
-use objects::{Store, StoreConfig};
+use objects::Store;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -91,11 +90,9 @@ pub(super) async fn open(node: &StorageHandle) -> Result<Store, ColdError> {
     if let Some(store) = node.cold().connection.opened.lock().clone() {
         return Ok(store);
     }
-    let ColdConfig { location, endpoint, ca_file, s3, gcs_key_file, azure, timeout, .. } = node.config().cold.clone();
-    let location = location.ok_or_else(|| ColdError::NotConfigured { node: node.config().node.name.clone() })?;
-    let config =
-        StoreConfig { name: "cold", endpoint, ca_file, s3, gcs_key_file, azure, timeout, count_written: metrics::count_cold_uploaded };
-    let store = Box::pin(Store::open(location, config, timeout.min(RETRY_PERIOD))).await?;
+    let config = &node.config().cold.store;
+    let store = Box::pin(Store::open(config.clone(), config.timeout.min(RETRY_PERIOD), metrics::count_cold_uploaded)).await?;
+    let store = store.ok_or_else(|| ColdError::NotConfigured { node: node.config().node.name.clone() })?;
     *node.cold().connection.opened.lock() = Some(store.clone());
     Ok(store)
 }

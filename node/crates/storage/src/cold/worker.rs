@@ -37,7 +37,7 @@ struct Slots {
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let store_failure = Mutex::new(None);
-        if node.config().cold.location.is_some() {
+        if node.config().cold.store.location.is_some() {
             tokio::join!(owner::run(&node, &store_failure), replica::run(&node), supervise(&node, &store_failure));
             return;
         }

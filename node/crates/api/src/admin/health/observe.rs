@@ -56,7 +56,7 @@ impl Observations {
             unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
             reports,
             stalled_drains: node.monitor().stalled_drains(node.clock().monotonic()),
-            backup_interval: backup.interval.filter(|_| backup.location.is_some()),
+            backup_interval: backup.interval.filter(|_| backup.store.location.is_some()),
             not_ready: crate::health::missing(node),
             warnings: warnings(node, meta),
         }

@@ -29,7 +29,7 @@ fn one_source_serves_s3_kms_and_sns_unless_a_service_has_its_own() {
         ),
     ] {
         let sources = |config: Config| {
-            [config.backup.s3.credentials.unwrap(), config.keys.kms.unwrap().credentials, config.aws.sns.unwrap().credentials]
+            [config.backup.store.s3.credentials.unwrap(), config.keys.kms.unwrap().credentials, config.aws.sns.unwrap().credentials]
         };
         assert_eq!(sources(config(&format!("{users} --aws.credentials={flags}"))), [(); 3].map(|()| source.clone()));
         let own = |file: &str| CredentialSource::Profile { file: file.into(), name: "default".into() };
@@ -42,7 +42,7 @@ fn one_source_serves_s3_kms_and_sns_unless_a_service_has_its_own() {
 fn no_source_is_chosen_by_default_or_by_the_variables_of_aws() {
     let env = [("AWS_ACCESS_KEY_ID", "AKIA"), ("AWS_SECRET_ACCESS_KEY", "long-secret"), ("AWS_PROFILE", "default")];
     let config = Given { env: &env, ..Given::default() }.config();
-    assert_eq!((config.aws.credentials, config.aws.sns, config.keys.kms, config.backup.s3.credentials), (None, None, None, None));
+    assert_eq!((config.aws.credentials, config.aws.sns, config.keys.kms, config.backup.store.s3.credentials), (None, None, None, None));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn cloud_secrets_are_not_shown() {
     let flags = "--aws.credentials=keys --aws.access-key=AKIA --aws.secret-key=hunter2hunter2 \
                  --backup.url=az://b --backup.azure-account=a --backup.azure-key=hunter2hunter2";
     let (config, effective) = Given { flags: &flags.split(' ').collect::<Vec<_>>(), ..Given::default() }.resolve().unwrap();
-    assert!(config.backup.azure.is_some() && !format!("{config:?} {effective}").contains("hunter2"));
+    assert!(config.backup.store.azure.is_some() && !format!("{config:?} {effective}").contains("hunter2"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn problems(flags: &str) -> String {
 #[test]
 fn the_tier_needs_a_store_and_can_be_turned_off() {
     let cold = Given::default().config().cold;
-    assert_eq!((cold.location, cold.after, cold.settle), (None, Some(minutes(7 * 24 * 60)), minutes(10)));
+    assert_eq!((cold.store.location, cold.after, cold.settle), (None, Some(minutes(7 * 24 * 60)), minutes(10)));
     for off in ["off", "0", "0s"] {
         assert_eq!(Given { yaml: &format!("cold: {{after: {off}}}"), ..Given::default() }.config().cold.after, None);
     }
@@ -27,7 +27,9 @@ fn the_store_has_its_own_credentials_which_are_not_shown() {
     assert!(problems("--cold.access-key=key").contains("cold.access_key needs cold.secret_key"));
     let flags = ["--cold.access-key=key", "--cold.secret-key=hunter2hunter2", "--cold.azure-account=a", "--cold.azure-key=hunter2hunter2"];
     let (config, effective) = Given { flags: &flags, ..Given::default() }.resolve().unwrap();
-    assert!(config.cold.s3.credentials.is_some() && config.cold.azure.is_some() && config.backup.s3.credentials.is_none());
+    assert!(
+        config.cold.store.s3.credentials.is_some() && config.cold.store.azure.is_some() && config.backup.store.s3.credentials.is_none()
+    );
     assert!(!format!("{config:?} {effective}").contains("hunter2"));
 }
 
