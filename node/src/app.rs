@@ -396,7 +396,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("compactor", compactor::run(Arc::clone(node.storage())));
     tasks.spawn("control group leaders", rules::group::run_leaders(Arc::clone(node.rules())));
     tasks.spawn("rule caches", rules::evaluator::run_cleanup(Arc::clone(node.rules())));
-    tasks.spawn("usage of metrics", rules::usage::run(Arc::clone(node.rules())));
+    tasks.spawn("usage of metrics", rules::group::usage_sender(node.rules()).run());
     tasks.spawn("control group checkpoints", rules::group::run_checkpoints(Arc::clone(node.rules())));
     tasks.spawn("emergency notifications", rules::emergency::run(Arc::clone(node.rules())));
     tasks.spawn("built-in alert rules", rules::builtin::run(Arc::clone(node.rules())));
@@ -418,7 +418,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, rpc } = started;
     // First, because the last scrapes need shards that still have leaders, also when all nodes stop together.
-    tokio::join!(collector::stop(node.collector()), rules::usage::flush(node.rules()));
+    tokio::join!(collector::stop(node.collector()), rules::group::usage_sender(node.rules()).flush());
     node.begin_shutdown();
     upkeep::give_away(node.control()).await;
     http_stop.cancel();
@@ -427,7 +427,7 @@ async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http
     {
         tracing::warn!(connections = drained.cut, "connections cut");
     }
-    rules::usage::flush_at_stop(node.rules()).await;
+    rules::group::usage_sender(node.rules()).flush_at_stop().await;
     node.tasks().drain(TASK_DRAIN).await;
     access::recorder::flush(&node).await;
     query_log::flush(node.query()).await;

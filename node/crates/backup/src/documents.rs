@@ -1,12 +1,12 @@
-//! Reads and writes the [documents](rules::documents) of a workspace, such as saved pages, which its control group holds.
+//! Reads and writes the documents of a workspace, such as saved pages, which its control group holds.
 
 use crate::error::{BackupError, Result};
 use crate::format::documents::Texts;
+use documents::{Change, Error, Kind, Refusal};
 use meta::precondition::Precondition;
 use meta::state::WorkspaceRecord;
 use model::labels::quote;
 use rules::RulesHandle;
-use rules::documents::{self, Change, Error, Kind, Refusal};
 use std::sync::Arc;
 
 /// The documents of all kinds. A kind without documents has no entry.

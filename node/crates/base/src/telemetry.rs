@@ -47,6 +47,8 @@ pub const OWN_TARGETS: &[&str] = &[
     "egress",
     "objects",
     "control_groups",
+    "documents",
+    "cost",
 ];
 
 /// Sends what is traced to standard error, one line each, with the name of the node.

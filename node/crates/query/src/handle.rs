@@ -6,7 +6,7 @@ use crate::blocked;
 use crate::cache::ResultCache;
 use crate::log::QueryLog;
 use crate::pace::Pace;
-use crate::usage::Tracker;
+use crate::usage::{Outbox, Tracker};
 use limits::LimitsHandle;
 use model::lru::ByteLru;
 use model::regex::RegexCache;
@@ -25,6 +25,7 @@ pub struct QueryHandle {
     active: ActiveQueries,
     query_log: QueryLog,
     usage: Tracker,
+    usage_outbox: Outbox,
     results: ResultCache,
     patterns: RegexCache,
     blocked_patterns: blocked::Cache,
@@ -44,6 +45,7 @@ impl QueryHandle {
             active: ActiveQueries::default(),
             query_log: QueryLog::default(),
             usage: Tracker::default(),
+            usage_outbox: Outbox::default(),
             results: ResultCache::new(limits.shares().results, config.cache_min_time),
             patterns: RegexCache::default(),
             blocked_patterns: blocked::Cache::new(ByteLru::new(blocked::CACHE_BYTES)),
@@ -106,6 +108,10 @@ impl QueryHandle {
     #[must_use]
     pub fn usage(&self) -> &Tracker {
         &self.usage
+    }
+
+    pub(crate) fn usage_outbox(&self) -> &Outbox {
+        &self.usage_outbox
     }
 
     /// Results of range queries.

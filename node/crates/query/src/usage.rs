@@ -1,12 +1,19 @@
-//! Notes which metrics the reads of this node ask for. `rules::usage` sends the notes to the control groups.
+//! Notes which metrics the reads of this node ask for. The [`Sender`] adds the notes to the [`State`] that the control
+//! group of each workspace replicates, and `cost::usage` analyzes that state.
 //!
 //! A query that was seen before costs one hash of its text and a few increments.
 
 mod fact;
+mod sender;
+mod state;
 mod tally;
 
 pub use fact::{BROAD_MAX, Demand, Fact, Names, age_class_ms};
+pub use sender::{Commit, Sender, expired_before_ms, observation_ms};
+pub use state::{Merge, Seen, State};
 pub use tally::{BYTES_MAX, Batch, Tracker};
+
+pub(crate) use sender::Outbox;
 
 use crate::QueryHandle;
 use crate::federation::{Federation, Member, WORKSPACE_LABEL};

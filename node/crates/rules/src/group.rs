@@ -1,16 +1,20 @@
 //! Binds the rule evaluator and Alertmanager to [`control_groups`].
 //!
 //! The node that leads a workspace's control group has a [`Leader`] for the workspace, and runs its rule evaluator and its Alertmanager.
-//! Other nodes forward requests to it.
+//! Other nodes forward requests to it. The same state holds the [documents](::documents) of a workspace and the
+//! [record of its queries](query::usage).
 
+mod documents;
 mod leader;
 mod requests;
 mod state;
+mod usage;
 
 pub use control_groups::{CallError, ensure_control_group};
 pub use leader::{Leader, run_leaders};
-pub use requests::{call_alertmanager, call_documents, call_evaluator, call_usage, execute_on, serve_remote};
+pub use requests::{call_alertmanager, call_evaluator, call_usage, execute_on, serve_remote};
 pub use state::{Command, WorkspaceState};
+pub use usage::{UsageRequest, usage_sender};
 
 use crate::RulesHandle;
 use futures::future::BoxFuture;

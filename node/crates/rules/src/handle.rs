@@ -7,7 +7,6 @@ use crate::evaluator::destination::Alertmanager;
 use crate::evaluator::settings::Settings;
 use crate::fair_share::FairShare;
 use crate::group::{Leader, Leaders, Machines};
-use crate::usage::Outbox;
 use base::config::Address;
 use cluster::ClusterHandle;
 use ingest::IngestHandle;
@@ -33,7 +32,6 @@ pub struct RulesHandle {
     notification_templates: FairShare,
     test_notifications: test_notification::Limiter,
     fallback_alerts: Reported,
-    usage_outbox: Outbox,
 }
 
 impl RulesHandle {
@@ -53,7 +51,6 @@ impl RulesHandle {
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),
             fallback_alerts: Reported::default(),
-            usage_outbox: Outbox::default(),
         }
     }
 
@@ -103,10 +100,6 @@ impl RulesHandle {
 
     pub(crate) fn fallback_alerts(&self) -> &Reported {
         &self.fallback_alerts
-    }
-
-    pub(crate) fn usage_outbox(&self) -> &Outbox {
-        &self.usage_outbox
     }
 
     pub(crate) fn rule_templates(&self) -> &FairShare {

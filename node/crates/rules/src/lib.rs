@@ -6,16 +6,12 @@
 //! | [`evaluator`] | Schedules and evaluates rule groups |
 //! | [`alertmanager`] | Takes alerts and silences, and dispatches notifications |
 //! | [`builtin`] | Installs the alert rules about the cluster itself, and evaluates them locally during an outage |
-//! | [`documents`] | Saved pages and other small texts of a workspace |
-//! | [`usage`], [`cost`] | Which metrics are read, what they cost, and recommendations |
 //! | [`health`] | Which workspaces fail to evaluate rules or to notify |
 //! | `log` | The log that a workspace's logging configuration names |
 //! | [`emergency`] | Calls the operator's webhook when a group has no leader |
 
 pub mod alertmanager;
 pub mod builtin;
-pub mod cost;
-pub mod documents;
 pub mod emergency;
 pub mod evaluator;
 mod fair_share;
@@ -24,6 +20,5 @@ mod handle;
 pub mod health;
 mod log;
 pub mod metrics;
-pub mod usage;
 
 pub use handle::RulesHandle;

@@ -11,11 +11,11 @@ use axum::http::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster::meta_client::newest;
+use cost::usage::dashboards::Dashboard;
+use cost::usage::keep::{self, KeepList};
+use documents::{Change, Error, Kind, Refusal};
 use meta::precondition::{Precondition, Version};
-use rules::documents::{self, Change, Error, Kind, Refusal};
 use rules::group::CallError;
-use rules::usage::dashboards::Dashboard;
-use rules::usage::keep::{self, KeepList};
 use serde_json::{Value, json};
 
 const KEEP_LIST: &str = "the keep list";

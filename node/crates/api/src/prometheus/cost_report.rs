@@ -16,6 +16,8 @@ use auth::Action;
 use auth::policy::{PolicyDocument, PolicyKind};
 use axum::response::Response;
 use cluster::meta_client::newest;
+use cost::usage::Source;
+use cost::{MetricState, Report, ReportError, ReportRequest, Tiers};
 use meta::LEVEL_COST;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
@@ -23,9 +25,7 @@ use model::Timestamp;
 use model::regex::{Regex, check_length};
 use query::federation::Federation;
 use query::gaps::Gaps;
-use rules::cost::{self, MetricState, Report, ReportError, ReportRequest, Tiers};
 use rules::group::CallError;
-use rules::usage::Source;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LIMIT_DEFAULT: usize = 100;

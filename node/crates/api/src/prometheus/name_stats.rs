@@ -8,9 +8,9 @@ use crate::http::error::ApiError;
 use crate::http::params::Params;
 use crate::http::respond;
 use axum::response::Response;
+use cost::usage::Usage;
 use model::regex::{RegexError, Search, check_length};
 use query::federation::Federation;
-use rules::usage::Usage;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(crate) async fn answer(node: &ApiHandle, workspaces: &Federation, id: &str, 
     let pattern = params.get("match_pattern").to_owned();
     check_length(pattern.as_bytes(), node.config().query.lengths.regex_bytes).map_err(invalid_pattern)?;
     let filter = &Filter { limit: params.limit("limit")?.unwrap_or(LIMIT_DEFAULT), count_max, pattern };
-    let usage = &Arc::new(rules::usage::read(node.rules(), id).await.map_err(unavailable)?);
+    let usage = &Arc::new(cost::usage::read(node.rules(), id).await.map_err(unavailable)?);
     buffered(node, |memory| async move {
         let (names, usage, filter) = (metric_names(node, workspaces, memory).await?, Arc::clone(usage), filter.clone());
         node.compute(move || render(&usage, &names, &filter)).await.map_err(unavailable)?.map(respond::json)

@@ -2,6 +2,7 @@
 
 use alerting::alertmanager::silence::Silence;
 use auth::audit::{Details, Record};
+use documents::Kind;
 use meta::MetaState;
 use meta::audit::Entry;
 use meta::backup::LeftOut;
@@ -10,7 +11,6 @@ use meta::gap::Gap;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use objects::format::day::DayEntry;
-use rules::documents::Kind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ pub(crate) struct Settings {
     pub(crate) documents: Texts,
 }
 
-/// The texts of a workspace's [documents](rules::documents), by kind and name.
+/// The texts of a workspace's documents, by kind and name.
 pub(crate) type Texts = BTreeMap<Kind, BTreeMap<String, String>>;
 
 /// The objects of one shard. It is not encrypted, so removing unused objects needs no key.

@@ -1,10 +1,10 @@
 use super::documents::{Extras, Listing, Manifest, Settings};
 use super::names;
+use documents::Kind;
 use meta::backup::LeftOut;
 use objects::format::day::DayDirectory;
 use objects::format::document;
 use objects::format::envelope::Keys;
-use rules::documents::Kind;
 use tsdb::shard::DayVersion;
 use tsdb::store::Day;
 

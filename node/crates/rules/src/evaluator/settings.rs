@@ -69,7 +69,7 @@ pub struct Settings {
     /// The interval of the groups that set none, in place of the node's setting.
     pub(super) evaluation_interval_ms: Option<i64>,
     /// The query offset of the groups that set none, in place of the workspace's configuration.
-    pub(crate) query_offset_ms: Option<i64>,
+    pub query_offset_ms: Option<i64>,
     redacted: File,
 }
 

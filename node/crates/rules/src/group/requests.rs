@@ -1,6 +1,7 @@
 //! The requests to the leader of a workspace, and the tasks for any node.
 
-use crate::{RulesHandle, alertmanager, documents, evaluator, usage};
+use super::{UsageRequest, usage};
+use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
 use control_groups::{CallError, Service, decode, encode, send};
 use futures::future::BoxFuture;
@@ -14,12 +15,12 @@ use std::time::Duration;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Message {
+pub(super) enum Message {
     Evaluator(evaluator::Request),
     Alertmanager(alertmanager::Request),
     Task(evaluator::Task),
     Documents(documents::Request),
-    Usage(usage::Request),
+    Usage(UsageRequest),
 }
 
 /// Sends a request to the rule evaluator of a workspace. The request is repeated while its outcome is unknown.
@@ -46,18 +47,6 @@ pub fn call_alertmanager<'a>(
     Box::pin(async move { call(node, workspace, &Message::Alertmanager(request)).await })
 }
 
-/// Sends a request about the documents of a workspace. The request is repeated while its outcome is unknown.
-///
-/// # Errors
-/// See [`CallError`].
-pub fn call_documents<'a>(
-    node: &'a Arc<RulesHandle>,
-    workspace: &'a str,
-    request: documents::Request,
-) -> BoxFuture<'a, Result<documents::Response, CallError>> {
-    Box::pin(async move { call(node, workspace, &Message::Documents(request)).await })
-}
-
 /// Sends a request about the queries of a workspace once to `store`, or else to the leader for as long as its outcome is unknown.
 ///
 /// # Errors
@@ -66,8 +55,8 @@ pub fn call_usage<'a>(
     node: &'a Arc<RulesHandle>,
     workspace: &'a str,
     store: Option<StoreId>,
-    request: usage::Request,
-) -> BoxFuture<'a, Result<Option<usage::State>, CallError>> {
+    request: UsageRequest,
+) -> BoxFuture<'a, Result<Option<query::usage::State>, CallError>> {
     Box::pin(async move {
         let message = Message::Usage(request);
         let Some(store) = store else { return call(node, workspace, &message).await };
@@ -96,7 +85,7 @@ pub fn execute_on<'a>(
     })
 }
 
-async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
+pub(super) async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
     control_groups::call(node, workspace, (Service::Rules, message), |payload| serve_local(node, workspace, payload)).await
 }
 
@@ -120,7 +109,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
     match decode(payload).map_err(CallError::malformed)? {
         Message::Evaluator(request) => reply(evaluator::serve(node, &leader()?, request).await?),
         Message::Alertmanager(request) => reply(alertmanager::serve(node, &leader()?, request).await?),
-        Message::Documents(request) => reply(documents::serve(&*leader()?, request).await?),
+        Message::Documents(request) => reply(super::documents::serve(&*leader()?, request).await?),
         Message::Usage(request) => reply(usage::serve(node, workspace, leader(), request).await?),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }

@@ -1,10 +1,11 @@
 //! What a control group replicates for each workspace, and the commands that change it.
 
-use crate::{alertmanager, documents, evaluator, usage};
+use crate::{alertmanager, evaluator};
 use bytes::Bytes;
 use control_groups::{Entry, GroupState, State, encode};
 use model::Timestamp;
 use model::planted::{self, Bug};
+use query::usage;
 use serde::{Deserialize, Serialize};
 
 /// The replicated state of one workspace.

@@ -5,8 +5,8 @@ use super::plan::{Plan, RecordEntry, quoted};
 use super::report::{by_name, describe, unverified_readers};
 use super::stored::{Generated, NAMESPACE, Stored};
 use crate::cli::ctl::alerts::show::escaped;
+use cost::{MetricCost, MetricState, Remedy, Report};
 use meta::cost_plan::PlannedMetric;
-use rules::cost::{MetricCost, MetricState, Remedy, Report};
 use std::collections::BTreeMap;
 
 /// The readers that the refusal of one entry names.

@@ -3,10 +3,10 @@
 use super::stored::{Generated, Stored, drop_patterns};
 use super::{Output, Workspace, report, size};
 use crate::cli::ctl::CtlError;
+use cost::{Recommendation, Remedy, Report, Savings};
 use meta::cost_plan::names_of;
 use meta::ingest::RelabelRule;
 use model::labels::quote;
-use rules::cost::{Recommendation, Remedy, Report, Savings};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;

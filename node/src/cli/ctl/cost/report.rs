@@ -4,9 +4,9 @@ use super::{Output, Workspace, decode, size};
 use crate::cli::ctl::CtlError;
 use crate::cli::ctl::alerts::show::{escaped, table};
 use axum::http::Method;
+use cost::usage::{Reader, Source};
+use cost::{MetricCost, MetricState, Report};
 use model::time::{format_duration, format_time};
-use rules::cost::{MetricCost, MetricState, Report};
-use rules::usage::{Reader, Source};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DEFAULT_LIMIT: usize = 50;

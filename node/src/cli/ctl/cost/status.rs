@@ -4,10 +4,10 @@ use super::stored::Stored;
 use super::{Output, Workspace, plan, report, size};
 use crate::cli::ctl::CtlError;
 use crate::cli::ctl::alerts::show::{table, text};
+use cost::MetricCost;
+use cost::usage::Source;
 use meta::retention::DAY_MS;
 use model::time::format_time;
-use rules::cost::MetricCost;
-use rules::usage::Source;
 use serde_json::{Value, json};
 
 pub(super) async fn sender_rules(workspace: &Workspace<'_>) -> Result<Output, CtlError> {

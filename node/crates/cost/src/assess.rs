@@ -46,11 +46,11 @@ pub(super) mod tests {
         names.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    pub(in crate::cost) fn reader(age_ms: Option<i64>) -> Reader {
+    pub(crate) fn reader(age_ms: Option<i64>) -> Reader {
         Reader { source: Source::Query, name: String::new(), labels: None, age_ms, last_read_ms: None, count: 1, aggregates: Vec::new() }
     }
 
-    pub(in crate::cost) fn metric(name: &str, readers: Vec<Reader>) -> MetricCost {
+    pub(crate) fn metric(name: &str, readers: Vec<Reader>) -> MetricCost {
         MetricCost { series: 10, bytes_per_day: Some(100), readers, ..MetricCost::new(name.to_owned()) }
     }
 

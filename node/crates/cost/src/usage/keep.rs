@@ -1,10 +1,10 @@
 //! The keep list: patterns of metric names that always count as read.
 
-use crate::documents::Document;
+use documents::Document;
 use model::regex::{Regex, RegexError};
 use serde::{Deserialize, Serialize};
 
-/// The name of the list among the [documents](crate::documents::Kind::Cost) of cost control.
+/// The name of the list among the [documents](documents::Kind::Cost) of cost control.
 pub const DOCUMENT: &str = "keep";
 
 const PATTERNS_MAX: usize = 500;

@@ -1,11 +1,10 @@
 //! The readers of a workspace's metrics, from all sources.
 
-use super::State;
 use super::analysis::{Analysis, pattern_matchers};
-use super::sender::DAY_MS;
+use meta::retention::DAY_MS;
 use model::regex::Regex;
 use model::{MatchOp, Matcher, Timestamp};
-use query::usage::{Demand, Names};
+use query::usage::{Demand, Names, State};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! The replicated record of the queries of one workspace.
 
+use super::{BROAD_MAX, BYTES_MAX, Batch, Fact, Names};
 use model::Timestamp;
-use query::usage::{BROAD_MAX, BYTES_MAX, Batch, Fact, Names};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,21 +15,26 @@ const SENDERS_MAX: usize = 256;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Merge {
-    pub(super) store: u64,
+    /// The store that sends the batch.
+    pub store: u64,
     /// Differs from the ID of the store's previous batch.
-    pub(super) id: u64,
-    pub(super) batch: Batch,
+    pub id: u64,
+    /// The facts and their counts.
+    pub batch: Batch,
     /// Facts that were last seen before this time are removed.
-    pub(super) expired_before_ms: Timestamp,
+    pub expired_before_ms: Timestamp,
 }
 
 /// When and how often a fact was seen. The times are those of log entries, and so never earlier than the reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Seen {
-    pub(super) first_ms: Timestamp,
-    pub(super) last_ms: Timestamp,
-    pub(super) count: u64,
+pub struct Seen {
+    /// The time of the first batch with the fact.
+    pub first_ms: Timestamp,
+    /// The time of the last batch with the fact.
+    pub last_ms: Timestamp,
+    /// The number of reads.
+    pub count: u64,
 }
 
 /// The facts of one workspace.
@@ -37,11 +42,11 @@ pub(super) struct Seen {
 #[serde(deny_unknown_fields)]
 pub struct State {
     /// Sorted by fact.
-    pub(super) facts: Vec<(Fact, Seen)>,
+    pub facts: Vec<(Fact, Seen)>,
     /// Every read after this time has its fact.
-    pub(super) complete_after_ms: Timestamp,
+    pub complete_after_ms: Timestamp,
     /// The sum of [`Fact::bytes`].
-    pub(super) bytes: usize,
+    pub bytes: usize,
     /// The ID of the last batch of each store.
     batches: BTreeMap<u64, u64>,
 }
@@ -53,7 +58,8 @@ impl State {
         self.batches.is_empty()
     }
 
-    pub(crate) fn apply(&mut self, now_ms: Timestamp, Merge { store, id, batch, expired_before_ms }: Merge) {
+    /// Applies a committed batch.
+    pub fn apply(&mut self, now_ms: Timestamp, Merge { store, id, batch, expired_before_ms }: Merge) {
         if self.batches.insert(store, id) == Some(id) {
             return;
         }
@@ -87,7 +93,7 @@ impl State {
     }
 
     /// Follows a step of the clocks back to `now_ms`, after which the length of the observation is not known.
-    pub(crate) fn step_back(&mut self, now_ms: Timestamp) {
+    pub fn step_back(&mut self, now_ms: Timestamp) {
         if !self.is_empty() {
             self.complete_after_ms = now_ms;
         }
@@ -123,7 +129,7 @@ fn is_aggregate(fact: &Fact) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use query::usage::Demand;
+    use crate::usage::Demand;
 
     fn merge(id: u64, names: impl IntoIterator<Item = Names>) -> Merge {
         let facts = names.into_iter().map(|names| (Fact { names, demand: Demand::ALL }, id)).collect();

@@ -1,6 +1,6 @@
 use super::*;
-use crate::cost::assess::assess;
-use crate::cost::assess::tests::{metric, reader};
+use crate::assess::assess;
+use crate::assess::tests::{metric, reader};
 use crate::usage::Reader;
 use model::{MatchOp, Matcher};
 

@@ -2,6 +2,7 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
+//! | [`usage`] | Which queries, rules and dashboards read which metrics |
 //! | `report` | The types of the report |
 //! | `collect` | Reads all inputs, and assembles the report |
 //! | `measure` | Series, samples and bytes from all shards |
@@ -15,6 +16,7 @@ mod existing;
 mod measure;
 mod recommend;
 mod report;
+pub mod usage;
 
 pub use collect::{ReportError, ReportRequest, collect};
 pub use report::{MetricCost, MetricState, Recommendation, Remedy, Report, Savings, Tiers};

@@ -1,18 +1,18 @@
 //! Sends the facts of this node to the control groups. A workspace gets its control group with its first fact.
 
-use super::{Merge, State};
-use crate::RulesHandle;
-use crate::group::{CallError, Command, Leader, call_usage, ensure_control_group};
+use super::{Batch, Merge};
+use crate::QueryHandle;
 use base::task;
 use cluster::{identity, meta_client};
+use control_groups::CallError;
 use futures::future::{BoxFuture, join};
 use futures::{StreamExt, stream};
+use meta::retention::DAY_MS;
 use meta::{LEVEL_QUERY_USAGE, MetaCommand, MetaState};
 use model::Timestamp;
 use parking_lot::Mutex;
-use query::usage::Batch;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,18 +29,6 @@ const CONCURRENT_SENDS: usize = 16;
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The file in the data directory that lists the workspaces with new facts that are not sent yet. A start restarts their observation.
 const UNSENT_FILE: &str = "USAGE_UNSENT";
-pub(super) const DAY_MS: i64 = 86_400_000;
-
-/// A request about the queries of a workspace. Sent from feature level 9 on.
-#[derive(Debug, Serialize, Deserialize)]
-pub enum Request {
-    /// Asks any node to send what it has noted.
-    Flush,
-    /// Asks the leader to commit a batch.
-    Merge(Merge),
-    /// Asks the leader for the state.
-    Read,
-}
 
 /// The batches that were taken from the tracker and are not known to be committed, at most one for each workspace.
 #[derive(Debug, Default)]
@@ -65,57 +53,111 @@ enum Round {
 }
 
 /// Returns the configured observation period.
-pub(super) fn observation_ms(node: &RulesHandle) -> i64 {
+#[must_use]
+pub fn observation_ms(node: &QueryHandle) -> i64 {
     i64::try_from(node.config().query.usage_observation.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Returns the time before which a query no longer counts as a reader.
-pub(super) fn expired_before_ms(node: &RulesHandle) -> Timestamp {
+#[must_use]
+pub fn expired_before_ms(node: &QueryHandle) -> Timestamp {
     node.meta().safe_ms(node.time().latest()).saturating_sub(observation_ms(node)).saturating_sub(DAY_MS)
 }
 
-/// Reports whether this node records queries, and sends its facts. Runs until dropped.
-pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        note_losses(&node).await;
-        tokio::join!(follow_meta(&node), list_news(&node), send_rounds(&node));
-    })
+/// Commits a batch in the control group of a workspace, and assigns a group to the workspace if it has none.
+pub type Commit = Box<dyn Fn(String, Merge) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync>;
+
+/// Sends the facts of this node. All senders of a node share one outbox.
+pub struct Sender {
+    node: Arc<QueryHandle>,
+    commit: Commit,
 }
 
-/// Notes the losses that [`UNSENT_FILE`] lists, once. A node serves other nodes before [`run`] starts, so a flush calls this too.
-async fn note_losses(node: &RulesHandle) {
+impl fmt::Debug for Sender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sender").finish_non_exhaustive()
+    }
+}
+
+impl Sender {
+    /// Creates a sender. Starts no task.
+    #[must_use]
+    pub fn new(node: Arc<QueryHandle>, commit: Commit) -> Self {
+        Self { node, commit }
+    }
+
+    /// Reports whether this node records queries, and sends its facts. Runs until dropped.
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            note_losses(&self.node).await;
+            tokio::join!(follow_meta(&self.node), list_news(&self.node), send_rounds(&self));
+        })
+    }
+
+    /// Sends all facts and counts, for a short time at most. A node calls this when it begins to stop, while other nodes that stop still run.
+    pub fn flush(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move { flush_all(&self).await })
+    }
+
+    /// Sends the facts of the last requests. If some remain, the next start of this node restarts the observation of their workspaces.
+    pub fn flush_at_stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if !unsent(&self.node).is_empty() {
+                flush_all(&self).await;
+            }
+            list_unsent(&self.node).await;
+        })
+    }
+
+    /// Commits everything that was noted for a workspace before the call.
+    ///
+    /// # Errors
+    /// The control group did not respond. The facts are sent again later.
+    pub fn flush_workspace(self, workspace: &str) -> BoxFuture<'_, Result<(), CallError>> {
+        Box::pin(async move {
+            note_losses(&self.node).await;
+            send(&self, workspace, false).await?;
+            list_unsent(&self.node).await;
+            Ok(())
+        })
+    }
+}
+
+/// Notes the losses that [`UNSENT_FILE`] lists, once. A node serves other nodes before [`Sender::run`] starts, so a flush calls this too.
+async fn note_losses(node: &QueryHandle) {
     let mut listed = node.usage_outbox().listed.lock().await;
     if listed.is_none() {
         let path = node.config().node.data.join(UNSENT_FILE);
         let file = task::blocking(move || std::fs::read(path).unwrap_or_default()).await.unwrap_or_default();
         let lost: BTreeSet<String> = serde_json::from_slice(&file).unwrap_or_default();
-        lost.iter().for_each(|workspace| node.query().usage().note_loss(workspace));
+        lost.iter().for_each(|workspace| node.usage().note_loss(workspace));
         *listed = Some(lost);
     }
 }
 
-async fn list_news(node: &RulesHandle) {
+async fn list_news(node: &QueryHandle) {
     loop {
-        node.query().usage().news().await;
+        node.usage().news().await;
         list_unsent(node).await;
     }
 }
 
-async fn send_rounds(node: &Arc<RulesHandle>) {
+async fn send_rounds(sender: &Sender) {
+    let node = &*sender.node;
     for number in 1_u64.. {
-        node.query().usage().set_clock_offset(node.time().latest().saturating_sub(node.clock().now_ms()));
+        node.usage().set_clock_offset(node.time().latest().saturating_sub(node.clock().now_ms()));
         sleep(INTERVAL).await;
         let round = match (number % ROUNDS_PER_RENEWAL, number % ROUNDS_PER_COUNT) {
             (0, _) => Round::Renewal,
             (_, 0) => Round::Counts,
             _ => Round::News,
         };
-        send_all(node, round).await;
+        send_all(sender, round).await;
         list_unsent(node).await;
     }
 }
 
-async fn follow_meta(node: &RulesHandle) {
+async fn follow_meta(node: &QueryHandle) {
     let mut changes = node.meta().watch();
     loop {
         if report_tracking(node, &changes.newest()).await {
@@ -127,7 +169,7 @@ async fn follow_meta(node: &RulesHandle) {
 }
 
 /// Tells the meta group whether this node records queries, or withdraws the report of a removed node. Returns whether that was needed.
-async fn report_tracking(node: &RulesHandle, meta: &MetaState) -> bool {
+async fn report_tracking(node: &QueryHandle, meta: &MetaState) -> bool {
     let (store_id, is_tracking) = (node.store_id().0, node.config().query.tracks_usage);
     let is_unknown = meta.stores.contains_key(&store_id) && !meta.observation.knows(store_id, is_tracking);
     let removed = meta.observation.untracked.iter().find(|store| meta.removed_stores.contains_key(*store)).map(|store| (*store, true));
@@ -141,35 +183,22 @@ async fn report_tracking(node: &RulesHandle, meta: &MetaState) -> bool {
     report.is_some()
 }
 
-/// Sends all facts and counts, for a short time at most. A node calls this when it begins to stop, while other nodes that stop still run.
-pub fn flush(node: &Arc<RulesHandle>) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        let meta = node.meta().get();
-        let _ = timeout(STOP_TIMEOUT, join(report_tracking(node, &meta), send_all(node, Round::Counts))).await;
-    })
-}
-
-/// Sends the facts of the last requests. If some remain, the next start of this node restarts the observation of their workspaces.
-pub fn flush_at_stop(node: &Arc<RulesHandle>) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        if !unsent(node).is_empty() {
-            flush(node).await;
-        }
-        list_unsent(node).await;
-    })
+async fn flush_all(sender: &Sender) {
+    let meta = sender.node.meta().get();
+    let _ = timeout(STOP_TIMEOUT, join(report_tracking(&sender.node, &meta), send_all(sender, Round::Counts))).await;
 }
 
 /// Returns the workspaces that have new facts which are not known to be committed.
-fn unsent(node: &RulesHandle) -> BTreeSet<String> {
+fn unsent(node: &QueryHandle) -> BTreeSet<String> {
     if node.meta().get().level < LEVEL_QUERY_USAGE {
         return BTreeSet::new();
     }
-    let noted = node.query().usage().workspaces().into_iter().filter_map(|(id, has_news)| has_news.then_some(id));
+    let noted = node.usage().workspaces().into_iter().filter_map(|(id, has_news)| has_news.then_some(id));
     noted.chain(node.usage_outbox().with_news.lock().clone()).collect()
 }
 
 /// Brings [`UNSENT_FILE`] up to date.
-async fn list_unsent(node: &RulesHandle) {
+async fn list_unsent(node: &QueryHandle) {
     note_losses(node).await;
     let mut listed = node.usage_outbox().listed.lock().await;
     let (directory, workspaces) = (node.config().node.data.clone(), unsent(node));
@@ -185,14 +214,15 @@ async fn list_unsent(node: &RulesHandle) {
     }
 }
 
-async fn send_all(node: &Arc<RulesHandle>, round: Round) {
+async fn send_all(sender: &Sender, round: Round) {
+    let node = &*sender.node;
     if node.meta().get().level < LEVEL_QUERY_USAGE {
         return;
     }
-    let noted = node.query().usage().workspaces().into_iter().filter_map(|(id, has_news)| (has_news || round != Round::News).then_some(id));
+    let noted = node.usage().workspaces().into_iter().filter_map(|(id, has_news)| (has_news || round != Round::News).then_some(id));
     let workspaces: BTreeSet<String> = noted.chain(node.usage_outbox().slots.lock().keys().cloned()).collect();
     let send_one = |workspace: String| async move {
-        if let Err(error) = send(node, &workspace, round == Round::Renewal).await {
+        if let Err(error) = send(sender, &workspace, round == Round::Renewal).await {
             tracing::debug!(workspace, %error, "cannot send the usage of metrics yet");
         }
     };
@@ -201,57 +231,30 @@ async fn send_all(node: &Arc<RulesHandle>, round: Round) {
 }
 
 /// Commits everything that was noted for a workspace before the call. After an error or a cancellation, the batch stays in the outbox.
-async fn send(node: &Arc<RulesHandle>, workspace: &str, forgets: bool) -> Result<(), CallError> {
+async fn send(sender: &Sender, workspace: &str, forgets: bool) -> Result<(), CallError> {
+    let node = &*sender.node;
     let outbox = node.usage_outbox();
     let slot = Arc::clone(outbox.slots.lock().entry(workspace.to_owned()).or_default());
     let mut slot = slot.lock().await;
-    commit(node, workspace, &mut slot).await?;
-    let Some((batch, has_news)) = node.query().usage().take(workspace, forgets) else { return Ok(()) };
+    commit(sender, workspace, &mut slot).await?;
+    let Some((batch, has_news)) = node.usage().take(workspace, forgets) else { return Ok(()) };
     if has_news {
         outbox.with_news.lock().insert(workspace.to_owned());
     }
     *slot = Some((node.started().wrapping_add(outbox.sequence.fetch_add(1, Ordering::Relaxed)), batch));
-    commit(node, workspace, &mut slot).await
+    commit(sender, workspace, &mut slot).await
 }
 
-async fn commit(node: &Arc<RulesHandle>, workspace: &str, slot: &mut Option<(u64, Batch)>) -> Result<(), CallError> {
+async fn commit(sender: &Sender, workspace: &str, slot: &mut Option<(u64, Batch)>) -> Result<(), CallError> {
+    let node = &*sender.node;
     let Some((id, batch)) = slot.clone() else { return Ok(()) };
     let merge = Merge { store: node.store_id().0, id, batch, expired_before_ms: expired_before_ms(node) };
-    let committed = async {
-        ensure_control_group(node, workspace).await?;
-        call_usage(node, workspace, None, Request::Merge(merge)).await
-    };
-    match Box::pin(committed).await {
-        Ok(_) | Err(CallError::NoWorkspace { .. }) => {
+    match (sender.commit)(workspace.to_owned(), merge).await {
+        Ok(()) | Err(CallError::NoWorkspace { .. }) => {
             *slot = None;
             node.usage_outbox().with_news.lock().remove(workspace);
             Ok(())
         }
         Err(error) => Err(error),
     }
-}
-
-/// Serves a request. Only [`Request::Read`] returns a state.
-pub(crate) fn serve<'a>(
-    node: &'a Arc<RulesHandle>,
-    workspace: &'a str,
-    leader: Result<Arc<Leader>, CallError>,
-    request: Request,
-) -> BoxFuture<'a, Result<Option<State>, CallError>> {
-    Box::pin(async move {
-        match request {
-            Request::Flush => {
-                note_losses(node).await;
-                send(node, workspace, false).await?;
-                list_unsent(node).await;
-                Ok(None)
-            }
-            Request::Merge(merge) => leader?.propose::<()>(Command::Usage(merge)).await.map(|()| None),
-            Request::Read => {
-                let leader = leader?;
-                leader.confirm().await?;
-                Ok(Some(leader.read(|state| state.usage.clone())))
-            }
-        }
-    })
 }

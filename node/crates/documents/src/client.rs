@@ -1,8 +1,8 @@
 //! Reads and changes documents from any node.
 
 use super::{Change, Document, Kind, Refusal};
-use crate::RulesHandle;
-use crate::group::{CallError, Command, Leader, call_documents, ensure_control_group};
+use cluster::ClusterHandle;
+use control_groups::{CallError, ensure_control_group};
 use futures::future::BoxFuture;
 use meta::LEVEL_DOCUMENTS;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,18 @@ pub enum Request {
 
 /// The documents that were read, by name. A change returns none.
 pub type Response = Result<BTreeMap<String, Document>, Refusal>;
+
+/// Delivers requests to the leader of a workspace. The crate that defines the messages of control groups implements it.
+pub trait Transport: Send + Sync {
+    /// The cluster layer of this node.
+    fn cluster(&self) -> &ClusterHandle;
+
+    /// Sends a request, and repeats it while its outcome is unknown.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    fn call<'a>(self: &'a Arc<Self>, workspace: &'a str, request: Request) -> BoxFuture<'a, Result<Response, CallError>>;
+}
 
 /// Why a document was not read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +51,7 @@ pub enum Error {
 ///
 /// # Errors
 /// See [`Error::Call`].
-pub fn list<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, kind: Kind) -> BoxFuture<'a, Result<BTreeMap<String, Document>, Error>> {
+pub fn list<'a>(node: &'a Arc<impl Transport>, workspace: &'a str, kind: Kind) -> BoxFuture<'a, Result<BTreeMap<String, Document>, Error>> {
     Box::pin(read(node, workspace, Request::Read(kind, None)))
 }
 
@@ -48,7 +60,7 @@ pub fn list<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, kind: Kind) -> B
 /// # Errors
 /// See [`Error::Call`].
 pub fn get<'a>(
-    node: &'a Arc<RulesHandle>,
+    node: &'a Arc<impl Transport>,
     workspace: &'a str,
     kind: Kind,
     name: &'a str,
@@ -60,37 +72,24 @@ pub fn get<'a>(
 ///
 /// # Errors
 /// See [`Error`].
-pub fn change<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, change: Change) -> BoxFuture<'a, Result<(), Error>> {
+pub fn change<'a>(node: &'a Arc<impl Transport>, workspace: &'a str, change: Change) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         change.validate()?;
-        if node.meta().get().level < LEVEL_DOCUMENTS {
+        if node.cluster().meta().get().level < LEVEL_DOCUMENTS {
             return Err(Error::OldBinaries);
         }
-        ensure_control_group(node, workspace).await?;
-        call_documents(node, workspace, Request::Change(change)).await??;
+        ensure_control_group(node.cluster(), workspace).await?;
+        node.call(workspace, Request::Change(change)).await??;
         Ok(())
     })
 }
 
-async fn read(node: &Arc<RulesHandle>, workspace: &str, request: Request) -> Result<BTreeMap<String, Document>, Error> {
-    if node.meta().get().level < LEVEL_DOCUMENTS {
+async fn read(node: &Arc<impl Transport>, workspace: &str, request: Request) -> Result<BTreeMap<String, Document>, Error> {
+    if node.cluster().meta().get().level < LEVEL_DOCUMENTS {
         return Ok(BTreeMap::new());
     }
-    match call_documents(node, workspace, request).await {
+    match node.call(workspace, request).await {
         Err(CallError::NotAssigned) => Ok(BTreeMap::new()),
         response => Ok(response??),
-    }
-}
-
-pub(crate) async fn serve(leader: &Leader, request: Request) -> Result<Response, CallError> {
-    match request {
-        Request::Change(change) => Ok(leader.propose::<Result<(), Refusal>>(Command::Document(change)).await?.map(|()| BTreeMap::new())),
-        Request::Read(kind, wanted) => {
-            leader.confirm().await?;
-            Ok(Ok(leader.read(|state| {
-                let documents = state.documents.of(kind).filter(|(name, _)| wanted.as_ref().is_none_or(|wanted| wanted == *name));
-                documents.map(|(name, document)| (name.clone(), document.clone())).collect()
-            })))
-        }
     }
 }

@@ -1,6 +1,5 @@
 //! What the rules and limits of a workspace already do to its metrics.
 
-use crate::evaluator::definition::Namespace;
 use alerting::rules::RuleKind;
 use meta::ingest::{Action, RelabelRule};
 use meta::relabel::{Relabel, Relabelled};
@@ -8,6 +7,7 @@ use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
 use model::labels::METRIC_NAME;
 use model::{Matcher, WorkspaceId};
+use rules::evaluator::definition::Namespace;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

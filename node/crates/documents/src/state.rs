@@ -110,7 +110,11 @@ impl State {
         self.0.get(&kind).into_iter().flatten()
     }
 
-    pub(crate) fn apply(&mut self, now_ms: Timestamp, change: Change) -> Result<(), Refusal> {
+    /// Applies a committed change.
+    ///
+    /// # Errors
+    /// See [`Refusal`]. The state is then unchanged.
+    pub fn apply(&mut self, now_ms: Timestamp, change: Change) -> Result<(), Refusal> {
         change.validate()?;
         let Change { kind, name, text, precondition } = change;
         let current = self.0.get(&kind).and_then(|documents| documents.get(&name));

@@ -104,11 +104,11 @@ fn literal(text: &str, quote: char) -> (String, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evaluator::definition::parse_bytes;
     use crate::usage::analysis::tests::shown;
     use crate::usage::{Reader, Source, Usage};
     use model::labels::METRIC_NAME;
     use promql::{Options, Plan, QueryParams};
+    use rules::evaluator::definition::parse_bytes;
     use std::path::{Path, PathBuf};
 
     #[test]

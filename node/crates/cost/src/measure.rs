@@ -1,11 +1,11 @@
 //! Reads the active series of each metric, and its samples and bytes on one day, from all shards.
 
-use crate::RulesHandle;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
 use model::labels::METRIC_NAME;
 use model::{ShardId, Timestamp};
 use query::CancelOnDrop;
+use rules::RulesHandle;
 use std::collections::BTreeMap;
 use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
 use storage::read::memory::Claim;

@@ -17,7 +17,7 @@ const VARIABLE_QUERIES: [&str; 2] = ["query", "__legacyStringValue"];
 #[error("expected the JSON of a Grafana dashboard, with \"panels\", \"rows\" or \"elements\"")]
 pub struct NotADashboard;
 
-/// What is stored of a dashboard, as the JSON of a [document](crate::documents::Kind::Dashboard).
+/// What is stored of a dashboard, as the JSON of a [document](documents::Kind::Dashboard).
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Dashboard {
     /// One for each metric name or pattern.

@@ -3,22 +3,21 @@
 use super::analysis::{Analysis, matching};
 use super::dashboards::Dashboard;
 use super::keep::{self, KeepList};
-use super::sender::{expired_before_ms, observation_ms};
-use super::{Request, Source, State, Usage, rules};
-use crate::RulesHandle;
-use crate::documents::{self, Document, Kind};
-use crate::evaluator::definition::{self, Namespace};
-use crate::evaluator::settings;
-use crate::group::{CallError, call_usage};
+use super::{Source, Usage, rule};
 use alerting::rules::RuleKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::{contents, meta_client};
+use documents::{Document, Kind};
 use futures::future::{BoxFuture, join_all};
 use meta::LEVEL_QUERY_USAGE;
 use meta::state::WorkspaceRecord;
 use model::StoreId;
-use query::usage::Demand;
+use query::usage::{Demand, State, expired_before_ms, observation_ms};
+use rules::RulesHandle;
+use rules::evaluator::definition::{self, Namespace};
+use rules::evaluator::settings;
+use rules::group::{CallError, UsageRequest, call_usage};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -85,8 +84,8 @@ fn gather<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, R
         let since_ms = meta.observation.since_ms_of(record).filter(|_| is_observed);
         let mut usage = Usage::default();
         usage.observed_since_ms = since_ms.map(|since_ms| since_ms.max(state.complete_after_ms).min(now_ms));
-        usage.observation_ms = observation_ms(node);
-        let (id, expired_before_ms) = (workspace.to_owned(), expired_before_ms(node));
+        usage.observation_ms = observation_ms(node.query());
+        let (id, expired_before_ms) = (workspace.to_owned(), expired_before_ms(node.query()));
         let lookback_ms = i64::try_from(config.lookback_delta.as_millis()).unwrap_or(i64::MAX);
         let build = move || {
             add_declared(&mut usage, &dashboards, keep.as_ref())?;
@@ -107,7 +106,7 @@ fn call_error(error: documents::Error) -> CallError {
 async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<(State, bool), CallError> {
     let stores = node.others().into_keys().chain([node.store_id()]);
     let flushed = join_all(stores.map(|store| timeout(FLUSH_TIMEOUT, flush(node, workspace, store)))).await;
-    let state = match call_usage(node, workspace, None, Request::Read).await {
+    let state = match call_usage(node, workspace, None, UsageRequest::Read).await {
         Err(CallError::NotAssigned) => None,
         state => state?,
     };
@@ -117,7 +116,7 @@ async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<(State, boo
 /// Asks a node until it has sent its queries. Returns `false` if it is unreachable.
 async fn flush(node: &Arc<RulesHandle>, workspace: &str, store: StoreId) -> bool {
     while store == node.store_id() || !node.is_silent(store.0) {
-        if call_usage(node, workspace, Some(store), Request::Flush).await.is_ok() {
+        if call_usage(node, workspace, Some(store), UsageRequest::Flush).await.is_ok() {
             return true;
         }
         sleep(FLUSH_PAUSE).await;
@@ -191,7 +190,7 @@ fn add_rules(usage: &mut Usage, workspace: &str, stored: Vec<Stored>, lookback_m
                 if !reads_workspace {
                     continue;
                 }
-                let analysis = rules::analyze(rule, lookback_ms, group.query_offset_ms.unwrap_or(offset_ms));
+                let analysis = rule::analyze(rule, lookback_ms, group.query_offset_ms.unwrap_or(offset_ms));
                 if is_own {
                     usage.add(Source::Rule, &name, analysis);
                 } else {

@@ -1,0 +1,33 @@
+//! Delivers and serves the requests of the crate `documents`.
+
+use super::requests::{Message, call};
+use super::{CallError, Command, Leader};
+use crate::RulesHandle;
+use cluster::ClusterHandle;
+use documents::{Refusal, Request, Response, Transport};
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Transport for RulesHandle {
+    fn cluster(&self) -> &ClusterHandle {
+        self
+    }
+
+    fn call<'a>(self: &'a Arc<Self>, workspace: &'a str, request: Request) -> BoxFuture<'a, Result<Response, CallError>> {
+        Box::pin(async move { call(self, workspace, &Message::Documents(request)).await })
+    }
+}
+
+pub(super) async fn serve(leader: &Leader, request: Request) -> Result<Response, CallError> {
+    match request {
+        Request::Change(change) => Ok(leader.propose::<Result<(), Refusal>>(Command::Document(change)).await?.map(|()| BTreeMap::new())),
+        Request::Read(kind, wanted) => {
+            leader.confirm().await?;
+            Ok(Ok(leader.read(|state| {
+                let documents = state.documents.of(kind).filter(|(name, _)| wanted.as_ref().is_none_or(|wanted| wanted == *name));
+                documents.map(|(name, document)| (name.clone(), document.clone())).collect()
+            })))
+        }
+    }
+}
