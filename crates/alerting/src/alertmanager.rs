@@ -24,7 +24,6 @@ pub mod limits;
 pub mod log;
 pub mod matchers;
 pub mod mute;
-pub mod print;
 pub mod route;
 mod shared;
 pub mod silence;

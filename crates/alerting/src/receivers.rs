@@ -6,20 +6,20 @@
 //! [`render`] turns a notification into a [`Message`], which the crate `notify` delivers.
 
 mod address;
+mod client;
 mod discord;
 mod email;
 mod error;
 mod explain;
 mod global;
-pub mod http_config;
 mod limit;
 mod message;
 mod opsgenie;
 mod pagerduty;
+mod redact;
 mod render;
 mod response;
-mod secret;
-pub mod section;
+mod section;
 mod slack;
 mod sns;
 mod structured;
@@ -34,11 +34,10 @@ pub use email::{Mail, SmtpServer};
 pub use error::{Cause, ConfigError, Fault, Findings, Refusal, Refused, RenderError};
 pub use explain::{Service, without_secrets};
 pub use global::Global;
-pub use http_config::{Authentication, HttpConfig, OAuth2, TlsConfig, TlsVersion};
-pub use message::{Content, HttpMessage, Message, Request};
+pub use message::{Content, HttpMessage, Message};
+pub use redact::redact;
 pub use render::{Notification, render};
 pub use response::{Protocol, Rejection, xml_element};
-pub use secret::{Secret, hide, redact, without_credentials};
 pub use sns::{AwsCredentials, AwsRole, AwsSigning};
 pub use webhook::webhook_body;
 
@@ -133,7 +132,7 @@ impl Receiver {
                     return Err(Cause::EmptyIntegration { kind }.at(item.line));
                 }
                 let settings = parse(item, global, findings)?.into();
-                let send_resolved = Section::unchecked(item)?.bool_or("send_resolved", send_resolved)?;
+                let send_resolved = yaml::section::Section::unchecked(item)?.bool_or("send_resolved", send_resolved)?;
                 integrations.push(Integration { kind, index, send_resolved, settings });
             }
         }

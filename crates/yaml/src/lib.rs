@@ -13,17 +13,24 @@
 //! | `node` | the tree |
 //! | `scalar` | the spellings of null, booleans and numbers |
 //! | `deserialize` | from a tree to a type, through serde |
+//! | [`section`] | from a mapping to settings, key by key |
+//! | `hide` | a tree without its secret values |
+//! | [`print`](mod@print) | from a tree to text |
 
 mod deserialize;
 mod error;
+mod hide;
 mod node;
 mod parse;
+pub mod print;
 mod scalar;
+pub mod section;
 #[cfg(test)]
 mod tests;
 mod text;
 
 pub use error::{Cause, Error};
+pub use hide::{PLACEHOLDER, hide};
 pub use node::{Entry, Kind, Node};
 pub use parse::{Dialect, Document, parse};
 pub use scalar::{boolean, whole_number};

@@ -41,7 +41,7 @@ const LAYERS: &[&str] = &[
     "api",
     "node",
 ];
-const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "alerting", "exchange"];
+const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "http_config", "alerting", "exchange"];
 
 const TABLE: &[Row] = &[
     Row { name: "model", may_import: &[], never: &["rocksdb", "openraft", "prost", "serde"] },
@@ -52,12 +52,13 @@ const TABLE: &[Row] = &[
     Row { name: "raft", may_import: &["model", "proto"], never: &["axum"] },
     Row { name: "sched", may_import: &[], never: &["serde"] },
     Row { name: "yaml", may_import: &[], never: &["rocksdb", "openraft", "prost"] },
-    Row { name: "alerting", may_import: &["model", "yaml"], never: &["rocksdb", "openraft", "prost"] },
+    Row { name: "http_config", may_import: &["yaml"], never: &["rocksdb", "openraft", "prost"] },
+    Row { name: "alerting", may_import: &["model", "yaml", "http_config"], never: &["rocksdb", "openraft", "prost"] },
     Row { name: "exchange", may_import: &["model"], never: &["rocksdb", "openraft"] },
     Row { name: "base", may_import: &[], never: &[] },
     Row { name: "meta", may_import: &[], never: &["axum"] },
-    Row { name: "scrape", may_import: &["meta"], never: &[] },
-    Row { name: "egress", may_import: &["base"], never: &["lettre"] },
+    Row { name: "scrape", may_import: &["meta"], never: &["alerting"] },
+    Row { name: "egress", may_import: &["base"], never: &["lettre", "alerting"] },
     Row { name: "notify", may_import: &["base", "egress"], never: &[] },
     Row { name: "tool", may_import: &["base", "scrape"], never: &[] },
     Row { name: "objects", may_import: &["base"], never: &["aws-lc-rs"] },
@@ -140,7 +141,7 @@ const TABLE: &[Row] = &[
 ];
 
 /// Crates that decide and store, and move nothing.
-const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "alerting", "exchange", "meta", "scrape"];
+const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "http_config", "alerting", "exchange", "meta", "scrape"];
 
 /// Crates that import openraft themselves.
 const IMPORTS_OPENRAFT: &[&str] = &["raft"];

@@ -8,13 +8,13 @@ use super::inhibit::InhibitRule;
 use super::interval::{IntervalError, TimeInterval};
 use super::limits::{CONFIG_MATCHER_BYTES_MAX, ROUTES_MAX};
 use super::matchers::MatcherError;
-use super::print;
 use super::route::Route;
 use crate::receivers::{self, Findings, Global, Receiver};
 use fields::{Budget, Fields};
 use model::Timestamp;
 use model::time::TimeError;
 use std::collections::BTreeMap;
+use yaml::print;
 use yaml::{Entry, Kind, Node};
 
 const KEYS: [&str; 9] =

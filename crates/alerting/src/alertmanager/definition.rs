@@ -1,10 +1,10 @@
 //! The stored form of a configuration, which AMP and Mimir share: a YAML document with `template_files` and `alertmanager_config`.
 
 use super::config::{Config, ConfigError};
-use super::print;
 use crate::receivers::{DEFAULT_TEMPLATES, Fault, Findings, Refusal, Refused, RenderError};
 use crate::template::{ParseError, TemplateSet};
 use std::sync::{Arc, LazyLock};
+use yaml::print;
 
 /// Size of a definition.
 pub const BYTES_MAX: usize = 1 << 20;

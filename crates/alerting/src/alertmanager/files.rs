@@ -3,8 +3,8 @@
 
 use super::config::{Config, ConfigError};
 use super::definition::BYTES_MAX;
-use super::print;
 use crate::receivers::{Findings, Refusal, Refused};
+use yaml::print;
 use yaml::{Entry, Kind, Node};
 
 /// The sections that can have such settings, apart from the lists of integrations. The keys of other mappings are the user's.

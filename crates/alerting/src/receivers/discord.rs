@@ -1,11 +1,13 @@
 //! Discord: a message with one embed.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::Limit;
 use super::message::omit_empty;
 use super::render::{Expander, is_blank, required};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
+use super::{Content, Global, Protocol, Service};
+use http_config::{HttpConfig, Request, Secret};
 use serde_json::json;
 use std::sync::Arc;
 use yaml::Node;
@@ -36,7 +38,7 @@ impl Discord {
         section.ensure(url.is_some(), "webhook_url", "one of webhook_url or webhook_url_file must be configured")?;
         section.inline_or_file(&["webhook_url"])?;
         Ok(Self {
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
             url: url.unwrap_or_default(),
             content: section.text("content")?,
             title: section.template("title", "discord.default.title")?,

@@ -1,10 +1,12 @@
 //! Email: the SMTP server, and the headers and bodies of a mail.
 
+use super::client::parse_tls;
 use super::error::{Cause, ConfigError, Fault, Findings, RenderError};
 use super::limit::{Limit, Markup};
 use super::render::Expander;
-use super::section::{Section, canonical_header, is_header_name, template_call};
-use super::{Content, Global, Mailbox, Secret, TlsConfig};
+use super::section::{Section, template_call};
+use super::{Content, Global, Mailbox};
+use http_config::{Secret, TlsConfig, canonical_header, is_header_name};
 use std::collections::BTreeMap;
 use yaml::Node;
 
@@ -167,7 +169,9 @@ pub(super) fn smarthost(section: &Section<'_>, key: &str) -> Result<Option<(Stri
         };
         Some((if host.is_empty() { "localhost" } else { host }.to_owned(), port))
     };
-    (!text.is_empty()).then(|| split().ok_or_else(|| section.mismatch(key, "a host and a port, such as smtp.example.org:587"))).transpose()
+    (!text.is_empty())
+        .then(|| split().ok_or_else(|| section.mismatch(key, "a host and a port, such as smtp.example.org:587").into()))
+        .transpose()
 }
 
 fn server(section: &Section<'_>, global: &Global, findings: &mut Findings) -> Result<SmtpServer, ConfigError> {
@@ -183,7 +187,7 @@ fn server(section: &Section<'_>, global: &Global, findings: &mut Findings) -> Re
             .or(global.smtp_force_implicit_tls)
             .unwrap_or(port == IMPLICIT_TLS_PORT),
         is_tls_required: section.optional_bool("require_tls")?.unwrap_or(defaults.is_tls_required),
-        tls: TlsConfig::parse(section, "tls_config", findings)?.unwrap_or_else(|| defaults.tls.clone()),
+        tls: parse_tls(section, "tls_config", findings)?.unwrap_or_else(|| defaults.tls.clone()),
         username: section.inherited("auth_username", &defaults.username)?,
         password: section.given_secret("auth_password")?.unwrap_or_else(|| defaults.password.clone()),
         secret: section.given_secret("auth_secret")?.unwrap_or_else(|| defaults.secret.clone()),
@@ -203,6 +207,6 @@ fn threading(parent: &Section<'_>, headers: &BTreeMap<String, String>, findings:
     match section.text("thread_by_date")?.as_str() {
         "none" => Ok(Threading::ByGroup),
         "daily" => Ok(Threading::ByGroupAndDay),
-        _ => Err(section.mismatch("thread_by_date", "either 'none' or 'daily'")),
+        _ => Err(section.mismatch("thread_by_date", "either 'none' or 'daily'").into()),
     }
 }

@@ -1,7 +1,8 @@
 //! Why a receiver is rejected, and why a notification cannot be rendered. No message quotes a value that may be a secret.
 
 use super::AddressError;
-use super::secret::Secret;
+use http_config::{ReservedHeader, Secret};
+use yaml::section;
 
 /// A fault for which Alertmanager rejects a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,36 +17,9 @@ pub struct ConfigError {
 /// What is wrong with a receiver or the global section. The messages are Alertmanager's where it has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
-    /// A key that the section does not have.
-    #[error("field {key} not found in {section}")]
-    UnknownField {
-        /// The key.
-        key: String,
-        /// The name of the section.
-        section: &'static str,
-    },
-    /// A value has the wrong type or format.
-    #[error("{key} must be {expected}")]
-    Type {
-        /// The key of the value.
-        key: String,
-        /// A description of the valid values.
-        expected: &'static str,
-    },
-    /// Two settings exclude each other.
-    #[error("at most one of {first} & {second} must be configured")]
-    Exclusive {
-        /// One setting.
-        first: String,
-        /// The other setting.
-        second: String,
-    },
-    /// A setting is missing, or settings contradict each other.
-    #[error("{rule}")]
-    Violation {
-        /// The rule that is broken.
-        rule: &'static str,
-    },
+    /// A key is unknown, a value has the wrong type, or settings contradict each other.
+    #[error(transparent)]
+    Setting(#[from] section::Cause),
     /// An item in a list of integrations is empty.
     #[error("missing {kind} config")]
     EmptyIntegration {
@@ -73,16 +47,19 @@ pub enum Cause {
         max: usize,
     },
     /// `http_headers` names a header that the client controls.
-    #[error("setting header {name:?} is not allowed")]
-    ReservedHeader {
-        /// The canonical name of the header.
-        name: String,
-    },
+    #[error(transparent)]
+    ReservedHeader(ReservedHeader),
 }
 
 impl Cause {
     pub(super) fn at(self, line: u64) -> ConfigError {
         ConfigError { line, cause: self }
+    }
+}
+
+impl From<section::Error> for ConfigError {
+    fn from(error: section::Error) -> Self {
+        Cause::Setting(error.cause).at(error.line)
     }
 }
 

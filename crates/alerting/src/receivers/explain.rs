@@ -4,13 +4,14 @@
 //! is shown, within a size limit and without the credentials of the request, which a server may repeat.
 
 use super::limit::Limit;
-use super::secret::PLACEHOLDER;
-use super::{Authentication, AwsSigning, Content, HttpMessage, Rejection, Secret, xml_element};
+use super::{AwsSigning, Content, HttpMessage, Rejection, xml_element};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use http_config::{Authentication, Secret};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use yaml::PLACEHOLDER;
 
 const SHOWN: Limit = Limit::bytes(300);
 /// The part of an explanation that is searched for secrets. The rest is dropped.

@@ -1,10 +1,10 @@
 //! The section `global`: defaults for all receivers.
 
+use super::client::{parse_http, parse_tls};
 use super::email::{SmtpServer, smarthost};
 use super::error::{ConfigError, Findings};
-use super::http_config::{HttpConfig, TlsConfig};
-use super::secret::Secret;
 use super::section::Section;
+use http_config::{HttpConfig, Secret, TlsConfig};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use yaml::{Kind, Node};
@@ -75,7 +75,7 @@ impl Global {
         let global = Self {
             resolve_timeout_ms,
             integrations: Arc::default(),
-            http: HttpConfig::parse(&section, &Arc::default(), findings)?,
+            http: parse_http(&section, &Arc::default(), findings)?,
             smtp_from: section.text("smtp_from")?,
             smtp: smtp_defaults(&section, findings)?,
             smtp_force_implicit_tls: section.optional_bool("smtp_force_implicit_tls")?,
@@ -105,7 +105,7 @@ fn smtp_defaults(section: &Section<'_>, findings: &mut Findings) -> Result<SmtpS
         hello: section.inherited("smtp_hello", "localhost")?,
         is_tls_implicit: false,
         is_tls_required: section.bool_or("smtp_require_tls", true)?,
-        tls: TlsConfig::parse(section, "smtp_tls_config", findings)?.unwrap_or_default(),
+        tls: parse_tls(section, "smtp_tls_config", findings)?.unwrap_or_default(),
         username: section.text("smtp_auth_username")?,
         password: section.secret("smtp_auth_password")?,
         secret: section.secret("smtp_auth_secret")?,

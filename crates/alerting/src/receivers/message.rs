@@ -2,10 +2,9 @@
 
 use super::email::Mail;
 use super::explain::Service;
-use super::http_config::HttpConfig;
 use super::response::Protocol;
-use super::secret::Secret;
 use super::sns::AwsSigning;
+use http_config::{HttpConfig, Secret};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,36 +42,6 @@ pub struct HttpMessage {
     pub service: Option<Service>,
     /// The credentials with which requests to SNS are signed.
     pub aws: Option<Box<AwsSigning>>,
-}
-
-/// An HTTP request.
-#[derive(Clone, Debug)]
-pub struct Request {
-    /// The method.
-    pub method: &'static str,
-    /// The URL. The result of a template is not validated yet.
-    pub url: Secret,
-    /// An `Authorization` header that takes precedence over the credentials of the client.
-    pub authorization: Option<Secret>,
-    /// The type of the body.
-    pub content_type: &'static str,
-    /// The body, which may contain a key.
-    pub body: Secret,
-}
-
-impl Request {
-    /// Creates a `POST` request with a JSON body.
-    #[must_use]
-    pub fn json(url: Secret, body: String) -> Self {
-        Self { method: "POST", url, authorization: None, content_type: "application/json", body: body.into() }
-    }
-
-    /// Creates a `POST` request with a URL-encoded form.
-    #[must_use]
-    pub fn form<'a>(url: Secret, fields: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        let body = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        Self { content_type: "application/x-www-form-urlencoded", ..Self::json(url, body) }
-    }
 }
 
 impl Content {

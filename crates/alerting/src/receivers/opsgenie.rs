@@ -1,11 +1,13 @@
 //! Opsgenie: creates, updates and closes an alert whose alias is the hash of the group key.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::Limit;
 use super::message::omit_empty;
 use super::render::{Expander, choice, is_valid_template, required};
 use super::section::{Members, Section};
-use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
+use super::{Content, Global, HttpMessage, Protocol, Service};
+use http_config::{HttpConfig, Request, Secret};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +57,7 @@ impl OpsGenie {
         let key = section.given_secret("api_key")?.or_else(|| global.opsgenie_api_key.clone());
         section.ensure(key.is_some(), "api_key", "no global OpsGenie API Key set either inline or in a file")?;
         Ok(Self {
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
             url: section.url("api_url")?.unwrap_or_else(|| global.opsgenie_api_url.clone()),
             key: key.unwrap_or_default(),
             message: section.template("message", "opsgenie.default.message")?,

@@ -1,12 +1,14 @@
 //! PagerDuty: the Events API v2 with a routing key, or v1 with a service key.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::Limit;
 use super::message::omit_empty;
 use super::render::{Expander, choice, required};
 use super::section::{Members, Section};
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service, structured};
+use super::{Content, Global, Protocol, Service, structured};
 use crate::template::notification::{Data, Status};
+use http_config::{HttpConfig, Request, Secret};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +62,7 @@ impl PagerDuty {
         let images = section.children("images", "src alt href", findings)?;
         let links = section.children("links", "href text", findings)?;
         Ok(Self {
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
             url: if is_v1 { V1_URL.into() } else { url },
             key,
             is_v1,

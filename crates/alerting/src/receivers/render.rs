@@ -6,9 +6,10 @@ pub(super) use shorten::Fitted;
 
 use super::error::RenderError;
 use super::section::{Members, template_call};
-use super::{Integration, Message, Secret, Settings};
+use super::{Integration, Message, Settings};
 use crate::template::notification::{Data, Status};
 use crate::template::{self, ExecuteCause, Functions, Limits, Syntax, Template, TemplateSet};
+use http_config::Secret;
 use serde_json::Value;
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;

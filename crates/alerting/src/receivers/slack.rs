@@ -1,5 +1,6 @@
 //! Slack: a message with one attachment, through an incoming webhook or the Web API.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::global::SLACK_APP_URL;
 use super::limit::Limit;
@@ -7,7 +8,8 @@ use super::message::omit_empty;
 use super::render::{Expander, is_blank, required};
 use super::response::{SLACK_CHANNEL, SLACK_TIMESTAMP};
 use super::section::{Members, Section};
-use super::{Authentication, Content, Global, HttpConfig, Protocol, Request, Secret};
+use super::{Content, Global, Protocol};
+use http_config::{Authentication, HttpConfig, Request, Secret};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +45,7 @@ pub(super) struct Slack {
 impl Slack {
     pub(super) fn parse(node: &Node, global: &Global, findings: &mut Findings) -> Result<Self, ConfigError> {
         let section = Section::new(node, "slack_configs", &[KEYS], findings)?;
-        let http = HttpConfig::parse(&section, &global.http, findings)?;
+        let http = parse_http(&section, &global.http, findings)?;
         let (fields, actions) = (fields(&section, findings)?, actions(&section, findings)?);
         let updates_message = section.bool_or("update_message", false)?;
         let (url, app_token) = endpoint(&section, global, &http)?;

@@ -2,11 +2,13 @@
 
 mod repair;
 
+use super::client::parse_http;
 use super::error::{ConfigError, Fault, Findings, RenderError};
 use super::limit::Limit;
 use super::render::{Expander, sha256_hex};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
+use super::{Content, Global, HttpMessage, Protocol, Service};
+use http_config::{HttpConfig, Request, Secret};
 use repair::Repairs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,7 +85,7 @@ impl Sns {
         let destination = section.text(key)?;
         let credentials = sigv4.map(|sigv4| credentials(&sigv4, &destination, findings)).transpose()?.unwrap_or_default();
         let sns = Self {
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
             url: section.inherited("api_url", &endpoint("sns", &credentials.region))?.into(),
             has_api_url: section.is_set("api_url"),
             credentials,

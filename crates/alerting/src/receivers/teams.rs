@@ -1,10 +1,12 @@
 //! Microsoft Teams through a workflow: a message with one adaptive card.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::{Limit, Markup, Unit};
 use super::render::{Expander, is_blank, required};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Protocol, Request, Secret, Service};
+use super::{Content, Global, Protocol, Service};
+use http_config::{HttpConfig, Request, Secret};
 use serde_json::json;
 use std::sync::Arc;
 use yaml::Node;
@@ -31,7 +33,7 @@ impl Teams {
             url: section.url("webhook_url")?.unwrap_or_default(),
             title: section.template("title", "msteamsv2.default.title")?,
             text: section.template("text", "msteamsv2.default.text")?,
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
         })
     }
 

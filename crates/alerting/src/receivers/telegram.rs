@@ -1,11 +1,13 @@
 //! Telegram: the method `sendMessage` of the Bot API.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::limit::{Limit, Markup};
 use super::message::omit_empty;
 use super::render::{Expander, required};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, HttpMessage, Protocol, Request, Secret, Service};
+use super::{Content, Global, HttpMessage, Protocol, Service};
+use http_config::{HttpConfig, Request, Secret};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use yaml::Node;
@@ -40,7 +42,7 @@ impl Telegram {
         let api_url = section.url("api_url")?.unwrap_or_else(|| global.telegram_api_url.clone());
         let token = token.unwrap_or_default();
         Ok(Self {
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
             url: format!("{}/bot{}/sendMessage", api_url.expose().trim_end_matches('/'), token.expose()).into(),
             token,
             chat_id,

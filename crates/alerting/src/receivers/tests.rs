@@ -143,7 +143,7 @@ fn public_configurations_get_the_verdict_of_alertmanager() {
                 assert!(findings.refusals.iter().any(|refusal| matches!(refusal.setting, Refused::Integration { .. })), "{file}");
                 assert!(["victorops", "wechat", "rocketchat", "mattermost"].iter().any(|kind| file.contains(kind)), "{file}");
             }
-            (Err(ConfigError { cause: Cause::UnknownField { key, .. }, line }), Some(want)) => {
+            (Err(ConfigError { cause: Cause::Setting(yaml::section::Cause::UnknownField { key, .. }), line }), Some(want)) => {
                 assert!(want.contains(&format!("line {line}: field {key} not found")), "{file}");
             }
             (Err(error), want) => assert_eq!(Some(error.cause.to_string().as_str()), want, "{file}"),

@@ -1,11 +1,13 @@
 //! The generic webhook: version 4 of Alertmanager's payload, or a payload from templates.
 
+use super::client::parse_http;
 use super::error::{ConfigError, Findings, RenderError};
 use super::render::{Expander, is_valid_template};
 use super::section::Section;
-use super::{Content, Global, HttpConfig, Notification, Protocol, Request, Secret, structured};
+use super::{Content, Global, Notification, Protocol, structured};
 use crate::template::TemplateSet;
 use crate::template::notification::Data;
+use http_config::{HttpConfig, Request, Secret};
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +56,7 @@ impl Webhook {
         section.ensure(section.is_given("url"), "url", "one of url or url_file must be configured")?;
         section.inline_or_file(&["url"])?;
         Ok(Self {
-            http: HttpConfig::parse(&section, &global.http, findings)?,
+            http: parse_http(&section, &global.http, findings)?,
             url,
             alerts_max: section.integer("max_alerts", "a whole number that is not negative")?,
             payload: section.node("payload").cloned(),

@@ -4,13 +4,13 @@
 //! closing the least recently used connection instead would always close the one that is needed next.
 
 use crate::{ConnectError, Connector, JobProxy, tls};
-use alerting::receivers::TlsConfig;
 use axum::body::Body;
 use axum::http::header::PROXY_AUTHORIZATION;
 use axum::http::{Extensions, Request, Response, Uri};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::Full;
+use http_config::TlsConfig;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};

@@ -3,10 +3,10 @@
 use crate::ConnectError;
 use crate::client::Stream;
 use crate::redirect::{basic_from_url, user_and_password};
-use alerting::receivers::Secret;
 use axum::http::{HeaderName, HeaderValue, Uri};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use http_config::Secret;
 use hyper_util::client::legacy::connect::proxy::SocksV5;
 use hyper_util::rt::TokioIo;
 use ipnet::IpNet;

@@ -1,9 +1,9 @@
 //! Gets and caches the access tokens of the OAuth 2.0 client credentials grant.
 
-use alerting::receivers::{OAuth2, Request, Secret};
 use base::client::escape;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use http_config::{OAuth2, Request, Secret};
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use serde_json::Value;

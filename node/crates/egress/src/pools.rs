@@ -1,13 +1,13 @@
 //! Pools of HTTP connections that a connector opens.
 
 use crate::{ConnectError, Connector, proxy, tls};
-use alerting::receivers::TlsConfig;
 use axum::body::Body;
 use axum::http::{Request, Response, Uri};
 use base::config::ProxyConfig;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::Full;
+use http_config::TlsConfig;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};

@@ -1,7 +1,7 @@
 //! Builds TLS clients from a workspace's `tls_config`. These functions may read the system's CA certificates, so they block.
 
 use crate::ConnectError;
-use alerting::receivers::{TlsConfig, TlsVersion};
+use http_config::{TlsConfig, TlsVersion};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};

@@ -3,9 +3,10 @@
 use crate::SendError;
 use crate::http::{Response, Session, parse_url};
 use crate::topics::Destination;
-use alerting::receivers::{AwsCredentials, AwsRole, HttpConfig, Protocol, Request, Secret, without_secrets, xml_element};
+use alerting::receivers::{AwsCredentials, AwsRole, Protocol, without_secrets, xml_element};
 use auth::sigv4::{Service, Signer, amz_date};
 use egress::{ConnectError, Pools};
+use http_config::{HttpConfig, Request, Secret};
 use model::Clock;
 use url::Position;
 

@@ -1,12 +1,13 @@
 //! Sends HTTP requests through the connector, and follows redirects.
 
 use crate::{SendError, retry_after};
-use alerting::receivers::{HttpConfig, OAuth2, Protocol, Rejection, Request, Secret};
+use alerting::receivers::{Protocol, Rejection};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use axum::http::{self, HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
 use egress::{PoolKey, Pools, Redirects, TokenReply, Tokens};
 use http_body_util::{BodyExt, Full};
+use http_config::{HttpConfig, OAuth2, Request, Secret};
 use model::Clock;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! SMTP over the TLS client of `egress`. lettre's own client takes neither a certificate verifier nor an open connection.
 
 use crate::SendError;
-use alerting::receivers::TlsConfig;
 use egress::{ConnectError, Handshake};
+use http_config::TlsConfig;
 use lettre::transport::smtp::client::AsyncTokioStream;
 use rustls::pki_types::ServerName;
 use std::io;

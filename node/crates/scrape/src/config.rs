@@ -33,10 +33,10 @@ pub(crate) use reader::{labels, sections_of};
 use crate::LabelSet;
 use crate::alertmanager::Alerting;
 use crate::job::{Job, tenant};
-use alerting::receivers::section::Section;
 use reader::Reader;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use yaml::section::Section;
 use yaml::{Kind, Node};
 
 const KEYS: &str = "global scrape_configs scrape_config_files rule_files alerting otlp runtime storage tracing remote_write remote_read";

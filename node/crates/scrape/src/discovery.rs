@@ -6,7 +6,7 @@ pub use groups::{GroupsError, parse_groups};
 
 use crate::LabelSet;
 use crate::http::HttpClient;
-use alerting::receivers::Secret;
+use http_config::Secret;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 

@@ -1,6 +1,6 @@
 //! The settings of an HTTP client. Files are named here, and read when a request needs them.
 
-use alerting::receivers::{Secret, TlsVersion};
+use http_config::{Secret, TlsVersion};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 

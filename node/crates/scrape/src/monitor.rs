@@ -14,7 +14,7 @@ pub use rules::{RuleFile, rule_file, rule_namespace};
 
 use crate::config::{Author, Config, ConfigError};
 use crate::job::Job;
-use alerting::receivers::Secret;
+use http_config::Secret;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use settings::Reader;

@@ -3,9 +3,9 @@
 use super::poll::{self, Groups, Mechanism, Round};
 use super::{DiscoveryError, GroupStream};
 use crate::fetch::{Caller, Fetcher, Get};
-use alerting::receivers::Secret;
 use axum::http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
+use http_config::Secret;
 use scrape::http::HttpClient;
 use std::time::Duration;
 

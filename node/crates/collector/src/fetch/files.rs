@@ -1,6 +1,6 @@
 //! Caches the files with credentials and certificates, and reads them again when they change.
 
-use alerting::receivers::Secret;
+use http_config::Secret;
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use std::fs::{self, File, Metadata};

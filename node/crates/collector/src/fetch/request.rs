@@ -3,7 +3,6 @@
 use super::scope::{Route, Scope};
 use super::source::{self, ApiServer};
 use super::{FetchError, Get, Shared};
-use alerting::receivers::{self, Secret};
 use axum::body::Body;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
@@ -13,6 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use egress::{ConnectError, JobProxy, Redirects, TokenReply};
 use http_body_util::Full;
+use http_config::Secret;
 use scrape::http::{Authentication, HttpClient, OAuth2, Proxy};
 use scrape::source::TOKEN_PATH;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ impl Session<'_> {
     }
 
     /// Returns the credentials and the configured headers, and the OAuth 2.0 client if there is one.
-    async fn private_headers(&self, url: &Url) -> Result<(HeaderMap, Option<Arc<receivers::OAuth2>>), FetchError> {
+    async fn private_headers(&self, url: &Url) -> Result<(HeaderMap, Option<Arc<http_config::OAuth2>>), FetchError> {
         let Self { shared, scope, .. } = *self;
         let (mut headers, mut oauth2) = (HeaderMap::new(), None);
         for (name, value) in &self.http.headers {
@@ -145,9 +145,9 @@ impl Session<'_> {
         Ok((headers, oauth2))
     }
 
-    async fn oauth2(&self, settings: &OAuth2) -> Result<(Secret, Arc<receivers::OAuth2>), FetchError> {
+    async fn oauth2(&self, settings: &OAuth2) -> Result<(Secret, Arc<http_config::OAuth2>), FetchError> {
         let Self { shared, scope, .. } = *self;
-        let client = Arc::new(receivers::OAuth2 {
+        let client = Arc::new(http_config::OAuth2 {
             client_id: settings.client_id.clone(),
             client_secret: scope.text(shared, &settings.client_secret, None).await?,
             scopes: settings.scopes.clone(),
@@ -162,7 +162,7 @@ impl Session<'_> {
         Ok((header, client))
     }
 
-    async fn post(&self, request: receivers::Request) -> Result<TokenReply<FetchError>, FetchError> {
+    async fn post(&self, request: http_config::Request) -> Result<TokenReply<FetchError>, FetchError> {
         let url = egress::parse_url(request.url.expose()).ok_or(BAD_URL)?;
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(request.content_type));

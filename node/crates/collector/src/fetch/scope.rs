@@ -1,8 +1,8 @@
 //! The connections and tokens of the operator, or of one version of one source. Scopes share none of them.
 
 use super::{Caller, FetchError, Shared, source};
-use alerting::receivers::{Secret, TlsConfig};
 use egress::{Client, ClientSettings, Connector, JobProxy, SourceRule, Tokens};
+use http_config::{Secret, TlsConfig};
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use scrape::http::{Tls, Value};

@@ -4,9 +4,8 @@ use super::reader::{Purpose, Reader, duration, parsed, sections};
 use super::{ConfigError, client, discovery, relabel};
 use crate::alertmanager::{Alerting, Entry};
 use crate::discovery::Discovery;
-use alerting::receivers::http_config;
-use alerting::receivers::section::Section;
 use std::path::Path;
+use yaml::section::Section;
 
 const KEYS: [&str; 5] = [
     "scheme path_prefix timeout api_version sigv4 relabel_configs alert_relabel_configs",

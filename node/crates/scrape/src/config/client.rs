@@ -4,10 +4,9 @@ use super::ConfigError;
 use super::reader::{Reader, text_lists, texts};
 use crate::http::{Authentication, HttpClient, OAuth2, Proxy, Tls, Value};
 use crate::job::tenant;
-use alerting::receivers::http_config::{self, AUTHORIZATION_KEYS, BASIC_AUTH_KEYS, OAUTH2_KEYS, PROXY_KEYS, TLS_KEYS};
-use alerting::receivers::section::{Section, is_http_url};
-use alerting::receivers::{Secret, TlsVersion};
+use http_config::{AUTHORIZATION_KEYS, BASIC_AUTH_KEYS, OAUTH2_KEYS, PROXY_KEYS, Secret, TLS_KEYS, TlsVersion, is_http_url};
 use std::path::Path;
+use yaml::section::Section;
 
 /// The keys of `oauth2` that only the JWT bearer grant uses.
 const JWT_KEYS: &str =
@@ -31,7 +30,7 @@ fn value(section: &Section<'_>, key: &str, reader: &mut Reader<'_>) -> Result<Op
     if section.is_set(&reference) {
         reader.lack(section.line_of(&reference), &reference, "there is no secret manager")?;
     }
-    let inline = Some(section.secret(key)?).filter(|secret| !secret.is_empty()).map(Value::Inline);
+    let inline = Some(Secret::from(section.text(key)?)).filter(|secret| !secret.is_empty()).map(Value::Inline);
     Ok(reader.file(section, &format!("{key}_file"))?.map(Value::File).or(inline))
 }
 
@@ -115,7 +114,7 @@ fn tls(parent: &Section<'_>, reader: &mut Reader<'_>) -> Result<Tls, ConfigError
 
 fn proxy(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<Option<Proxy>, ConfigError> {
     http_config::check_proxy(section)?;
-    let url = Some(section.secret("proxy_url")?).filter(|url| !url.is_empty());
+    let url = Some(Secret::from(section.text("proxy_url")?)).filter(|url| !url.is_empty());
     if url.is_none() && !section.bool_or("proxy_from_environment", false)? {
         return Ok(None);
     }
@@ -135,7 +134,7 @@ fn proxy(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<Option<Proxy>
 fn headers(section: &Section<'_>, reader: &mut Reader<'_>) -> Result<Vec<(String, Value)>, ConfigError> {
     let mut headers = Vec::new();
     for entry in section.mapping("http_headers")? {
-        let name = http_config::header_name(entry)?;
+        let name = http_config::header_name(&entry.key).map_err(|error| Cause::ReservedHeader(error).at(entry.line))?;
         if !http_config::is_safe_header(&name) {
             reader.lack(entry.line, &format!("the header {name:?}"), "its name is malformed or controls the connection")?;
             continue;

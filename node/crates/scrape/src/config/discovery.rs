@@ -4,8 +4,8 @@ use super::reader::{Purpose, Reader, duration, is_pattern, parsed, sections, tex
 use super::{Cause, ConfigError, client, kubernetes};
 use crate::discovery::{Discovery, Dns, RecordType, groups};
 use crate::job::tenant;
-use alerting::receivers::http_config;
-use alerting::receivers::section::{Section, is_http_url};
+use http_config::is_http_url;
+use yaml::section::Section;
 
 pub(super) const KEYS: &str = "static_configs file_sd_configs http_sd_configs dns_sd_configs kubernetes_sd_configs";
 /// The other mechanisms of Prometheus.

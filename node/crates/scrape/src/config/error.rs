@@ -1,9 +1,9 @@
 //! Why a configuration is invalid. No message quotes a password, token or key.
 
-use alerting::receivers;
 use meta::relabel::RulesError;
 use model::time::format_duration;
 use std::fmt;
+use yaml::section;
 
 /// Why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,10 @@ pub enum Cause {
     Yaml(#[from] yaml::Cause),
     /// A key is unknown, a value has the wrong type, or settings contradict each other.
     #[error(transparent)]
-    Setting(#[from] receivers::Cause),
+    Setting(#[from] section::Cause),
+    /// `http_headers` names a header that the client controls.
+    #[error(transparent)]
+    ReservedHeader(http_config::ReservedHeader),
     /// A value has the wrong format.
     #[error("invalid {what} {value:?}: expected {expected}")]
     Invalid {
@@ -104,8 +107,8 @@ impl From<yaml::Error> for ConfigError {
     }
 }
 
-impl From<receivers::ConfigError> for ConfigError {
-    fn from(error: receivers::ConfigError) -> Self {
+impl From<section::Error> for ConfigError {
+    fn from(error: section::Error) -> Self {
         Cause::Setting(error.cause).at(error.line)
     }
 }

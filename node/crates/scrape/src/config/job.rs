@@ -4,8 +4,7 @@ use super::reader::{Reader, duration, parsed, size, text_lists, texts, variant};
 use super::{Cause, ConfigError, client, discovery, relabel};
 use crate::discovery::Discovery;
 use crate::job::{Job, Protocol, tenant};
-use alerting::receivers::http_config;
-use alerting::receivers::section::Section;
+use yaml::section::Section;
 
 /// The keys that `global` and jobs have in common.
 pub(super) const SHARED_KEYS: &str = "scrape_interval scrape_timeout scrape_protocols scrape_failure_log_file body_size_limit \

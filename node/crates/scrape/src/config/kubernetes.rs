@@ -5,7 +5,7 @@ use super::{Cause, ConfigError, client};
 use crate::discovery::{Attach, Discovery, Kubernetes, KubernetesApi, Role, Selector};
 use crate::http::HttpClient;
 use crate::job::tenant;
-use alerting::receivers::section::Section;
+use yaml::section::Section;
 
 pub(super) const KEYS: &str = "role namespaces selectors attach_metadata";
 /// The keys that name an API server, besides those of an HTTP client.

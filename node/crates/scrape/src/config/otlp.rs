@@ -2,7 +2,7 @@
 
 use super::ConfigError;
 use super::reader::parsed;
-use alerting::receivers::section::Section;
+use yaml::section::Section;
 
 const OTLP_KEYS: &str = "promote_all_resource_attributes promote_resource_attributes ignore_resource_attributes translation_strategy \
     keep_identifying_resource_attributes convert_histograms_to_nhcb promote_scope_metadata label_name_underscore_sanitization \

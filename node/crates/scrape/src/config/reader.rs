@@ -3,10 +3,10 @@
 use super::{Author, Cause, ConfigError};
 use crate::LabelSet;
 use crate::job::tenant;
-use alerting::receivers::section::Section;
 use model::labels::is_plain_label_name;
 use std::path::{Component, Path, PathBuf};
 use yaml::Node;
+use yaml::section::Section;
 
 /// The warnings about one file that are listed.
 const WARNINGS_MAX: usize = 100;
@@ -146,7 +146,7 @@ pub(super) fn texts(section: &Section<'_>, key: &str) -> Result<Vec<(u64, String
 pub(super) fn text_lists(section: &Section<'_>, key: &str) -> Result<Vec<(String, Vec<String>)>, ConfigError> {
     let list = |entry: &yaml::Entry| {
         let texts = entry.value.as_list().and_then(|items| items.iter().map(|item| item.as_text().map(str::to_owned)).collect());
-        let cause = || alerting::receivers::Cause::Type { key: format!("{key}.{}", entry.key), expected: "a list of texts, such as [a]" };
+        let cause = || yaml::section::Cause::Type { key: format!("{key}.{}", entry.key), expected: "a list of texts, such as [a]" };
         texts.map(|texts| (entry.key.to_string(), texts)).ok_or_else(|| Cause::from(cause()).at(entry.line))
     };
     section.mapping(key)?.iter().map(list).collect()
@@ -156,7 +156,7 @@ pub(crate) fn labels(section: &Section<'_>, key: &str, is_legacy: bool) -> Resul
     let mut labels = LabelSet::new();
     for entry in section.mapping(key)? {
         check_label_name("label name", &entry.key, is_legacy).map_err(|cause| cause.at(entry.line))?;
-        let cause = || alerting::receivers::Cause::Type { key: format!("the label {:?}", entry.key), expected: "text" };
+        let cause = || yaml::section::Cause::Type { key: format!("the label {:?}", entry.key), expected: "text" };
         let value = entry.value.as_text().ok_or_else(|| Cause::from(cause()).at(entry.line))?;
         labels.insert(entry.key.to_string(), value.to_owned());
     }

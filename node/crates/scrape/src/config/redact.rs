@@ -1,10 +1,9 @@
 //! Removes the secrets from a configuration.
 
 use super::{Author, Config};
-use alerting::alertmanager::print;
-use alerting::receivers::{hide, without_credentials};
+use http_config::without_credentials;
 use std::path::Path;
-use yaml::{Entry, Kind, Node};
+use yaml::{Entry, Kind, Node, hide, print};
 
 /// A key that ends in one of these is secret. That includes the keys of the sections that Flotilla does not read.
 const SECRET_SUFFIXES: &str = "password passphrase secret secrets token key credentials headers header endpoint_params claims";

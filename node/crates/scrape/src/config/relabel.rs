@@ -3,12 +3,12 @@
 use super::reader::{Reader, check_label_name, sections, texts};
 use super::{Cause, ConfigError};
 use crate::job::tenant;
-use alerting::receivers::section::Section;
 use meta::ingest::{Action, RelabelRule};
 use meta::relabel::compile::Fault;
 use meta::relabel::{Relabel, RulesError};
 use model::regex::Regex;
 use serde::Deserialize;
+use yaml::section::Section;
 
 const KEYS: &str = "source_labels separator regex modulus target_label replacement action";
 

@@ -7,12 +7,11 @@ use crate::discovery::KubernetesApi;
 use crate::http::{Authentication, Value};
 use crate::job::tenant;
 use crate::source::{KubernetesSource, MonitorSelection, Source, Sources, TOKEN_PATH};
-use alerting::receivers::http_config;
-use alerting::receivers::section::Section;
 use ipnet::IpNet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use yaml::section::Section;
 
 const KUBERNETES_KEYS: [&str; 4] =
     ["scrape_token_file ca_file token_recipients monitors", API_KEYS, http_config::KEYS, http_config::PROXY_KEYS];
@@ -21,7 +20,7 @@ pub(crate) fn parse(bytes: &[u8], directory: &Path) -> Result<Sources, ConfigErr
     let document = yaml::parse(bytes, yaml::Dialect::Configuration)?;
     let file = Section::with_keys(&document.root, "the sources file", &["sources"])?;
     if let Some(line) = document.ignored_from_line {
-        return Err(Cause::from(alerting::receivers::Cause::Violation { rule: "the sources file must be one YAML document" }).at(line));
+        return Err(Cause::from(yaml::section::Cause::Violation { rule: "the sources file must be one YAML document" }).at(line));
     }
     let sections = sections(&file, "sources", &["name networks ports file_directory kubernetes"])?;
     let mut all = Sources::default();

@@ -4,9 +4,9 @@ use super::TargetGroup;
 use crate::LabelSet;
 use crate::config::{ConfigError, labels, sections_of};
 use crate::target::ADDRESS;
-use alerting::receivers::section::Section;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use yaml::section::Section;
 
 /// The keys of a group.
 pub(crate) const KEYS: &str = "targets labels";
@@ -82,7 +82,7 @@ fn from_json(group: Option<JsonGroup>) -> Result<TargetGroup, &'static str> {
 
 fn from_yaml(bytes: &[u8]) -> Result<Vec<TargetGroup>, ConfigError> {
     let root = yaml::parse(bytes, yaml::Dialect::Configuration)?.root;
-    let not_a_list = alerting::receivers::Cause::Violation { rule: "expected a list of target groups" };
+    let not_a_list = yaml::section::Cause::Violation { rule: "expected a list of target groups" };
     let items = root.as_list().ok_or(ConfigError { line: root.line, cause: not_a_list.into() })?;
     sections_of(items, "a list of target groups", &[KEYS])?.iter().map(group).collect()
 }

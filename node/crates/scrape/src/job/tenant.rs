@@ -5,9 +5,9 @@ use crate::config::Cause;
 use crate::discovery::{Discovery, KubernetesApi};
 use crate::http::{Authentication, HttpClient, Proxy, Tls, Value};
 use crate::source::{CA_PATH, TOKEN_PATH};
-use alerting::receivers;
 use meta::relabel::Relabel;
 use std::path::{Component, Path};
+use yaml::section;
 
 /// The shortest interval of a tenant's scrapes and discovery.
 pub const TENANT_INTERVAL_MS_MIN: i64 = 5000;
@@ -59,7 +59,7 @@ pub(crate) fn check_settings(job: &Job) -> Result<(), Cause> {
     check_interval("scrape_interval", job.interval_ms.min(job.interval_ms_min))?;
     if !(1..=job.interval_ms).contains(&job.timeout_ms) {
         let expected = "greater than 0 and at most scrape_interval";
-        return Err(receivers::Cause::Type { key: "scrape_timeout".to_owned(), expected }.into());
+        return Err(section::Cause::Type { key: "scrape_timeout".to_owned(), expected }.into());
     }
     check_client(&job.http)?;
     job.discovery.iter().try_for_each(check_discovery)?;

@@ -3,7 +3,7 @@
 use super::relabel::Relabeling;
 use super::{MonitorError, Reference, Store, invalid, is_dns_name, read};
 use crate::source::{CA_PATH, TOKEN_PATH};
-use alerting::receivers::Secret;
+use http_config::Secret;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -2,11 +2,11 @@
 
 use super::KubernetesError;
 use super::watch::READ_TIMEOUT;
-use alerting::receivers::TlsVersion;
 use axum::http::header::{AUTHORIZATION, USER_AGENT};
 use axum::http::{HeaderName, HeaderValue, Request, Uri};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use http_config::TlsVersion;
 use kube::config::{Cluster, Context, Kubeconfig, KubeconfigError, NamedAuthInfo, NamedCluster, NamedContext};
 use kube::{Client, Config};
 use scrape::discovery::KubernetesApi;

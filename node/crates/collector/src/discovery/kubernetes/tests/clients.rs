@@ -3,7 +3,7 @@
 use super::api_server::ApiServer;
 use super::{addresses, config, next, next_list, pod};
 use crate::discovery::kubernetes::{KubernetesError, Lists, Watches, follow_source, groups};
-use alerting::receivers::TlsVersion;
+use http_config::TlsVersion;
 use scrape::discovery::{Kubernetes, KubernetesApi, Role, TargetGroup};
 use scrape::http::{Authentication, HttpClient, Proxy, Tls, Value};
 use scrape::source::{KubernetesSource, Source, Sources};

@@ -1,7 +1,7 @@
 //! Writes a YAML tree as text that reads back as the same tree.
 
+use crate::{Kind, Node, PLACEHOLDER};
 use std::fmt::Write;
-use yaml::{Kind, Node};
 
 /// Prints a mapping in block style. Aliases are expanded. Stops after about `bytes_max` bytes and returns `None`.
 #[must_use]
@@ -59,9 +59,10 @@ fn is_word(text: &str) -> bool {
 }
 
 /// Writes a string, with quotes if it could be read as anything else.
-pub(super) fn text(text: &str) -> String {
-    let is_keyword = yaml::boolean(text).is_some() || text.eq_ignore_ascii_case("null");
-    if text == "<secret>" || is_word(text) && text.starts_with(|c: char| c.is_ascii_alphabetic()) && !is_keyword {
+#[must_use]
+pub fn text(text: &str) -> String {
+    let is_keyword = crate::boolean(text).is_some() || text.eq_ignore_ascii_case("null");
+    if text == PLACEHOLDER || is_word(text) && text.starts_with(|c: char| c.is_ascii_alphabetic()) && !is_keyword {
         return text.to_owned();
     }
     if text.chars().all(is_printable) {
@@ -80,7 +81,8 @@ pub(super) fn text(text: &str) -> String {
 }
 
 /// Writes a string as the value of a key that is indented by `indent`, as a literal block where possible.
-pub(super) fn literal(content: &str, indent: usize) -> String {
+#[must_use]
+pub fn literal(content: &str, indent: usize) -> String {
     if content.trim().is_empty() || !content.chars().all(|c| is_printable(c) || c == '\n' || c == '\t') {
         return text(content) + "\n";
     }
