@@ -29,17 +29,19 @@ const LAYERS: &[&str] = &[
     "cluster",
     "storage",
     "control_groups",
+    "documents",
     "limits",
     "ingest",
     "query",
     "control",
     "rules",
+    "cost",
     "backup",
     "collector",
     "api",
     "node",
 ];
-const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "alerting", "exchange"];
+const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "http_config", "alerting", "exchange"];
 
 const TABLE: &[Row] = &[
     Row { name: "model", may_import: &[], never: &["rocksdb", "openraft", "prost", "serde"] },
@@ -50,30 +52,33 @@ const TABLE: &[Row] = &[
     Row { name: "raft", may_import: &["model", "proto"], never: &["axum"] },
     Row { name: "sched", may_import: &[], never: &["serde"] },
     Row { name: "yaml", may_import: &[], never: &["rocksdb", "openraft", "prost"] },
-    Row { name: "alerting", may_import: &["model", "yaml"], never: &["rocksdb", "openraft", "prost"] },
+    Row { name: "http_config", may_import: &["yaml"], never: &["rocksdb", "openraft", "prost"] },
+    Row { name: "alerting", may_import: &["model", "yaml", "http_config"], never: &["rocksdb", "openraft", "prost"] },
     Row { name: "exchange", may_import: &["model"], never: &["rocksdb", "openraft"] },
     Row { name: "base", may_import: &[], never: &[] },
     Row { name: "meta", may_import: &[], never: &["axum"] },
-    Row { name: "scrape", may_import: &["meta"], never: &[] },
-    Row { name: "egress", may_import: &["base"], never: &["lettre"] },
+    Row { name: "scrape", may_import: &["meta"], never: &["alerting"] },
+    Row { name: "egress", may_import: &["base"], never: &["lettre", "alerting"] },
     Row { name: "notify", may_import: &["base", "egress"], never: &[] },
     Row { name: "tool", may_import: &["base", "scrape"], never: &[] },
     Row { name: "objects", may_import: &["base"], never: &["aws-lc-rs"] },
     Row { name: "cluster", may_import: &["base", "meta"], never: &[] },
     Row { name: "storage", may_import: &["base", "meta", "objects", "cluster"], never: &[] },
     Row { name: "control_groups", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
+    Row { name: "documents", may_import: &["meta", "cluster", "control_groups"], never: &[] },
     Row { name: "limits", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
     Row { name: "ingest", may_import: &["base", "meta", "scrape", "cluster", "storage", "limits"], never: &[] },
-    Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
+    Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "control_groups", "limits"], never: &[] },
     Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
     Row {
         name: "rules",
-        may_import: &["base", "meta", "egress", "notify", "cluster", "storage", "control_groups", "limits", "ingest", "query"],
+        may_import: &["base", "meta", "egress", "notify", "cluster", "storage", "control_groups", "documents", "limits", "ingest", "query"],
         never: &[],
     },
+    Row { name: "cost", may_import: &["meta", "cluster", "storage", "documents", "query", "rules"], never: &[] },
     Row {
         name: "backup",
-        may_import: &["base", "meta", "objects", "cluster", "storage", "ingest", "control", "rules"],
+        may_import: &["base", "meta", "objects", "cluster", "storage", "documents", "ingest", "control", "rules"],
         never: &["aws-lc-rs"],
     },
     Row {
@@ -94,7 +99,9 @@ const TABLE: &[Row] = &[
             "ingest",
             "query",
             "control",
+            "documents",
             "rules",
+            "cost",
             "backup",
             "scrape",
             "collector",
@@ -134,7 +141,7 @@ const TABLE: &[Row] = &[
 ];
 
 /// Crates that decide and store, and move nothing.
-const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "alerting", "exchange", "meta", "scrape"];
+const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "http_config", "alerting", "exchange", "meta", "scrape"];
 
 /// Crates that import openraft themselves.
 const IMPORTS_OPENRAFT: &[&str] = &["raft"];

@@ -1,0 +1,203 @@
+//! Gathers the readers of a workspace from its control group and from the stored rules.
+
+use super::analysis::{Analysis, matching};
+use super::dashboards::Dashboard;
+use super::keep::{self, KeepList};
+use super::{Source, Usage, rule};
+use alerting::rules::RuleKind;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::{contents, meta_client};
+use documents::{Document, Kind};
+use futures::future::{BoxFuture, join_all};
+use meta::LEVEL_QUERY_USAGE;
+use meta::state::WorkspaceRecord;
+use model::StoreId;
+use query::usage::{Demand, State, expired_before_ms, observation_ms};
+use rules::RulesHandle;
+use rules::evaluator::definition::{self, Namespace};
+use rules::evaluator::settings;
+use rules::group::{CallError, UsageRequest, call_usage};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The name of the one reader that stands for the rules of other workspaces, whose names and texts are not shown.
+const FOREIGN_RULES: &str = "rules of another workspace";
+
+/// How long the sources of readers may take. `flotilla ctl` waits 30 seconds.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a node may take to send its queries. It is longer than an election.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(8);
+const FLUSH_PAUSE: Duration = Duration::from_millis(200);
+
+/// A stored namespace.
+struct Stored {
+    name: String,
+    /// The rules, or the text and the error if they are not valid.
+    content: Result<Arc<Namespace>, (String, String)>,
+    /// The query offset of groups that set none.
+    offset_ms: i64,
+    is_own: bool,
+}
+
+/// The queries of a saved page.
+#[derive(Deserialize)]
+struct Page {
+    panels: Vec<Panel>,
+}
+
+#[derive(Deserialize)]
+struct Panel {
+    expr: Vec<String>,
+}
+
+/// Collects the readers of a workspace, with every query that a reachable node has answered before the call.
+///
+/// # Errors
+/// A source could not be read.
+pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
+    Box::pin(async move {
+        let no_answer = |_| CallError::unavailable(format_args!("no answer within {TIMEOUT:?}; a majority of the nodes may be down"));
+        timeout(TIMEOUT, gather(node, workspace)).await.map_err(no_answer)?
+    })
+}
+
+fn gather<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
+    Box::pin(async move {
+        let meta = meta_client::newest(node).await.map_err(CallError::unavailable)?;
+        let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
+        let (state, is_complete) =
+            if meta.level >= LEVEL_QUERY_USAGE { queries(node, workspace).await? } else { (State::default(), false) };
+        let dashboards = documents::list(node, workspace, Kind::Dashboard).await.map_err(call_error)?;
+        let pages = documents::list(node, workspace, Kind::Page).await.map_err(call_error)?;
+        let keep = documents::get(node, workspace, Kind::Cost, keep::DOCUMENT).await.map_err(call_error)?;
+        let mut stored = Vec::new();
+        for owner in meta.workspaces.values().filter(|owner| owner.id == workspace || owner.service.rule_sources.contains(workspace)) {
+            stored.extend(Box::pin(namespaces(node, owner, owner.id == workspace)).await?);
+        }
+
+        let (config, now_ms) = (&node.config().query, node.time().latest());
+        let is_observed = config.tracks_usage && is_complete && node.meta().trusts(now_ms);
+        let since_ms = meta.observation.since_ms_of(record).filter(|_| is_observed);
+        let mut usage = Usage::default();
+        usage.observed_since_ms = since_ms.map(|since_ms| since_ms.max(state.complete_after_ms).min(now_ms));
+        usage.observation_ms = observation_ms(node.query());
+        let (id, expired_before_ms) = (workspace.to_owned(), expired_before_ms(node.query()));
+        let lookback_ms = i64::try_from(config.lookback_delta.as_millis()).unwrap_or(i64::MAX);
+        let build = move || {
+            add_declared(&mut usage, &dashboards, keep.as_ref())?;
+            add_pages(&mut usage, &pages)?;
+            add_rules(&mut usage, &id, stored, lookback_ms);
+            usage.add_queries(state, expired_before_ms, now_ms);
+            Ok(usage)
+        };
+        node.compute(build).await.map_err(CallError::unavailable)?
+    })
+}
+
+fn call_error(error: documents::Error) -> CallError {
+    if let documents::Error::Call(error) = error { error } else { CallError::unavailable(error) }
+}
+
+/// Asks the nodes to send what they have noted, and then reads the state. Also returns whether all nodes did.
+async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<(State, bool), CallError> {
+    let stores = node.others().into_keys().chain([node.store_id()]);
+    let flushed = join_all(stores.map(|store| timeout(FLUSH_TIMEOUT, flush(node, workspace, store)))).await;
+    let state = match call_usage(node, workspace, None, UsageRequest::Read).await {
+        Err(CallError::NotAssigned) => None,
+        state => state?,
+    };
+    Ok((state.unwrap_or_default(), flushed.into_iter().all(|result| result.unwrap_or(false))))
+}
+
+/// Asks a node until it has sent its queries. Returns `false` if it is unreachable.
+async fn flush(node: &Arc<RulesHandle>, workspace: &str, store: StoreId) -> bool {
+    while store == node.store_id() || !node.is_silent(store.0) {
+        if call_usage(node, workspace, Some(store), UsageRequest::Flush).await.is_ok() {
+            return true;
+        }
+        sleep(FLUSH_PAUSE).await;
+    }
+    false
+}
+
+/// Loads all namespaces of a workspace, whether or not its rules are paused.
+async fn namespaces(node: &RulesHandle, owner: &WorkspaceRecord, is_own: bool) -> Result<Vec<Stored>, CallError> {
+    let settings = settings::of_record(node, owner).await.map_err(CallError::unavailable)?;
+    let offset_ms = settings.query_offset_ms.unwrap_or(i64::from(owner.service.rule_query_offset_s.unwrap_or(0)) * 1000);
+    let mut namespaces = Vec::new();
+    for (name, stored) in &owner.service.rules {
+        let content = match definition::load(node, &owner.id, name, stored).await.map_err(CallError::unavailable)? {
+            Ok(namespace) => Ok(namespace),
+            Err(error) => {
+                let data = contents::fetch(node, stored).await.map_err(CallError::unavailable)?.data;
+                Err((String::from_utf8_lossy(&STANDARD.decode(data).unwrap_or_default()).into_owned(), error.to_string()))
+            }
+        };
+        namespaces.push(Stored { name: name.clone(), content, offset_ms, is_own });
+    }
+    Ok(namespaces)
+}
+
+fn add_declared(usage: &mut Usage, dashboards: &BTreeMap<String, Document>, keep: Option<&Document>) -> Result<(), CallError> {
+    for pattern in KeepList::of(keep).map_err(CallError::malformed)?.patterns {
+        usage.add(Source::Keep, &pattern, Analysis { demands: [(matching(&pattern), Demand::ALL)].into(), unparsed: Vec::new() });
+    }
+    for (name, document) in dashboards {
+        let dashboard: Dashboard = serde_json::from_str(&document.text).map_err(CallError::malformed)?;
+        usage.add(Source::Dashboard, name, dashboard.into_analysis());
+    }
+    Ok(())
+}
+
+/// Like a dashboard, a page can stay closed for months and can show any time range.
+fn add_pages(usage: &mut Usage, pages: &BTreeMap<String, Document>) -> Result<(), CallError> {
+    for (name, document) in pages {
+        let page: Page = serde_json::from_str(&document.text).map_err(CallError::malformed)?;
+        let mut analysis = Analysis::default();
+        for expr in page.panels.iter().flat_map(|panel| &panel.expr) {
+            analysis.add_with_variables(expr, &BTreeSet::new());
+        }
+        usage.add(Source::Page, name, analysis);
+    }
+    Ok(())
+}
+
+fn add_rules(usage: &mut Usage, workspace: &str, stored: Vec<Stored>, lookback_ms: i64) {
+    let mut foreign = Analysis::default();
+    for Stored { name: namespace, content, offset_ms, is_own } in stored {
+        let loaded = match content {
+            Ok(loaded) => loaded,
+            Err((text, error)) if is_own => {
+                let mut analysis = Analysis::default();
+                analysis.add_unparsed(&text, &error);
+                usage.add(Source::Rule, &format!("{namespace}/"), analysis);
+                continue;
+            }
+            Err(_) => continue,
+        };
+        for group in loaded.groups.values().map(|group| &group.definition) {
+            let sources = &group.mimir.source_tenants;
+            let reads_workspace = if sources.is_empty() { is_own } else { sources.iter().any(|source| source == workspace) };
+            for rule in &group.rules {
+                let name = format!("{namespace}/{}/{}", group.name, rule.name);
+                if is_own && rule.kind == RuleKind::Recording {
+                    usage.recording_rules.push((name.clone(), rule.name.clone()));
+                }
+                if !reads_workspace {
+                    continue;
+                }
+                let analysis = rule::analyze(rule, lookback_ms, group.query_offset_ms.unwrap_or(offset_ms));
+                if is_own {
+                    usage.add(Source::Rule, &name, analysis);
+                } else {
+                    analysis.demands.into_iter().for_each(|(names, demand)| demand.add_to(&mut foreign.demands, names));
+                }
+            }
+        }
+    }
+    usage.add(Source::Rule, FOREIGN_RULES, foreign);
+}
