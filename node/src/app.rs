@@ -1,8 +1,8 @@
 //! A node from its start to its end: bind, find a place in a cluster, open what is stored, serve, drain.
 
+mod pid_file;
 mod rpc_serve;
 
-use crate::cli::up;
 use crate::rpc::{NodeService, ProbeOnly, probe_reply};
 use crate::{metrics, recover};
 use api::ApiHandle;
@@ -118,7 +118,7 @@ pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), App
         // Before anything is written: a wrong key leaves the directory as it is.
         NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
         let tls = Tls::open(&config)?;
-        up::write_pid_file(&config.node.data).map_err(io_error("pid file"))?;
+        pid_file::write(&config.node.data).map_err(io_error("pid file"))?;
         let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch())));
         let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
         let started = tokio::select! {

@@ -1,12 +1,13 @@
-//! The `flotilla` process: builds the layers in `node/crates`, serves them over RPC, and implements the command line.
+//! The `flotilla` process: builds the layers in `node/crates` and serves them over RPC.
 
 pub mod app;
-pub mod cli;
 pub mod metrics;
 pub mod recover;
 pub mod rpc;
 #[cfg(test)]
 mod tests;
+
+pub use cli;
 
 /// The source that this binary was built from, as `build.rs` found it.
 const BUILD: api::prometheus::status::Build =

@@ -1,16 +1,17 @@
 //! The binary users see, `flotilla`.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 
 use base::config::Config;
 use base::signals::StopOn;
 use base::{client, task, telemetry};
 use clap::Parser;
-use node::app;
-use node::cli::args::{Cli, Command, ServeArgs};
-use node::cli::probe::{Target, check};
-use node::cli::{ctl, up};
+use cli::args::{Cli, Command, CtlArgs, ServeArgs};
+use cli::probe::{Target, check};
+use cli::{ctl, up};
+use node::{app, recover};
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
@@ -32,7 +33,7 @@ fn main() -> ExitCode {
     match Cli::parse().command {
         Command::Serve(args) => serve(&args),
         Command::Up(args) => up::run(&args).unwrap_or_else(|error| fail(EXIT_USAGE, &error)),
-        Command::Ctl(args) => match ctl::run(&args) {
+        Command::Ctl(args) => match ctl::run(&args, recover_data) {
             Ok(text) => say(format_args!("{text}")),
             Err(error) => fail(1, &error),
         },
@@ -42,6 +43,10 @@ fn main() -> ExitCode {
             .map_or_else(|error| fail(1, &error), |()| ExitCode::SUCCESS),
         Command::Version => say(format_args!("flotilla, version {}", env!("CARGO_PKG_VERSION"))),
     }
+}
+
+fn recover_data(args: &CtlArgs, command: &ctl::RecoverArgs, data: &Path) -> Result<String, ctl::RecoverDataError> {
+    Ok(ctl::text(args, &recover::run(data, command.key_file.as_deref(), command.accept_loss)?))
 }
 
 fn serve(args: &ServeArgs) -> ExitCode {

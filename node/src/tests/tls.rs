@@ -1,6 +1,5 @@
 #![allow(clippy::disallowed_methods, reason = "real sockets")]
 
-use crate::cli::ctl::write_certificate;
 use api::server::serve::{Drained, ServeLimits, serve};
 use axum::Router;
 use axum::http::Method;
@@ -15,6 +14,7 @@ use base::tls::pem::{authorities, certificates, private_key};
 use base::tls::refusal::Reason;
 use base::tls::watched::Watched;
 use base::tls::{MaybeTls, NodeConnector, accept, provider};
+use cli::ctl::write_certificate;
 use model::Clock;
 use model::StoreId;
 use model::clock::SystemClock;

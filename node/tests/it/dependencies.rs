@@ -37,6 +37,7 @@ const LAYERS: &[&str] = &[
     "backup",
     "collector",
     "api",
+    "cli",
     "node",
 ];
 const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "alerting", "exchange"];
@@ -101,6 +102,7 @@ const TABLE: &[Row] = &[
         ],
         never: &[],
     },
+    Row { name: "cli", may_import: &["base", "meta", "storage", "control", "rules", "collector", "tool", "api"], never: &[] },
     Row { name: "node", may_import: LAYERS, never: &[] },
     Row {
         name: "sim",

@@ -26,6 +26,7 @@ const SILENCED_TARGET: &str = "kube_";
 pub const OWN_TARGETS: &[&str] = &[
     "flotilla",
     "node",
+    "cli",
     "api",
     "rules",
     "notify",

@@ -198,11 +198,11 @@ pub enum CtlCommand {
         kms_key_arn: Option<String>,
     },
     /// List scrape targets with their health, or explain how they were relabeled.
-    Targets(crate::cli::ctl::targets::TargetsArgs),
+    Targets(crate::ctl::targets::TargetsArgs),
     /// List alerts, search their history, or explain why an alert was or was not notified.
-    Alerts(crate::cli::ctl::alerts::AlertsArgs),
+    Alerts(crate::ctl::alerts::AlertsArgs),
     /// Load, show or delete the Alertmanager configuration of a workspace.
-    Alertmanager(crate::cli::ctl::alertmanager::AlertmanagerArgs),
+    Alertmanager(crate::ctl::alertmanager::AlertmanagerArgs),
     /// Show the cumulative and current usage of a workspace.
     Usage {
         /// Workspace ID.

@@ -27,19 +27,18 @@ mod workspace;
 
 pub use apply::{ApplyArgs, ApplyError};
 pub use blocked::BlockedArgs;
-pub use certs::CertsError;
-pub(crate) use certs::{ensure as ensure_authority, write as write_certificate};
+pub(crate) use certs::ensure as ensure_authority;
+pub use certs::{CertsError, Written, write as write_certificate};
 pub use cold::ColdArgs;
 pub use cost::{CostArgs, CostError};
 pub use kubernetes::{KubernetesArgs, KubernetesError};
 pub use otlp::OtlpArgs;
-pub use recover::RecoverArgs;
+pub use recover::{RecoverArgs, RecoverData, RecoverDataError};
 pub use retention::RetentionArgs;
 pub use wait::{Condition, WaitArgs};
 pub use workspace::WorkspaceCommand;
 
-use crate::cli::args::{CtlArgs, CtlCommand, OperatorCommand};
-use crate::recover::RecoverError;
+use crate::args::{CtlArgs, CtlCommand, OperatorCommand};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, Response};
 use base::client::{ClientError, Credentials, HttpClient, Trust, escape};
@@ -68,9 +67,9 @@ pub enum CtlError {
     /// The runtime.
     #[error("cannot run the command: {0}")]
     Io(#[from] std::io::Error),
-    /// The recovery.
+    /// The recovery of a data directory.
     #[error(transparent)]
-    Recover(#[from] RecoverError),
+    Recover(RecoverDataError),
     /// A file was not applied completely.
     #[error(transparent)]
     Apply(#[from] ApplyError),
@@ -101,10 +100,10 @@ pub enum CtlError {
 ///
 /// # Errors
 /// See [`CtlError`].
-pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
-    let confirmed = confirm::confirm(args)?;
+pub fn run(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError> {
+    let confirmed = confirm::confirm(args, recover_data)?;
     if let CtlCommand::Recover(command) = &args.command {
-        return recover::run(args, command);
+        return recover::run(args, command, recover_data);
     }
     if let CtlCommand::Certs { command } = &args.command {
         return Ok(text(args, &certs::run(command)?));
@@ -130,7 +129,7 @@ pub fn run(args: &CtlArgs) -> Result<String, CtlError> {
 }
 
 /// What was done on this machine, as JSON or for people.
-fn text(args: &CtlArgs, told: &(impl Serialize + Display)) -> String {
+pub fn text(args: &CtlArgs, told: &(impl Serialize + Display)) -> String {
     if args.json { json!(told).to_string() } else { told.to_string() }
 }
 
@@ -272,7 +271,7 @@ fn request(command: &CtlCommand) -> (Method, String, Vec<(&'static str, String)>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{Cli, Command};
+    use crate::args::{Cli, Command};
     use clap::Parser;
     use std::ffi::OsString;
 

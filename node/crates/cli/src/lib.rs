@@ -1,4 +1,6 @@
-//! The command line and the commands other than `serve`.
+//! The command line of `flotilla`, and the commands `ctl`, `up` and `health`.
+//!
+//! The binary parses [`args::Cli`] and runs `serve` itself.
 
 pub mod args;
 pub mod ctl;

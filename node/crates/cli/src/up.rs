@@ -21,13 +21,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub use child::{SuperviseError, die_with_supervisor, write_pid_file};
+pub use child::{SuperviseError, die_with_supervisor};
 pub use load::LoadArgs;
 pub use plan::PlanError;
 
-use crate::cli::args::UpArgs;
-use crate::cli::ctl::{CertsError, CtlError};
-use crate::cli::probe::Target;
+use crate::args::UpArgs;
+use crate::ctl::{CertsError, CtlError};
+use crate::probe::Target;
 use base::client::ClientError;
 use base::config::ScrapeConfig;
 use base::signals::{StopOn, StopSignals};

@@ -1,7 +1,7 @@
 //! `flotilla ctl alertmanager`: loads, shows and deletes the Alertmanager configuration of a workspace, and tests its receivers.
 
 use super::{Caller, CtlError, read};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use alerting::alertmanager::definition::{BYTES_MAX, wrap};
 use alerting::alertmanager::files;
 use axum::http::{Method, Request, header};

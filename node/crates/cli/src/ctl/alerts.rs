@@ -3,7 +3,7 @@
 pub(super) mod show;
 
 use super::{Caller, CtlError};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use alerting::alertmanager::matchers::{MatcherSpec, parse_list, parse_one};
 use axum::http::Method;
 use base::client::escape;

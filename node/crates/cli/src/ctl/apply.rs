@@ -10,7 +10,7 @@ pub(super) use loss::loss;
 use super::rules::{in_file, namespace_path};
 use super::session::{Session, body_of, duration, text};
 use super::{Caller, CtlError};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use alerting::alertmanager::definition::wrap;
 use axum::http::{Method, StatusCode};
 use base::client::escape;

@@ -2,7 +2,7 @@
 
 use super::show::aligned;
 use super::{Caller, CtlError};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use axum::http::Method;
 use base::client::escape;
 use clap::{Args, Subcommand};

@@ -1,6 +1,6 @@
 //! `flotilla ctl certs`: a cluster's own authority and what it signs, as files on this machine.
 
-use crate::cli::args::CertsCommand;
+use crate::args::CertsCommand;
 use base::tls::TlsError;
 use base::tls::authority::{Authority, AuthorityError, Issued, Life};
 use base::tls::pem::certificates;
@@ -66,7 +66,7 @@ pub(super) enum Told {
 
 /// The two files of a certificate.
 #[derive(Debug, Serialize)]
-pub(crate) struct Written {
+pub struct Written {
     certificate: String,
     key: String,
 }
@@ -164,7 +164,7 @@ fn free(dir: &Path, name: &str, force: bool) -> Result<(), CertsError> {
 ///
 /// # Errors
 /// A file is there and `force` is not given, or cannot be written.
-pub(crate) fn write(dir: &Path, name: &str, issued: &Issued, force: bool) -> Result<Written, CertsError> {
+pub fn write(dir: &Path, name: &str, issued: &Issued, force: bool) -> Result<Written, CertsError> {
     let (certificate, key) = (path(dir, name, "crt"), path(dir, name, "key"));
     fs::create_dir_all(dir).map_err(|source| CertsError::Io { path: dir.to_owned(), source })?;
     put(&key, &issued.key, 0o600, force)?;

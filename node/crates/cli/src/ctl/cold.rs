@@ -4,7 +4,7 @@ mod show;
 
 use super::session::{PAUSE, Session, body_of, duration, items, text};
 use super::{Caller, CtlError};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use axum::http::Method;
 use base::client::escape;
 use clap::{Args, Subcommand};

@@ -4,8 +4,8 @@ use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::session::{items, text};
 use super::versioned::Tag;
-use super::{Caller, CtlError, apply, backup, cold, cost, ingest_rules, recover, retention, rules};
-use crate::cli::args::{CtlArgs, CtlCommand};
+use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, ingest_rules, recover, retention, rules};
+use crate::args::{CtlArgs, CtlCommand};
 use axum::http::Method;
 use base::client::escape;
 use rustix::process::{getpgrp, getpid};
@@ -15,12 +15,12 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 const ANSWER_BYTES_MAX: u64 = 256;
 
 /// Returns once the command may run. If it replaces a list of rules, the result is the tag that the list had before the question.
-pub(super) fn confirm(args: &CtlArgs) -> Result<Tag, CtlError> {
+pub(super) fn confirm(args: &CtlArgs, recover_data: RecoverData) -> Result<Tag, CtlError> {
     if args.yes || args.json || !is_typed_at_a_terminal() {
         return Ok(None);
     }
     let tag = replaced_tag(args);
-    let loss = match loss(args) {
+    let loss = match loss(args, recover_data) {
         Ok(None) => return Ok(tag),
         Ok(Some(loss)) => loss,
         // These commands would fail for the same cause.
@@ -53,9 +53,9 @@ fn is_typed_at_a_terminal() -> bool {
 }
 
 /// Describes what the command would destroy, if anything. Changes nothing.
-fn loss(args: &CtlArgs) -> Result<Option<String>, CtlError> {
+fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, CtlError> {
     if let CtlCommand::Recover(command) = &args.command {
-        return recover::loss(args, command);
+        return recover::loss(args, command, recover_data);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {

@@ -9,7 +9,7 @@ mod status;
 mod stored;
 
 use super::{Caller, CtlError};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use base::client::escape;
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;

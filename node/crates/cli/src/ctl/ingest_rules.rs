@@ -2,7 +2,7 @@
 
 use super::show::lines;
 use super::{Caller, CtlError};
-use crate::cli::args::IngestRulesArgs;
+use crate::args::IngestRulesArgs;
 use axum::http::{Method, Request, header};
 use base::client::Credentials;
 use bytes::Bytes;

@@ -8,7 +8,7 @@ use super::apply::{self, ApplyArgs};
 use super::rules::in_file;
 use super::session::{Session, duration, text};
 use super::{Caller, CtlError};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use api::Api;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};

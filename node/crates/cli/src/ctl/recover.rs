@@ -1,11 +1,11 @@
 //! `flotilla ctl recover`: recovers a running cluster, or the data directory of its last node, from the permanent loss of nodes.
 
 use super::{Caller, CtlError, text};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use axum::http::Method;
 use clap::Args;
 use control::recovery::Report;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Longer than the node waits for the recovered groups.
@@ -28,21 +28,27 @@ pub struct RecoverArgs {
     pub accept_loss: bool,
 }
 
+/// Carries out `recover --data` on a directory, and returns the text to print. The binary supplies it, because it needs the crate `node`.
+pub type RecoverData = fn(&CtlArgs, &RecoverArgs, &Path) -> Result<String, RecoverDataError>;
+
+/// Why a data directory was not recovered.
+pub type RecoverDataError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Runs the command and returns the text to print. Blocks.
-pub(super) fn run(args: &CtlArgs, command: &RecoverArgs) -> Result<String, CtlError> {
+pub(super) fn run(args: &CtlArgs, command: &RecoverArgs, recover_data: RecoverData) -> Result<String, CtlError> {
     if let Some(data) = &command.data {
-        return Ok(text(args, &crate::recover::run(data, command.key_file.as_deref(), command.accept_loss)?));
+        return recover_data(args, command, data).map_err(CtlError::Recover);
     }
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(ask(args, command))
 }
 
 /// Returns the plan of a recovery that is to be carried out. Changes nothing. Blocks.
-pub(super) fn loss(args: &CtlArgs, command: &RecoverArgs) -> Result<Option<String>, CtlError> {
+pub(super) fn loss(args: &CtlArgs, command: &RecoverArgs, recover_data: RecoverData) -> Result<Option<String>, CtlError> {
     if !command.accept_loss {
         return Ok(None);
     }
     let dry_run = RecoverArgs { accept_loss: false, ..command.clone() };
-    Ok(Some(format!("{}\nThe recovery cannot be undone.", run(args, &dry_run)?)))
+    Ok(Some(format!("{}\nThe recovery cannot be undone.", run(args, &dry_run, recover_data)?)))
 }
 
 async fn ask(args: &CtlArgs, command: &RecoverArgs) -> Result<String, CtlError> {

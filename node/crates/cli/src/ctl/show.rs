@@ -1,7 +1,7 @@
 //! Answers of the cluster for people: tables and lines.
 
 use super::{health, ingest_rules};
-use crate::cli::args::{CtlCommand, OperatorCommand};
+use crate::args::{CtlCommand, OperatorCommand};
 use model::time::{DisplayDuration, format_time};
 use serde_json::Value;
 use std::fmt::Write;

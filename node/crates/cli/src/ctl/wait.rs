@@ -2,7 +2,7 @@
 
 use super::session::{PAUSE, Progress, duration, items};
 use super::{Caller, CtlError, read};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use axum::http::Method;
 use clap::{Args, ValueEnum};
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use super::session::Session;
 use super::{Caller, CtlError, TIMEOUT};
-use crate::cli::args::CtlArgs;
+use crate::args::CtlArgs;
 use axum::http::Method;
 use base::client::escape;
 use clap::Subcommand;

@@ -1,7 +1,6 @@
 //! What a node does so that it can be supervised: its part of the contract of [`super`].
 
-use std::io::{self, Write};
-use std::path::Path;
+use std::io;
 
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 
@@ -31,32 +30,4 @@ pub fn die_with_supervisor(pid: i32) -> Result<(), SuperviseError> {
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from)?;
     // A supervisor that died before the request was heard left this process to another parent.
     if getppid().is_some_and(|parent| parent.as_raw_nonzero().get() == pid) { Ok(()) } else { Err(SuperviseError::Gone { pid }) }
-}
-
-/// Writes this process's id to `data/pid` by rename, so that a reader finds a whole number or nothing. Makes `data` if it is
-/// missing. Not durable: after a power loss the number means nothing anyway.
-///
-/// # Errors
-/// The directory or the file cannot be written.
-pub fn write_pid_file(data: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(data)?;
-    let written = data.join("pid.new");
-    let mut file = std::fs::File::create(&written)?;
-    writeln!(file, "{}", std::process::id())?;
-    std::fs::rename(&written, data.join("pid"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pid_file_holds_this_process_and_leaves_nothing_else() {
-        let dir = tempfile::tempdir().unwrap();
-        let data = dir.path().join("a/node-1");
-        write_pid_file(&data).unwrap();
-        write_pid_file(&data).unwrap();
-        assert_eq!(std::fs::read_to_string(data.join("pid")).unwrap(), format!("{}\n", std::process::id()));
-        assert_eq!(std::fs::read_dir(&data).unwrap().count(), 1);
-    }
 }

@@ -2,9 +2,9 @@
 
 use super::plan::{Node, tls_folder};
 use super::{UpError, say};
-use crate::cli::args::UpArgs;
-use crate::cli::ctl::rules::{in_file, namespace_path, read_files};
-use crate::cli::ctl::{Caller, CtlError, read};
+use crate::args::UpArgs;
+use crate::ctl::rules::{in_file, namespace_path, read_files};
+use crate::ctl::{Caller, CtlError, read};
 use axum::http::{Method, StatusCode};
 use base::client::{Credentials, Trust};
 use base::config::Config;
@@ -57,7 +57,7 @@ impl Uploads {
             uploads.push(Upload { file: file.path, method: Method::PUT, path, body: file.content });
         }
         if let Some(file) = &args.load.alertmanager_config {
-            let body = crate::cli::ctl::alertmanager::read_definition(file, &[])?.into();
+            let body = crate::ctl::alertmanager::read_definition(file, &[])?.into();
             let path = format!("workspaces/{}/mimir/api/v1/alerts", WorkspaceId::DEFAULT);
             uploads.push(Upload { file: file.clone(), method: Method::POST, path, body });
         }

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::args::UpArgs;
-use crate::cli::probe::Secure;
+use crate::args::UpArgs;
+use crate::probe::Secure;
 use base::config::settings::{self, Setting};
 use base::config::{Address, Config, ConfigError, Fact, FileArgs, Flags, Origin, Problem};
 
@@ -164,7 +164,7 @@ fn file_argument(file: &FileArgs) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{Cli, Command};
+    use crate::args::{Cli, Command};
     use clap::Parser;
 
     fn up(arguments: &[&str]) -> UpArgs {

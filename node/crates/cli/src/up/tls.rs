@@ -2,9 +2,9 @@
 
 use super::plan::{Node, tls_folder};
 use super::{UpError, say};
-use crate::cli::args::UpArgs;
-use crate::cli::ctl::{CertsError, ensure_authority, write_certificate};
-use crate::cli::probe::Secure;
+use crate::args::UpArgs;
+use crate::ctl::{CertsError, ensure_authority, write_certificate};
+use crate::probe::Secure;
 use base::client::Trust;
 use base::config::settings::{CLUSTER_NAME, WEB_TLS};
 use base::tls::authority::Life;

@@ -1,19 +1,19 @@
 //! Alerts, events and explanations as text.
 
-use crate::cli::ctl::show::aligned;
+use crate::ctl::show::aligned;
 use model::labels::quote;
 use serde_json::Value;
 
-pub(in crate::cli::ctl) fn items(list: &Value) -> &[Value] {
+pub(in crate::ctl) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Escapes control characters, so that a label or a comment cannot change the terminal.
-pub(in crate::cli::ctl) fn escaped(text: &str) -> String {
+pub(in crate::ctl) fn escaped(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
-pub(in crate::cli::ctl) fn text(value: &Value) -> String {
+pub(in crate::ctl) fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => escaped(text),
@@ -22,12 +22,12 @@ pub(in crate::cli::ctl) fn text(value: &Value) -> String {
     }
 }
 
-pub(in crate::cli::ctl) fn labels(labels: &Value) -> String {
+pub(in crate::ctl) fn labels(labels: &Value) -> String {
     let pair = |(name, value): (&String, &Value)| format!("{}={}", escaped(name), quote(value.as_str().unwrap_or_default()));
     format!("{{{}}}", labels.as_object().into_iter().flatten().map(pair).collect::<Vec<_>>().join(", "))
 }
 
-pub(in crate::cli::ctl) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(in crate::ctl) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     aligned(&[header.iter().map(|name| (*name).to_owned()).collect()].into_iter().chain(rows).collect::<Vec<_>>())
 }
 

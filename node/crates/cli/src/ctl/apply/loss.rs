@@ -1,14 +1,14 @@
 //! What applying a file would delete.
 
 use super::{ALERTMANAGER_TAG, ApplyArgs, Manifest, Target, Workspace, find, roles};
-use crate::cli::args::CtlArgs;
-use crate::cli::ctl::session::Session;
-use crate::cli::ctl::{Caller, CtlError};
+use crate::args::CtlArgs;
+use crate::ctl::session::Session;
+use crate::ctl::{Caller, CtlError};
 
 const RETENTION: &str = "retentionPeriodInDays";
 
 /// Lists the samples and objects that would be deleted, if any. Changes nothing.
-pub(in crate::cli::ctl) async fn loss(args: &CtlArgs, apply: &ApplyArgs) -> Result<Option<String>, CtlError> {
+pub(in crate::ctl) async fn loss(args: &CtlArgs, apply: &ApplyArgs) -> Result<Option<String>, CtlError> {
     // The command reports a file that cannot be read.
     let Ok(manifest) = Manifest::read(&apply.file) else { return Ok(None) };
     let (session, mut lines) = (Session { caller: Caller::new(args)?, retry_for: apply.retry_for }, Vec::new());

@@ -1,5 +1,5 @@
 use super::*;
-use crate::cli::args::{Cli, Command, CtlCommand};
+use crate::args::{Cli, Command, CtlCommand};
 use clap::Parser;
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,8 +1,8 @@
 //! The responses of the cold tier as text.
 
 use super::SETTING;
-use crate::cli::ctl::alerts::show::{escaped, table};
-use crate::cli::ctl::session::{items, text};
+use crate::ctl::alerts::show::{escaped, table};
+use crate::ctl::session::{items, text};
 use indicatif::HumanBytes;
 use model::time::format_duration;
 use serde_json::Value;

@@ -3,9 +3,9 @@
 use super::plan::Plan;
 use super::stored::{Generated, Stored};
 use super::{CostError, Output, Workspace, check, read_file, report, size};
-use crate::cli::ctl::alerts::show::escaped;
-use crate::cli::ctl::rules::in_file;
-use crate::cli::ctl::{CtlError, versioned};
+use crate::ctl::alerts::show::escaped;
+use crate::ctl::rules::in_file;
+use crate::ctl::{CtlError, versioned};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;

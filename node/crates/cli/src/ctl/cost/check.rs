@@ -4,7 +4,7 @@ use super::CostError;
 use super::plan::{Plan, RecordEntry, quoted};
 use super::report::{by_name, describe, unverified_readers};
 use super::stored::{Generated, NAMESPACE, Stored};
-use crate::cli::ctl::alerts::show::escaped;
+use crate::ctl::alerts::show::escaped;
 use meta::cost_plan::PlannedMetric;
 use rules::cost::{MetricCost, MetricState, Remedy, Report};
 use std::collections::BTreeMap;
@@ -137,7 +137,7 @@ pub(super) mod tests {
     }
 
     /// A report with one metric for each remedy. A metric is unused if it is to be dropped, and unknown if its remedy is null.
-    pub(in crate::cli::ctl::cost) fn report(remedies: &[(&str, Value)]) -> Report {
+    pub(in crate::ctl::cost) fn report(remedies: &[(&str, Value)]) -> Report {
         let metric = |(name, remedy): &(&str, Value)| {
             let (state, readers) = match remedy["type"].as_str() {
                 Some("drop") => ("unused", vec![]),

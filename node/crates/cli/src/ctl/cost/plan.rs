@@ -2,7 +2,7 @@
 
 use super::stored::{Generated, Stored, drop_patterns};
 use super::{Output, Workspace, report, size};
-use crate::cli::ctl::CtlError;
+use crate::ctl::CtlError;
 use meta::cost_plan::names_of;
 use meta::ingest::RelabelRule;
 use model::labels::quote;
@@ -214,7 +214,7 @@ pub(super) fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::ctl::cost::check::tests::report;
+    use crate::ctl::cost::check::tests::report;
 
     #[test]
     fn a_plan_reads_back_as_it_was_written_whatever_its_names() {

@@ -1,9 +1,9 @@
 //! The readers that users declare: uploaded dashboards and the keep list.
 
 use super::{Output, Workspace, decode, read_file};
-use crate::cli::ctl::alerts::show::{escaped, items, table, text};
-use crate::cli::ctl::rules::in_file;
-use crate::cli::ctl::{CtlError, versioned};
+use crate::ctl::alerts::show::{escaped, items, table, text};
+use crate::ctl::rules::in_file;
+use crate::ctl::{CtlError, versioned};
 use axum::http::Method;
 use base::client::escape;
 use model::time::format_time;

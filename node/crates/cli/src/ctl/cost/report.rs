@@ -1,8 +1,8 @@
 //! Fetches the cost report, and shows it as a table.
 
 use super::{Output, Workspace, decode, size};
-use crate::cli::ctl::CtlError;
-use crate::cli::ctl::alerts::show::{escaped, table};
+use crate::ctl::CtlError;
+use crate::ctl::alerts::show::{escaped, table};
 use axum::http::Method;
 use model::time::{format_duration, format_time};
 use rules::cost::{MetricCost, MetricState, Report};

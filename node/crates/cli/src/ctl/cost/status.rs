@@ -2,8 +2,8 @@
 
 use super::stored::Stored;
 use super::{Output, Workspace, plan, report, size};
-use crate::cli::ctl::CtlError;
-use crate::cli::ctl::alerts::show::{table, text};
+use crate::ctl::CtlError;
+use crate::ctl::alerts::show::{table, text};
 use meta::retention::DAY_MS;
 use model::time::format_time;
 use rules::cost::MetricCost;

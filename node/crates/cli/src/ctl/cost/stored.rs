@@ -2,9 +2,9 @@
 
 use super::plan::quoted;
 use super::{CostError, Workspace, decode};
-use crate::cli::ctl::rules::namespace_path;
-use crate::cli::ctl::versioned::Tag;
-use crate::cli::ctl::{CtlError, read};
+use crate::ctl::rules::namespace_path;
+use crate::ctl::versioned::Tag;
+use crate::ctl::{CtlError, read};
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use bytes::Bytes;

@@ -1,9 +1,9 @@
 //! A client of the Kubernetes API with the credentials of the pod's service account.
 
 use super::KubernetesError;
-use crate::cli::ctl::rules::in_file;
-use crate::cli::ctl::session::{Session, body_of, items};
-use crate::cli::ctl::{Caller, CtlError, TIMEOUT};
+use crate::ctl::rules::in_file;
+use crate::ctl::session::{Session, body_of, items};
+use crate::ctl::{Caller, CtlError, TIMEOUT};
 use axum::http::{Method, StatusCode};
 use base::client::{Credentials, Trust, escape};
 use base::config::Address;

@@ -2,8 +2,8 @@
 
 use super::KubernetesError;
 use super::api::Api;
-use crate::cli::ctl::CtlError;
-use crate::cli::ctl::session::{PAUSE, Progress, Session, items, text};
+use crate::ctl::CtlError;
+use crate::ctl::session::{PAUSE, Progress, Session, items, text};
 use axum::http::Method;
 use clap::Args;
 use serde_json::Value;

@@ -1,8 +1,8 @@
 //! Generates the Secrets of a release. They are created once and never read or replaced, so they survive upgrades and uninstalling.
 
 use super::api::Api;
-use crate::cli::ctl::session::Progress;
-use crate::cli::ctl::{CertsError, CtlError};
+use crate::ctl::session::Progress;
+use crate::ctl::{CertsError, CtlError};
 use base::tls::authority::{Authority, Life};
 use clap::Args;
 use model::Clock;

@@ -1,7 +1,7 @@
 //! `flotilla ctl rules backfill`: has the server backfill a group, batch by batch.
 
 use super::namespace_path;
-use crate::cli::ctl::{Caller, CtlError, read};
+use crate::ctl::{Caller, CtlError, read};
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use clap::Args;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long one batch may take, and for how long it is repeated while the server is unavailable.
-pub(in crate::cli::ctl) const TIMEOUT: Duration = Duration::from_secs(900);
+pub(in crate::ctl) const TIMEOUT: Duration = Duration::from_secs(900);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Arguments of `flotilla ctl rules backfill`.
