@@ -2,6 +2,7 @@
 
 pub mod alertmanager;
 pub mod alerts;
+mod answer;
 mod apply;
 pub(crate) mod backup;
 mod blocked;
@@ -44,6 +45,7 @@ use axum::http::{Method, Request, Response};
 use base::client::{ClientError, Credentials, HttpClient, Trust, escape};
 use bytes::Bytes;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::io::Write;
@@ -91,6 +93,9 @@ pub enum CtlError {
     /// The user did not confirm the command.
     #[error("cancelled: nothing was changed")]
     Declined,
+    /// An answer lacks a field, or has one of another type.
+    #[error("unexpected response: {0}")]
+    Response(String),
     /// The cluster refuses.
     #[error("{0}")]
     Refused(String),
@@ -125,7 +130,7 @@ pub fn run(args: &CtlArgs, recover_data: RecoverData) -> Result<String, CtlError
         CtlCommand::Wait(command) => runtime.block_on(wait::run(args, command)),
         _ => runtime.block_on(ask(args, &confirmed)),
     }?;
-    Ok(if args.json { data.to_string() } else { show::show(&args.command, &data) })
+    if args.json { Ok(data.to_string()) } else { show::show(&args.command, &data) }
 }
 
 /// What was done on this machine, as JSON or for people.
@@ -184,6 +189,11 @@ impl Caller {
 
     async fn ask(&self, method: Method, path: &str, query: &[(&str, String)]) -> Result<Value, CtlError> {
         read(&self.client.ask(method, &format!("{}/{path}", self.url), query, &self.credentials).await?)
+    }
+
+    /// Returns the data at `path` as its type.
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CtlError> {
+        answer::decode(&self.ask(Method::GET, path, &[]).await?)
     }
 
     /// Replaces what is at `path`.

@@ -5,6 +5,7 @@ mod list;
 use super::limits_api::ensure_level;
 use super::restore_api;
 use crate::ApiHandle;
+use crate::http::answers::{Open, backup as answers};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -46,10 +47,10 @@ impl From<BackupError> for ApiError {
 pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, query: &str) -> Result<Response, ApiError> {
     let params = Params::new(query, None)?;
     let data = match endpoint {
-        BackupEndpoint::List => list::shown(node, &archive::list(&store::open(node.config()).await?).await?),
+        BackupEndpoint::List => json!(list::shown(node, &archive::list(&store::open(node.config()).await?).await?)),
         BackupEndpoint::Jobs => {
             let meta = node.meta().get();
-            meta.backup.jobs.iter().map(|job| shown(&meta, job)).collect()
+            meta.backup.jobs.iter().map(|job| json!(shown(&meta, job))).collect()
         }
         BackupEndpoint::ResumeRules => resume_rules(node, id).await?,
         BackupEndpoint::AcceptGaps => restore_api::accept_gaps(node, id).await?,
@@ -63,7 +64,8 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: BackupEndpoint, id: &str,
 
 fn shown_by_id(node: &ApiHandle, id: &str) -> Value {
     let meta = node.meta().get();
-    meta.backup.jobs.iter().find(|known| known.id == id).map_or_else(|| json!({"id": id}), |job| shown(&meta, job))
+    let job = meta.backup.jobs.iter().find(|known| known.id == id);
+    job.map_or_else(|| json!(answers::UnlistedJob { id: id.to_owned() }), |job| json!(shown(&meta, job)))
 }
 
 async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Params) -> Result<Task, ApiError> {
@@ -165,7 +167,7 @@ async fn resume_rules(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
     }
 }
 
-fn shown(meta: &MetaState, job: &Job) -> Value {
+fn shown(meta: &MetaState, job: &Job) -> answers::Job {
     let (kind, backup) = match &job.task {
         Task::Create { .. } => ("create", Some(&job.id)),
         Task::Verify { backup } => ("verify", Some(backup)),
@@ -176,29 +178,29 @@ fn shown(meta: &MetaState, job: &Job) -> Value {
     let scrapers = job.workspaces.iter().filter_map(|id| meta.workspaces.get(id)).flat_map(|one| &one.service.scrapers);
     let paused_scrapers = scrapers.filter(|(_, scraper)| scraper.is_paused).map(|(id, _)| id);
     let is_uploading = kind == "create" && job.state == JobState::Running;
-    let shards =
-        is_uploading.then(|| json!({"done": job.shards.len(), "total": job.shards.len() + backup::pending_shards(meta, job).len()}));
-    json!({
-        "id": job.id,
-        "kind": kind,
-        "backup": backup,
-        "state": job.state,
-        "started": format_time(job.started_ms),
-        "updated": format_time(job.updated_ms),
-        "error": job.error,
-        "bytes": job.progress.bytes,
-        "totalBytes": job.progress.total_bytes,
-        "shards": shards,
-        "leftOut": job.omissions.workspaces.iter().chain(&job.progress.left_out).collect::<Vec<_>>(),
-        "withoutSilences": job.omissions.silences,
-        "damaged": job.progress.damaged,
-        "expiredSamples": job.progress.expired_samples,
-        "futureSamples": job.progress.future_samples,
-        "workspaces": job.workspaces,
-        "gaps": restore_api::of_job(meta, job),
-        "pausedRules": paused.collect::<Vec<_>>(),
-        "pausedScrapers": paused_scrapers.collect::<Vec<_>>(),
-    })
+    let shards = is_uploading
+        .then(|| answers::UploadedShards { done: job.shards.len(), total: job.shards.len() + backup::pending_shards(meta, job).len() });
+    answers::Job {
+        id: job.id.clone(),
+        kind: kind.to_owned(),
+        backup: backup.cloned(),
+        state: Open::Known(job.state),
+        started: format_time(job.started_ms),
+        updated: format_time(job.updated_ms),
+        error: job.error.clone(),
+        bytes: job.progress.bytes,
+        total_bytes: job.progress.total_bytes,
+        shards,
+        left_out: job.omissions.workspaces.iter().chain(&job.progress.left_out).cloned().collect(),
+        without_silences: job.omissions.silences.clone(),
+        damaged: job.progress.damaged.clone(),
+        expired_samples: job.progress.expired_samples,
+        future_samples: job.progress.future_samples,
+        workspaces: job.workspaces.iter().cloned().collect(),
+        gaps: restore_api::of_job(meta, job),
+        paused_rules: paused.cloned().collect(),
+        paused_scrapers: paused_scrapers.cloned().collect(),
+    }
 }
 
 fn unavailable(reason: impl Display) -> ApiError {

@@ -3,6 +3,7 @@
 mod show;
 
 use crate::ApiHandle;
+use crate::http::answers::cluster::ConfirmedTime;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -36,18 +37,18 @@ pub async fn answer(
 ) -> Result<Response, ApiError> {
     let meta = node.meta().get();
     let data = match endpoint {
-        ClusterEndpoint::ClusterStatus => show::status(node, &meta),
-        ClusterEndpoint::ClusterNodes => meta.stores.values().map(|store| show::store(node, &meta, store)).collect(),
+        ClusterEndpoint::ClusterStatus => json!(show::status(node, &meta)),
+        ClusterEndpoint::ClusterNodes => meta.stores.values().map(|store| json!(show::store(node, &meta, store))).collect(),
         ClusterEndpoint::ClusterShards => {
             let heard = Heard::of(node).await;
-            meta.records().map(|record| show::shard(&heard, &meta, record)).collect()
+            meta.records().map(|record| json!(show::shard(&heard, &meta, record))).collect()
         }
-        ClusterEndpoint::ClusterOperators => show::operators(&meta),
-        ClusterEndpoint::ClusterWorkspaces => meta.workspaces.values().map(show::workspace).collect(),
+        ClusterEndpoint::ClusterOperators => json!(show::operators(&meta)),
+        ClusterEndpoint::ClusterWorkspaces => meta.workspaces.values().map(|workspace| json!(show::workspace(workspace))).collect(),
         ClusterEndpoint::ClusterWorkspace => {
             let id = path_text(path, "id");
             let workspace = meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("there is no {id}")))?;
-            show::whole_workspace(&Heard::of(node).await, &meta, workspace)
+            json!(show::whole_workspace(&Heard::of(node).await, &meta, workspace))
         }
         ClusterEndpoint::ScaleWorkspace => {
             let shards = required(params, "shards")?.parse();
@@ -62,10 +63,12 @@ pub async fn answer(
             let rev = rev.ok_or_else(|| ApiError::new(ErrorType::BadData, "no resharding is pending"))?;
             ask(node, MetaCommand::AbortScale { id, rev }).await?
         }
-        ClusterEndpoint::RotateKey => show::workspace(&change::rotate(node.control(), path_text(path, "id")).await.map_err(key_error)?),
+        ClusterEndpoint::RotateKey => {
+            json!(show::workspace(&change::rotate(node.control(), path_text(path, "id")).await.map_err(key_error)?))
+        }
         ClusterEndpoint::RewrapKey => {
             let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
-            show::workspace(&change::rewrap(node.control(), path_text(path, "id"), arn).await.map_err(key_error)?)
+            json!(show::workspace(&change::rewrap(node.control(), path_text(path, "id"), arn).await.map_err(key_error)?))
         }
         ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
         ClusterEndpoint::DrainNode => {
@@ -151,7 +154,7 @@ async fn ask(node: &ApiHandle, command: MetaCommand) -> Result<Value, ApiError> 
 
 async fn confirm_time(node: &ApiHandle) -> Result<Value, ApiError> {
     match clock::confirm(node).await {
-        Ok((now_ms, jump_ms)) => Ok(json!({"time": model::time::format_time(now_ms), "jumpMs": jump_ms})),
+        Ok((now_ms, jump_ms)) => Ok(json!(ConfirmedTime { time: model::time::format_time(now_ms), jump_ms })),
         Err(error @ ConfirmError::Impossible { .. }) => Err(ApiError::new(ErrorType::BadData, error)),
         Err(error) => Err(ApiError::new(ErrorType::Unavailable, error)),
     }
@@ -181,7 +184,7 @@ fn told(response: MetaResponse) -> Result<Value, ApiError> {
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(ApiError::new(ErrorType::BadData, reason)),
         MetaResponse::Change { change } => Ok(json!(change)),
         MetaResponse::Store { store } => Ok(json!(store)),
-        MetaResponse::Workspace { workspace } => Ok(show::workspace(&workspace)),
+        MetaResponse::Workspace { workspace } => Ok(json!(show::workspace(&workspace))),
         _ => Ok(Value::Null),
     }
 }

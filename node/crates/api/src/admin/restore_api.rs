@@ -3,6 +3,7 @@
 use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::amp::input;
+use crate::http::answers::{Open, backup as answers};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use backup::BackupError;
@@ -55,20 +56,20 @@ pub(super) async fn accept_gaps(node: &ApiHandle, id: &str) -> Result<Value, Api
         MetaResponse::NotFound { .. } => return Err(not_found()),
         other => return Err(unavailable(format!("unexpected response {other:?}"))),
     }
-    Ok(json!({"workspace": id, "gaps": gaps}))
+    Ok(json!(answers::AcceptedGaps { workspace: id.to_owned(), gaps }))
 }
 
 /// Describes the gaps of a workspace.
-pub(super) fn shown(id: &str, gaps: impl IntoIterator<Item = Gap>) -> Vec<Value> {
+pub(super) fn shown(id: &str, gaps: impl IntoIterator<Item = Gap>) -> Vec<answers::Gap> {
     let show = |gap: Gap| {
         let (start, end) = (format_time(gap.first_ms), format_time(gap.last_ms));
-        json!({"workspace": id, "start": start, "end": end, "cause": gap.cause, "message": gap.describe(id)})
+        answers::Gap { workspace: id.to_owned(), start, end, cause: Open::Known(gap.cause), message: gap.describe(id) }
     };
     gaps.into_iter().map(show).collect()
 }
 
 /// Describes the gaps of the backup that a job has created or verified, or those that its restored workspaces have now.
-pub(super) fn of_job(meta: &MetaState, job: &Job) -> Vec<Value> {
+pub(super) fn of_job(meta: &MetaState, job: &Job) -> Vec<answers::Gap> {
     let restored = job.workspaces.iter().filter_map(|id| Some((id, &meta.workspaces.get(id)?.service.gaps)));
     job.progress.gaps.iter().chain(restored).flat_map(|(id, gaps)| shown(id, gaps.iter().copied())).collect()
 }

@@ -4,6 +4,7 @@ use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
+use crate::http::answers::rules::{self as answers, RetentionEffect};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
@@ -26,7 +27,7 @@ use model::{MatchOp, Matcher};
 use query::CancelOnDrop;
 use query::admit::Reads;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
@@ -130,7 +131,12 @@ fn selects_exactly(matchers: &[Matcher], metrics: &PlannedMetrics) -> bool {
 }
 
 /// Lists, for each rule, the series that have samples which it would delete now.
-async fn dry_run(node: &ApiHandle, workspace: &WorkspaceRecord, rules: &[RetentionRule], now_ms: i64) -> Result<Vec<Value>, ApiError> {
+async fn dry_run(
+    node: &ApiHandle,
+    workspace: &WorkspaceRecord,
+    rules: &[RetentionRule],
+    now_ms: i64,
+) -> Result<Vec<RetentionEffect>, ApiError> {
     let deadline = Instant::now() + node.config().query.timeout;
     let slot = tokio::time::timeout_at(deadline, node.query().slots().acquire([Reads::of(workspace)].into())).await;
     let _slot = slot
@@ -147,18 +153,15 @@ async fn dry_run(node: &ApiHandle, workspace: &WorkspaceRecord, rules: &[Retenti
                 series.extend(found);
             }
         }
-        let mut result = json!({
-            "selector": rule.selector,
-            "days": rule.days,
-            "deletesBefore": format_time(before_ms),
-            "series": series.len().min(SERIES_MAX),
-            "hasMoreSeries": series.len() > SERIES_MAX,
-            "examples": series.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect::<Vec<_>>(),
+        results.push(RetentionEffect {
+            selector: rule.selector.clone(),
+            days: rule.days,
+            deletes_before: format_time(before_ms),
+            series: series.len().min(SERIES_MAX),
+            has_more_series: series.len() > SERIES_MAX,
+            examples: series.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect(),
+            note: cold_note(node, &workspace.id, rule.days),
         });
-        if let Some(note) = cold_note(node, &workspace.id, rule.days) {
-            result["note"] = json!(note);
-        }
-        results.push(result);
     }
     Ok(results)
 }
@@ -173,12 +176,12 @@ fn cold_note(node: &ApiHandle, id: &str, days: u32) -> Option<String> {
 }
 
 fn shown(node: &ApiHandle, records: &[RetentionRecord], warning: Option<String>) -> Response {
-    let show = |RetentionRecord { rule, deleted_before_ms, .. }: &RetentionRecord| {
-        let mut shown = json!({"selector": rule.selector, "days": rule.days, "deletedBefore": deleted_before_ms.map(format_time)});
-        if let Some(not_before_ms) = rule.not_before_ms() {
-            (shown["notBefore"], shown["costPlan"]) = (json!(format_time(not_before_ms)), json!(rule.cost_plan));
-        }
-        shown
+    let show = |RetentionRecord { rule, deleted_before_ms, .. }: &RetentionRecord| answers::RetentionRule {
+        selector: rule.selector.clone(),
+        days: rule.days,
+        deleted_before: deleted_before_ms.map(format_time),
+        not_before: rule.not_before_ms().map(format_time),
+        cost_plan: rule.not_before_ms().map(|_| json!(rule.cost_plan)),
     };
     let data = json!({"rules": records.iter().map(show).collect::<Vec<_>>()});
     rule_lists::tagged(node, rule_lists::success(data, warning), retention::version(records))

@@ -3,6 +3,7 @@
 use super::error::Error;
 use super::{history, status};
 use crate::ApiHandle;
+use crate::http::answers::rules::{Delivery, ReceiverTest};
 use crate::http::error::insert_retry_after;
 use crate::http::params::Params;
 use crate::http::respond;
@@ -27,11 +28,12 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, params: &Params) -> 
         Ok(results) => results,
         Err(error) => return Ok(refusal(&error)),
     };
-    let describe = |TestResult { integration, error }: &TestResult| match error {
-        None => json!({"name": integration, "status": "delivered"}),
-        Some(error) => json!({"name": integration, "status": "failed", "error": error}),
+    let describe = |TestResult { integration, error }: &TestResult| Delivery {
+        name: integration.clone(),
+        status: if error.is_none() { Delivery::DELIVERED } else { "failed" }.to_owned(),
+        error: error.clone(),
     };
-    let body = json!({"receiver": receiver, "integrations": results.iter().map(describe).collect::<Vec<_>>()});
+    let body = json!(ReceiverTest { receiver: receiver.to_owned(), integrations: results.iter().map(describe).collect() });
     let status = if results.iter().all(|result| result.error.is_none()) { StatusCode::OK } else { StatusCode::MULTI_STATUS };
     Ok(respond::json_with(status, body.to_string().into_bytes()))
 }

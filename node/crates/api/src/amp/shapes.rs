@@ -1,6 +1,7 @@
 //! What answers are made of: names of resources, times, states.
 
 use crate::ApiHandle;
+use crate::http::answers::amp::{Namespace, Status, Workspace};
 use meta::service::Definition;
 use meta::state::WorkspaceRecord;
 use serde_json::{Value, json};
@@ -76,40 +77,48 @@ pub(super) fn namespace_arn(node: &ApiHandle, id: &str, name: &str) -> String {
 
 /// Seconds, as AWS's JSON has times.
 pub(super) fn time(ms: i64) -> Value {
-    json!(ms as f64 / 1000.0)
+    json!(seconds(ms))
+}
+
+fn seconds(ms: i64) -> f64 {
+    ms as f64 / 1000.0
 }
 
 /// The state of whatever has been decided: it is in force.
 pub(super) fn active() -> Value {
-    json!({"statusCode": "ACTIVE"})
+    json!(Status::active())
+}
+
+/// A workspace as the answer to its creation has it.
+pub(super) fn created_workspace(node: &ApiHandle, workspace: &WorkspaceRecord) -> Workspace {
+    Workspace {
+        workspace_id: workspace.id.clone(),
+        arn: workspace_arn(node, &workspace.id),
+        alias: None,
+        status: Status::active(),
+        created_at: None,
+        kms_key_arn: workspace.service.kms_key_arn.clone(),
+        tags: workspace.tags.clone(),
+    }
 }
 
 /// A workspace as lists have it.
 pub(super) fn workspace_summary(node: &ApiHandle, workspace: &WorkspaceRecord) -> Value {
-    let mut summary = json!({
-        "workspaceId": workspace.id,
-        "arn": workspace_arn(node, &workspace.id),
-        "status": active(),
-        "createdAt": time(workspace.created_ms),
-        "tags": workspace.tags,
-    });
-    if let Some(alias) = &workspace.alias {
-        summary["alias"] = json!(alias);
-    }
-    if let Some(key) = &workspace.service.kms_key_arn {
-        summary["kmsKeyArn"] = json!(key);
-    }
-    summary
+    json!(Workspace {
+        alias: workspace.alias.clone(),
+        created_at: Some(seconds(workspace.created_ms)),
+        ..created_workspace(node, workspace)
+    })
 }
 
 /// A namespace as lists have it.
 pub(super) fn namespace_summary(node: &ApiHandle, workspace: &str, name: &str, definition: &Definition) -> Value {
-    json!({
-        "arn": namespace_arn(node, workspace, name),
-        "name": name,
-        "status": active(),
-        "createdAt": time(definition.created_ms),
-        "modifiedAt": time(definition.modified_ms),
-        "tags": definition.tags,
+    json!(Namespace {
+        name: name.to_owned(),
+        arn: namespace_arn(node, workspace, name),
+        status: Status::active(),
+        created_at: seconds(definition.created_ms),
+        modified_at: seconds(definition.modified_ms),
+        tags: definition.tags.clone(),
     })
 }

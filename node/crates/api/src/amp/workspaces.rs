@@ -1,7 +1,7 @@
 //! Workspaces: create, list, describe, name, delete.
 
 use super::input::{Input, alias, change, check_tags, check_token, described};
-use super::shapes::{ResourceType, active, workspace_arn, workspace_summary};
+use super::shapes::{ResourceType, created_workspace, workspace_summary};
 use super::{ControlError, page};
 use crate::ApiHandle;
 use crate::http::respond;
@@ -85,11 +85,7 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<Res
     let kind = ResourceType::Workspace;
     match propose(node, command).await? {
         MetaResponse::Workspace { workspace } => {
-            let arn = workspace_arn(node, &workspace.id);
-            let mut body = json!({"workspaceId": workspace.id, "arn": arn, "status": active(), "tags": workspace.tags});
-            if let Some(key) = &workspace.service.kms_key_arn {
-                body["kmsKeyArn"] = json!(key);
-            }
+            let body = json!(created_workspace(node, &workspace));
             Ok(respond::json_with(StatusCode::ACCEPTED, body.to_string().into_bytes()))
         }
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind, message: reason }),

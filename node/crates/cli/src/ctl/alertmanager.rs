@@ -1,14 +1,16 @@
 //! `flotilla ctl alertmanager`: loads, shows and deletes the Alertmanager configuration of a workspace, and tests its receivers.
 
+use super::answer::{decode, field};
 use super::{Caller, CtlError, read};
 use crate::args::CtlArgs;
 use alerting::alertmanager::definition::{BYTES_MAX, wrap};
 use alerting::alertmanager::files;
+use api::http::answers::rules::{Delivery, ReceiverTest};
 use axum::http::{Method, Request, header};
 use base::client::{ClientError, escape};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{Read, Write};
@@ -76,7 +78,7 @@ pub(super) async fn run(args: &CtlArgs, command: &AlertmanagerArgs) -> Result<St
         }
         AlertmanagerCommand::Show { definition: false } => {
             let status = super::alerts::get(&caller, workspace, "status", &[]).await?;
-            ("config", status["config"]["original"].as_str().unwrap_or_default().to_owned())
+            ("config", field(&status["config"], "original")?)
         }
         AlertmanagerCommand::Test { receiver, labels } => return test(&caller, workspace, receiver, labels, args.json).await,
         AlertmanagerCommand::Delete => {
@@ -92,10 +94,13 @@ async fn test(caller: &Caller, workspace: &str, receiver: &str, labels: &[String
     let mut query = super::alerts::parameters("labels", labels)?;
     query.push(("receiver", receiver.to_owned()));
     let body = super::alerts::call(caller, Method::POST, workspace, "receivers/test", &query).await?;
-    let results = body["integrations"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let line = |result: &Value| ["name", "status", "error"].iter().filter_map(|key| result[key].as_str()).collect::<Vec<_>>().join(": ");
+    let results = decode::<ReceiverTest>(&body)?.integrations;
+    let line = |Delivery { name, status, error }: &Delivery| match error {
+        Some(error) => format!("{name}: {status}: {error}"),
+        None => format!("{name}: {status}"),
+    };
     let report = if is_json { body.to_string() } else { results.iter().map(line).collect::<Vec<_>>().join("\n") };
-    let failed = results.iter().filter(|result| result["status"] != "delivered").count();
+    let failed = results.iter().filter(|result| result.status != Delivery::DELIVERED).count();
     if failed == 0 && !results.is_empty() {
         return Ok(report);
     }

@@ -7,11 +7,13 @@ mod roles;
 
 pub(super) use loss::loss;
 
+use super::answer::{decode, field};
 use super::rules::{in_file, namespace_path};
 use super::session::{Session, body_of, duration, text};
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
 use alerting::alertmanager::definition::wrap;
+use api::http::answers::amp;
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use bytes::Bytes;
@@ -167,8 +169,8 @@ pub(super) async fn run(args: &CtlArgs, apply: &ApplyArgs) -> Result<Value, CtlE
     }
     for ((name, workspace), stored) in manifest.workspaces.iter().zip(&found) {
         Target { session: &session, owner: &apply.owner, stored }.apply(workspace).await.map_err(at(format!("workspace {name}")))?;
-        ids.insert(name.clone(), stored["workspaceId"].clone());
-        arns.insert(name.as_str(), stored["arn"].clone());
+        ids.insert(name.clone(), json!(stored.workspace_id));
+        arns.insert(name.as_str(), stored.arn.as_str());
     }
     roles::apply(&session, &apply.owner, &manifest.roles, &arns).await?;
     Ok(ids.into())
@@ -180,30 +182,30 @@ pub(super) fn show(ids: &Value) -> String {
     lines.collect::<String>() + "applied"
 }
 
-/// Returns the workspace's `workspaceId`, `arn` and `tags`, if it exists.
-async fn find(session: &Session, name: &str, workspace: &Workspace) -> Result<Option<Value>, CtlError> {
+/// Returns the workspace, if it exists.
+async fn find(session: &Session, name: &str, workspace: &Workspace) -> Result<Option<amp::Workspace>, CtlError> {
     let with_alias = find_by_name(session, name).await?;
     let Some(id) = &workspace.id else { return Ok(with_alias) };
-    if let Some(other) = with_alias.filter(|other| other["workspaceId"] != *id) {
-        return Err(ApplyError::OtherId { stored: text(&other["workspaceId"]).to_owned() }.into());
+    if let Some(other) = with_alias.filter(|other| other.workspace_id != *id) {
+        return Err(ApplyError::OtherId { stored: other.workspace_id }.into());
     }
     let response = session.send(Method::GET, &format!("workspaces/{}", escape(id)), "application/json", Bytes::new()).await?;
-    if response.status() == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(body_of(&response)?["workspace"].take())) }
+    if response.status() == StatusCode::NOT_FOUND { Ok(None) } else { field(&body_of(&response)?, "workspace").map(Some) }
 }
 
-async fn find_by_name(session: &Session, name: &str) -> Result<Option<Value>, CtlError> {
+async fn find_by_name(session: &Session, name: &str) -> Result<Option<amp::Workspace>, CtlError> {
     if [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM].contains(&name) {
-        return Ok(Some(session.get(&format!("workspaces/{name}")).await?["workspace"].take()));
+        return field(&session.get(&format!("workspaces/{name}")).await?, "workspace").map(Some);
     }
     if name.is_empty() || name.trim() != name {
         return Err(ApplyError::InvalidAlias.into());
     }
-    let mut found = session.list(&format!("workspaces?alias={}", escape(name)), "workspaces").await?;
-    found.retain(|workspace| workspace["alias"] == name);
+    let mut found: Vec<amp::Workspace> = session.list(&format!("workspaces?alias={}", escape(name)), "workspaces").await?;
+    found.retain(|workspace| workspace.alias.as_deref() == Some(name));
     if found.len() > 1 { Err(ApplyError::AmbiguousAlias.into()) } else { Ok(found.pop()) }
 }
 
-async fn find_or_create(session: &Session, name: &str, workspace: &Workspace) -> Result<Value, CtlError> {
+async fn find_or_create(session: &Session, name: &str, workspace: &Workspace) -> Result<amp::Workspace, CtlError> {
     if let Some(stored) = find(session, name, workspace).await? {
         return Ok(stored);
     }
@@ -213,19 +215,23 @@ async fn find_or_create(session: &Session, name: &str, workspace: &Workspace) ->
             return Err(ApplyError::NameIsId { id: name.to_owned() }.into());
         }
     }
-    super::workspace::create(session, workspace.id.as_deref(), Some(name)).await
+    decode(&super::workspace::create(session, workspace.id.as_deref(), Some(name)).await?)
 }
 
 /// A workspace that exists.
 struct Target<'a> {
     session: &'a Session,
     owner: &'a str,
-    stored: &'a Value,
+    stored: &'a amp::Workspace,
 }
 
 impl Target<'_> {
     fn id(&self) -> &str {
-        text(&self.stored["workspaceId"])
+        &self.stored.workspace_id
+    }
+
+    fn owns_alertmanager(&self) -> bool {
+        has_tag(&self.stored.tags, ALERTMANAGER_TAG, self.owner)
     }
 
     fn path(&self, rest: &str) -> String {
@@ -259,16 +265,16 @@ impl Target<'_> {
 
     async fn set_alertmanager(&self, alertmanager: Option<&Alertmanager>) -> Result<(), CtlError> {
         let path = self.path("mimir/api/v1/alerts");
-        let is_owned = self.stored["tags"][ALERTMANAGER_TAG] == self.owner;
+        let is_owned = self.owns_alertmanager();
         if let Some(Alertmanager { config, templates }) = alertmanager {
             let templates: Vec<(String, String)> = templates.clone().into_iter().collect();
             self.upload(Method::POST, &path, wrap(config, &templates)).await?;
             if !is_owned {
-                self.tag(self.stored, ALERTMANAGER_TAG).await?;
+                self.tag(&self.stored.arn, ALERTMANAGER_TAG).await?;
             }
         } else if is_owned {
             self.session.json(Method::DELETE, &path, &Value::Null).await?;
-            let untag = format!("{}?tagKeys={}", tags_path(self.stored), escape(ALERTMANAGER_TAG));
+            let untag = format!("{}?tagKeys={}", tags_path(&self.stored.arn), escape(ALERTMANAGER_TAG));
             self.session.json(Method::DELETE, &untag, &Value::Null).await?;
         }
         Ok(())
@@ -279,7 +285,7 @@ impl Target<'_> {
             let uploaded = async {
                 self.upload(Method::PUT, &namespace_path(self.id(), name), file.clone()).await?;
                 let stored = self.session.get(&self.path(&format!("rulegroupsnamespaces/{}", escape(name)))).await?;
-                self.tag(&stored["ruleGroupsNamespace"], OWNER_TAG).await
+                self.tag(&field::<amp::Namespace>(&stored, "ruleGroupsNamespace")?.arn, OWNER_TAG).await
             };
             uploaded.await.map_err(at(format!("rules {name}")))?;
         }
@@ -291,20 +297,25 @@ impl Target<'_> {
 
     /// Returns the namespaces that this owner has applied earlier and that are missing from `rules`.
     async fn unlisted_namespaces(&self, rules: &BTreeMap<String, String>) -> Result<Vec<String>, CtlError> {
-        let stored = self.session.list(&self.path("rulegroupsnamespaces?maxResults=100"), "ruleGroupsNamespaces").await?;
-        let owned = stored.iter().filter(|stored| stored["tags"][OWNER_TAG] == self.owner).map(|stored| text(&stored["name"]));
-        Ok(owned.filter(|name| !rules.contains_key(*name)).map(str::to_owned).collect())
+        let stored: Vec<amp::Namespace> =
+            self.session.list(&self.path("rulegroupsnamespaces?maxResults=100"), "ruleGroupsNamespaces").await?;
+        let owned = stored.into_iter().filter(|stored| has_tag(&stored.tags, OWNER_TAG, self.owner)).map(|stored| stored.name);
+        Ok(owned.filter(|name| !rules.contains_key(name)).collect())
     }
 
     async fn upload(&self, method: Method, path: &str, yaml: String) -> Result<(), CtlError> {
         body_of(&self.session.send(method, path, "application/yaml", yaml.into()).await?).map(drop)
     }
 
-    async fn tag(&self, object: &Value, key: &str) -> Result<(), CtlError> {
-        self.session.json(Method::POST, &tags_path(object), &json!({"tags": {key: self.owner}})).await.map(drop)
+    async fn tag(&self, arn: &str, key: &str) -> Result<(), CtlError> {
+        self.session.json(Method::POST, &tags_path(arn), &json!({"tags": {key: self.owner}})).await.map(drop)
     }
 }
 
-fn tags_path(object: &Value) -> String {
-    format!("tags/{}", escape(text(&object["arn"])))
+fn tags_path(arn: &str) -> String {
+    format!("tags/{}", escape(arn))
+}
+
+fn has_tag(tags: &BTreeMap<String, String>, key: &str, value: &str) -> bool {
+    tags.get(key).is_some_and(|stored| stored == value)
 }

@@ -1,15 +1,19 @@
 //! `flotilla ctl backup`: creates, lists, verifies, removes and restores backups.
 
-use super::show::aligned;
+mod show;
+
+use super::answer::decode;
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
+use api::http::answers::backup::{AcceptedGaps, Backup, Contents, Job, UnlistedJob};
 use axum::http::Method;
 use base::client::escape;
 use clap::{Args, Subcommand};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use meta::backup::JobState;
 use serde_json::Value;
+use show::{describe, list};
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::io::Write as _;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -155,183 +159,96 @@ pub(super) async fn run(args: &CtlArgs, BackupArgs { command }: &BackupArgs) -> 
         let ended = wait(&caller, data, &bar).await;
         bar.finish_and_clear();
         data = ended?;
-        if data["state"] != "succeeded" {
-            return Err(CtlError::Refused(describe(&data)));
+        let job: Job = decode(&data)?;
+        if job.state != JobState::Succeeded {
+            return Err(CtlError::Refused(describe(&job)));
         }
     }
     Ok(match command {
         _ if args.json => data.to_string(),
-        BackupCommand::List => list(&data),
-        BackupCommand::Status if items(&data).next().is_none() => "no backup jobs".to_owned(),
-        BackupCommand::Status => items(&data).map(describe).collect::<Vec<_>>().join("\n"),
+        BackupCommand::List => list(&decode::<Vec<Backup>>(&data)?),
+        BackupCommand::Status => lines_or(decode::<Vec<Job>>(&data)?.iter().map(describe), "no backup jobs"),
         BackupCommand::ResumeRules { workspace } => format!("the rules of workspace {workspace} are evaluated"),
-        BackupCommand::AcceptGaps { workspace } if gaps(&data).next().is_none() => format!("workspace {workspace} has no gaps"),
-        BackupCommand::AcceptGaps { .. } => gaps(&data).map(|gap| format!("no longer reported: {gap}")).collect::<Vec<_>>().join("\n"),
-        _ => describe(&data),
+        BackupCommand::AcceptGaps { workspace } => {
+            let AcceptedGaps { gaps, .. } = decode(&data)?;
+            lines_or(gaps.iter().map(|gap| format!("no longer reported: {}", gap.message)), &format!("workspace {workspace} has no gaps"))
+        }
+        _ => match decode(&data) {
+            Ok(UnlistedJob { id }) => format!("job {id}: `flotilla ctl backup status` shows its state"),
+            Err(_) => describe(&decode(&data)?),
+        },
     })
+}
+
+fn lines_or(lines: impl Iterator<Item = String>, otherwise: &str) -> String {
+    let lines: Vec<String> = lines.collect();
+    if lines.is_empty() { otherwise.to_owned() } else { lines.join("\n") }
 }
 
 /// Describes the backup that `forget` would remove.
 pub(super) async fn loss(caller: &Caller, BackupArgs { command }: &BackupArgs) -> Result<Option<String>, CtlError> {
     let BackupCommand::Forget { backup: id, .. } = command else { return Ok(None) };
-    let backups = caller.ask(Method::GET, "cluster/backups", &[]).await?;
-    let Some(backup) = items(&backups).find(|backup| backup["id"] == *id) else {
+    let backups: Vec<Backup> = caller.get("cluster/backups").await?;
+    let Some(backup) = backups.into_iter().find(|backup| backup.id == *id) else {
         return Ok(Some(format!("The store does not list the backup {id}. Whatever is left of it will be removed.")));
     };
-    let only: Vec<&str> = items(&backup["onlyCopyOf"]).map(text).collect();
-    let only = if only.is_empty() { String::new() } else { format!("\nNo other undamaged backup has: {}", only.join(", ")) };
-    Ok(Some(format!("This backup will be removed permanently:\n{}{only}", list(&Value::Array(vec![backup.clone()])))))
+    let only = match &backup.contents {
+        Contents::Readable(summary) if !summary.only_copy_of.is_empty() => {
+            format!("\nNo other undamaged backup has: {}", summary.only_copy_of.join(", "))
+        }
+        _ => String::new(),
+    };
+    Ok(Some(format!("This backup will be removed permanently:\n{}{only}", list(&[backup]))))
 }
 
-/// Returns the job once it has ended. The bar is drawn only on a terminal.
-async fn wait(caller: &Caller, mut job: Value, bar: &ProgressBar) -> Result<Value, CtlError> {
+/// Returns the [`Job`] in `data` once it has ended. The bar is drawn only on a terminal.
+async fn wait(caller: &Caller, mut data: Value, bar: &ProgressBar) -> Result<Value, CtlError> {
     bar.set_style(
         ProgressStyle::with_template("{elapsed_precise} {wide_bar} {percent}% {msg}").unwrap_or_else(|_| ProgressStyle::default_bar()),
     );
     let (mut heard_at, mut reported) = (Instant::now(), BTreeSet::new());
-    while job["state"] == "running" {
-        let (done, total) =
-            if job["shards"].is_null() { (&job["bytes"], &job["totalBytes"]) } else { (&job["shards"]["done"], &job["shards"]["total"]) };
-        bar.set_length(total.as_u64().unwrap_or(0).max(1));
-        bar.set_position(if total == 0 { 0 } else { done.as_u64().unwrap_or(0) });
-        bar.set_message(bytes(&job["bytes"]));
+    let mut job: Job = decode(&data)?;
+    while job.state == JobState::Running {
+        let (done, total) = job.shards.as_ref().map_or((job.bytes, job.total_bytes), |shards| (shards.done as u64, shards.total as u64));
+        bar.set_length(total.max(1));
+        bar.set_position(if total == 0 { 0 } else { done });
+        bar.set_message(HumanBytes(job.bytes).to_string());
         tokio::time::sleep((bar.elapsed() / 20).clamp(POLL_MIN, POLL_MAX)).await;
-        let jobs = match caller.ask(Method::GET, "cluster/backup-jobs", &[]).await {
+        let mut jobs = match caller.ask(Method::GET, "cluster/backup-jobs", &[]).await {
             Err(_) if heard_at.elapsed() < SILENCE_MAX => continue,
             jobs => jobs?,
         };
         // A node that has just restarted may not know the job yet.
-        let Some(newer) = items(&jobs).find(|newer| newer["id"] == job["id"]) else {
+        let Some((at, newer)) = decode::<Vec<Job>>(&jobs)?.into_iter().enumerate().find(|(_, newer)| newer.id == job.id) else {
             if heard_at.elapsed() < SILENCE_MAX {
                 continue;
             }
-            return Err(CtlError::Refused(format!("job {} is not listed any more", text(&job["id"]))));
+            return Err(CtlError::Refused(format!("job {} is not listed any more", job.id)));
         };
-        if let Some(error) = unreported_error(newer, &mut reported) {
+        if let Some(error) = unreported_error(&newer, &mut reported) {
             bar.suspend(|| writeln!(std::io::stderr().lock(), "retrying: {error}"))?;
         }
-        (job, heard_at) = (newer.clone(), Instant::now());
+        (job, data, heard_at) = (newer, jobs[at].take(), Instant::now());
     }
-    Ok(job)
+    Ok(data)
 }
 
 /// Returns the error of a running job the first time that it appears. The errors of several shards replace each other in turn.
-fn unreported_error<'a>(job: &'a Value, reported: &mut BTreeSet<String>) -> Option<&'a str> {
-    job["error"].as_str().filter(|error| job["state"] == "running" && reported.insert((*error).to_owned()))
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// The messages of the gaps of a job, a backup or a workspace.
-fn gaps(of: &Value) -> impl Iterator<Item = &str> {
-    items(&of["gaps"]).map(|gap| text(&gap["message"]))
-}
-
-fn bytes(value: &Value) -> String {
-    HumanBytes(value.as_u64().unwrap_or(0)).to_string()
-}
-
-fn list(backups: &Value) -> String {
-    let mut rows = vec![["ID", "CLUSTER", "SCOPE", "SIZE", "SAMPLES", "WORKSPACES"].map(str::to_owned).to_vec()];
-    for backup in items(backups) {
-        let cluster = if backup["isOwn"] == true { "this" } else { text(&backup["cluster"]) };
-        let name = |one: &Value| {
-            let name = one["alias"].as_str().map_or_else(|| text(&one["id"]).to_owned(), |alias| format!("{} ({alias})", text(&one["id"])));
-            if items(&backup["gaps"]).any(|gap| gap["workspace"] == one["id"]) { format!("{name} [has gaps]") } else { name }
-        };
-        let workspaces = items(&backup["workspaces"]).map(name).collect::<Vec<_>>().join(", ") + &remarks(backup);
-        let scope = match (backup["isScheduled"] == true, backup["isWholeCluster"] == true) {
-            (true, _) => "scheduled",
-            (false, true) => "cluster",
-            (false, false) => "workspace",
-        };
-        let details = match backup["error"].as_str() {
-            Some(error) => ["-", "-", "-", error].map(str::to_owned),
-            None => [scope.to_owned(), bytes(&backup["bytes"]), backup["samples"].to_string(), workspaces],
-        };
-        rows.push([text(&backup["id"]), cluster].map(str::to_owned).into_iter().chain(details).collect());
-    }
-    if rows.len() == 1 { "no backups".to_owned() } else { aligned(&rows) }
-}
-
-/// What is wrong with a backup, and why it is still there. Empty for most.
-fn remarks(backup: &Value) -> String {
-    let problem = match (backup["damage"].as_str(), backup["verification"]["error"].as_str()) {
-        (Some(damage), _) => Some(format!("DAMAGED: {damage}")),
-        (None, error) => error.map(|error| format!("VERIFY FAILED: {error}")),
-    };
-    let kept = backup["keptBecause"].as_str().map(|reason| format!("kept: {reason}"));
-    problem
-        .into_iter()
-        .chain(omissions(backup).map(|line| format!("INCOMPLETE: {line}")))
-        .chain(kept)
-        .map(|one| format!(" [{one}]"))
-        .collect()
-}
-
-/// One line for each workspace that a backup or a job lacks, entirely or in part.
-fn omissions(of: &Value) -> impl Iterator<Item = String> {
-    let lines = |field: &'static str, how: &'static str| {
-        items(&of[field]).map(move |one| format!("workspace {} {how}: {}", text(&one["workspace"]), text(&one["reason"])))
-    };
-    lines("leftOut", "is left out").chain(lines("withoutSilences", "has no silences"))
-}
-
-/// One line for a job, and indented lines for what the operator has to know or do.
-fn describe(job: &Value) -> String {
-    let (kind, state, done, total) = (text(&job["kind"]), text(&job["state"]), bytes(&job["bytes"]), bytes(&job["totalBytes"]));
-    let amount = match (kind, state) {
-        ("create", "succeeded") => format!("{total}, {done} uploaded"),
-        ("create", _) => format!("{done} uploaded"),
-        ("forget", _) => format!("{done} removed"),
-        _ => format!("{done} of {total} read"),
-    };
-    let mut out = format!("{kind} {}: {state} ({amount})", job["backup"].as_str().unwrap_or("expired backups"));
-    let mut line = |text: String| {
-        let _ = write!(out, "\n  {text}");
-    };
-    job["error"].as_str().into_iter().chain(items(&job["damaged"]).map(text)).for_each(|problem| line(problem.to_owned()));
-    omissions(job).for_each(&mut line);
-    items(&job["workspaces"]).for_each(|id| line(format!("workspace {}", text(id))));
-    gaps(job).for_each(|gap| line(gap.to_owned()));
-    if kind == "restore" && gaps(job).next().is_some() {
-        line("reads report these gaps until you run: flotilla ctl backup accept-gaps WORKSPACE".to_owned());
-    }
-    if job["expiredSamples"].as_u64() > Some(0) {
-        line(format!("{} samples are past retention and were left out", job["expiredSamples"]));
-    }
-    if job["futureSamples"].as_u64() > Some(0) {
-        line(format!("{} samples that a wrong clock dated in the future were left out", job["futureSamples"]));
-    }
-    items(&job["pausedRules"])
-        .for_each(|id| line(format!("rules are paused; start them with: flotilla ctl backup resume-rules {}", text(id))));
-    items(&job["pausedScrapers"])
-        .for_each(|id| line(format!("a scraper is paused; start it with: aws amp update-scraper --scraper-id {}", text(id))));
-    let has_only_final_gaps =
-        gaps(job).next().is_some() && job["leftOut"][0].is_null() && items(&job["gaps"]).all(|gap| gap["cause"] != "restoring");
-    if (kind, state) == ("restore", "failed") && !has_only_final_gaps {
-        line("continue with `flotilla ctl backup resume [--skip-damaged]`, or give up with `flotilla ctl backup cancel`".to_owned());
-    }
-    out
+fn unreported_error<'a>(job: &'a Job, reported: &mut BTreeSet<String>) -> Option<&'a str> {
+    job.error.as_deref().filter(|error| job.state == JobState::Running && reported.insert((*error).to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::ctl::answer::tests::job;
 
     #[test]
     fn alternating_errors_are_reported_once() {
-        let jobs = ["shard 1", "shard 4", "shard 1", "shard 4"].map(|error| json!({"state": "running", "error": error}));
+        let jobs = ["shard 1", "shard 4", "shard 1", "shard 4"].map(|error| job("running", error));
         let mut reported = BTreeSet::new();
         let errors: Vec<&str> = jobs.iter().filter_map(|job| unreported_error(job, &mut reported)).collect();
         assert_eq!(errors, ["shard 1", "shard 4"]);
-        assert_eq!(unreported_error(&json!({"state": "failed", "error": "shard 5"}), &mut reported), None);
+        assert_eq!(unreported_error(&job("failed", "shard 5"), &mut reported), None);
     }
 }

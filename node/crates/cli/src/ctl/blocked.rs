@@ -1,5 +1,6 @@
 //! `flotilla ctl blocked-queries`: shows the list of a workspace, adds to it and removes from it.
 
+use super::answer::field;
 use super::{Caller, CtlError};
 use axum::http::Method;
 use base::client::escape;
@@ -34,8 +35,9 @@ pub(super) async fn ask(caller: &Caller, args: &BlockedArgs) -> Result<Value, Ct
     let path = path(&args.workspace);
     let current = caller.ask(Method::GET, &path, &[]).await?;
     let Some(pattern) = args.add.as_ref().or(args.remove.as_ref()) else { return Ok(current) };
-    let entries = current["blocked_queries"].as_array().into_iter().flatten();
-    let (same, mut rules): (Vec<Value>, Vec<Value>) = entries.cloned().partition(|rule| rule["pattern"] == *pattern);
+    // The entries stay JSON, so that the fields of a newer node are written back.
+    let entries: Vec<Value> = field(&current, "blocked_queries")?;
+    let (same, mut rules): (Vec<Value>, Vec<Value>) = entries.into_iter().partition(|rule| rule["pattern"] == *pattern);
     if args.add.is_some() {
         rules.push(json!({"pattern": pattern, "regex": args.regex, "reason": args.reason.as_deref().unwrap_or_default()}));
     } else if same.is_empty() {

@@ -2,7 +2,8 @@
 
 mod show;
 
-use super::session::{PAUSE, Session, body_of, duration, items, text};
+use super::answer::decode;
+use super::session::{PAUSE, Session, body_of, duration};
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
 use axum::http::Method;
@@ -13,6 +14,7 @@ use meta::retention::DAY_MS;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::time::Duration;
+use storage::cold::admin::{ColdStatus, Verification};
 use tokio::time::Instant;
 
 const SETTING: &str = "coldAfterDays";
@@ -65,32 +67,41 @@ fn days(text: &str) -> Result<Value, String> {
 
 pub(super) async fn run(args: &CtlArgs, ColdArgs { command }: &ColdArgs) -> Result<String, CtlError> {
     let caller = Caller::new(args)?;
-    let (data, show): (Value, fn(&Value) -> String) = match command {
+    let output = |data: Value, text: String| if args.json { data.to_string() } else { text };
+    let (text, data) = match command {
         ColdCommand::Status => {
-            let status = caller.ask(Method::GET, "cluster/cold", &[]).await?;
+            let data = caller.ask(Method::GET, "cluster/cold", &[]).await?;
+            let status = decode(&data)?;
             if has_problems(&status) {
-                writeln!(std::io::stdout().lock(), "{}", if args.json { status.to_string() } else { show::status(&status) })?;
+                writeln!(std::io::stdout().lock(), "{}", output(data, show::status(&status)))?;
                 return Err(CtlError::Refused("the cold tier has a problem, or its status is incomplete".to_owned()));
             }
-            (status, show::status)
+            (show::status(&status), data)
         }
-        ColdCommand::After { workspace, value } => (after(&caller, workspace, value.as_ref()).await?, show::after),
+        ColdCommand::After { workspace, value } => {
+            let days = after(&caller, workspace, value.as_ref()).await?;
+            (show::after(decode(&days)?), json!({SETTING: days}))
+        }
         ColdCommand::Verify { workspace, retry_for } => {
-            let report = verify(&Session { caller, retry_for: *retry_for }, workspace.as_deref()).await?;
+            let (report, data) = verify(&Session { caller, retry_for: *retry_for }, workspace.as_deref()).await?;
             if !is_whole(&report) {
                 if args.json {
-                    writeln!(std::io::stdout().lock(), "{report}")?;
+                    writeln!(std::io::stdout().lock(), "{data}")?;
                 }
                 return Err(CtlError::Refused(show::verification(&report)));
             }
-            (report, show::verification)
+            (show::verification(&report), data)
         }
         ColdCommand::Rewrite { workspace } => {
-            (caller.ask(Method::POST, &format!("cluster/workspaces/{}/cold/rewrite", escape(workspace)), &[]).await?, show::rewrite)
+            let data = caller.ask(Method::POST, &format!("cluster/workspaces/{}/cold/rewrite", escape(workspace)), &[]).await?;
+            (show::rewrite(&decode(&data)?), data)
         }
-        ColdCommand::Resume => (caller.ask(Method::POST, "cluster/cold/resume", &[]).await?, show::resumed),
+        ColdCommand::Resume => {
+            let data = caller.ask(Method::POST, "cluster/cold/resume", &[]).await?;
+            (show::resumed(&decode(&data)?), data)
+        }
     };
-    Ok(if args.json { data.to_string() } else { show(&data) })
+    Ok(output(data, text))
 }
 
 async fn after(caller: &Caller, workspace: &str, value: Option<&Value>) -> Result<Value, CtlError> {
@@ -100,45 +111,48 @@ async fn after(caller: &Caller, workspace: &str, value: Option<&Value>) -> Resul
     }
     let body = body_of(&caller.client.ask(Method::GET, &format!("{}/{path}", caller.url), &[], &caller.credentials).await?)?;
     let days = body["workspaceConfiguration"].get(SETTING);
-    days.map(|days| json!({SETTING: days})).ok_or_else(|| CtlError::Refused("this node runs a version without the cold tier".to_owned()))
+    days.cloned().ok_or_else(|| CtlError::Refused("this node runs a version without the cold tier".to_owned()))
 }
 
-/// Returns the last report: once the verification is done, or once errors have kept it from progressing for too long.
-async fn verify(session: &Session, workspace: Option<&str>) -> Result<Value, CtlError> {
+/// Returns the last report with its JSON: once the verification is done, or once errors have kept it from progressing for too long.
+async fn verify(session: &Session, workspace: Option<&str>) -> Result<(Verification, Value), CtlError> {
     if workspace == Some("") {
         return Err(CtlError::Refused("the workspace ID is empty".to_owned()));
     }
     let path = format!("cluster/cold/verify?workspace={}", escape(workspace.unwrap_or_default()));
-    let mut report = session.json(Method::POST, &path, &Value::Null).await?["data"].take();
-    let (path, bar, mut progressed_at) = (format!("{path}&startedMs={}", report["startedMs"]), ProgressBar::no_length(), Instant::now());
-    while report["isDone"] == false {
-        bar.set_length(report["objects"].as_u64().unwrap_or(0));
-        bar.set_position(report["verifiedObjects"].as_u64().unwrap_or(0));
-        let is_blocked = items(&report["errors"]).chain(items(&report["unansweredShards"])).next().is_some();
-        if is_blocked && progressed_at.elapsed() >= session.retry_for {
+    let ask = async |path: &str| {
+        let data = session.json(Method::POST, path, &Value::Null).await?["data"].take();
+        decode::<Verification>(&data).map(|report| (report, data))
+    };
+    let (mut report, mut data) = ask(&path).await?;
+    let (path, bar, mut progressed_at) = (format!("{path}&startedMs={}", report.started_ms), ProgressBar::no_length(), Instant::now());
+    while !report.is_done {
+        bar.set_length(report.objects);
+        bar.set_position(report.verified_objects);
+        if is_blocked(&report) && progressed_at.elapsed() >= session.retry_for {
             break;
         }
         tokio::time::sleep(PAUSE).await;
-        let newer = session.json(Method::POST, &path, &Value::Null).await?["data"].take();
-        if !is_blocked || newer["verifiedObjects"].as_u64() > report["verifiedObjects"].as_u64() {
+        let (newer, newer_data) = ask(&path).await?;
+        if !is_blocked(&report) || newer.verified_objects > report.verified_objects {
             progressed_at = Instant::now();
         }
-        report = newer;
+        (report, data) = (newer, newer_data);
     }
     bar.finish_and_clear();
-    Ok(report)
+    Ok((report, data))
 }
 
-fn has_problems(status: &Value) -> bool {
-    let of_workspaces = items(&status["workspaces"]).flat_map(|one| items(&one["damaged"]).chain(items(&one["unansweredShards"])));
-    items(&status["problems"]).chain(of_workspaces).next().is_some()
+fn has_problems(status: &ColdStatus) -> bool {
+    !status.problems.is_empty() || status.workspaces.iter().any(|one| !one.damaged.is_empty() || !one.unanswered_shards.is_empty())
 }
 
-fn is_whole(report: &Value) -> bool {
-    let has_none = |list: &str| report[list].as_array().is_some_and(Vec::is_empty);
-    report["isDone"] == true
-        && report["verifiedObjects"] == report["objects"]
-        && ["damaged", "errors", "unansweredShards"].into_iter().all(has_none)
+fn is_blocked(report: &Verification) -> bool {
+    !report.errors.is_empty() || !report.unanswered_shards.is_empty()
+}
+
+fn is_whole(report: &Verification) -> bool {
+    report.is_done && report.verified_objects == report.objects && report.damaged.is_empty() && !is_blocked(report)
 }
 
 /// Describes what resuming the removal would put at risk.
@@ -146,13 +160,13 @@ pub(super) async fn loss(caller: &Caller, ColdArgs { command }: &ColdArgs) -> Re
     if !matches!(command, ColdCommand::Resume) {
         return Ok(None);
     }
-    let status = caller.ask(Method::GET, "cluster/cold", &[]).await?;
-    Ok(status["removalPaused"].as_str().map(|pause| {
+    let status: ColdStatus = caller.get("cluster/cold").await?;
+    Ok(status.removal_paused.map(|pause| {
         format!(
             "Removal is paused because {}.\nThis cluster will delete the objects in the folder {} that it no longer needs. Any copy of the \
              cluster that still uses them loses those days.",
             show::pause_reason(pause),
-            text(&status["storeId"])
+            status.store_id.unwrap_or_default()
         )
     }))
 }
@@ -163,12 +177,13 @@ mod tests {
 
     #[test]
     fn a_verification_succeeds_only_if_everything_was_read_and_is_undamaged() {
-        let whole = json!({"isDone": true, "objects": 2, "verifiedObjects": 2, "damaged": [], "errors": [], "unansweredShards": [], "orphanCount": 1});
-        assert!(is_whole(&whole) && !is_whole(&Value::Null));
+        let whole = json!(Verification { is_done: true, objects: 2, verified_objects: 2, orphan_count: 1, ..Verification::default() });
+        let is_whole = |report: &Value| is_whole(&decode(report).unwrap());
+        assert!(is_whole(&whole));
         for (field, value) in [
             ("isDone", json!(false)),
             ("verifiedObjects", json!(1)),
-            ("damaged", json!([{}])),
+            ("damaged", json!([{"workspace": "w", "shard": 3, "day": "2026-01-01", "error": "missing"}])),
             ("errors", json!(["down"])),
             ("unansweredShards", json!([3])),
         ] {

@@ -2,14 +2,13 @@
 
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
-use super::session::{items, text};
 use super::versioned::Tag;
 use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, ingest_rules, recover, retention, rules};
 use crate::args::{CtlArgs, CtlCommand};
-use axum::http::Method;
+use api::http::answers::cluster::{Node, NodeState};
+use api::http::answers::status::Status;
 use base::client::escape;
 use rustix::process::{getpgrp, getpid};
-use serde_json::Value;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 const ANSWER_BYTES_MAX: u64 = 256;
@@ -59,7 +58,7 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let nodes = async || Caller::new(args)?.ask(Method::GET, "cluster/nodes", &[]).await;
+        let nodes = async || Caller::new(args)?.get::<Vec<Node>>("cluster/nodes").await;
         match &args.command {
             CtlCommand::Retention(command) => retention::loss(&Caller::new(args)?, command).await,
             CtlCommand::IngestRules(command) => ingest_rules::loss(&Caller::new(args)?, command).await,
@@ -67,7 +66,7 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
             CtlCommand::Apply(command) => apply::loss(args, command).await,
             CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,
             CtlCommand::Cold(command) => cold::loss(&Caller::new(args)?, command).await,
-            CtlCommand::ConfirmTime => Ok(jump_loss(&Caller::new(args)?.ask(Method::GET, "cluster/status", &[]).await?)),
+            CtlCommand::ConfirmTime => Ok(jump_loss(&Caller::new(args)?.get("cluster/status").await?)),
             CtlCommand::Drain { node, cancel: false } => Ok(drain_loss(&nodes().await?, node)),
             CtlCommand::Remove { node } => Ok(removal_loss(&nodes().await?, node)),
             CtlCommand::Rules(RulesArgs { workspace, command: RulesCommand::Delete { namespace, group } }) => {
@@ -81,43 +80,41 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
     })
 }
 
-fn jump_loss(status: &Value) -> Option<String> {
-    let warning = items(&status["warnings"]).map(text).find(|warning| warning.contains("confirm-time"))?;
+fn jump_loss(status: &Status) -> Option<String> {
+    let warning = status.warnings.iter().find(|warning| warning.contains("confirm-time"))?;
     Some(format!("WARNING: {warning}\nIf you confirm the new time, all samples and backups that have expired by it will be deleted."))
 }
 
-fn is_named(node: &Value, name: &str) -> bool {
-    node["name"] == name || name.parse::<u64>().is_ok_and(|id| node["id"] == id)
+fn is_named(node: &Node, name: &str) -> bool {
+    node.name == name || name.parse::<u64>().is_ok_and(|id| node.id == id)
 }
 
-fn drain_loss(nodes: &Value, name: &str) -> Option<String> {
-    let node = items(nodes).find(|node| is_named(node, name))?;
-    let left = items(nodes).filter(|other| other["state"] == "up" && !is_named(other, name)).count();
-    (left < 3 && node["replicas"] != 0).then(|| {
+fn drain_loss(nodes: &[Node], name: &str) -> Option<String> {
+    let node = nodes.iter().find(|node| is_named(node, name))?;
+    let left = nodes.iter().filter(|other| other.state == NodeState::Up && !is_named(other, name)).count();
+    (left < 3 && node.replicas != 0).then(|| {
         format!(
             "Without {}, the cluster has {left} running node(s). It will then have fewer than three copies of its data, and will not survive \
              the failure of a node. To avoid this, add a node first.",
-            text(&node["name"])
+            node.name
         )
     })
 }
 
 /// The cluster itself refuses to remove a node that holds replicas.
-fn removal_loss(nodes: &Value, name: &str) -> Option<String> {
-    let node = items(nodes).find(|node| is_named(node, name) && node["replicas"] == 0)?;
-    Some(format!("Node {} ({}) will be removed. Its data directory can never rejoin the cluster.", node["id"], text(&node["name"])))
+fn removal_loss(nodes: &[Node], name: &str) -> Option<String> {
+    let node = nodes.iter().find(|node| is_named(node, name) && node.replicas == 0)?;
+    Some(format!("Node {} ({}) will be removed. Its data directory can never rejoin the cluster.", node.id, node.name))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::ctl::answer::tests::node;
 
     #[test]
     fn a_drain_is_questioned_only_if_fewer_than_three_running_nodes_are_left() {
-        let nodes = |states: &[&str]| -> Value {
-            (1..).zip(states).map(|(id, state)| json!({"id": id, "name": format!("n{id}"), "state": state, "replicas": 4})).collect()
-        };
+        let nodes = |states: &[&str]| -> Vec<Node> { (1..).zip(states).map(|(id, state)| node(id, &format!("n{id}"), state, 4)).collect() };
         assert_eq!(drain_loss(&nodes(&["up"; 4]), "n1"), None);
         assert_eq!(drain_loss(&nodes(&["silent", "up", "up", "up"]), "1"), None);
         assert_eq!(drain_loss(&nodes(&["up"; 3]), "typo"), None);

@@ -1,5 +1,6 @@
 //! `flotilla ctl recover`: recovers a running cluster, or the data directory of its last node, from the permanent loss of nodes.
 
+use super::answer::decode;
 use super::{Caller, CtlError, text};
 use crate::args::CtlArgs;
 use axum::http::Method;
@@ -56,6 +57,5 @@ async fn ask(args: &CtlArgs, command: &RecoverArgs) -> Result<String, CtlError> 
     let mut query: Vec<(&str, String)> = command.lost.iter().map(|node| ("lost", node.clone())).collect();
     query.extend(command.accept_loss.then(|| ("acceptLoss", true.to_string())));
     let data = caller.ask(if command.accept_loss { Method::POST } else { Method::GET }, "cluster/recovery", &query).await?;
-    let report: Report = serde_json::from_value(data).map_err(|error| CtlError::Refused(format!("unexpected response: {error}")))?;
-    Ok(text(args, &report))
+    Ok(text(args, &decode::<Report>(&data)?))
 }

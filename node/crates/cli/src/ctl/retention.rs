@@ -1,14 +1,15 @@
 //! `flotilla ctl retention`: shows, sets and tries the retention rules of a workspace.
 
+use super::answer::field;
 use super::versioned::Tag;
 use super::{Caller, CtlError, read};
+use api::http::answers::rules::{RetentionEffect, RetentionRule};
 use axum::http::Method;
 use base::client::escape;
 use clap::Args;
 use meta::retention::DAY_MS;
 use model::time::parse_duration;
 use serde_json::{Value, json};
-use std::fmt::Write;
 
 /// Arguments of `flotilla ctl retention`.
 #[derive(Debug, Args)]
@@ -51,32 +52,37 @@ pub(super) async fn loss(caller: &Caller, args: &RetentionArgs) -> Result<Option
     }
     let workspace = &args.workspace;
     let with = |keep: &[String], dry_run| RetentionArgs { workspace: workspace.clone(), keep: keep.to_vec(), clear: false, dry_run };
-    let (new, old) = (show(&ask(caller, &with(&args.keep, true), &None).await?), ask(caller, &with(&[], false), &None).await?);
-    let replaced = if old["rules"][0].is_null() { String::new() } else { format!("\nThey replace these rules:\n{}", show(&old)) };
+    let new = effects(&field::<Vec<_>>(&ask(caller, &with(&args.keep, true), &None).await?, "rules")?);
+    let old: Vec<RetentionRule> = field(&ask(caller, &with(&[], false), &None).await?, "rules")?;
+    let replaced = if old.is_empty() { String::new() } else { format!("\nThey replace these rules:\n{}", rules(&old)) };
     Ok(Some(format!("These rules will delete samples of workspace {workspace} permanently, now and every day:\n{new}{replaced}")))
 }
 
 /// One line for each rule, and the examples of a dry run.
-pub(super) fn show(data: &Value) -> String {
-    let mut out = String::new();
-    for rule in data["rules"].as_array().into_iter().flatten() {
-        let state = match (rule["deletesBefore"].as_str(), rule["deletedBefore"].as_str()) {
-            (Some(before), _) => {
-                let more = if rule["hasMoreSeries"] == true { "more than " } else { "" };
-                format!("would delete the samples before {before} of {more}{} series", rule["series"])
-            }
-            (None, Some(before)) => format!("deleted before {before}"),
-            (None, None) => {
-                rule["notBefore"].as_str().map_or_else(|| "nothing deleted yet".to_owned(), |time| format!("pending until {time}"))
-            }
+pub(super) fn show(args: &RetentionArgs, data: &Value) -> Result<String, CtlError> {
+    let text = if args.dry_run { effects(&field::<Vec<_>>(data, "rules")?) } else { rules(&field::<Vec<_>>(data, "rules")?) };
+    Ok(if text.is_empty() { "no retention rules".to_owned() } else { text })
+}
+
+fn rules(rules: &[RetentionRule]) -> String {
+    let line = |rule: &RetentionRule| {
+        let state = match (&rule.deleted_before, &rule.not_before) {
+            (Some(before), _) => format!("deleted before {before}"),
+            (None, Some(time)) => format!("pending until {time}"),
+            (None, None) => "nothing deleted yet".to_owned(),
         };
-        let _ = writeln!(out, "keep {}d {}: {state}", rule["days"], rule["selector"].as_str().unwrap_or_default());
-        if let Some(note) = rule["note"].as_str() {
-            let _ = writeln!(out, "  note: {note}");
-        }
-        for example in rule["examples"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            let _ = writeln!(out, "  {example}");
-        }
+        format!("keep {}d {}: {state}", rule.days, rule.selector)
+    };
+    rules.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+fn effects(effects: &[RetentionEffect]) -> String {
+    let mut lines = Vec::new();
+    for RetentionEffect { selector, days, deletes_before, series, has_more_series, examples, note } in effects {
+        let more = if *has_more_series { "more than " } else { "" };
+        lines.push(format!("keep {days}d {selector}: would delete the samples before {deletes_before} of {more}{series} series"));
+        lines.extend(note.iter().map(|note| format!("  note: {note}")));
+        lines.extend(examples.iter().map(|example| format!("  {example}")));
     }
-    if out.is_empty() { "no retention rules".to_owned() } else { out.trim_end().to_owned() }
+    lines.join("\n")
 }

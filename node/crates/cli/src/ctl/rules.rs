@@ -2,8 +2,10 @@
 
 pub mod backfill;
 
+use super::answer::{decode, field};
 use super::show::aligned;
 use super::{Caller, CtlError, read};
+use api::http::answers::amp::{Namespace, Status};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, Response};
 use base::client::{ClientError, escape};
@@ -137,20 +139,23 @@ pub(super) async fn ask(caller: &Caller, RulesArgs { workspace, command }: &Rule
 async fn list(caller: &Caller, workspace: &str, namespace: Option<&String>) -> Result<Value, CtlError> {
     let mut query = vec![("exclude_alerts", "true".to_owned())];
     query.extend(namespace.map(|name| ("file%5B%5D", name.clone())));
-    let mut data = caller.ask(Method::GET, &format!("workspaces/{}/api/v1/rules", escape(workspace)), &query).await?;
+    let data = caller.ask(Method::GET, &format!("workspaces/{}/api/v1/rules", escape(workspace)), &query).await?;
     let (url, mut invalid) = (format!("{}/workspaces/{}/rulegroupsnamespaces", caller.url, escape(workspace)), Vec::new());
     let mut page_query = Vec::new();
     loop {
-        // A caller who may not list namespaces gets the groups alone.
         let response = caller.client.ask(Method::GET, &url, &page_query, &caller.credentials).await?;
+        // A caller who may not list namespaces gets the groups alone.
+        if !response.status().is_success() {
+            break;
+        }
         let page: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-        let stored = items(&page["ruleGroupsNamespaces"]).filter(|stored| namespace.is_none_or(|name| stored["name"] == *name));
-        let failed = stored.filter(|stored| stored["status"]["statusCode"] != "ACTIVE");
-        invalid.extend(failed.map(|stored| json!({"name": stored["name"], "reason": stored["status"]["statusReason"]})));
+        let mut failed: Vec<Namespace> = field(&page, "ruleGroupsNamespaces")?;
+        failed.retain(|stored| namespace.is_none_or(|name| stored.name == *name) && stored.status.status_code != Status::ACTIVE);
+        invalid.extend(failed.iter().map(|stored| json!({"name": stored.name, "reason": stored.status.status_reason})));
         let Some(token) = page["nextToken"].as_str() else { break };
         page_query = vec![("nextToken", token.to_owned())];
     }
-    Ok(json!({"groups": data["groups"].take(), "invalidNamespaces": invalid}))
+    Ok(json!({"groups": field::<Vec<Value>>(&data, "groups")?, "invalidNamespaces": invalid}))
 }
 
 /// Describes the rule groups that deleting a namespace or one of its groups would remove.
@@ -171,15 +176,15 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or("-")
 }
 
-pub(super) fn show(args: &RulesArgs, data: &Value) -> String {
-    match &args.command {
+pub(super) fn show(args: &RulesArgs, data: &Value) -> Result<String, CtlError> {
+    Ok(match &args.command {
         RulesCommand::List { .. } => show_list(data),
         RulesCommand::Load { .. } => items(&data["loaded"]).map(|name| format!("loaded namespace {name}")).collect::<Vec<_>>().join("\n"),
         RulesCommand::Delete { namespace, group: None } => format!("deleted namespace {namespace:?}"),
         RulesCommand::Delete { namespace, group: Some(group) } => format!("deleted group {group:?} of namespace {namespace:?}"),
-        RulesCommand::Backfill(_) => backfill::show(data),
+        RulesCommand::Backfill(_) => backfill::show(&decode(data)?),
         RulesCommand::Settings { .. } => serde_json::to_string_pretty(data).unwrap_or_default(),
-    }
+    })
 }
 
 fn show_list(data: &Value) -> String {

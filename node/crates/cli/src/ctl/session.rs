@@ -1,10 +1,12 @@
 //! Requests that are repeated while the server is unavailable, for commands that run unattended.
 
+use super::answer::field;
 use super::{Caller, CtlError, read};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, Response, StatusCode};
 use base::client::ClientError;
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fmt::Display;
 use std::io::Write;
@@ -53,12 +55,12 @@ impl Session {
         self.json(Method::GET, path, &Value::Null).await
     }
 
-    /// Returns `field` of all pages of a list in the AMP API. `path` must have a query string.
-    pub(super) async fn list(&self, path: &str, field: &str) -> Result<Vec<Value>, CtlError> {
+    /// Returns the field `name` of all pages of a list in the AMP API. `path` must have a query string.
+    pub(super) async fn list<T: DeserializeOwned>(&self, path: &str, name: &str) -> Result<Vec<T>, CtlError> {
         let (mut all, mut next) = (Vec::new(), path.to_owned());
         loop {
             let page = self.get(&next).await?;
-            all.extend(items(&page[field]).cloned());
+            all.extend(field::<Vec<T>>(&page, name)?);
             let Some(token) = page["nextToken"].as_str() else { return Ok(all) };
             next = format!("{path}&nextToken={}", base::client::escape(token));
         }
@@ -73,10 +75,6 @@ fn is_retriable(status: StatusCode) -> bool {
 pub(super) fn body_of(response: &Response<Bytes>) -> Result<Value, CtlError> {
     read(response)?;
     Ok(serde_json::from_slice(response.body()).unwrap_or_default())
-}
-
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 pub(super) fn text(value: &Value) -> &str {

@@ -1,66 +1,27 @@
 //! Answers of the cluster for people: tables and lines.
 
-use super::{health, ingest_rules};
+mod cluster;
+
+use super::alerts::show::table;
+use super::answer::{decode, field};
+use super::{CtlError, health, ingest_rules};
 use crate::args::{CtlCommand, OperatorCommand};
-use model::time::{DisplayDuration, format_time};
+use api::http::answers::amp;
+use api::http::answers::cluster::{ConfirmedTime, Workspace};
+use api::http::answers::status::Status;
 use serde_json::Value;
 use std::fmt::Write;
 
-/// What a column shows: a field of the row under its own name, or something made of the row.
-enum Column {
-    Field(&'static str),
-    Made(&'static str, fn(&Value) -> String),
-}
-
-use Column::{Field, Made};
-
-const NODES: &[Column] = &[
-    Field("id"),
-    Field("name"),
-    Field("zone"),
-    Field("state"),
-    Field("level"),
-    Field("replicas"),
-    Field("groupsMax"),
-    Field("preferredLeader"),
-    Made("diskFree", disk),
-    Field("httpAddress"),
-    Field("rpcAddress"),
-];
-
-const SHARDS: &[Column] = &[
-    Field("id"),
-    Field("workspace"),
-    Field("leader"),
-    Field("preferredLeader"),
-    Field("replicas"),
-    Field("version"),
-    Made("samples/s", |row| cell(&row["samplesPerSecond"])),
-    Field("series"),
-    Field("change"),
-];
-
-const OPERATORS: &[Column] =
-    &[Field("kind"), Made("of", subject), Field("reason"), Made("progress", progress), Made("since", |row| time(&row["began_ms"]))];
-
-const WORKSPACES: &[Column] = &[
-    Field("id"),
-    Field("alias"),
-    Field("shards"),
-    Made("since", |row| row["generations"].as_array().and_then(|all| all.last()).map_or_else(dash, |newest| time(&newest["from_ms"]))),
-    Made("generations", |row| row["generations"].as_array().map_or(0, Vec::len).to_string()),
-    Made("pending", pending),
-];
-
-const GENERATIONS: &[Column] = &[Field("generation"), Made("from", |row| time(&row["from_ms"])), Field("shards")];
-
 /// The answer to `command` as text.
-pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
-    match command {
-        CtlCommand::Status => status(data),
+pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlError> {
+    Ok(match command {
+        CtlCommand::Status => status(data)?,
         CtlCommand::Recover { .. } | CtlCommand::Certs { .. } | CtlCommand::Limits { .. } | CtlCommand::Windows { .. } => lines(data),
-        CtlCommand::BlockedQueries(_) => table(&[Field("pattern"), Field("regex"), Field("reason")], &data["blocked_queries"]),
-        CtlCommand::Retention(_) => super::retention::show(data),
+        CtlCommand::BlockedQueries(_) => {
+            let row = |query: &Value| ["pattern", "regex", "reason"].map(|name| cell(&query[name])).to_vec();
+            table(&["PATTERN", "REGEX", "REASON"], field::<Vec<Value>>(data, "blocked_queries")?.iter().map(row))
+        }
+        CtlCommand::Retention(command) => super::retention::show(command, data)?,
         CtlCommand::Alerts(_)
         | CtlCommand::Alertmanager(_)
         | CtlCommand::Backup(_)
@@ -72,13 +33,13 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Usage { .. } => usage(data),
         CtlCommand::IngestRules(rules) => ingest_rules::show(rules, data),
         CtlCommand::Otlp(_) => super::otlp::show(data),
-        CtlCommand::Rules(rules) => super::rules::show(rules, data),
-        CtlCommand::Nodes => table(NODES, data),
-        CtlCommand::Shards => table(SHARDS, data),
-        CtlCommand::Workspace { command: Some(_), .. } => format!("created workspace {}", super::session::text(&data["workspaceId"])),
-        CtlCommand::Workspace { id: None, .. } => table(WORKSPACES, data),
-        CtlCommand::Workspace { id: Some(_), .. } => workspace(data),
-        CtlCommand::Operator { command: None } => table(OPERATORS, data),
+        CtlCommand::Rules(rules) => super::rules::show(rules, data)?,
+        CtlCommand::Nodes => cluster::nodes(&decode::<Vec<_>>(data)?),
+        CtlCommand::Shards => cluster::shards(&decode::<Vec<_>>(data)?),
+        CtlCommand::Workspace { command: Some(_), .. } => format!("created workspace {}", decode::<amp::Workspace>(data)?.workspace_id),
+        CtlCommand::Workspace { id: None, .. } => cluster::workspaces(&decode::<Vec<_>>(data)?),
+        CtlCommand::Workspace { id: Some(_), .. } => cluster::workspace(&decode(data)?),
+        CtlCommand::Operator { command: None } => cluster::operators(&decode::<Vec<_>>(data)?),
         CtlCommand::Scale { cancel: true, .. } => "cancelled, unless the change was already committed".to_owned(),
         CtlCommand::Scale { .. } => {
             "started: `flotilla ctl workspaces` shows when the change is committed and when it takes effect".to_owned()
@@ -88,49 +49,30 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> String {
         CtlCommand::Cancel { .. } | CtlCommand::Operator { command: Some(OperatorCommand::Cancel { .. }) } => {
             "cancelling, unless the change has already completed".to_owned()
         }
-        CtlCommand::ConfirmTime if data["jumpMs"] == 0 => format!("nothing to confirm: cluster time is {}", cell(&data["time"])),
-        CtlCommand::ConfirmTime => format!("confirmed: cluster time is {}", cell(&data["time"])),
+        CtlCommand::ConfirmTime => {
+            let ConfirmedTime { time, jump_ms } = decode(data)?;
+            format!("{}: cluster time is {time}", if jump_ms == 0 { "nothing to confirm" } else { "confirmed" })
+        }
         CtlCommand::RotateKey { .. } => {
-            format!("done: the workspace has {} data keys, and new data is encrypted with the newest", cell(&data["keys"]))
+            format!("done: the workspace has {} data keys, and new data is encrypted with the newest", decode::<Workspace>(data)?.keys)
         }
         CtlCommand::RewrapKey { .. } => "done: `flotilla ctl status` shows which nodes may still store the old wrapping".to_owned(),
         CtlCommand::Drain { .. } | CtlCommand::Remove { .. } | CtlCommand::Leader { .. } => "done".to_owned(),
-    }
+    })
 }
 
 /// The summary, the fields of the status, then each problem and each warning on a line of its own.
-fn status(data: &Value) -> String {
+fn status(data: &Value) -> Result<String, CtlError> {
+    let status: Status = decode(data)?;
+    // The fields come from the JSON, so that those of a newer node are shown and those that an older one lacks are not.
     let mut fields = data.clone();
-    fields.as_object_mut().and_then(|fields| fields.remove("problems"));
-    let warnings = fields.as_object_mut().and_then(|fields| fields.remove("warnings")).unwrap_or_default();
-    let warnings = warnings.as_array().into_iter().flatten().map(|warning| format!("WARNING: {}", cell(warning)));
-    [health::summary(data), String::new(), lines(&fields)]
-        .into_iter()
-        .chain(health::problem_lines(data))
-        .chain(warnings)
-        .collect::<Vec<_>>()
-        .join("\n")
-}
-
-/// One workspace: what is set, its generations, its shards.
-fn workspace(data: &Value) -> String {
-    let limits = &data["limits"];
-    let duration = |name: &str| limits[name].as_i64().map_or_else(dash, |ms| DisplayDuration(ms).to_string());
-    let head = [
-        ["id".to_owned(), cell(&data["id"])],
-        ["alias".to_owned(), cell(&data["alias"])],
-        ["created".to_owned(), time(&data["createdMs"])],
-        ["retention".to_owned(), duration("retention_ms")],
-        ["late window".to_owned(), duration("late_window_ms")],
-        ["out-of-order window".to_owned(), duration("out_of_order_window_ms")],
-        ["pending".to_owned(), pending(data)],
-        ["data keys".to_owned(), cell(&data["keys"])],
-        ["newest key created".to_owned(), time(&data["keyMadeMs"])],
-        ["wrapped by".to_owned(), cell(&data["kmsKeyArn"])],
-    ];
-    let gaps = data["gaps"].as_array().into_iter().flatten().map(|gap| ["gap".to_owned(), cell(&gap["message"])]);
-    let head = aligned(&head.into_iter().chain(gaps).map(Vec::from).collect::<Vec<_>>());
-    format!("{head}\n\n{}\n\n{}", table(GENERATIONS, &data["generations"]), table(SHARDS, &data["allShards"]))
+    if let Some(fields) = fields.as_object_mut() {
+        fields.retain(|name, _| name != "problems" && name != "warnings");
+    }
+    let mut shown = vec![health::summary(&status), String::new(), lines(&fields)];
+    shown.extend(health::problem_lines(&status));
+    shown.extend(status.warnings.iter().map(|warning| format!("WARNING: {warning}")));
+    Ok(shown.join("\n"))
 }
 
 /// What a workspace took and holds: a line for each number.
@@ -156,76 +98,12 @@ fn dash() -> String {
     "-".to_owned()
 }
 
-fn time(ms: &Value) -> String {
-    match ms.as_i64() {
-        None => dash(),
-        Some(i64::MIN) => "the beginning".to_owned(),
-        Some(ms) => format_time(ms),
-    }
-}
-
-fn disk(row: &Value) -> String {
-    let Some(bytes) = row["freeBytes"].as_u64() else { return dash() };
-    let mark = if row["isShortOfRoom"] == true { " (short)" } else { "" };
-    format!("{:.1}GiB{mark}", bytes as f64 / f64::from(1 << 30))
-}
-
-fn subject(row: &Value) -> String {
-    match row["kind"].as_str() {
-        Some("drain") => format!("node {}", cell(&row["name"])),
-        Some("scale") => format!("workspace {}", cell(&row["workspace"])),
-        _ => format!("shard {}", cell(&row["shard"])),
-    }
-}
-
-fn progress(row: &Value) -> String {
-    match row["kind"].as_str() {
-        Some("drain") => match row["replicas"].as_u64() {
-            Some(0) => "drained".to_owned(),
-            _ => format!("{} replicas left", cell(&row["replicas"])),
-        },
-        Some("scale") => {
-            let (shards, from) = (cell(&row["shards"]), time(&row["from_ms"]));
-            format!("{shards} shards from {from}, {} of {} agree", cell(&row["accepted"]), cell(&row["needed"]))
-        }
-        _ => {
-            let mark = if row["is_cancelled"] == true { ", cancelling" } else { "" };
-            format!("store {} to {}{mark}", cell(&row["from"]), cell(&row["to"]))
-        }
-    }
-}
-
-fn pending(row: &Value) -> String {
-    let generation = &row["pending"];
-    let Some(shards) = generation["shards"].as_array() else { return dash() };
-    let accepted = row["acceptedBy"].as_array().map_or(0, Vec::len);
-    format!("{} shards from {}, {accepted} of {} agree", shards.len(), time(&generation["from_ms"]), cell(&row["shards"]))
-}
-
 pub(super) fn lines(data: &Value) -> String {
     let rows = data.as_object().into_iter().flatten().map(|(name, value)| [name.clone(), cell(value)]);
     aligned(&rows.map(Vec::from).collect::<Vec<_>>())
 }
 
-fn table(columns: &[Column], data: &Value) -> String {
-    let title = |column: &Column| match column {
-        Field(name) | Made(name, _) => header(name),
-    };
-    let shown = |row: &Value, column: &Column| match column {
-        Field(name) => cell(&row[*name]),
-        Made(_, make) => make(row),
-    };
-    let mut rows = vec![columns.iter().map(title).collect()];
-    rows.extend(data.as_array().into_iter().flatten().map(|row| columns.iter().map(|column| shown(row, column)).collect()));
-    aligned(&rows)
-}
-
-/// Turns a field's name into upper-case words: `httpAddress` becomes `HTTP ADDRESS`.
-fn header(name: &str) -> String {
-    name.chars().flat_map(|c| c.is_ascii_uppercase().then_some(' ').into_iter().chain([c.to_ascii_uppercase()])).collect()
-}
-
-/// One value in a table; of replicas and changes what tells them apart.
+/// One value in a table. An object with a `cause` is an unavailable replica.
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => dash(),
@@ -233,21 +111,9 @@ fn cell(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Array(items) if items.is_empty() => dash(),
         Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
-        Value::Object(fields) => match (fields.get("replica"), fields.get("store"), fields.get("reason")) {
-            (Some(_), Some(store), _) => {
-                let mark = if fields.get("is_lost") == Some(&Value::Bool(true)) {
-                    "(lost)"
-                } else if fields.get("role").and_then(Value::as_str) == Some("learner") {
-                    "(joining)"
-                } else {
-                    ""
-                };
-                format!("{store}{mark}")
-            }
-            (_, _, Some(reason)) => cell(reason),
-            _ if fields.contains_key("cause") => format!("shard {} on node {} ({})", value["shard"], value["node"], cell(&value["cause"])),
-            _ => value.to_string(),
-        },
+        Value::Object(fields) if fields.contains_key("cause") => {
+            format!("shard {} on node {} ({})", value["shard"], value["node"], cell(&value["cause"]))
+        }
         other => other.to_string(),
     }
 }
@@ -273,6 +139,10 @@ pub(super) fn aligned(rows: &[Vec<String>]) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    fn show(command: &CtlCommand, data: &Value) -> String {
+        super::show(command, data).unwrap()
+    }
 
     fn rows(shown: &str) -> Vec<Vec<String>> {
         shown.lines().map(|line| line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).map(str::to_owned).collect()).collect()
@@ -303,7 +173,7 @@ mod tests {
     fn workspaces_are_told_in_words_and_not_in_json() {
         let pending = json!({"generation": 2, "rev": 2, "from_ms": 1_000, "shards": [1, 2, 3, 8, 9, 10]});
         let generations = json!([{"generation": 1, "rev": 1, "from_ms": i64::MIN, "shards": [1, 2, 3]}]);
-        let default = json!({"id": "default", "shards": 3, "generations": generations, "pending": pending, "acceptedBy": [2]});
+        let default = json!({"id": "default", "shards": 3, "generations": generations, "pending": pending, "acceptedBy": [2], "keys": 0});
         let shown = show(&CtlCommand::Workspace { id: None, command: None }, &json!([default]));
         assert_eq!(
             rows(&shown),
@@ -314,7 +184,8 @@ mod tests {
         );
         let mut whole = default;
         whole["limits"] = json!({"retention_ms": 86_400_000, "late_window_ms": 3_600_000, "out_of_order_window_ms": 0});
-        whole["allShards"] = json!([{"id": 1, "workspace": "default", "leader": 2}]);
+        whole["allShards"] = json!([{"id": 1, "workspace": "default", "leader": 2, "replicas": [], "version": 1}]);
+        whole["createdMs"] = json!(0);
         let shown = show(&CtlCommand::Workspace { id: Some("default".to_owned()), command: None }, &whole);
         assert!(!shown.contains(['{', '"']), "{shown}");
         assert!(rows(&shown).contains(&vec!["retention".to_owned(), "1d".to_owned()]), "{shown}");
@@ -343,13 +214,15 @@ mod tests {
     #[test]
     fn operators_are_moves_drains_and_changes_of_shards() {
         let under_way = json!([
-            {"kind": "replicas", "shard": 7, "reason": "asked", "from": [2], "to": [4], "began_ms": 1_000, "is_cancelled": true},
+            {"kind": "replicas", "shard": 7, "add": [9], "remove": [8], "reason": "asked", "from": [2], "to": [4], "began_ms": 1_000, "is_cancelled": true},
             {"kind": "drain", "node": 3, "name": "n3", "replicas": 5},
-            {"kind": "scale", "workspace": "w", "shards": 6, "from_ms": 2_000, "accepted": 1, "needed": 3, "reason": "load", "began_ms": 1_000},
+            {"kind": "scale", "workspace": "w", "shards": 6, "from_ms": 2_000, "accepted": 1, "needed": 3, "reason": "load", "began_ms": 1_000, "decide_by_ms": 1_500},
+            {"kind": "added later", "reason": "asked"},
         ]);
         let shown = rows(&show(&CtlCommand::Operator { command: None }, &under_way));
         assert_eq!(shown[1], ["replicas", "shard 7", "asked", "store 2 to 4, cancelling", "1970-01-01T00:00:01.000Z"]);
         assert_eq!(shown[2], ["drain", "node n3", "-", "5 replicas left", "-"]);
         assert_eq!(shown[3][3], "6 shards from 1970-01-01T00:00:02.000Z, 1 of 3 agree");
+        assert_eq!(shown[4][0], "unknown");
     }
 }

@@ -1,11 +1,13 @@
 //! `flotilla ctl wait`: waits for the redundancy that a rolling restart needs.
 
-use super::session::{PAUSE, Progress, duration, items};
+use super::answer::decode;
+use super::session::{PAUSE, Progress, duration};
 use super::{Caller, CtlError, read};
 use crate::args::CtlArgs;
+use api::http::answers::status::Status;
 use axum::http::Method;
 use clap::{Args, ValueEnum};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -40,8 +42,13 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
             Ok(response) if response.status().is_client_error() => return read(&response),
             response => response.map_err(CtlError::from).and_then(|response| read(&response)),
         };
+        // An answer that cannot be read ends the command: it does not show that the node has stopped serving.
+        let status = match status {
+            Ok(data) => Ok(decode::<Status>(&data)?),
+            Err(error) => Err(error),
+        };
         let obstacle = match status {
-            Ok(status) if status["ready"] == true => {
+            Ok(status) if status.is_ready() => {
                 last_ready = Instant::now();
                 let Some(obstacle) = missing_redundancy(&status, wait.condition) else {
                     return Ok(message(&status, wait.condition).into());
@@ -51,7 +58,7 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
             _ if wait.condition == Condition::SafeToStop && last_ready.elapsed() >= UNREADY_TIMEOUT => {
                 return Ok("The node is not serving, so it can be stopped.".into());
             }
-            Ok(status) => format!("the node is not ready: {}", status["ready"]),
+            Ok(status) => format!("the node is not ready: {}", json!(status.ready)),
             Err(error) => error.to_string(),
         };
         if began.elapsed() >= wait.timeout {
@@ -62,14 +69,14 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
     }
 }
 
-fn message(status: &Value, condition: Condition) -> &'static str {
+fn message(status: &Status, condition: Condition) -> &'static str {
     // The status of an older node has only the replication target.
-    let by_target = if status["replicationTarget"].as_u64() >= Some(3) { "full" } else { "none" };
-    match (condition, status["redundancy"].as_str().unwrap_or(by_target)) {
+    let by_target = if status.replication_target >= 3 { "full" } else { "none" };
+    match (condition, status.redundancy.as_deref().unwrap_or(by_target)) {
         (Condition::Redundant, "full") => "The cluster has its full redundancy.",
         (Condition::Redundant, "none") => "All replicas are available, but the cluster has no redundancy.",
         (Condition::Redundant, _) => "All replicas are available, but redundancy is reduced.",
-        (Condition::SafeToStop, "reduced") if status["groupsHere"] != 0 && items(&status["unavailableReplicas"]).next().is_none() => {
+        (Condition::SafeToStop, "reduced") if status.groups_here != 0 && status.unavailable_replicas.is_empty() => {
             "The node can be stopped. Groups that have only two replicas are unavailable until it is back."
         }
         (Condition::SafeToStop, _) => "The node can be stopped.",
@@ -77,47 +84,47 @@ fn message(status: &Value, condition: Condition) -> &'static str {
 }
 
 /// Returns why the status of a ready node does not meet the condition.
-fn missing_redundancy(status: &Value, condition: Condition) -> Option<String> {
-    let number = |field: &str| status[field].as_u64().unwrap_or(0);
-    let below_target = number("groups").saturating_sub(number("groupsAtTarget"));
-    let unavailable = || items(&status["unavailableReplicas"]);
-    let are_all_local = unavailable().all(|replica| replica["node"] == status["node"]) && below_target <= unavailable().count() as u64;
-    let has = |kind: &str| items(&status["problems"]).any(|problem| problem["kind"] == kind);
+fn missing_redundancy(status: &Status, condition: Condition) -> Option<String> {
+    let (below_target, unavailable) = (status.groups_below_target(), &status.unavailable_replicas);
+    let are_all_local = unavailable.iter().all(|replica| replica.node == status.node) && below_target <= unavailable.len();
+    let has = |kind: &str| status.problems.iter().any(|problem| problem.kind == kind);
     // Two nodes never get a third replica, so waiting would only delay the restart.
-    let is_final = has("redundancy_reduced") && !has("under_replicated") && unavailable().next().is_none();
-    let is_harmless = condition == Condition::SafeToStop && (are_all_local || is_final || status["groupsHere"] == 0);
-    (below_target > 0 && !is_harmless).then(|| format!("{below_target} of {} Raft groups are under-replicated", number("groups")))
+    let is_final = has("redundancy_reduced") && !has("under_replicated") && unavailable.is_empty();
+    let is_harmless = condition == Condition::SafeToStop && (are_all_local || is_final || status.groups_here == 0);
+    (below_target > 0 && !is_harmless).then(|| format!("{below_target} of {} Raft groups are under-replicated", status.groups))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use api::http::answers::status::{Problem, UnavailableReplica};
 
     #[test]
     fn only_a_cluster_with_full_redundancy_is_told_so() {
-        let is_full = |status: Value| message(&status, Condition::Redundant).contains("full redundancy");
-        assert_eq!(["full", "reduced", "none"].map(|redundancy| is_full(json!({"redundancy": redundancy}))), [true, false, false]);
-        assert_eq!([3, 1].map(|target| is_full(json!({"replicationTarget": target}))), [true, false]);
+        let is_full = |status: Status| message(&status, Condition::Redundant).contains("full redundancy");
+        assert_eq!(
+            ["full", "reduced", "none"].map(|name| is_full(Status { redundancy: Some(name.into()), ..Status::default() })),
+            [true, false, false]
+        );
+        assert_eq!([3, 1].map(|target| is_full(Status { replication_target: target, ..Status::default() })), [true, false]);
     }
 
     #[test]
     fn a_restart_of_one_of_two_nodes_does_not_wait_for_a_third_replica() {
-        let mut status = json!({"node": 1, "groups": 4, "groupsAtTarget": 0, "groupsHere": 4, "redundancy": "reduced"});
-        status["problems"] = json!([{"kind": "redundancy_reduced"}, {"kind": "rules_paused"}]);
+        let mut status = Status { node: 1, groups: 4, groups_here: 4, redundancy: Some("reduced".into()), ..Status::default() };
+        status.problems = ["redundancy_reduced", "rules_paused"].map(|kind| Problem { kind: kind.into(), ..Problem::default() }).into();
         assert!(missing_redundancy(&status, Condition::Redundant).is_some());
         assert_eq!(missing_redundancy(&status, Condition::SafeToStop), None);
         assert!(message(&status, Condition::SafeToStop).contains("unavailable until it is back"));
-        status["problems"][1]["kind"] = json!("under_replicated");
+        status.problems[1].kind = "under_replicated".into();
         assert!(missing_redundancy(&status, Condition::SafeToStop).is_some());
     }
 
     #[test]
     fn a_node_may_stop_only_if_the_missing_replicas_are_its_own() {
-        let met = |at_target: u64, unavailable_on: &[u64], groups_here: u64| {
-            let unavailable: Vec<Value> = unavailable_on.iter().map(|node| json!({"node": node})).collect();
-            let status =
-                json!({"node": 1, "groups": 4, "groupsAtTarget": at_target, "groupsHere": groups_here, "unavailableReplicas": unavailable});
+        let met = |groups_at_target: usize, unavailable_on: &[u64], groups_here: usize| {
+            let unavailable_replicas = unavailable_on.iter().map(|&node| UnavailableReplica { node, ..Default::default() }).collect();
+            let status = Status { node: 1, groups: 4, groups_at_target, groups_here, unavailable_replicas, ..Status::default() };
             [Condition::Redundant, Condition::SafeToStop].map(|condition| missing_redundancy(&status, condition).is_none())
         };
         assert_eq!(met(4, &[], 4), [true, true]);

@@ -30,7 +30,7 @@ pub(super) async fn run(args: &CtlArgs, WorkspaceCommand::Create { id, alias }: 
     create(&Session { caller: Caller::new(args)?, retry_for: TIMEOUT }, id.as_deref(), alias.as_deref()).await
 }
 
-/// Creates a workspace, and returns its `workspaceId`, `arn` and `tags`.
+/// Creates a workspace, and returns it as [`api::http::answers::amp::Workspace`].
 pub(super) async fn create(session: &Session, id: Option<&str>, alias: Option<&str>) -> Result<Value, CtlError> {
     // With the token, a retried request does not create a second workspace.
     let token = format!("{:032x}", rand::RngExt::random::<u128>(&mut rand::rng()));

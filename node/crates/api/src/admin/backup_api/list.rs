@@ -2,15 +2,15 @@
 
 use crate::ApiHandle;
 use crate::admin::restore_api;
+use crate::http::answers::backup::{self as answers, BackedUpWorkspace, Backup, Contents, Summary};
 use backup::archive::Listed;
 use backup::expiry::Policy;
 use backup::{Manifest, jobs};
 use meta::backup::{BackupState, JobState, Task, Verification};
 use model::time::format_time;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-pub(super) fn shown(node: &ApiHandle, listed: &[Listed]) -> Value {
+pub(super) fn shown(node: &ApiHandle, listed: &[Listed]) -> Vec<Backup> {
     let (meta, own) = (node.meta().get(), node.cluster_id());
     let state = &meta.backup;
     let readable = || listed.iter().filter_map(|one| Some((one, one.manifest.as_ref().ok()?, damage(state, one).is_some())));
@@ -22,41 +22,45 @@ pub(super) fn shown(node: &ApiHandle, listed: &[Listed]) -> Value {
         manifest.workspaces.iter().for_each(|entry| holders.entry((&one.cluster, &entry.id)).or_default().push(&one.id));
     }
     let row = |one: &Listed| {
-        let mut row = match &one.manifest {
-            Err(error) => json!({"error": error.to_string()}),
+        let contents = match &one.manifest {
+            Err(error) => Contents::Unreadable { error: error.to_string() },
             Ok(manifest) => {
                 let ids = manifest.workspaces.iter().map(|entry| entry.id.as_str());
                 let is_only = |id: &&str| holders.get(&(one.cluster.as_str(), *id)).is_none_or(|all| all[..] == [one.id.as_str()]);
-                let mut row = contents(manifest);
-                row["onlyCopyOf"] = ids.filter(is_only).collect();
-                row
+                Contents::Readable(Box::new(summary(manifest, ids.filter(is_only).map(str::to_owned).collect())))
             }
         };
-        (row["id"], row["cluster"], row["isOwn"]) = (json!(one.id), json!(one.cluster), json!(one.cluster == own));
-        row["damage"] = json!(damage(state, one));
-        row["verification"] =
-            json!(verification(state, &one.id).map(|last| json!({"started": format_time(last.started_ms), "error": last.error})));
-        row["keptBecause"] = json!(plan.held.get(&one.id).map(ToString::to_string));
-        row
+        Backup {
+            id: one.id.clone(),
+            cluster: one.cluster.clone(),
+            is_own: one.cluster == own,
+            contents,
+            damage: damage(state, one),
+            verification: verification(state, &one.id)
+                .map(|last| answers::Verification { started: format_time(last.started_ms), error: last.error }),
+            kept_because: plan.held.get(&one.id).map(ToString::to_string),
+        }
     };
     listed.iter().map(row).collect()
 }
 
-fn contents(manifest: &Manifest) -> Value {
-    let workspaces = manifest.workspaces.iter().map(|one| json!({"id": one.id, "alias": one.alias, "samples": one.samples}));
-    json!({
-        "started": format_time(manifest.started_ms),
-        "finished": format_time(manifest.finished_ms),
-        "isScheduled": manifest.is_scheduled,
-        "isWholeCluster": manifest.identities.is_some(),
-        "isEncrypted": manifest.wrapped_key.is_some(),
-        "bytes": manifest.bytes,
-        "samples": manifest.samples,
-        "workspaces": workspaces.collect::<Vec<_>>(),
-        "gaps": manifest.workspaces.iter().flat_map(|one| restore_api::shown(&one.id, one.gaps.iter().copied())).collect::<Vec<_>>(),
-        "leftOut": manifest.left_out,
-        "withoutSilences": manifest.without_silences,
-    })
+fn summary(manifest: &Manifest, only_copy_of: Vec<String>) -> Summary {
+    let workspaces =
+        manifest.workspaces.iter().map(|one| BackedUpWorkspace { id: one.id.clone(), alias: one.alias.clone(), samples: one.samples });
+    Summary {
+        started: format_time(manifest.started_ms),
+        finished: format_time(manifest.finished_ms),
+        is_scheduled: manifest.is_scheduled,
+        is_whole_cluster: manifest.identities.is_some(),
+        is_encrypted: manifest.wrapped_key.is_some(),
+        bytes: manifest.bytes,
+        samples: manifest.samples,
+        workspaces: workspaces.collect(),
+        gaps: manifest.workspaces.iter().flat_map(|one| restore_api::shown(&one.id, one.gaps.iter().copied())).collect(),
+        left_out: manifest.left_out.clone(),
+        without_silences: manifest.without_silences.clone(),
+        only_copy_of,
+    }
 }
 
 fn damage(state: &BackupState, listed: &Listed) -> Option<String> {

@@ -1,15 +1,18 @@
-//! What `/cluster` tells, as JSON.
+//! What `/cluster` reports.
 
 use crate::ApiHandle;
 use crate::admin::health::{Observations, assess, current_leader};
+use crate::http::answers::Open;
+use crate::http::answers::cluster::{Node, NodeState, Operator, Scale, Shard, Workspace, WorkspaceDetails};
+use crate::http::answers::status::{Readiness, Status, UnavailableReplica};
 use cluster::availability::Overview;
 use control::loads;
 use meta::MetaState;
 use meta::placement::{held, led, redundancy_target};
-use meta::state::{GenerationRecord, ReplicaChange, ShardRecord, StoreRecord, WorkspaceRecord};
+use meta::state::{ReplicaChange, ShardRecord, StoreRecord, WorkspaceRecord};
 use model::ShardId;
 use proto::node::SeenLoad;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,140 +57,141 @@ impl Heard {
     }
 }
 
-pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Value {
+pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     let overview = Overview::of(node, meta);
-    let unavailable = overview.unavailable(meta).map(
-        |(record, replica, cause)| json!({"shard": record.shard, "replica": replica.replica, "node": replica.store, "cause": cause.name()}),
-    );
+    let unavailable = overview.unavailable(meta).map(|(record, replica, cause)| UnavailableReplica {
+        shard: record.shard,
+        replica: replica.replica,
+        node: replica.store,
+        cause: cause.name().to_owned(),
+    });
     let leader_of = |group: &raft::Group| current_leader(meta, &overview, group.shard(), group.status().leader.map(|(_, store)| store.0));
     let is_leaderless = |group: &&raft::Group| leader_of(group).is_none() && !meta.is_joining(group.shard(), group.status().replica);
     let leaderless: Vec<u64> = node.groups().list().iter().filter(is_leaderless).map(|group| group.shard().0).collect();
     let leader = node.groups().group(ShardId::META).as_ref().and_then(leader_of);
     let seen = Observations::of(node, meta, &overview);
     let assessment = assess(meta, &seen);
-    json!({
-        "verdict": assessment.verdict.name(),
-        "redundancy": assessment.redundancy,
-        "problems": assessment.problems_json(),
-        "clusterId": meta.cluster_id,
-        "revision": meta.revision,
-        "level": meta.level,
-        "node": node.store_id().0,
-        "metaLeader": leader,
-        "nodes": meta.stores.len(),
-        "silentNodes": seen.unreachable,
-        "workspaces": meta.workspaces.len(),
-        "nodesWithOldKeys": meta.stores.keys().filter(|store| meta.may_hold_old_keys(**store)).collect::<Vec<_>>(),
-        "shards": meta.shards.values().filter(|record| !record.is_control_group()).count(),
-        "replicationTarget": redundancy_target(meta),
-        "groups": meta.records().count(),
-        "groupsAtTarget": meta.records().count() - overview.groups_below_target(meta),
-        "unavailableReplicas": unavailable.collect::<Vec<_>>(),
-        "groupsHere": node.groups().list().len(),
-        "groupsWithoutLeaderHere": leaderless,
-        "changes": meta.changes.len(),
-        "warnings": seen.warnings,
-        "ready": seen.not_ready.map_or(json!(true), Value::from),
-    })
+    Status {
+        verdict: Some(assessment.verdict.name().to_owned()),
+        redundancy: Some(assessment.redundancy.to_owned()),
+        problems: assessment.shown_problems(),
+        cluster_id: meta.cluster_id.clone(),
+        revision: meta.revision,
+        level: meta.level,
+        node: node.store_id().0,
+        meta_leader: leader,
+        nodes: meta.stores.len(),
+        silent_nodes: seen.unreachable.into_iter().collect(),
+        workspaces: meta.workspaces.len(),
+        nodes_with_old_keys: meta.stores.keys().copied().filter(|store| meta.may_hold_old_keys(*store)).collect(),
+        shards: meta.shards.values().filter(|record| !record.is_control_group()).count(),
+        replication_target: redundancy_target(meta),
+        groups: meta.records().count(),
+        groups_at_target: meta.records().count() - overview.groups_below_target(meta),
+        unavailable_replicas: unavailable.collect(),
+        groups_here: node.groups().list().len(),
+        groups_without_leader_here: leaderless,
+        changes: meta.changes.len(),
+        warnings: seen.warnings,
+        ready: seen.not_ready.map_or(Readiness::Ready(true), Readiness::Missing),
+    }
 }
 
-pub(super) fn store(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> Value {
+pub(super) fn store(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> Node {
     let id = store.store_id;
     let state = match (store.is_draining, node.is_silent(id), held(meta, id)) {
-        (true, _, 0) => "drained",
-        (true, _, _) => "draining",
-        (false, true, _) => "silent",
-        (false, false, _) => "up",
+        (true, _, 0) => NodeState::Drained,
+        (true, _, _) => NodeState::Draining,
+        (false, true, _) => NodeState::Silent,
+        (false, false, _) => NodeState::Up,
     };
-    json!({
-        "id": id,
-        "name": store.report.name,
-        "zone": store.report.zone,
-        "state": state,
-        "silentSinceMs": meta.silent_since_ms.get(&id),
-        "level": store.report.level,
-        "replicas": held(meta, id),
-        "groupsMax": store.report.groups_max,
-        "preferredLeader": led(meta).get(&id).copied().unwrap_or(0),
-        "freeBytes": store.disk.map(|disk| disk.free_bytes),
-        "isShortOfRoom": store.disk.is_some_and(|disk| disk.is_short()),
-        "httpAddress": store.report.http_address,
-        "rpcAddress": store.report.rpc_address,
-    })
+    Node {
+        id,
+        name: store.report.name.clone(),
+        zone: store.report.zone.clone(),
+        state: Open::Known(state),
+        silent_since_ms: meta.silent_since_ms.get(&id).copied(),
+        level: store.report.level,
+        replicas: held(meta, id),
+        groups_max: store.report.groups_max,
+        preferred_leader: led(meta).get(&id).copied().unwrap_or(0),
+        free_bytes: store.disk.map(|disk| disk.free_bytes),
+        is_short_of_room: store.disk.is_some_and(|disk| disk.is_short()),
+        http_address: store.report.http_address.clone(),
+        rpc_address: store.report.rpc_address.clone(),
+    }
 }
 
-pub(super) fn shard(heard: &Heard, meta: &MetaState, record: &ShardRecord) -> Value {
-    let load = heard.loads.get(&record.shard);
-    json!({
-        "id": record.shard,
-        "workspace": if record.shard == ShardId::META.0 { "(meta)" } else if record.is_control_group() { "(control)" } else { record.workspace.as_str() },
-        "replicas": record.replicas,
-        "version": record.conf_ver,
-        "leader": heard.leaders.get(&record.shard).map(|(_, store)| store),
-        "preferredLeader": record.replicas.first().filter(|_| record.shard != ShardId::META.0).map(|r| r.store),
-        "change": meta.changes.get(&record.shard),
-        "samplesPerSecond": load.map(|load| load.samples_per_second.round()),
-        "series": load.map(|load| load.series),
-    })
+pub(super) fn shard(heard: &Heard, meta: &MetaState, record: &ShardRecord) -> Shard {
+    let (load, is_meta) = (heard.loads.get(&record.shard), record.shard == ShardId::META.0);
+    let workspace = match (is_meta, record.is_control_group()) {
+        (true, _) => "(meta)",
+        (false, true) => "(control)",
+        (false, false) => record.workspace.as_str(),
+    };
+    Shard {
+        id: record.shard,
+        workspace: workspace.to_owned(),
+        replicas: record.replicas.iter().map(Into::into).collect(),
+        version: record.conf_ver,
+        leader: heard.leaders.get(&record.shard).map(|(_, store)| *store),
+        preferred_leader: record.replicas.first().filter(|_| !is_meta).map(|r| r.store),
+        change: meta.changes.get(&record.shard).map(Into::into),
+        samples_per_second: load.map(|load| load.samples_per_second.round()),
+        series: load.map(|load| load.series),
+    }
 }
 
 /// Everything that is under way: changes of replicas, nodes that are being emptied, and numbers of shards that are about to change.
-pub(super) fn operators(meta: &MetaState) -> Value {
+pub(super) fn operators(meta: &MetaState) -> Vec<Operator> {
     let moves = meta.changes.values().map(|change| replica_change(meta, change));
-    let drains =
-        meta.stores.values().filter(|store| store.is_draining).map(
-            |store| json!({"kind": "drain", "node": store.store_id, "name": store.report.name, "replicas": held(meta, store.store_id)}),
-        );
+    let drains = meta.stores.values().filter(|store| store.is_draining).map(|store| Operator::Drain {
+        node: store.store_id,
+        name: store.report.name.clone(),
+        replicas: held(meta, store.store_id),
+    });
     let scales = meta.workspaces.values().filter_map(|workspace| {
         let pending = workspace.pending.as_ref()?;
-        Some(json!({
-            "kind": "scale",
-            "workspace": workspace.id,
-            "shards": pending.generation.shards.len(),
-            "from_ms": pending.generation.from_ms,
-            "accepted": pending.accepted.len(),
-            "needed": workspace.current_shards().len(),
-            "reason": pending.reason,
-            "began_ms": pending.began_ms,
-            "decide_by_ms": pending.decide_by_ms,
+        Some(Operator::Scale(Scale {
+            workspace: workspace.id.clone(),
+            shards: pending.generation.shards.len(),
+            from_ms: pending.generation.from_ms,
+            accepted: pending.accepted.len(),
+            needed: workspace.current_shards().len(),
+            reason: Open::Known(pending.reason),
+            began_ms: pending.began_ms,
+            decide_by_ms: pending.decide_by_ms,
         }))
     });
     moves.chain(drains).chain(scales).collect()
 }
 
-fn replica_change(meta: &MetaState, change: &ReplicaChange) -> Value {
+fn replica_change(meta: &MetaState, change: &ReplicaChange) -> Operator {
     let replicas = meta.record(ShardId(change.shard)).map_or(&[][..], |record| &record.replicas);
     let stores = |ids: &[u64]| replicas.iter().filter(|r| ids.contains(&r.replica)).map(|r| r.store).collect::<Vec<u64>>();
-    let mut told = json!(change);
-    told["kind"] = json!("replicas");
-    told["from"] = json!(stores(&change.remove));
-    told["to"] = json!(stores(&change.add));
-    told
+    Operator::Replicas { change: change.into(), from: stores(&change.remove), to: stores(&change.add) }
 }
 
-pub(super) fn workspace(workspace: &WorkspaceRecord) -> Value {
-    let generation = |g: &GenerationRecord| json!({"generation": g.generation, "rev": g.rev, "from_ms": g.from_ms, "shards": g.shards});
-    json!({
-        "id": workspace.id,
-        "alias": workspace.alias,
-        "shards": workspace.current_shards().len(),
-        "generations": workspace.generations.iter().map(generation).collect::<Vec<_>>(),
-        "pending": workspace.pending.as_ref().map(|pending| generation(&pending.generation)),
-        "acceptedBy": workspace.pending.as_ref().map(|pending| &pending.accepted),
-        "keys": workspace.key_count(),
-        "keyMadeMs": Some(workspace.key_made_ms()).filter(|_| workspace.wrapped_key.is_some()),
-        "kmsKeyArn": workspace.service.kms_key_arn,
-        "gaps": crate::admin::restore_api::shown(&workspace.id, workspace.service.all_gaps()),
-        "decideByMs": workspace.pending.as_ref().map(|pending| pending.decide_by_ms),
-    })
+pub(super) fn workspace(workspace: &WorkspaceRecord) -> Workspace {
+    let pending = workspace.pending.as_ref();
+    Workspace {
+        id: workspace.id.clone(),
+        alias: workspace.alias.clone(),
+        shards: workspace.current_shards().len(),
+        generations: workspace.generations.iter().map(Into::into).collect(),
+        pending: pending.map(|pending| (&pending.generation).into()),
+        accepted_by: pending.map(|pending| pending.accepted.clone()),
+        decide_by_ms: pending.map(|pending| pending.decide_by_ms),
+        keys: workspace.key_count(),
+        key_made_ms: Some(workspace.key_made_ms()).filter(|_| workspace.wrapped_key.is_some()),
+        kms_key_arn: workspace.service.kms_key_arn.clone(),
+        gaps: crate::admin::restore_api::shown(&workspace.id, workspace.service.all_gaps()),
+    }
 }
 
 /// The same with its limits and the shards of all its generations.
-pub(super) fn whole_workspace(heard: &Heard, meta: &MetaState, record: &WorkspaceRecord) -> Value {
+pub(super) fn whole_workspace(heard: &Heard, meta: &MetaState, record: &WorkspaceRecord) -> WorkspaceDetails {
     let shards = meta.shards.values().filter(|shard| shard.workspace == record.id);
-    let mut told = workspace(record);
-    told["createdMs"] = json!(record.created_ms);
-    told["limits"] = json!(record.limits);
-    told["allShards"] = shards.map(|record| shard(heard, meta, record)).collect();
-    told
+    let all_shards = shards.map(|record| shard(heard, meta, record)).collect();
+    WorkspaceDetails { workspace: workspace(record), created_ms: record.created_ms, limits: json!(record.limits), all_shards }
 }

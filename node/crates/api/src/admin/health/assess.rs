@@ -2,6 +2,7 @@
 
 use super::observe::Observations;
 use super::problem::{Activity, Kind, Problem, Verdict, counted, named};
+use crate::http::answers::status;
 use Activity::{ChangeSettings, EvaluateRules, Notify, Query, Write};
 use cluster::availability::Cause;
 use meta::MetaState;
@@ -64,12 +65,12 @@ const fn verdict(problems: &[Problem], is_down: bool) -> Verdict {
 
 impl Assessment {
     /// Returns the problems for operators.
-    pub(crate) fn problems_json(&self) -> Value {
+    pub(crate) fn shown_problems(&self) -> Vec<status::Problem> {
         let place = |problem: &Problem| match problem.workspaces.len() {
             count if count == self.workspace_count => "any workspace".to_owned(),
             _ => named("workspace", &problem.workspaces),
         };
-        self.problems.iter().map(|problem| problem.json(&place(problem))).collect()
+        self.problems.iter().map(|problem| problem.shown(&place(problem))).collect()
     }
 
     /// Returns the verdict on one workspace and the problems that affect it, one of each kind and without details.
@@ -86,7 +87,7 @@ impl Assessment {
         }
         json!({
             "verdict": verdict(&problems, problems.iter().any(|problem| problem.takes_down(id))).name(),
-            "problems": problems.iter().map(|problem| problem.json("this workspace")).collect::<Vec<_>>(),
+            "problems": problems.iter().map(|problem| problem.shown("this workspace")).collect::<Vec<_>>(),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The kinds of problems, what they keep users from doing, and their JSON form.
 
-use serde_json::{Value, json};
+use crate::http::answers::status;
 use std::collections::BTreeSet;
 
 /// The page that has the runbooks, in the form that the built-in alerts use.
@@ -151,22 +151,22 @@ impl Problem {
     }
 
     /// Returns the JSON form. `place` names the workspaces in a sentence.
-    pub(super) fn json(&self, place: &str) -> Value {
+    pub(super) fn shown(&self, place: &str) -> status::Problem {
         let verb = |activity: &Activity| match activity {
             Activity::Query if self.is_partial => "query some past samples".to_owned(),
             Activity::Notify => "be notified".to_owned(),
             other => other.name().replace('_', " "),
         };
         let verbs: Vec<String> = self.cannot.iter().map(verb).collect();
-        json!({
-            "kind": self.kind.name(),
-            "summary": self.summary,
-            "impact": (!verbs.is_empty()).then(|| format!("Users cannot {} in {place}.", join(&verbs, "or"))),
-            "cannot": self.cannot.iter().map(|activity| activity.name()).collect::<Vec<_>>(),
-            "workspaces": self.workspaces.iter().take(WORKSPACES_LISTED_MAX).collect::<Vec<_>>(),
-            "workspaceCount": self.workspaces.len(),
-            "runbook": format!("{RUNBOOKS}#{}", self.kind.anchor()),
-        })
+        status::Problem {
+            kind: self.kind.name().to_owned(),
+            summary: self.summary.clone(),
+            impact: (!verbs.is_empty()).then(|| format!("Users cannot {} in {place}.", join(&verbs, "or"))),
+            cannot: self.cannot.iter().map(|activity| activity.name().to_owned()).collect(),
+            workspaces: self.workspaces.iter().take(WORKSPACES_LISTED_MAX).cloned().collect(),
+            workspace_count: self.workspaces.len(),
+            runbook: format!("{RUNBOOKS}#{}", self.kind.anchor()),
+        }
     }
 }
 

@@ -50,7 +50,7 @@ fn sentences(problems: &Value) -> Vec<String> {
 }
 
 fn texts(assessment: &Assessment) -> Vec<String> {
-    sentences(&assessment.problems_json())
+    sentences(&json!(assessment.shown_problems()))
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn workspaces_without_their_key_are_down_and_listed_up_to_a_bound() {
         Observations { unavailable: locked.map(|replica| (replica.replica, Cause::MissingKey)).collect(), ..Observations::default() };
     let assessment = assess(&meta, &seen);
     assert_eq!(assessment.verdict, Verdict::Degraded);
-    let first = &assessment.problems_json()[0];
+    let first = &json!(assessment.shown_problems())[0];
     assert_eq!((first["workspaces"].as_array().unwrap().len(), &first["workspaceCount"]), (WORKSPACES_LISTED_MAX, &json!(30)));
     assert_eq!(first["cannot"], json!(["write", "query", "evaluate_rules"]));
     assert!(texts(&assessment)[0].ends_with("in workspaces w00, w01, w02, w03, w04 and 25 more."));
@@ -190,7 +190,7 @@ fn damage_stops_queries_only_if_no_replica_is_intact() {
     let (meta, damaged) = (cluster(3), Health { damaged_shards: vec![1], ..Health::default() });
     assert_eq!(texts(&assess(&meta, &reporting(&[2], &damaged))), ["Stored data is damaged on node disk-2."]);
     let assessment = assess(&meta, &reporting(&[1, 2, 3], &damaged));
-    assert_eq!((assessment.verdict, &assessment.problems_json()[0]["workspaces"]), (Verdict::Degraded, &json!(["default"])));
+    assert_eq!((assessment.verdict, &json!(assessment.shown_problems())[0]["workspaces"]), (Verdict::Degraded, &json!(["default"])));
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
     let fails = |meta: &MetaState, hours: i64, interval_hours: Option<u64>| {
         let backup_interval = interval_hours.map(|hours| Duration::from_secs(hours * 3600));
         let assessment = assess(meta, &Observations { now_ms: hours * HOUR_MS, backup_interval, ..Observations::default() });
-        assert!(!assessment.problems_json().to_string().contains("a secret"));
+        assert!(!json!(assessment.shown_problems()).to_string().contains("a secret"));
         assessment.verdict == Verdict::Degraded
     };
     let mut meta = cluster(1);

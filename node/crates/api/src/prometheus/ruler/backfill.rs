@@ -4,11 +4,12 @@ use super::{newest_workspace, success, unavailable};
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::amp::sources;
+use crate::http::answers::rules as answers;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
 use axum::response::{IntoResponse, Response};
-use rules::evaluator::backfill::{BackfillError, Batch, backfill};
+use rules::evaluator::backfill::{BackfillError, Backfilled, Batch, backfill};
 use rules::evaluator::definition;
 
 const SLOTS_DEFAULT: usize = 240;
@@ -39,8 +40,22 @@ pub(super) async fn answer(
     let start_ms = start_ms.max(now_ms.saturating_sub(workspace.record.limits.retention_ms));
     let batch = Batch { start_ms, end_ms: end_ms.max(0), slots_max, is_continued: params.get("continued") == "true" };
     match Box::pin(backfill(node.rules(), &workspace, (namespace, group), batch)).await {
-        Ok(done) => Ok(respond::json(success(done))),
+        Ok(done) => Ok(respond::json(success(shown(done)))),
         Err(error @ BackfillError::Unavailable { .. }) => Err(unavailable(error)),
         Err(error @ BackfillError::Rule { .. }) => Err(ApiError::new(ErrorType::Execution, error)),
+    }
+}
+
+fn shown(Backfilled { slots, samples, next_start_ms }: Backfilled) -> answers::Backfilled {
+    answers::Backfilled {
+        slots,
+        stored: samples.stored,
+        present: samples.present,
+        conflicting: samples.conflicting,
+        deduplicated: samples.deduplicated,
+        dropped: samples.dropped,
+        refused: samples.refused.into_iter().map(|(reason, count)| (reason.to_owned(), count)).collect(),
+        examples: samples.examples.into_iter().map(|(reason, example)| (reason.to_owned(), example)).collect(),
+        next_start_ms,
     }
 }

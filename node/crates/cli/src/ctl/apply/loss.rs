@@ -1,7 +1,8 @@
 //! What applying a file would delete.
 
-use super::{ALERTMANAGER_TAG, ApplyArgs, Manifest, Target, Workspace, find, roles};
+use super::{ApplyArgs, Manifest, Target, Workspace, find, roles};
 use crate::args::CtlArgs;
+use crate::ctl::answer::field;
 use crate::ctl::session::Session;
 use crate::ctl::{Caller, CtlError};
 
@@ -17,7 +18,7 @@ pub(in crate::ctl) async fn loss(args: &CtlArgs, apply: &ApplyArgs) -> Result<Op
         let deleted = deleted(&Target { session: &session, owner: &apply.owner, stored: &stored }, workspace).await?;
         lines.extend(deleted.iter().map(|what| format!("\n  workspace {name}: {what}")));
     }
-    let roles = roles::unlisted(&session.get("access").await?, &apply.owner, &manifest.roles);
+    let roles = roles::unlisted(&roles::stored(&session).await?, &apply.owner, &manifest.roles);
     lines.extend(roles.iter().map(|name| format!("\n  the role {name}")));
     Ok((!lines.is_empty()).then(|| format!("Applying {} will delete:{}", apply.file.display(), lines.concat())))
 }
@@ -25,12 +26,12 @@ pub(in crate::ctl) async fn loss(args: &CtlArgs, apply: &ApplyArgs) -> Result<Op
 async fn deleted(target: &Target<'_>, workspace: &Workspace) -> Result<Vec<String>, CtlError> {
     let mut deleted = Vec::new();
     if let Some(days) = workspace.configuration.get(RETENTION).and_then(serde_json::Value::as_i64) {
-        let current = target.session.get(&target.path("configuration")).await?["workspaceConfiguration"][RETENTION].as_i64();
-        if let Some(current) = current.filter(|current| *current > days) {
+        let current: i64 = field(&target.session.get(&target.path("configuration")).await?["workspaceConfiguration"], RETENTION)?;
+        if current > days {
             deleted.push(format!("all samples older than {days} days, because the retention falls from {current} days"));
         }
     }
-    if workspace.alertmanager.is_none() && target.stored["tags"][ALERTMANAGER_TAG] == target.owner {
+    if workspace.alertmanager.is_none() && target.owns_alertmanager() {
         deleted.push("the Alertmanager configuration".to_owned());
     }
     deleted.extend(target.unlisted_namespaces(&workspace.rules).await?.iter().map(|name| format!("the rule namespace {name}")));

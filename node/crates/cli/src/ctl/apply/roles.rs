@@ -1,6 +1,6 @@
 //! The roles of `flotilla ctl apply`.
 
-use super::{ApplyError, CtlError, OWNER_TAG, Session, at};
+use super::{ApplyError, CtlError, OWNER_TAG, Session, at, field, has_tag};
 use axum::http::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -17,10 +17,21 @@ pub(super) struct Role {
     pub(super) allow: BTreeMap<String, Vec<String>>,
 }
 
-/// Returns the roles in the response of `GET /access` that `owner` has applied earlier and that are missing from `roles`.
-pub(super) fn unlisted(directory: &Value, owner: &str, roles: &BTreeMap<String, Role>) -> Vec<String> {
-    let stored = directory["data"]["roles"].as_object().into_iter().flatten();
-    stored.filter(|(name, role)| role["tags"][OWNER_TAG] == owner && !roles.contains_key(*name)).map(|(name, _)| name.clone()).collect()
+/// The part of a role in `GET /access` that shows its owner.
+#[derive(Debug, Deserialize)]
+pub(super) struct StoredRole {
+    #[serde(default)]
+    tags: BTreeMap<String, String>,
+}
+
+pub(super) async fn stored(session: &Session) -> Result<BTreeMap<String, StoredRole>, CtlError> {
+    field(&session.get("access").await?["data"], "roles")
+}
+
+/// Returns the stored roles that `owner` has applied earlier and that are missing from `roles`.
+pub(super) fn unlisted(stored: &BTreeMap<String, StoredRole>, owner: &str, roles: &BTreeMap<String, Role>) -> Vec<String> {
+    let owned = stored.iter().filter(|(_, role)| has_tag(&role.tags, OWNER_TAG, owner)).map(|(name, _)| name);
+    owned.filter(|name| !roles.contains_key(*name)).cloned().collect()
 }
 
 /// Creates, updates and deletes the roles of `owner`. `arns` has every workspace that a role names.
@@ -28,13 +39,11 @@ pub(super) async fn apply(
     session: &Session,
     owner: &str,
     roles: &BTreeMap<String, Role>,
-    arns: &BTreeMap<&str, Value>,
+    arns: &BTreeMap<&str, &str>,
 ) -> Result<(), CtlError> {
     let command = async |name: &str, body: Value| session.json(Method::POST, &format!("access/{name}"), &body).await;
-    let directory = session.get("access").await?;
-    let stored = &directory["data"]["roles"];
-    let is_owned = |role: &Value| role["tags"][OWNER_TAG] == owner;
-    for name in unlisted(&directory, owner, roles) {
+    let stored = stored(session).await?;
+    for name in unlisted(&stored, owner, roles) {
         command("delete-role", json!({"name": name})).await.map_err(at(format!("role {name}")))?;
     }
     for (name, role) in roles {
@@ -44,7 +53,9 @@ pub(super) async fn apply(
         let applied = async {
             match stored.get(name) {
                 None => command("create-role", json!({"name": name, "trust": trust, "tags": {OWNER_TAG: owner}})).await?,
-                Some(role) if is_owned(role) => command("update-trust", json!({"role": name, "trust": trust})).await?,
+                Some(role) if has_tag(&role.tags, OWNER_TAG, owner) => {
+                    command("update-trust", json!({"role": name, "trust": trust})).await?
+                }
                 Some(_) => return Err(ApplyError::ForeignRole.into()),
             };
             command("put-inline-policy", json!({"holder": {"kind": "role", "name": name}, "name": POLICY, "document": document})).await

@@ -1,18 +1,36 @@
 //! A client of the Kubernetes API with the credentials of the pod's service account.
 
 use super::KubernetesError;
+use crate::ctl::answer::field;
 use crate::ctl::rules::in_file;
-use crate::ctl::session::{Session, body_of, items};
+use crate::ctl::session::{Session, body_of};
 use crate::ctl::{Caller, CtlError, TIMEOUT};
 use axum::http::{Method, StatusCode};
 use base::client::{Credentials, Trust, escape};
 use base::config::Address;
 use bytes::Bytes;
+use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const JSON: &str = "application/json";
+
+/// A PersistentVolumeClaim.
+#[derive(Deserialize)]
+pub(super) struct Claim {
+    pub(super) metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Metadata {
+    pub(super) name: String,
+    #[serde(default)]
+    pub(super) annotations: BTreeMap<String, String>,
+    pub(super) deletion_timestamp: Option<String>,
+}
 
 pub(super) struct Api {
     session: Session,
@@ -60,9 +78,9 @@ impl Api {
     }
 
     /// Returns all volume claims of the pod's namespace.
-    pub(super) async fn claims(&self) -> Result<Vec<Value>, CtlError> {
+    pub(super) async fn claims(&self) -> Result<Vec<Claim>, CtlError> {
         let list = self.get(&format!("api/v1/namespaces/{}/persistentvolumeclaims", self.namespace)).await?;
-        Ok(items(&list["items"]).cloned().collect())
+        field(&list, "items")
     }
 
     /// Sets an annotation of an object to `true`, if the object exists.

@@ -1,13 +1,16 @@
 //! `flotilla ctl rules backfill`: has the server backfill a group, batch by batch.
 
 use super::namespace_path;
+use crate::ctl::answer::decode;
 use crate::ctl::{Caller, CtlError, read};
+use api::http::answers::rules::Backfilled;
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use clap::Args;
 use model::Clock;
 use model::clock::SystemClock;
 use model::time::{TimeError, format_time, parse_duration, parse_time};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -40,13 +43,24 @@ fn time_or_age(text: &str) -> Result<i64, TimeError> {
     parse_time(text).or_else(|error| parse_duration(text).map(|age_ms| SystemClock::default().now_ms() - age_ms).map_err(|_| error))
 }
 
-/// Returns the totals of all batches.
+/// The sums of all batches.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Totals {
+    slots: i64,
+    stored: u64,
+    present: u64,
+    conflicting: u64,
+    refused: u64,
+    examples: BTreeMap<String, String>,
+}
+
+/// Returns the [`Totals`].
 pub(super) async fn run(caller: &Caller, workspace: &str, args: &BackfillArgs) -> Result<Value, CtlError> {
     let url = format!("{}/{}/{}/backfill", caller.url, namespace_path(workspace, &args.namespace), escape(&args.group));
     let (mut start_ms, end_ms) = (args.start, args.end.unwrap_or_else(|| SystemClock::default().now_ms()));
-    let (mut totals, mut examples) = (BTreeMap::<&str, u64>::new(), serde_json::Map::new());
+    let (mut totals, mut is_continued) = (Totals::default(), false);
     loop {
-        let (start, is_continued) = (format_time(start_ms), !totals.is_empty());
+        let start = format_time(start_ms);
         let query = [
             ("start", start.clone()),
             ("end", format_time(end_ms)),
@@ -55,38 +69,34 @@ pub(super) async fn run(caller: &Caller, workspace: &str, args: &BackfillArgs) -
         ];
         let resumable = |error| if is_continued { CtlError::Refused(format!("{error}\nresume with --start {start}")) } else { error };
         let done = batch(caller, &url, &query).await.map_err(resumable)?;
-        for field in ["slots", "stored", "present", "conflicting"] {
-            *totals.entry(field).or_default() += done[field].as_u64().unwrap_or(0);
-        }
-        let refused = done["refused"].as_object().into_iter().flatten().filter_map(|(_, samples)| samples.as_u64());
-        *totals.entry("refused").or_default() += refused.sum::<u64>();
-        examples.extend(done["examples"].as_object().cloned().unwrap_or_default());
-        let Some(next_ms) = done["nextStartMs"].as_i64() else { break };
-        start_ms = next_ms;
+        totals.slots += done.slots;
+        totals.stored += done.stored;
+        totals.present += done.present;
+        totals.conflicting += done.conflicting;
+        totals.refused += done.refused.values().sum::<u64>();
+        totals.examples.extend(done.examples);
+        let Some(next_ms) = done.next_start_ms else { break };
+        (start_ms, is_continued) = (next_ms, true);
         if std::io::stderr().is_terminal() {
             write!(std::io::stderr().lock(), "{}\r", format_time(start_ms))?;
         }
     }
-    let mut result = json!(totals);
-    result["examples"] = examples.into();
-    Ok(result)
+    Ok(json!(totals))
 }
 
-async fn batch(caller: &Caller, url: &str, query: &[(&str, String)]) -> Result<Value, CtlError> {
+async fn batch(caller: &Caller, url: &str, query: &[(&str, String)]) -> Result<Backfilled, CtlError> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let response = caller.client.ask(Method::POST, url, query, &caller.credentials).await?;
         if response.status() != StatusCode::SERVICE_UNAVAILABLE || Instant::now() > deadline {
-            return read(&response);
+            return decode(&read(&response)?);
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-pub(super) fn show(data: &Value) -> String {
-    let [slots, stored, present, conflicting, refused] = ["slots", "stored", "present", "conflicting", "refused"].map(|field| &data[field]);
+pub(super) fn show(Totals { slots, stored, present, conflicting, refused, examples }: &Totals) -> String {
     let counts = format!("{slots} slots: {stored} samples stored, {present} already present, {conflicting} conflicting, {refused} refused");
-    let examples =
-        data["examples"].as_object().into_iter().flatten().map(|(reason, example)| format!("{reason}: {}", super::text(example)));
+    let examples = examples.iter().map(|(reason, example)| format!("{reason}: {example}"));
     std::iter::once(counts).chain(examples).collect::<Vec<_>>().join("\n")
 }

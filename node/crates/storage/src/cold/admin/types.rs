@@ -1,11 +1,11 @@
-//! The results of the requests of operators.
+//! The results of the requests of operators. `flotilla ctl` reads them from older nodes too, so a new field needs a default.
 
 use meta::cold::Pause;
 use model::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// The state of the cold tier in the whole cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ColdStatus {
     /// Whether the answering node has `--cold.url`.
@@ -17,6 +17,7 @@ pub struct ColdStatus {
     /// The `--cold.after` that is in force. `None` if it is off.
     pub default_after_seconds: Option<i64>,
     /// Why no object is removed, if that is so.
+    #[serde(deserialize_with = "any_pause")]
     pub removal_paused: Option<Pause>,
     /// Shards that no longer exist and whose folders wait for removal.
     pub retired_shards: usize,
@@ -27,7 +28,7 @@ pub struct ColdStatus {
 }
 
 /// The days of one workspace. Each shard has its own object for a day.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkspaceStatus {
     /// Its ID.
@@ -81,7 +82,7 @@ pub struct DamagedDay {
 }
 
 /// The progress of a verification.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verification {
     /// When it started. Passing this value to [`verify`](super::verify) continues it, on any node.
@@ -107,7 +108,7 @@ pub struct Verification {
 }
 
 /// A rewrite that has been committed. [`WorkspaceStatus::objects_with_old_key`] shows its progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rewrite {
     /// The objects that are left to rewrite, in the shards that answered.
@@ -117,9 +118,15 @@ pub struct Rewrite {
 }
 
 /// The outcome of resuming the removal of objects.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Resumed {
     /// Why the removal was paused. `None` if it was not, and nothing has changed.
+    #[serde(deserialize_with = "any_pause")]
     pub was_paused: Option<Pause>,
+}
+
+/// Reads a cause that a newer node has added as [`Pause::Recovery`], so that it still counts as a pause.
+fn any_pause<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Pause>, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.map(|cause| if cause == "conflict" { Pause::Conflict } else { Pause::Recovery }))
 }

@@ -1,0 +1,119 @@
+//! The answer of `/cluster/status`.
+
+use serde::{Deserialize, Serialize};
+
+/// The cluster as one node sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    /// `healthy`, `degraded` or `down`. Older nodes send none.
+    pub verdict: Option<String>,
+    /// `full`, `reduced` or `none`. Older nodes send none.
+    pub redundancy: Option<String>,
+    /// The reasons for the verdict.
+    #[serde(default)]
+    pub problems: Vec<Problem>,
+    /// `None` until the cluster is bootstrapped.
+    pub cluster_id: Option<String>,
+    /// The revision of the meta state.
+    pub revision: u64,
+    /// The feature level of the cluster.
+    pub level: u32,
+    /// The ID of the answering node.
+    pub node: u64,
+    /// The node that leads the meta group.
+    pub meta_leader: Option<u64>,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// The unreachable nodes.
+    pub silent_nodes: Vec<u64>,
+    /// The number of workspaces.
+    pub workspaces: usize,
+    /// The nodes that may still store a replaced wrapping of a key.
+    pub nodes_with_old_keys: Vec<u64>,
+    /// The number of shards, without control groups.
+    pub shards: usize,
+    /// The replicas that a group should have.
+    pub replication_target: usize,
+    /// The number of Raft groups.
+    pub groups: usize,
+    /// The groups that have all their replicas available.
+    pub groups_at_target: usize,
+    /// The replicas that do not count toward the target.
+    #[serde(default)]
+    pub unavailable_replicas: Vec<UnavailableReplica>,
+    /// The groups that have a replica on the answering node.
+    pub groups_here: usize,
+    /// Those of them that know no leader.
+    pub groups_without_leader_here: Vec<u64>,
+    /// The replica changes in progress.
+    pub changes: usize,
+    /// Sentences for operators.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// Whether the answering node is ready.
+    pub ready: Readiness,
+}
+
+/// `true`, or why a node is not ready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Readiness {
+    /// Nodes send only `true`.
+    Ready(bool),
+    /// What is missing.
+    Missing(String),
+}
+
+impl Default for Readiness {
+    fn default() -> Self {
+        Self::Ready(false)
+    }
+}
+
+impl Status {
+    /// Returns whether the answering node is ready.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.ready == Readiness::Ready(true)
+    }
+
+    /// Returns the number of groups that lack replicas.
+    #[must_use]
+    pub const fn groups_below_target(&self) -> usize {
+        self.groups.saturating_sub(self.groups_at_target)
+    }
+}
+
+/// One reason why the cluster or a workspace is not healthy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Problem {
+    /// Such as `no_quorum`.
+    pub kind: String,
+    /// A sentence that says what is wrong.
+    pub summary: String,
+    /// A sentence that says what users cannot do.
+    pub impact: Option<String>,
+    /// The activities that fail.
+    pub cannot: Vec<String>,
+    /// The first of the affected workspaces.
+    pub workspaces: Vec<String>,
+    /// The number of affected workspaces.
+    pub workspace_count: usize,
+    /// The page and section of the runbook.
+    pub runbook: String,
+}
+
+/// A replica that cannot serve.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct UnavailableReplica {
+    /// Its group.
+    pub shard: u64,
+    /// Its ID.
+    pub replica: u64,
+    /// Its node.
+    pub node: u64,
+    /// Why it is unavailable.
+    pub cause: String,
+}
