@@ -39,6 +39,7 @@ const LAYERS: &[&str] = &[
     "backup",
     "collector",
     "api",
+    "cli",
     "node",
 ];
 const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "http_config", "alerting", "exchange"];
@@ -108,6 +109,7 @@ const TABLE: &[Row] = &[
         ],
         never: &[],
     },
+    Row { name: "cli", may_import: &["base", "meta", "storage", "control", "rules", "cost", "collector", "tool", "api"], never: &[] },
     Row { name: "node", may_import: LAYERS, never: &[] },
     Row {
         name: "sim",
