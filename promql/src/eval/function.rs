@@ -169,7 +169,7 @@ pub(crate) fn scalar(evaluator: &mut Evaluator<'_>, node: &Node, function: Funct
         Function::End => vec![seconds(end_ms); steps],
         Function::Step if end_ms == params.start_ms => vec![0.0; steps],
         Function::Step => vec![seconds(params.step_ms); steps],
-        Function::QueryRange => vec![seconds(end_ms - params.start_ms); steps],
+        Function::QueryRange => vec![seconds(end_ms.saturating_sub(params.start_ms)); steps],
         Function::MaxOf | Function::MinOf => {
             let (left, right) = (evaluator.scalar(args[0])?, evaluator.scalar(args[1])?);
             let choose = if function == Function::MaxOf { math::max } else { math::min };

@@ -158,7 +158,7 @@ impl Builder {
     }
 
     fn times(&self) -> QueryTimes {
-        QueryTimes { range_ms: self.params.end_ms - self.params.start_ms, step_ms: self.params.step_ms }
+        QueryTimes { range_ms: self.params.end_ms.saturating_sub(self.params.start_ms), step_ms: self.params.step_ms }
     }
 
     fn shift(&self, at: Option<At>, offset: &Duration) -> Result<TimeShift, PlanError> {
