@@ -7,8 +7,6 @@ pub mod rpc;
 #[cfg(test)]
 mod tests;
 
-pub use cli;
-
 /// The source that this binary was built from, as `build.rs` found it.
 const BUILD: api::prometheus::status::Build =
     api::prometheus::status::Build { revision: env!("SOURCE_REVISION"), date: env!("SOURCE_BUILD_DATE") };

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use base::config::Config;
 use base::config::settings::{ENV_PREFIX, SETTINGS};
 use clap::Parser;
-use node::cli::args::{Cli, Command};
+use cli::args::{Cli, Command};
 use serde_json::Value;
 
 fn root() -> PathBuf {

@@ -3,7 +3,7 @@
 use crate::local::{Up, eventually, free_ports, is_alive};
 use base::client::Trust;
 use base::config::Address;
-use node::cli::probe::{Target, check};
+use cli::probe::{Target, check};
 use rustix::process::{Signal, getpgid, kill_process};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
