@@ -4,7 +4,7 @@ use super::client::{parse_http, parse_tls};
 use super::email::{SmtpServer, smarthost};
 use super::error::{ConfigError, Findings};
 use super::section::Section;
-use http_config::{HttpConfig, Secret, TlsConfig};
+use http_config::{HttpConfig, Secret};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use yaml::{Kind, Node};

@@ -4,7 +4,7 @@ use super::email::Mail;
 use super::explain::Service;
 use super::response::Protocol;
 use super::sns::AwsSigning;
-use http_config::{HttpConfig, Secret};
+use http_config::{HttpConfig, Request};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;

@@ -24,7 +24,7 @@ pub(crate) fn failures(catalog: &Catalog) -> [(&'static str, &Failures); 2] {
 #[must_use]
 pub fn warnings(node: &ClusterHandle, meta: &MetaState) -> Vec<String> {
     let (catalog, config, mut lines) = (&meta.backup.catalog, &node.config().backup, Vec::new());
-    if config.location.is_none() {
+    if config.store.location.is_none() {
         return lines;
     }
     if catalog.is_last_good_lost {

@@ -22,7 +22,7 @@ impl Restoration<'_> {
     pub(super) async fn await_room(&self, day: &[Item]) -> Result<()> {
         let (node, bytes) = (&self.attempt.node, day.iter().map(|item| item.bytes).sum());
         let (config, mut noted) = (&node.config().cold, String::new());
-        while config.location.is_some() {
+        while config.store.location.is_some() {
             let meta = node.meta().get();
             let Some(short) = short_node(&meta, bytes, |store| node.is_silent(store)) else { break };
             let restored = meta.backup.running().map(|job| job.workspaces.clone()).unwrap_or_default();

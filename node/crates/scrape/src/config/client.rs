@@ -1,6 +1,6 @@
 //! Reads the settings of an HTTP client, which are keys of the job or discovery that uses it.
 
-use super::ConfigError;
+use super::error::{Cause, ConfigError};
 use super::reader::{Reader, text_lists, texts};
 use crate::http::{Authentication, HttpClient, OAuth2, Proxy, Tls, Value};
 use crate::job::tenant;

@@ -27,8 +27,8 @@ pub(super) struct Findings {
 /// This node's report; `None` without a store and without problems.
 pub(crate) fn own(node: &StorageHandle) -> Option<ColdConditions> {
     let (config, problems) = (&node.config().cold, node.cold().findings.problems.lock().clone());
-    (config.location.is_some() || !problems.is_empty()).then(|| ColdConditions {
-        has_store: config.location.is_some(),
+    (config.store.location.is_some() || !problems.is_empty()).then(|| ColdConditions {
+        has_store: config.store.location.is_some(),
         is_read_only: config.read_only,
         after_ms: config.after.map(millis),
         is_usable: store::last_check(node).is_some_and(|check| check.outcome.is_ok()),
