@@ -7,14 +7,17 @@
 #![allow(clippy::disallowed_methods, reason = "a sender has its own clock")]
 
 #[allow(dead_code, clippy::unwrap_used, reason = "shared with the tests")]
-#[path = "../tests/it/launcher.rs"]
+#[path = "../tests/it/support/launcher.rs"]
 mod launcher;
 #[allow(dead_code, clippy::unwrap_used, reason = "shared with the tests")]
-#[path = "../tests/it/local.rs"]
-mod local;
+#[path = "../tests/it/support/ports.rs"]
+mod ports;
 #[allow(dead_code, clippy::unwrap_used, reason = "shared with the tests")]
-#[path = "../tests/it/process.rs"]
+#[path = "../tests/it/support/process.rs"]
 mod process;
+#[allow(dead_code, reason = "shared with the tests")]
+#[path = "../tests/it/support/wait.rs"]
+mod wait;
 
 use launcher::Node;
 use prost::Message;
@@ -139,7 +142,7 @@ fn main() {
     let (series, scrapes) = (numbers.first().copied().unwrap_or(1_000_000), numbers.get(1).copied().unwrap_or(20).max(1));
     let mut out = std::io::stdout().lock();
     let folder = tempfile::tempdir().expect("a folder");
-    let port = local::free_ports(2);
+    let port = ports::free_ports(2);
     let (node, _) = start(folder.path(), port);
     let empty = node.resident_bytes("VmRSS");
     let (samples, per_series) = ((series * scrapes) as f64, |bytes: f64| bytes / series as f64);

@@ -1,18 +1,10 @@
 //! The audit log asked from outside: what it tells, what it never tells, after a node was lost and in a flood.
 
-use crate::access::{ROOT, Who, World, start};
-use crate::local::eventually;
+use crate::support::{Caller, ROOT, Up, Who, World, audit, eventually, eventually_async};
 use futures::future::join_all;
 use reqwest::{Method, StatusCode};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
-
-/// All records that fit, oldest first.
-pub(crate) async fn audit(world: &World, params: &str) -> Vec<Value> {
-    let (status, _, body) = world.ask(&Who::Root, Method::GET, &format!("/api/v1/audit?format=jsonl&{params}")).await;
-    assert_eq!(status, StatusCode::OK, "{body}");
-    body.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
 
 /// What each record tells: action, status, error. Who looks at the log is in it too, and left out.
 fn told(all: &[Value]) -> Vec<(String, u64, String)> {
@@ -25,22 +17,14 @@ fn told(all: &[Value]) -> Vec<(String, u64, String)> {
 
 /// The whole log once it has so many records: denials and reads are not waited for.
 async fn all_of(world: &World, count: usize) -> Vec<Value> {
-    let mut all = Vec::new();
-    for _ in 0..600 {
-        all = audit(world, "").await;
-        if told(&all).len() >= count {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-    all
+    eventually_async("the log has all records", || async { Some(audit(world, "").await).filter(|all| told(all).len() >= count) }).await
 }
 
 #[tokio::test]
 async fn every_call_of_the_control_plane_and_every_denial_is_told_by_every_node_without_secrets() {
     let dir = tempfile::tempdir().unwrap();
-    let up = start(3, &dir);
-    let nodes: Vec<World> = up.urls().into_iter().map(|url| World { client: crate::http::client(), url }).collect();
+    let up = Up::with_auth(3, &dir, &[]);
+    let nodes: Vec<World> = up.urls().into_iter().map(|url| World::at(&url)).collect();
     let workspace = nodes[0].workspace("hidden-alias").await;
     let reader = nodes[1].user("reader", &["aps:GetLabels"], json!("*")).await;
     let key = nodes[2].access("create-access-key", json!({"user": "reader"})).await;
@@ -104,8 +88,8 @@ async fn every_call_of_the_control_plane_and_every_denial_is_told_by_every_node_
 #[tokio::test]
 async fn a_change_that_was_answered_is_in_the_log_although_its_node_was_lost_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let up = start(3, &dir);
-    let nodes: Vec<World> = up.urls().into_iter().map(|url| World { client: crate::http::client(), url }).collect();
+    let up = Up::with_auth(3, &dir, &[]);
+    let nodes: Vec<World> = up.urls().into_iter().map(|url| World::at(&url)).collect();
     for (number, world) in nodes.iter().enumerate() {
         let workspace = world.workspace(&number.to_string()).await;
         let deleted = world.ask(&Who::Root, Method::DELETE, &format!("/workspaces/{workspace}")).await;
@@ -114,25 +98,14 @@ async fn a_change_that_was_answered_is_in_the_log_although_its_node_was_lost_at_
         assert_eq!(deleted.0, StatusCode::ACCEPTED, "{}", deleted.2);
         let other = &nodes[(number + 1) % 3];
         let resource = json!(format!("arn:aws:aps:us-east-1:000000000000:workspace/{workspace}"));
-        let mut found = Vec::new();
-        for _ in 0..200 {
-            let (status, _, body) = other.ask(&Who::Root, Method::GET, "/api/v1/audit?format=jsonl&action=aps:DeleteWorkspace").await;
-            if status == StatusCode::OK {
-                found = body.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect();
-                break;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
+        let path = "/api/v1/audit?format=jsonl&action=aps:DeleteWorkspace";
+        let log = Caller::root(&other.url).succeed(Method::GET, path, "").await.text();
+        let found: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(found.len(), number + 1, "each once: {found:?}");
         assert_eq!(found[number]["resource"], resource);
         let started = eventually("the node is there again", || Some(up.node_pid(number as u16 + 1)).filter(|again| *again != pid));
         assert_ne!(started, pid);
-        for _ in 0..300 {
-            if world.client.get(format!("{}/-/ready", world.url)).send().await.is_ok_and(|answer| answer.status() == StatusCode::OK) {
-                break;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
+        Caller::unpooled(&world.url).succeed(Method::GET, "/-/ready", "").await;
     }
 }
 
@@ -140,23 +113,18 @@ async fn a_change_that_was_answered_is_in_the_log_although_its_node_was_lost_at_
 async fn a_flood_of_denials_is_counted_in_few_records_and_hides_no_change() {
     const DENIED: usize = 3000;
     let dir = tempfile::tempdir().unwrap();
-    let up = start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let up = Up::with_auth(1, &dir, &[]);
+    let world = World::new(&up);
     world.workspace("own").await;
     for _ in 0..DENIED / 100 {
         let round = join_all((0..100).map(|_| world.ask(&Who::Nobody, Method::GET, "/api/v1/query?query=up"))).await;
         assert!(round.iter().all(|(status, ..)| *status == StatusCode::FORBIDDEN));
     }
     world.workspace("other").await;
-    let mut denials = Vec::new();
-    for _ in 0..300 {
-        denials = audit(&world, "decision=denied").await;
-        if denials.iter().map(|record| 1 + record["folded"].as_u64().unwrap_or(0)).sum::<u64>() >= DENIED as u64 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-    assert_eq!(denials.iter().map(|record| 1 + record["folded"].as_u64().unwrap_or(0)).sum::<u64>(), DENIED as u64, "none is lost");
+    let count = |denials: &[Value]| denials.iter().map(|record| 1 + record["folded"].as_u64().unwrap_or(0)).sum::<u64>();
+    let counted = || async { Some(audit(&world, "decision=denied").await).filter(|denials| count(denials) >= DENIED as u64) };
+    let denials = eventually_async("no denial is lost", counted).await;
+    assert_eq!(count(&denials), DENIED as u64);
     assert!(denials.len() < 400, "{} records", denials.len());
     assert_eq!(audit(&world, "action=aps:CreateWorkspace").await.len(), 2);
 }

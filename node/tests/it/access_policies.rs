@@ -1,9 +1,6 @@
 //! Policies hold on every route to a resource: secrets, namespaces, label scopes, the workspace `system`, and ceilings.
 
-use crate::access::{ROOT, Who, World, methods, path_of};
-use crate::access_series::caller;
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Secured, Who, caller_as, eventually_async, methods, now_ms, path_of, series};
 use api::routes::{self, WorkspaceSource};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,13 +11,6 @@ const DEFINITION: &str = "template_files:\n  t.tmpl: '{{ define \"t\" }}text{{ e
     receivers:\n  - name: unused\n    webhook_configs:\n    - url: http://127.0.0.1:1/hunter2\n      http_config:\n        \
     basic_auth: {username: u, password: hunter2}\n  - name: pager\n";
 
-struct Node {
-    up: Up,
-    world: World,
-    owner: Caller,
-    _dir: tempfile::TempDir,
-}
-
 fn allow(actions: &[&str]) -> Value {
     json!({"Effect": "Allow", "Action": actions, "Resource": "*"})
 }
@@ -29,40 +19,15 @@ fn scoped(action: &str, key: &str, selector: &str) -> Value {
     json!({"Effect": "Allow", "Action": action, "Resource": "*", "Condition": {"StringEquals": {key: selector}}})
 }
 
-async fn send(who: &Caller, method: Method, path: &str, body: &str) -> (StatusCode, String) {
-    let response = who.client.request(method, format!("{}{path}", who.urls[0])).body(body.to_owned()).send().await.unwrap();
-    (response.status(), response.text().await.unwrap())
-}
-
-async fn accepted(who: &Caller, method: Method, path: &str, body: &str) -> String {
-    let (status, text) = send(who, method, path, body).await;
-    assert!(status.is_success(), "{path}: {status} {text}");
-    text
-}
-
 async fn get(who: &Caller, path: &str) -> String {
-    accepted(who, Method::GET, path, "").await
+    who.send_once(Method::GET, path, "").await.success().text()
 }
 
-impl Node {
-    async fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-        let mut up = Up::start_with(1, &dir, &[&key, &secret, "--web.enable-admin-api"]);
-        up.wait_ready();
-        let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
-        let owner = caller(&up, &world.user("owner", &["aps:*"], json!("*")).await);
-        Self { up, world, owner, _dir: dir }
-    }
-
-    async fn user(&self, name: &str, statements: Value) -> Caller {
-        caller(&self.up, &self.world.user_with(name, statements).await)
-    }
-
+impl Secured {
     /// Stores a namespace whose alert always fires, and waits for the alert.
     async fn fire(&self, namespace: &str, expr: &str) {
         let group = format!("name: g\ninterval: 1s\nrules:\n- alert: from_{namespace}\n  expr: {expr}\n");
-        accepted(&self.owner, Method::POST, &format!("/config/v1/rules/{namespace}"), &group).await;
+        self.owner.send_once(Method::POST, &format!("/config/v1/rules/{namespace}"), &group).await.success();
         let alert = format!("from_{namespace}");
         eventually_async("the alert fires", async || get(&self.owner, "/api/v1/alerts").await.contains(&alert).then_some(())).await;
     }
@@ -75,7 +40,7 @@ async fn sweep(who: &Caller, is_wanted: impl Fn(&Method) -> bool, query: &str) -
         for method in methods(route).into_iter().filter(&is_wanted) {
             let path = path_of(route, "default").replace("/label/7/", "/label/team/");
             let body = if path.contains("retention-rules") { r#"{"rules":[{"selector":"m","days":1}]}"# } else { "[]" };
-            let (_, text) = send(who, method.clone(), &format!("{path}?{query}"), body).await;
+            let (_, text) = who.send_once(method.clone(), &format!("{path}?{query}"), body).await.with_text();
             let json: Value = serde_json::from_str(&text).unwrap_or_default();
             let data = STANDARD.decode(json["alertManagerDefinition"]["data"].as_str().unwrap_or("")).unwrap();
             responses.push((format!("{method} {path}"), text + &String::from_utf8(data).unwrap()));
@@ -88,22 +53,22 @@ fn showing<'a>(responses: &'a [(String, String)], text: &str) -> Vec<&'a str> {
     responses.iter().filter(|(_, body)| body.contains(text)).map(|(route, _)| route.as_str()).collect()
 }
 
-async fn check_secrets(node: &Node) {
-    accepted(&node.owner, Method::POST, "/mimir/api/v1/alerts", DEFINITION).await;
+async fn check_secrets(node: &Secured) {
+    node.owner.send_once(Method::POST, "/mimir/api/v1/alerts", DEFINITION).await.success();
     let who = node.world.user("viewer", &["aps:FormatQuery"], json!("*")).await;
     node.world.access("attach-policy", json!({"holder": {"kind": "user", "name": "viewer"}, "policy": "FlotillaReadOnlyAccess"})).await;
-    let viewer = caller(&node.up, &who);
+    let viewer = caller_as(&node.up, &who);
     let (seen, own) = (sweep(&viewer, Method::is_safe, "").await, sweep(&node.owner, Method::is_safe, "").await);
     assert_eq!((showing(&seen, "hunter2").len(), showing(&own, "hunter2").len()), (0, 2));
     assert_eq!(showing(&seen, "define").iter().filter(|route| !route.contains("openapi")).count(), 2, "templates stay");
     let hidden = get(&viewer, "/mimir/api/v1/alerts").await;
-    let (status, text) = send(&node.owner, Method::POST, "/mimir/api/v1/alerts", &hidden).await;
+    let (status, text) = node.owner.send_once(Method::POST, "/mimir/api/v1/alerts", &hidden).await.with_text();
     assert!(status == StatusCode::BAD_REQUEST && text.contains("placeholder"), "a copy cannot replace the secrets: {text}");
     let named = node.user("named", allow(&["aps:DescribeAlertManagerDefinition"])).await;
     assert_eq!(get(&named, "/mimir/api/v1/alerts").await, DEFINITION);
 }
 
-async fn check_namespaces(node: &Node) {
+async fn check_namespaces(node: &Secured) {
     node.fire("open", "vector(1)").await;
     node.fire("closed", "vector(1)").await;
     let deny = json!({"Effect": "Deny", "Action": "aps:*", "Resource": "arn:aws:aps:*:*:rulegroupsnamespace/default/closed"});
@@ -113,12 +78,12 @@ async fn check_namespaces(node: &Node) {
         assert!(text.contains("open") && !text.contains("closed"), "{list}: {text}");
     }
     for method in [Method::GET, Method::POST, Method::PUT, Method::DELETE] {
-        assert_eq!(send(&user, method, "/config/v1/rules/clos%65d", "").await.0, StatusCode::FORBIDDEN);
+        assert_eq!(user.send_once(method, "/config/v1/rules/clos%65d", "").await.status, StatusCode::FORBIDDEN);
     }
-    accepted(&user, Method::DELETE, "/config/v1/rules/open", "").await;
+    user.send_once(Method::DELETE, "/config/v1/rules/open", "").await.success();
 }
 
-async fn check_system(node: &Node) {
+async fn check_system(node: &Secured) {
     let forged = || vec![series(&[("__name__", "flotilla_raft_leader")], &[(now_ms(), 1.0)])];
     let (status, text) = node.owner.write(0, "/workspaces/system/api/v1/write", forged()).await;
     assert!(status == StatusCode::FORBIDDEN && text.contains("names the workspace system"), "{status} {text}");
@@ -131,7 +96,7 @@ async fn check_system(node: &Node) {
 
 #[tokio::test]
 async fn secrets_denied_namespaces_and_system_are_protected_on_every_route() {
-    let node = Node::start().await;
+    let node = Secured::start(&["--web.enable-admin-api"]).await;
     check_secrets(&node).await;
     check_namespaces(&node).await;
     check_system(&node).await;
@@ -139,10 +104,10 @@ async fn secrets_denied_namespaces_and_system_are_protected_on_every_route() {
 
 #[tokio::test]
 async fn a_label_scoped_user_with_every_other_permission_neither_sees_nor_changes_other_series() {
-    let node = Node::start().await;
+    let node = Secured::start(&["--web.enable-admin-api"]).await;
     let now = now_ms();
     let both = ["mine", "theirs"].map(|team| series(&[("__name__", "m"), ("team", team)], &[(now, 1.0)]));
-    assert_eq!(node.owner.write(0, "/api/v1/write", both.to_vec()).await.0, StatusCode::NO_CONTENT);
+    node.owner.store(0, both.to_vec()).await;
     node.fire("teams", "m").await;
     let data = ["aps:QueryMetrics", "aps:RemoteWrite"];
     let rest = json!({"Effect": "Allow", "NotAction": data, "Resource": "*"});
@@ -160,7 +125,7 @@ async fn a_label_scoped_user_with_every_other_permission_neither_sees_nor_change
             let alerts = json!([{"labels": {"alertname": "a", "team": team}}]).to_string();
             let line = json!({"metric": {"__name__": "old", "team": team}, "values": [1], "timestamps": [now - 1000]}).to_string();
             for (path, body) in [("/alertmanager/api/v2/alerts", alerts), ("/api/v1/import", line)] {
-                let (status, text) = send(who, Method::POST, path, &body).await;
+                let (status, text) = who.send_once(Method::POST, path, &body).await.with_text();
                 assert!(if expected { status.is_success() } else { status == StatusCode::FORBIDDEN }, "{path} {team}: {status} {text}");
             }
         }
@@ -185,11 +150,11 @@ async fn a_label_scoped_user_with_every_other_permission_neither_sees_nor_change
 
 #[tokio::test]
 async fn a_tenant_with_full_access_cannot_raise_a_ceiling() {
-    let node = Node::start().await;
+    let node = Secured::start(&["--web.enable-admin-api"]).await;
     let (tenant, operator) = (&node.owner, &node.user("operator", allow(&["flotilla:*Cluster"])).await);
     let ceilings = r#"{"max_series": 2, "retention_days": 30, "max_workspaces": 1}"#;
     eventually_async("the cluster has its level", async || {
-        send(operator, Method::PUT, "/cluster/ceilings", ceilings).await.0.is_success().then_some(())
+        operator.send_once(Method::PUT, "/cluster/ceilings", ceilings).await.status.is_success().then_some(())
     })
     .await;
     let id = node.world.workspace("tenant").await;
@@ -204,7 +169,7 @@ async fn a_tenant_with_full_access_cannot_raise_a_ceiling() {
         (Method::PUT, "/cluster/ceilings", "{}", 403, "flotilla:ChangeCluster"),
         (Method::PUT, &own, "{}", 403, "flotilla:ChangeCluster"),
     ] {
-        let (status, text) = send(tenant, method, path, body).await;
+        let (status, text) = tenant.send_once(method, path, body).await.with_text();
         assert!(status == expected && text.contains(cause), "{path} {body}: {status} {text}");
     }
     eventually_async("the series limit is enforced", async || {
@@ -212,19 +177,19 @@ async fn a_tenant_with_full_access_cannot_raise_a_ceiling() {
         (tenant.write(0, &format!("/workspaces/{id}/api/v1/write"), vec![new]).await.0 == StatusCode::BAD_REQUEST).then_some(())
     })
     .await;
-    assert_eq!(send(operator, Method::PUT, &own, r#"{"max_workspaces": 5}"#).await.0, StatusCode::BAD_REQUEST);
-    let shown: Value = serde_json::from_str(&accepted(operator, Method::PUT, &own, r#"{"max_series": 9}"#).await).unwrap();
+    assert_eq!(operator.send_once(Method::PUT, &own, r#"{"max_workspaces": 5}"#).await.status, StatusCode::BAD_REQUEST);
+    let shown: Value = operator.send_once(Method::PUT, &own, r#"{"max_series": 9}"#).await.success().json();
     assert_eq!(shown["data"], json!({"ceilings": {"max_series": 9}, "effective": {"max_series": 9, "retention_days": 30}}));
-    accepted(tenant, Method::PUT, &limits, r#"{"max_series": 9}"#).await;
+    tenant.send_once(Method::PUT, &limits, r#"{"max_series": 9}"#).await.success();
 }
 
 #[tokio::test]
 async fn a_command_spelled_with_underscores_takes_no_id_or_secret_from_the_caller() {
-    let node = Node::start().await;
+    let node = Secured::start(&["--web.enable-admin-api"]).await;
     let root = node.user("administrator", allow(&["flotilla:*"])).await;
-    let (status, text) = send(&root, Method::POST, "/access/add_session_key", "{}").await;
+    let (status, text) = root.send_once(Method::POST, "/access/add_session_key", "{}").await.with_text();
     assert!(status == StatusCode::BAD_REQUEST && text.contains("no such command"), "{text}");
     node.world.access("create_user", json!({"name": "spelled"})).await;
     let chosen = r#"{"name": "chosen", "id": "AIDAAAAAAAAAAAAAAAAAA", "tags": {}, "now_ms": 1}"#;
-    assert_eq!(send(&root, Method::POST, "/access/create_user", chosen).await.0, StatusCode::BAD_REQUEST);
+    assert_eq!(root.send_once(Method::POST, "/access/create_user", chosen).await.status, StatusCode::BAD_REQUEST);
 }

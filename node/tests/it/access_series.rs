@@ -1,12 +1,8 @@
 //! Who may touch some series only: what is read is cut down to them on every route, what is written must be of them.
 
-use crate::access::{ROOT, Who, World, methods, path_of, start};
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::support::{Shared, Up, Who, World, caller_as, methods, now_ms, path_of, remote_write, send_once, series};
 use api::routes::{self, Endpoint, PrometheusEndpoint, WorkspaceSource};
-use prost::Message;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, TimeSeries, WriteRequest};
-use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -16,14 +12,6 @@ const SEEN: [&str; 2] = ["{team=\"a\"}", "{team=~\"b|c\",env=\"dev\"}"];
 fn is_seen(labels: &[(&str, &str)]) -> bool {
     let value = |name: &str| labels.iter().find(|label| label.0 == name).map_or("", |label| label.1);
     value("team") == "a" || (["b", "c"].contains(&value("team")) && value("env") == "dev")
-}
-
-/// One who sends a token with everything.
-pub(crate) fn caller(up: &Up, who: &Who) -> Caller {
-    let Who::Token { token, .. } = who else { panic!("only tokens are sent with everything") };
-    let mut headers = HeaderMap::new();
-    headers.insert(AUTHORIZATION, HeaderValue::from_str(&format!("Bearer {token}")).unwrap());
-    Caller { client: crate::http::builder().default_headers(headers).build().unwrap(), urls: up.urls() }
 }
 
 /// Every series with an exemplar.
@@ -86,21 +74,19 @@ const QUERIES: &[&str] = &[
 #[tokio::test]
 async fn one_who_may_read_some_series_sees_on_every_route_what_a_workspace_without_the_others_shows() {
     let dir = tempfile::tempdir().unwrap();
-    let flags = ["--auth", &format!("--root-access-key={}", ROOT.0), &format!("--root-secret-key={}", ROOT.1)];
-    let mut up =
-        Up::start_with(3, &dir, &[&flags[..], &["--enable-feature=promql-experimental-functions", "--query.cache-min-time=0s"]].concat());
-    up.wait_ready();
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+
+    let up = Up::with_auth(3, &dir, &["--enable-feature=promql-experimental-functions", "--query.cache-min-time=0s"]);
+    let world = World::new(&up);
     let (all, part) = (world.workspace("all").await, world.workspace("part").await);
     let owner = world.user("owner", &["aps:*"], json!("*")).await;
     let reads = &["aps:QueryMetrics", "aps:GetSeries", "aps:GetLabels", "aps:QueryExemplars"];
     let reader = world.user_on_condition("reader", reads, json!({"StringEquals": {"aps:LabelMatchers": SEEN}})).await;
     for url in up.urls() {
         // Whoever lists workspaces has heard of the newest, and so of the reader.
-        let listed = World { client: crate::http::client(), url }.ask(&Who::Root, Method::GET, "/workspaces").await;
+        let listed = World::at(&url).ask(&Who::Root, Method::GET, "/workspaces").await;
         assert_eq!(listed.0, StatusCode::OK, "{}", listed.2);
     }
-    let (owner, reader) = (caller(&up, &owner), caller(&up, &reader));
+    let (owner, reader) = (caller_as(&up, &owner), caller_as(&up, &reader));
     let t = now_ms() / 1000 * 1000;
     let path = |workspace: &str, rest: &str| format!("/workspaces/{workspace}/api/v1/{rest}");
     assert_eq!(owner.write(0, &path(&all, "remote_write"), timeseries(t, |_| true)).await.0, StatusCode::NO_CONTENT);
@@ -138,10 +124,9 @@ async fn one_who_may_read_some_series_sees_on_every_route_what_a_workspace_witho
 
 #[tokio::test]
 async fn routes_that_cannot_be_cut_are_closed_to_whoever_may_touch_some_series_only() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
-    let workspace = world.workspace("own").await;
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
+    let workspace = shared.id.clone();
     let reader = world.user_on_condition("reader", &["aps:*"], json!({"StringEquals": {"aps:LabelMatchers": "{team=\"a\"}"}})).await;
     let writer = world.user_on_condition("writer", &["aps:*"], json!({"StringEquals": {"aps:RequiredLabels": "{team=\"a\"}"}})).await;
     let (mut open, mut closed) = (0, 0);
@@ -166,13 +151,12 @@ async fn routes_that_cannot_be_cut_are_closed_to_whoever_may_touch_some_series_o
 
 #[tokio::test]
 async fn one_who_must_write_certain_labels_writes_nothing_without_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
-    let workspace = world.workspace("own").await;
-    let owner = caller(&up, &world.user("owner", &["aps:*"], json!("*")).await);
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
+    let workspace = shared.id.clone();
+    let owner = caller_as(&shared, &world.user("owner", &["aps:*"], json!("*")).await);
     let required = json!({"StringEquals": {"aps:RequiredLabels": ["{team=\"a\"}", "{team=\"b\",env=~\"dev|test\"}"]}});
-    let writer = caller(&up, &world.user_on_condition("writer", &["aps:RemoteWrite"], required).await);
+    let writer = caller_as(&shared, &world.user_on_condition("writer", &["aps:RemoteWrite"], required).await);
     let (t, route) = (now_ms(), format!("/workspaces/{workspace}/api/v1/remote_write"));
     let one = |labels: &[(&str, &str)], value: f64| series(&[&[("__name__", "m")], labels].concat(), &[(t, value)]);
     let good = [one(&[("team", "a")], 1.0), one(&[("team", "b"), ("env", "test")], 1.0)];
@@ -193,10 +177,12 @@ async fn one_who_must_write_certain_labels_writes_nothing_without_them() {
         assert!(text.starts_with("not authorized to perform: aps:RemoteWrite for series {__name__=\"m\""), "{text}");
     }
     let metadata = vec![MetricMetadata { r#type: 1, metric_family_name: "m".to_owned(), help: "lies".to_owned(), unit: String::new() }];
-    let body = WriteRequest { timeseries: good.iter().map(later).collect(), metadata }.encode_to_vec();
-    let body = snap::raw::Encoder::new().compress_vec(&body).unwrap();
-    let request = writer.client.post(format!("{}{route}", up.urls()[0])).header("content-encoding", "snappy");
-    assert_eq!(request.header("content-type", "application/x-protobuf").body(body).send().await.unwrap().status(), StatusCode::NO_CONTENT);
+    send_once(remote_write(
+        writer.request(0, Method::POST, &route),
+        &WriteRequest { timeseries: good.iter().map(later).collect(), metadata },
+    ))
+    .await
+    .expect(204);
     let time = format!("{}.{:03}", (t + 1) / 1000, (t + 1) % 1000);
     let query = [("query", "sum by (team) (count_over_time(m[1m])) * 10 + sum by (team) (m)"), ("time", &time)];
     let found = owner.get(0, &format!("/workspaces/{workspace}/api/v1/query"), &query).await.1;

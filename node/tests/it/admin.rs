@@ -1,7 +1,6 @@
 //! Deletes as clients ask for them: through any node, seen by every node, also after all of them were killed.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Shared, Up, now_ms, series};
 use proto::prometheus::TimeSeries;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -32,11 +31,10 @@ async fn names(caller: &Caller, node: usize) -> Value {
 #[tokio::test]
 async fn c14_series_deleted_through_one_node_are_gone_on_every_node_and_come_back_with_new_samples() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--web.enable-admin-api=true"]);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &["--web.enable-admin-api=true"]);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
-    assert_eq!(caller.write(0, "/api/v1/write", many(t, 1.0)).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, many(t, 1.0)).await;
     for node in 0..3 {
         assert_eq!(count(&caller, node, "m", t).await, 300);
     }
@@ -53,7 +51,7 @@ async fn c14_series_deleted_through_one_node_are_gone_on_every_node_and_come_bac
     }
     // What was deleted may be written again, also at the very same times.
     let again = vec![series(&[("__name__", "m"), ("i", "1"), ("odd", "1")], &[(t - 50_000, 7.0), (t, 8.0)])];
-    assert_eq!(caller.write(0, "/api/v1/write", again.clone()).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, again.clone()).await;
     let cleaned = admin(&caller, 0, Method::POST, &format!("{ADMIN}/clean_tombstones"), &[]).await;
     assert_eq!(cleaned, (StatusCode::NO_CONTENT, Value::Null));
     for round in 0..2 {
@@ -73,19 +71,15 @@ async fn c14_series_deleted_through_one_node_are_gone_on_every_node_and_come_bac
 
 #[tokio::test]
 async fn admin_requests_are_refused_as_prometheus_refuses_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::node().await;
     for path in ["delete_series", "clean_tombstones"] {
-        let (status, body) = admin(&caller, 0, Method::POST, &format!("{ADMIN}/{path}"), &[("match[]", "m")]).await;
+        let (status, body) = admin(&shared.caller, 0, Method::POST, &format!("{ADMIN}/{path}"), &[("match[]", "m")]).await;
         let expected = json!({"status": "error", "errorType": "unavailable", "error": "admin APIs disabled"});
         assert_eq!((status, body), (StatusCode::SERVICE_UNAVAILABLE, expected));
     }
-    drop(up);
+
     let enabled = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &enabled, &["--web.enable-admin-api=true"]);
-    up.wait_ready();
+    let up = Up::ready(1, &enabled, &["--web.enable-admin-api=true"]);
     let caller = Caller::new(&up);
     let refused = [
         (vec![], "no match[] parameter provided"),

@@ -9,15 +9,14 @@ mod payloads;
 mod reference;
 mod transport;
 
-use crate::cluster::{eventually_async, now_ms};
-use crate::local::Up;
+use crate::support::{Caller, Up, ctl_text, eventually_async, http, now_ms};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use model::time::format_time;
 use parking_lot::Mutex;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::process::Command;
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Routes an alert to the path of the sink that its label `to` names, by default `ok`.
@@ -59,11 +58,9 @@ impl Sink {
                 _ => StatusCode::OK,
             }
         }
-        let (listener, requests) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Requests::default());
-        let url = format!("http://{}", listener.local_addr().unwrap());
+        let requests = Requests::default();
         let router = axum::Router::new().route("/{path}", axum::routing::post(receive)).with_state(Arc::clone(&requests));
-        tokio::spawn(axum::serve(listener, router).into_future());
-        Self { url, requests }
+        Self { url: http::serve(router).await, requests }
     }
 
     fn of(&self, alertname: &str) -> Vec<Received> {
@@ -80,36 +77,34 @@ impl Sink {
 }
 
 /// One node, as a client that repeats a request while the cluster is unavailable.
-pub(crate) struct Node(String);
+struct Node(Caller);
+
+impl Deref for Node {
+    type Target = Caller;
+
+    fn deref(&self) -> &Caller {
+        &self.0
+    }
+}
 
 impl Node {
-    pub(crate) fn of(up: &Up, index: usize) -> Self {
-        Self(up.urls()[index].clone())
-    }
-
-    /// Returns the status and the body, which is a string if it is not JSON.
-    pub(crate) async fn send(&self, method: Method, path: &str, body: String) -> (StatusCode, Value) {
-        eventually_async(path, || async {
-            let response =
-                crate::http::client().request(method.clone(), format!("{}{path}", self.0)).body(body.clone()).send().await.ok()?;
-            let (status, text) = (response.status(), response.text().await.ok()?);
-            (status != StatusCode::SERVICE_UNAVAILABLE).then(|| (status, serde_json::from_str(&text).unwrap_or(Value::String(text))))
-        })
-        .await
+    fn of(up: &Up, index: usize) -> Self {
+        Self(Caller::unpooled(&up.urls()[index]))
     }
 
     async fn post(&self, path: &str, body: Value) -> (StatusCode, Value) {
-        self.send(Method::POST, &format!("/alertmanager/api/v2/{path}"), body.to_string()).await
+        self.send(Method::POST, &format!("/alertmanager/api/v2/{path}"), body.to_string()).await.with_json()
     }
 
     async fn get(&self, path: &str) -> Value {
-        let (status, body) = self.send(Method::GET, &format!("/workspaces/default/alertmanager/api/v2/{path}"), String::new()).await;
+        let (status, body) = self.send(Method::GET, &format!("/workspaces/default/alertmanager/api/v2/{path}"), "").await.with_json();
         assert_eq!(status, StatusCode::OK, "{path}: {body}");
         body
     }
 
-    pub(crate) async fn load(&self, config: &str) {
-        let (status, body) = self.send(Method::POST, "/mimir/api/v1/alerts", alerting::alertmanager::definition::wrap(config, &[])).await;
+    async fn load(&self, config: &str) {
+        let (status, body) =
+            self.send(Method::POST, "/mimir/api/v1/alerts", alerting::alertmanager::definition::wrap(config, &[])).await.with_json();
         assert_eq!(status, StatusCode::CREATED, "{body}");
     }
 
@@ -118,7 +113,7 @@ impl Node {
         assert_eq!(status, StatusCode::OK, "{body}");
     }
 
-    pub(crate) async fn fire(&self, labels: Value) {
+    async fn fire(&self, labels: Value) {
         self.alert(labels, 3_600_000).await;
     }
 
@@ -138,11 +133,8 @@ impl Node {
         eventually_async(&path, || async { self.get(&path).await["events"].get(0).cloned() }).await
     }
 
-    /// Runs `flotilla ctl`, and returns its output or its error.
     fn ctl(&self, args: &[&str]) -> Result<String, String> {
-        let output = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "--url", &self.0]).args(args).output().unwrap();
-        let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+        ctl_text(self.url(), args)
     }
 }
 

@@ -1,9 +1,6 @@
 //! The audit records of changes: what they name, and that they outlive clients, nodes and the meta group's leader.
 
-use crate::access::{ROOT, Who, World, start};
-use crate::access_audit::audit;
-use crate::cluster::{eventually_async, now_ms};
-use crate::local::{Up, eventually};
+use crate::support::{ROOT, Up, Who, World, audit, eventually, eventually_async, now_ms};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use reqwest::{Method, StatusCode};
@@ -12,10 +9,6 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
-
-fn world(up: &Up) -> World {
-    World { client: crate::http::client(), url: up.urls()[0].clone() }
-}
 
 /// Sends the head of a request, and reads no response.
 fn send_head(up: &Up, line: &str, authorization: &str, length: usize) -> TcpStream {
@@ -91,10 +84,9 @@ async fn deletes_of_clients_that_disconnect_have_their_outcome(up: &Up, world: &
 #[tokio::test]
 async fn changes_are_recorded_with_their_targets_also_if_the_client_or_the_node_goes() {
     let dir = tempfile::tempdir().unwrap();
-    let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-    let mut up = Up::start_with(1, &dir, &["--auth", &key, &secret, "--web.enable-admin-api"]);
-    up.wait_ready();
-    let world = world(&up);
+
+    let mut up = Up::with_auth(1, &dir, &["--web.enable-admin-api"]);
+    let world = World::new(&up);
     records_name_command_target_and_key(&world).await;
     deletes_of_clients_that_disconnect_have_their_outcome(&up, &world).await;
 
@@ -107,7 +99,7 @@ async fn changes_are_recorded_with_their_targets_also_if_the_client_or_the_node_
     eventually_async("the second import has begun", || async { (imports().await.len() == 2).then_some(()) }).await;
     up.kill(1..=1);
     // A new client, because the old one has connections to the killed process.
-    let imports = audit(&self::world(&up), "action=aps:ImportSamples").await;
+    let imports = audit(&World::new(&up), "action=aps:ImportSamples").await;
     let outcome = |record: &Value| json!([record["who"]["principal"], record["status"], record["outcome"]]);
     let importer = "arn:aws:iam::000000000000:user/importer";
     let outcomes: Vec<Value> = imports.iter().map(outcome).collect();
@@ -117,8 +109,8 @@ async fn changes_are_recorded_with_their_targets_also_if_the_client_or_the_node_
 #[tokio::test]
 async fn a_change_runs_without_a_meta_leader_and_its_record_outlives_the_process() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = start(3, &dir);
-    let world = world(&up);
+    let mut up = Up::with_auth(3, &dir, &[]);
+    let world = World::new(&up);
     let others = [up.node_pid(2), up.node_pid(3)];
     others.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
     let answer = world.ask(&Who::Root, Method::POST, "/admin/queries/7/cancel").await;
@@ -129,7 +121,7 @@ async fn a_change_runs_without_a_meta_leader_and_its_record_outlives_the_process
     assert_eq!((answer.0, written), (StatusCode::NOT_FOUND, 1), "the handler has looked for the query: {}", answer.2);
     up.wait_back(1..=1);
     eventually("the journal is sent and removed", || (files() == 0).then_some(()));
-    let records = audit(&self::world(&up), "action=flotilla:CancelAnyQuery").await;
+    let records = audit(&World::new(&up), "action=flotilla:CancelAnyQuery").await;
     let found: Vec<Value> = records.iter().map(|record| json!([record["status"], record["target"], record["node"]])).collect();
     assert_eq!(found, [json!([404, {"query": "7"}, "node-1"])]);
 }
@@ -137,9 +129,8 @@ async fn a_change_runs_without_a_meta_leader_and_its_record_outlives_the_process
 #[tokio::test]
 async fn records_expire_after_the_configured_retention() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--audit.retention=3s"]);
-    up.wait_ready();
-    let world = world(&up);
+    let up = Up::ready(1, &dir, &["--audit.retention=3s"]);
+    let world = World::new(&up);
     let began_ms = now_ms();
     world.workspace("own").await;
     let is_gone = || async { audit(&world, "action=aps:CreateWorkspace").await.is_empty().then_some(()) };

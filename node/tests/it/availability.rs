@@ -1,11 +1,6 @@
 //! Replicas that do not run: they are repaired, reported or replaced.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::formats::set_format;
-use crate::image::replicas;
-use crate::integrity::metric;
-use crate::local::{Up, eventually};
-use crate::members::{ctl, id_of, wait_placed};
+use crate::support::{Caller, Up, ctl, eventually, eventually_async, id_of, metric, now_ms, replicas, series, set_format, wait_placed};
 use model::ReplicaId;
 use model::seal::Seal;
 use raft::{LogEngine, LogOp, RocksEngine, RocksOptions};

@@ -1,78 +1,62 @@
 //! Backups and restores, as an operator makes them.
 
-pub(crate) mod bucket;
 mod clouds;
 mod cold;
 mod disaster;
 mod faults;
 mod pages;
 mod restores;
-pub(crate) mod s3;
+mod s3;
 mod store;
 
-use crate::cluster::{eventually_async, now_ms};
-use crate::local::{Up, eventually};
+use crate::support::{AS_ROOT, Caller, DAY_MS, NEEDLES, Up, backup_job, compress, ctl, eventually, files, now_ms, remote_write, send};
 use exchange::chunk::{Encoder, Samples};
 use exchange::frame::{frames, write_series};
-use prost::Message;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fs;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use tempfile::TempDir;
-
-const DAY_MS: i64 = 86_400_000;
-const ROOT: (&str, &str) = ("root-key", "root-secret");
-/// The metric and the label value of the history. No other text of the product has these words.
-const NEEDLES: [&str; 2] = ["quixotic_metric", "narwhal"];
 
 /// Samples by series, as timestamps and bits. A histogram stands as the bits of its sum.
 type Contents = BTreeMap<String, BTreeMap<i64, u64>>;
 
 /// A cluster with access control, and its root user.
-struct Site {
+struct BackupCluster {
     up: Up,
     operator: Operator,
     _dir: TempDir,
 }
 
 #[derive(Clone)]
-struct Operator(String);
+struct Operator(Caller);
 
-impl Site {
+impl Deref for Operator {
+    type Target = Caller;
+
+    fn deref(&self) -> &Caller {
+        &self.0
+    }
+}
+
+impl BackupCluster {
     fn start(nodes: u16, flags: &[String]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let keys = [format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1)];
-        let common = ["--auth", "--root-may-write", "--web.enable-admin-api", "--self-metrics.interval=0"];
-        let flags: Vec<&str> = keys.iter().chain(flags).map(String::as_str).chain(common).collect();
-        let mut up = Up::start_with(nodes, &dir, &flags);
-        up.wait_ready();
-        Self { operator: Operator(up.urls()[0].clone()), up, _dir: dir }
+        let common = ["--root-may-write", "--web.enable-admin-api", "--self-metrics.interval=0"];
+        let flags: Vec<&str> = flags.iter().map(String::as_str).chain(common).collect();
+        let up = Up::with_auth(nodes, &dir, &flags);
+        Self { operator: Operator(Caller::root(&up.urls()[0])), up, _dir: dir }
     }
 }
 
 impl Operator {
-    fn run_ctl(&self, args: &str) -> std::process::Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flotilla"));
-        command.args(["ctl", "--json", "--url", &self.0, "--user", &format!("{}:{}", ROOT.0, ROOT.1)]).args(args.split(' '));
-        command.output().unwrap()
-    }
-
     fn ctl(&self, args: &str) -> Result<Value, String> {
-        let out = self.run_ctl(args);
-        if out.status.success() { Ok(serde_json::from_slice(&out.stdout).unwrap()) } else { Err(String::from_utf8(out.stderr).unwrap()) }
+        ctl(self.url(), &[AS_ROOT].into_iter().chain(args.split(' ')).collect::<Vec<_>>())
     }
 
-    /// Runs a job that must succeed. A cluster that cannot start it now is asked again.
     fn job(&self, args: &str) -> Value {
-        let is_passing =
-            |error: &str| ["no leader", "unavailable", "upgraded", "bootstrapping", "clock"].iter().any(|text| error.contains(text));
-        eventually(args, || match self.ctl(&format!("backup {args} --wait")) {
-            Err(error) if is_passing(&error) && !error.contains(": failed") => None,
-            ended => Some(ended.unwrap()),
-        })
+        backup_job(self.url(), args)
     }
 
     /// Waits for the newest job to satisfy `is_reached`.
@@ -80,38 +64,16 @@ impl Operator {
         eventually(what, || self.ctl("backup status").ok()?.as_array()?.last().cloned().filter(&is_reached))
     }
 
-    async fn once(&self, method: Method, path: &str, body: Vec<u8>) -> Option<(StatusCode, Vec<u8>)> {
-        let mut request = crate::http::client().request(method, format!("{}{path}", self.0)).basic_auth(ROOT.0, Some(ROOT.1));
-        if path.ends_with("/write") || path.ends_with("/read") {
-            request = request.header("content-encoding", "snappy").header("content-type", "application/x-protobuf");
-        } else if body.starts_with(b"{") {
-            request = request.header("content-type", "application/json");
-        }
-        let response = request.body(body).send().await.ok()?;
-        Some((response.status(), response.bytes().await.ok()?.to_vec()))
-    }
-
-    /// Sends a request until it has a final result, which must be a success.
-    async fn send(&self, method: Method, path: &str, body: impl Into<Vec<u8>>) -> Vec<u8> {
-        let body = body.into();
-        let ask =
-            || async { self.once(method.clone(), path, body.clone()).await.filter(|answer| answer.0 != StatusCode::SERVICE_UNAVAILABLE) };
-        let (status, answer) = eventually_async(path, ask).await;
-        assert!(status.is_success(), "{path}: {status} {}", String::from_utf8_lossy(&answer));
-        answer
-    }
-
     async fn post(&self, path: &str, body: Value) -> Value {
-        serde_json::from_slice(&self.send(Method::POST, path, body.to_string()).await).unwrap_or_default()
+        self.succeed(Method::POST, path, body.to_string()).await.json()
     }
 
     async fn get(&self, path: &str) -> Value {
-        serde_json::from_slice(&self.send(Method::GET, path, "").await).unwrap()
+        self.succeed(Method::GET, path, "").await.json()
     }
 
-    async fn write(&self, workspace: &str, request: &proto::prometheus::WriteRequest) {
-        let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).unwrap();
-        self.send(Method::POST, &format!("/workspaces/{workspace}/api/v1/write"), body).await;
+    async fn write(&self, workspace: &str, message: &proto::prometheus::WriteRequest) {
+        send(remote_write(self.request(0, Method::POST, &format!("/workspaces/{workspace}/api/v1/write")), message)).await.success();
     }
 
     /// Imports floats of arbitrary bits and histograms into the three days before yesterday. Returns the first timestamp.
@@ -130,15 +92,15 @@ impl Operator {
             let value = format!("{}-{series}", NEEDLES[1]);
             write_series(&mut body, 0, [("__name__", NEEDLES[0]), ("id", value.as_str())], &chunks.finish());
         }
-        self.send(Method::POST, &format!("/workspaces/{workspace}/api/v1/import/chunks"), body).await;
+        self.succeed(Method::POST, &format!("/workspaces/{workspace}/api/v1/import/chunks"), body).await;
         first_ms
     }
 
     /// Reads all samples of a workspace by streamed remote read.
     async fn contents(&self, workspace: &str) -> Contents {
-        let (body, mut contents) =
-            (self.send(Method::POST, &format!("/workspaces/{workspace}/api/v1/read"), read_all()).await, Contents::new());
-        for frame in frames(&body) {
+        let (reply, mut contents) =
+            (self.succeed(Method::POST, &format!("/workspaces/{workspace}/api/v1/read"), read_all()).await, Contents::new());
+        for frame in frames(&reply.body) {
             for series in frame.unwrap().series() {
                 let (series, mut samples) = (series.unwrap(), Samples::default());
                 series.chunks.iter().for_each(|chunk| chunk.decode(&mut samples).unwrap());
@@ -154,19 +116,11 @@ impl Operator {
 /// The body of a streamed remote read of everything.
 fn read_all() -> Vec<u8> {
     let request = exchange::frame::read_request(0, i64::MAX, &[model::Matcher::new("__name__", model::MatchOp::NotEqual, "").unwrap()]);
-    snap::raw::Encoder::new().compress_vec(&request).unwrap()
+    compress(&request)
 }
 
 fn count(contents: &Contents) -> usize {
     contents.values().map(BTreeMap::len).sum()
-}
-
-/// All files below `folder`, sorted.
-pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(folder) else { return vec![folder.to_owned()] };
-    let mut found: Vec<PathBuf> = entries.flat_map(|entry| files(&entry.unwrap().path())).collect();
-    found.sort();
-    found
 }
 
 /// The files of the day objects of a workspace whose date is that of `time_ms`.
@@ -175,16 +129,6 @@ fn day_files(store: &Path, workspace: &str, time_ms: i64) -> Vec<PathBuf> {
     files(store).into_iter().filter(|path| path.to_str().is_some_and(|path| path.contains(&folder) && path.contains(&date))).collect()
 }
 
-pub(crate) fn has_labels(folder: &Path) -> bool {
-    let holds = |bytes: Vec<u8>| NEEDLES.iter().any(|needle| bytes.windows(needle.len()).any(|window| window == needle.as_bytes()));
-    files(folder).iter().any(|path| fs::read(path).is_ok_and(holds))
-}
-
 fn folder_flag(store: &TempDir) -> String {
     format!("--backup.url=file://{}", store.path().display())
-}
-
-pub(crate) fn key_flag(dir: &TempDir) -> String {
-    fs::write(dir.path().join("key"), "5a".repeat(32)).unwrap();
-    format!("--storage.encryption-key-file={}", dir.path().join("key").display())
 }

@@ -1,11 +1,9 @@
 //! What web pages of other origins can do to a node, and what a node exposes to the network.
 
-use crate::access::{ROOT, methods, path_of};
-use crate::single::Single;
+use crate::support::{AS_ROOT, AUTH, Caller, Single, ctl_text, methods, path_of};
 use api::routes;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::Value;
-use std::process::Command;
 
 const OTHER_PAGE: (&str, &str) = ("origin", "http://page.example");
 const READ_API: &[&str] = &[
@@ -29,8 +27,8 @@ const READ_API: &[&str] = &[
     "cardinality/active_series",
 ];
 
-async fn send(node: &Single, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
-    let request = crate::http::client().request(method, format!("{}{path}", node.url)).body(body.to_owned());
+async fn ask(node: &Single, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
+    let request = Caller::unpooled(&node.url).request(0, method, path).body(body.to_owned());
     headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await.unwrap()
 }
 
@@ -41,7 +39,7 @@ fn allowed_origin(response: &Response) -> Option<&str> {
 /// Creates a user with a request that needs no preflight.
 async fn create_user(node: &Single, name: &str, headers: &[(&str, &str)]) -> Response {
     let headers = [headers, &[("content-type", "text/plain")]].concat();
-    send(node, Method::POST, "/access/create-user", &headers, &format!("{{\"name\":\"{name}\"}}")).await
+    ask(node, Method::POST, "/access/create-user", &headers, &format!("{{\"name\":\"{name}\"}}")).await
 }
 
 #[tokio::test]
@@ -53,12 +51,12 @@ async fn by_default_other_origins_reach_the_read_api_and_change_nothing() {
         let is_read = is_read && !route.path.ends_with("/mimir/api/v1/alerts");
         let (path, form) = (path_of(route, "default"), ("content-type", "application/x-www-form-urlencoded"));
         for method in methods(route).into_iter().chain([Method::OPTIONS]) {
-            let response = send(&node, method.clone(), &path, &[OTHER_PAGE, form], "").await;
+            let response = ask(&node, method.clone(), &path, &[OTHER_PAGE, form], "").await;
             assert_eq!(allowed_origin(&response), is_read.then_some("*"), "{method} {path}");
             assert_eq!(response.status() == StatusCode::FORBIDDEN, !is_read && !method.is_safe(), "{method} {path}");
         }
     }
-    let unknown = send(&node, Method::OPTIONS, "/any/path", &[OTHER_PAGE], "").await;
+    let unknown = ask(&node, Method::OPTIONS, "/any/path", &[OTHER_PAGE], "").await;
     assert_eq!((unknown.status(), allowed_origin(&unknown)), (StatusCode::NO_CONTENT, None));
 
     let rebound = create_user(&node, "intruder", &[("host", "page.example"), OTHER_PAGE]).await;
@@ -69,7 +67,7 @@ async fn by_default_other_origins_reach_the_read_api_and_change_nothing() {
     for (name, headers) in [("program", &[][..]), ("page", &[("origin", node.url.as_str())]), ("proxied", &behind_grafana)] {
         assert_eq!(create_user(&node, name, headers).await.status(), StatusCode::OK, "{name}");
     }
-    let users = send(&node, Method::GET, "/access", &[], "").await.text().await.unwrap();
+    let users = ask(&node, Method::GET, "/access", &[], "").await.text().await.unwrap();
     assert!(users.contains("proxied") && !users.contains("intruder"), "{users}");
 }
 
@@ -79,7 +77,7 @@ async fn configured_origins_reach_every_route_and_other_origins_none() {
     let created = create_user(&node, "a", &[("origin", "https://console.example"), ("sec-fetch-site", "cross-site")]).await;
     assert_eq!((created.status(), allowed_origin(&created)), (StatusCode::OK, Some("https://console.example")));
     assert_eq!(create_user(&node, "b", &[OTHER_PAGE]).await.status(), StatusCode::FORBIDDEN);
-    assert_eq!(allowed_origin(&send(&node, Method::GET, "/api/v1/labels", &[OTHER_PAGE], "").await), None);
+    assert_eq!(allowed_origin(&ask(&node, Method::GET, "/api/v1/labels", &[OTHER_PAGE], "").await), None);
 }
 
 #[tokio::test]
@@ -103,7 +101,7 @@ async fn without_access_control_a_browser_may_use_only_known_host_names() {
         let created = create_user(&node, &format!("page{number}"), &[("host", host), ("origin", &origin)]).await;
         assert_eq!(created.status(), expected, "{host}");
         assert_eq!(created.text().await.unwrap().contains("--web.allowed-hosts"), !is_known, "{host}");
-        assert_eq!(send(&node, Method::GET, "/access", &[("host", host), page[0], page[1]], "").await.status(), expected, "{host}");
+        assert_eq!(ask(&node, Method::GET, "/access", &[("host", host), page[0], page[1]], "").await.status(), expected, "{host}");
         let proxied = [("host", host), ("user-agent", "Prometheus/3"), ("sec-fetch-site", "same-origin")];
         assert_eq!(create_user(&node, &format!("agent{number}"), &proxied).await.status(), StatusCode::OK, "{host}");
     }
@@ -111,16 +109,9 @@ async fn without_access_control_a_browser_may_use_only_known_host_names() {
 
 #[test]
 fn an_rpc_port_that_bypasses_access_control_is_reported_in_the_log_and_the_status() {
-    let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-    let with_auth = ["--auth", &key, &secret];
-    for (host, flags, is_reported) in
-        [("0.0.0.0", &with_auth[..], true), ("127.0.0.1", &with_auth, false), ("0.0.0.0", &["--auth=off"], false)]
-    {
+    for (host, flags, is_reported) in [("0.0.0.0", &AUTH[..], true), ("127.0.0.1", &AUTH, false), ("0.0.0.0", &["--auth=off"], false)] {
         let node = Single::start_with("true", host, flags);
-        let user = format!("--user={}:{}", ROOT.0, ROOT.1);
-        let shown = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "--url", &node.url, &user, "status"]).output().unwrap();
-        assert!(shown.status.success(), "{shown:?}");
-        let status = String::from_utf8(shown.stdout).unwrap();
+        let status = ctl_text(&node.url, &[AS_ROOT, "status"]).unwrap();
         assert_eq!(status.contains("\nWARNING: node only: the RPC port accepts connections without TLS"), is_reported, "{status}");
         assert_eq!(node.log().contains("bypasses access control"), is_reported, "{}", node.log());
     }

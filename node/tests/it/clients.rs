@@ -1,16 +1,15 @@
 //! vmagent, awscurl, curl and boto3, unmodified, with the requests that are particular to each.
 
-use crate::access::{self, ROOT};
-use crate::amp::run;
-use crate::local::{Up, free_ports};
+use crate::support::peers::run_script;
+use crate::support::{ROOT, Single, Up, free_ports};
 use serde_json::{Value, json};
 use std::process::Command;
 
 fn run_as_root(script: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let (up, port) = (access::start(1, &dir), free_ports(1).to_string());
+    let (up, port) = (Up::with_auth(1, &dir, &[]), free_ports(1).to_string());
     let key = [("AWS_ACCESS_KEY_ID", ROOT.0), ("AWS_SECRET_ACCESS_KEY", ROOT.1)];
-    run(script, &up, &[key[0], key[1], ("AWS_EC2_METADATA_DISABLED", "true"), ("PORT", &port)]);
+    run_script(script, &up, &[key[0], key[1], ("AWS_EC2_METADATA_DISABLED", "true"), ("PORT", &port)]);
 }
 
 #[test]
@@ -26,11 +25,12 @@ fn boto3_reads_back_endpoints_limits_tags_and_pages() {
 }
 
 #[test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
 fn curl_sends_queries_unescaped_over_http_and_https_on_one_connection() {
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::start_with(1, &dir, &["--tls", "--web.enable-admin-api"]);
     up.line("cluster ready: https://");
-    let plain = crate::single::Single::start(&["--web.enable-admin-api"]);
+    let plain = Single::start(&["--web.enable-admin-api"]);
     for base in [plain.url.clone(), format!("https://127.0.0.1:{}", up.port)] {
         let paths = ["query?query=absent(up{a=\"b\"})", "query?query=vector(2)>0", "query?query=vector(3)<4", "features"];
         let mut curl = Command::new("curl");

@@ -1,37 +1,30 @@
 //! The clocks of all nodes jump (`invariants.md` C5). The fault injector's preloaded library shifts them.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{Up, eventually};
-use crate::members::ctl;
+use crate::support::{Caller, DAY_MS, HOUR_MS, ShiftedClock, Up, ctl, eventually, eventually_async, now_ms, series};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
-use std::os::unix::fs::FileExt;
-use std::process::Command;
 use tempfile::TempDir;
 
-const HOUR_MS: i64 = 3_600_000;
-const DAY_MS: i64 = 24 * HOUR_MS;
 const YEAR_MS: i64 = 365 * DAY_MS;
 const RULES: &str = "groups: [{name: g, rules: [{record: tick, expr: time()}, {alert: Lasting, expr: vector(1), for: 1s}]}]";
 
 /// A cluster with rules and an out-of-order window of 0, and the shift of its clocks.
-struct Site {
+struct ShiftedCluster {
     up: Up,
-    shift: fs::File,
+    clock: ShiftedClock,
     shift_ms: i64,
     dir: TempDir,
 }
 
-impl Site {
+impl ShiftedCluster {
     fn start(nodes: u16, shift_ms: i64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../jepsen/src/cluster/clock/shift.c");
-        assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(path("shift.so")).status().unwrap().success());
-        fs::write(path("shift"), [shift_ms.to_ne_bytes(), [0; 8]].concat()).unwrap();
+        let clock = ShiftedClock::new(dir.path());
+        clock.set(shift_ms);
         fs::write(path("main.yml"), RULES).unwrap();
         fs::create_dir(path("backups")).unwrap();
         let rules = format!("--rules={}", path("main.yml").display());
@@ -46,19 +39,19 @@ impl Site {
             &rules,
             &backups,
         ];
-        let mut up = Up::start_with_env(nodes, &dir, &flags, &[("LD_PRELOAD", path("shift.so")), ("CLOCK_SHIFT_FILE", path("shift"))]);
+        let mut up = Up::start_with_env(nodes, &dir, &flags, &clock.env);
         up.wait_ready();
-        Self { up, shift: fs::File::options().write(true).open(path("shift")).unwrap(), shift_ms, dir }
+        Self { up, clock, shift_ms, dir }
     }
 
     fn jump(&mut self, shift_ms: i64) {
-        self.shift.write_all_at(&shift_ms.to_ne_bytes(), 0).unwrap();
+        self.clock.set(shift_ms);
         self.shift_ms = shift_ms;
     }
 
     /// Changes the clock of a single node while it is down.
     fn restart_at(&mut self, shift_ms: i64) {
-        self.up.kill_and(1, || self.shift.write_all_at(&shift_ms.to_ne_bytes(), 0).unwrap());
+        self.up.kill_and(1, || self.clock.set(shift_ms));
         self.shift_ms = shift_ms;
         self.up.wait_back(1..=1);
     }
@@ -81,15 +74,15 @@ impl Site {
             .clone()
     }
 
-    async fn write(&self, name: &str, samples: &[(i64, f64)]) {
-        let (status, body) = Caller::new(&self.up).write(0, "/api/v1/write", vec![series(&[("__name__", name)], samples)]).await;
-        assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
-    }
-
     /// Writes 72 samples over three days, and returns the time of the last.
     async fn write_history(&self) -> i64 {
         let end_ms = self.now_ms();
-        self.write("history", &(0..72).rev().map(|hours| (end_ms - hours * HOUR_MS, 1.0)).collect::<Vec<_>>()).await;
+        Caller::new(&self.up)
+            .store(
+                0,
+                vec![series(&[("__name__", "history")], &(0..72).rev().map(|hours| (end_ms - hours * HOUR_MS, 1.0)).collect::<Vec<_>>())],
+            )
+            .await;
         end_ms
     }
 
@@ -104,7 +97,7 @@ impl Site {
     /// Waits until a write, a rule and a scheduled backup have succeeded at the current time. Returns the time of the write.
     async fn await_service(&self) -> i64 {
         let since_ms = self.now_ms();
-        self.write("live", &[(since_ms, 1.0)]).await;
+        Caller::new(&self.up).store(0, vec![series(&[("__name__", "live")], &[(since_ms, 1.0)])]).await;
         let evaluated = format!("tick > {} and on() ALERTS{{alertstate='firing'}}", since_ms / 1000);
         eventually_async("rules run", || async { self.value(&evaluated, self.now_ms()).await.is_string().then_some(()) }).await;
         // The first may have begun before.
@@ -128,7 +121,7 @@ impl Site {
 
 #[tokio::test]
 async fn c5_a_node_that_ran_a_year_ahead_loses_nothing_and_resumes_by_itself() {
-    let mut site = Site::start(1, 0);
+    let mut site = ShiftedCluster::start(1, 0);
     let end_ms = site.write_history().await;
     site.await_service().await;
 
@@ -156,7 +149,7 @@ async fn c5_a_node_that_ran_a_year_ahead_loses_nothing_and_resumes_by_itself() {
 
 #[tokio::test]
 async fn c5_three_clocks_that_jump_while_running_delete_only_after_a_confirmation() {
-    let mut site = Site::start(3, 0);
+    let mut site = ShiftedCluster::start(3, 0);
     let end_ms = site.write_history().await;
     site.jump(YEAR_MS);
     site.await_warning(Some("jumped forward")).await;
@@ -182,7 +175,7 @@ async fn c5_three_clocks_that_jump_while_running_delete_only_after_a_confirmatio
 
 #[tokio::test]
 async fn c5_a_wrong_first_start_is_corrected_and_a_clock_at_1970_changes_nothing() {
-    let mut site = Site::start(1, YEAR_MS);
+    let mut site = ShiftedCluster::start(1, YEAR_MS);
     site.await_service().await;
     site.jump(0);
     let end_ms = site.write_history().await;

@@ -1,87 +1,27 @@
 //! A cluster as its clients see it: remote write in, PromQL out, through every node.
 
-use crate::local::{PATIENCE, Up, eventually};
-use prost::Message;
-use proto::prometheus::{Label, Sample, TimeSeries, WriteRequest};
-use reqwest::{Client, StatusCode};
+use crate::support::{Caller, Shared, Up, eventually, eventually_async, now_ms, series};
+use proto::prometheus::TimeSeries;
+use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::Instant;
 
 const STALE_NAN: u64 = 0x7ff0_0000_0000_0002;
 
-#[allow(clippy::disallowed_methods, reason = "a client has its own clock")]
-pub(crate) fn now_ms() -> i64 {
-    i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
-}
-
-pub(crate) fn series(labels: &[(&str, &str)], samples: &[(i64, f64)]) -> TimeSeries {
-    let label = |(name, value): &(&str, &str)| Label { name: (*name).to_owned(), value: (*value).to_owned() };
-    let sample = |(timestamp, value): &(i64, f64)| Sample { value: *value, timestamp: *timestamp };
-    TimeSeries { labels: labels.iter().map(label).collect(), samples: samples.iter().map(sample).collect(), exemplars: vec![] }
-}
-
-pub(crate) struct Caller {
-    pub(crate) client: Client,
-    pub(crate) urls: Vec<String>,
-}
-
-impl Caller {
-    pub(crate) fn new(up: &Up) -> Self {
-        Self { client: crate::http::builder().timeout(Duration::from_secs(30)).build().unwrap(), urls: up.urls() }
-    }
-
-    /// Writes as senders do: what is answered with 503 comes again, for instance while the shards of a new workspace look for leaders.
-    pub(crate) async fn write(&self, node: usize, path: &str, timeseries: Vec<TimeSeries>) -> (StatusCode, String) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let answer = self.write_once(node, path, timeseries.clone()).await;
-            if answer.0 != StatusCode::SERVICE_UNAVAILABLE || Instant::now() > deadline {
-                return answer;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    }
-
-    pub(crate) async fn write_once(&self, node: usize, path: &str, timeseries: Vec<TimeSeries>) -> (StatusCode, String) {
-        let body = snap::raw::Encoder::new().compress_vec(&WriteRequest { timeseries, metadata: vec![] }.encode_to_vec()).unwrap();
-        let request = self
-            .client
-            .post(format!("{}{path}", self.urls[node]))
-            .header("content-encoding", "snappy")
-            .header("content-type", "application/x-protobuf");
-        let response = request.body(body).send().await.unwrap();
-        (response.status(), response.text().await.unwrap())
-    }
-
-    pub(crate) async fn get(&self, node: usize, path: &str, query: &[(&str, &str)]) -> (StatusCode, Value) {
-        let response = self.client.get(format!("{}{path}", self.urls[node])).query(query).send().await.unwrap();
-        let status = response.status();
-        (status, response.json().await.unwrap_or(Value::Null))
-    }
-
-    pub(crate) async fn result(&self, node: usize, query: &str, time_ms: i64) -> Value {
-        let time = format!("{}.{:03}", time_ms / 1000, time_ms % 1000);
-        let (status, body) = self.get(node, "/api/v1/query", &[("query", query), ("time", &time)]).await;
-        assert_eq!(status, StatusCode::OK, "{body}");
-        body["data"]["result"].clone()
-    }
-}
-
 #[tokio::test]
 async fn what_is_acknowledged_is_read_on_every_node_also_after_all_were_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
     // No -0.0: prost leaves out a field that equals zero. The decoder's own tests and the harness write it.
     let values = [1.5, -2.25, f64::INFINITY, f64::from_bits(1), f64::MAX];
     let samples: Vec<(i64, f64)> = values.iter().enumerate().map(|(i, v)| (t - 10_000 + i as i64 * 1000, *v)).collect();
     let many: Vec<TimeSeries> = (0..50).map(|i| series(&[("__name__", "m"), ("i", &i.to_string())], &samples)).collect();
-    assert_eq!(caller.write(0, "/api/v1/write", many.clone()).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, many.clone()).await;
     // The same bytes again, through another node and another name of the route: nothing changes.
     assert_eq!(caller.write(1, "/workspaces/default/api/v1/remote_write", many).await.0, StatusCode::NO_CONTENT);
 
@@ -108,14 +48,12 @@ async fn what_is_acknowledged_is_read_on_every_node_also_after_all_were_killed()
 
 #[tokio::test]
 async fn verdicts_reach_the_sender_as_prometheus_words_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
     let t = now_ms();
     let hour = 3_600_000;
     let up_series = |samples: &[(i64, f64)]| vec![series(&[("__name__", "up"), ("job", "a")], samples)];
-    assert_eq!(caller.write(0, "/api/v1/write", up_series(&[(t, 1.0)])).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, up_series(&[(t, 1.0)])).await;
     let refused = [
         (up_series(&[(t, 2.0)]), "duplicate sample for timestamp"),
         (up_series(&[(t + 11 * 60_000, 1.0)]), "too far in the future"),
@@ -135,18 +73,16 @@ async fn verdicts_reach_the_sender_as_prometheus_words_them() {
     assert_eq!(caller.result(0, "good", t).await[0]["value"][1], "7");
     assert_eq!(caller.result(0, "up", t).await[0]["value"][1], "1");
     // Within the out-of-order window an older sample is taken; a stale marker ends a series.
-    assert_eq!(caller.write(0, "/api/v1/write", up_series(&[(t - 30_000, 5.0)])).await.0, StatusCode::NO_CONTENT);
-    assert_eq!(caller.write(0, "/api/v1/write", up_series(&[(t + 1000, f64::from_bits(STALE_NAN))])).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, up_series(&[(t - 30_000, 5.0)])).await;
+    caller.store(0, up_series(&[(t + 1000, f64::from_bits(STALE_NAN))])).await;
     assert_eq!(caller.result(0, "up", t + 1000).await, json!([]));
     assert_eq!(caller.result(0, "count_over_time(up[1m])", t + 1000).await[0]["value"][1], "2");
 }
 
 #[tokio::test]
 async fn workspaces_are_created_isolated_and_deleted() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::cluster().await;
+    let caller = Caller::new(&shared);
     let create = |token: &'static str| {
         caller.client.post(format!("{}/workspaces", caller.urls[1])).json(&json!({"alias": "team", "clientToken": token})).send()
     };
@@ -166,7 +102,7 @@ async fn workspaces_are_created_isolated_and_deleted() {
     written.await;
     let (status, body) = caller.get(2, &format!("/workspaces/{id}/api/v1/label/a/values"), &[]).await;
     assert_eq!((status, &body["data"]), (StatusCode::OK, &json!(["b"])));
-    assert_eq!(caller.result(0, "secret", t).await, json!([]), "the default workspace sees nothing of it");
+    assert_eq!(shared.caller.result(0, "secret", t).await, json!([]), "another workspace sees nothing of it");
 
     let (status, body) = caller.get(0, "/workspaces/ws-00000000-0000-0000-0000-000000000000/api/v1/query", &[("query", "1")]).await;
     assert_eq!((status, &body["resourceType"]), (StatusCode::NOT_FOUND, &json!("workspace")));
@@ -188,17 +124,14 @@ async fn workspaces_are_created_isolated_and_deleted() {
 
 #[tokio::test]
 async fn metadata_endpoints_answer_in_prometheus_shapes() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
     let t = now_ms();
     let request =
         vec![series(&[("__name__", "up"), ("job", "a")], &[(t, 1.0)]), series(&[("__name__", "down"), ("job", "b")], &[(t, 1.0)])];
     assert_eq!(caller.write(0, "/api/v1/push", request).await.0, StatusCode::NO_CONTENT);
-    let data = |path: &'static str, query: &'static [(&'static str, &'static str)]| {
-        let caller = &caller;
-        async move { caller.get(0, path, query).await.1["data"].clone() }
+    let data = |path: &'static str, query: &'static [(&'static str, &'static str)]| async move {
+        caller.get(0, path, query).await.1["data"].clone()
     };
     assert_eq!(data("/api/v1/labels", &[]).await, json!(["__name__", "job"]));
     assert_eq!(data("/prometheus/api/v1/label/job/values", &[("match[]", "up")]).await, json!(["a"]));
@@ -222,11 +155,10 @@ async fn metadata_endpoints_answer_in_prometheus_shapes() {
 #[tokio::test]
 async fn c12_a_node_that_lost_its_disk_joins_anew_and_the_cluster_stays_one() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     let caller = Caller::new(&up);
     let t = now_ms();
-    assert_eq!(caller.write(0, "/api/v1/write", vec![series(&[("__name__", "kept")], &[(t, 1.0)])]).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, vec![series(&[("__name__", "kept")], &[(t, 1.0)])]).await;
     let identity = |number: u16| -> Value {
         serde_json::from_slice(&fs::read(up.data.join(format!("node-{number}/identity.json"))).unwrap()).unwrap()
     };
@@ -253,16 +185,13 @@ async fn c12_a_node_that_lost_its_disk_joins_anew_and_the_cluster_stays_one() {
 #[tokio::test]
 async fn c12_a_full_disk_refuses_writes_and_goes_on_reading_also_on_other_ports() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
     let t = now_ms();
     let written = Caller::new(&up).write(1, "/api/v1/write", vec![series(&[("__name__", "kept")], &[(t, 1.0)])]).await;
     assert_eq!(written.0, StatusCode::NO_CONTENT);
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    assert_eq!(up.wait_exit().code(), Some(0));
+    assert_eq!(up.stop().code(), Some(0));
 
-    let mut up = Up::start_with(3, &dir, &["--storage.min-free=4096TiB", "--web.enable-admin-api=true"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--storage.min-free=4096TiB", "--web.enable-admin-api=true"]);
     let caller = Caller::new(&up);
     for node in 0..3 {
         assert_eq!(caller.result(node, "kept", t).await[0]["value"][1], "1");
@@ -280,8 +209,7 @@ async fn c12_a_full_disk_refuses_writes_and_goes_on_reading_also_on_other_ports(
 #[tokio::test]
 async fn c12_a_node_that_cannot_catch_up_on_its_full_disk_is_ready_and_lets_others_answer() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
     let (t, behind) = (now_ms(), up.node_pid(2));
     kill_process(behind, Signal::STOP).unwrap();
     let written = Caller::new(&up).write(0, "/api/v1/write", vec![series(&[("__name__", "kept")], &[(t, 1.0)])]).await;
@@ -292,18 +220,6 @@ async fn c12_a_node_that_cannot_catch_up_on_its_full_disk_is_ready_and_lets_othe
     kill_process(behind, Signal::KILL).unwrap();
     up.wait_exit();
 
-    let mut up = Up::start_with(3, &dir, &["--storage.min-free=4096TiB"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--storage.min-free=4096TiB"]);
     assert_eq!(Caller::new(&up).result(1, "kept", t).await[0]["value"][1], "1");
-}
-
-pub(crate) async fn eventually_async<T, F: Future<Output = Option<T>>>(what: &str, mut ask: impl FnMut() -> F) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        if let Some(answer) = ask().await {
-            return answer;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("within {PATIENCE:?}: {what}");
 }

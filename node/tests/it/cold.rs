@@ -3,21 +3,19 @@
 mod mistakes;
 mod site;
 
-use crate::backups::s3::Seaweed;
-use crate::cluster::{Caller, eventually_async, series};
-use crate::local::eventually;
-use crate::members::{caller, ctl, id_of, wait_placed};
+use crate::support::peers::Seaweed;
+use crate::support::{
+    Caller, DAY_MS, caller, ctl, eventually, eventually_async, flotilla, has_labels, id_of, key_flag, scale, series, wait_placed,
+};
 use reqwest::{Method, StatusCode};
 use serde_json::json;
-use site::{DAY_MS, NEEDLE, SERIES, Site, await_tokens, files, objects};
-use std::fs;
-use std::process::Command;
+use site::{ColdCluster, NEEDLE, SERIES, await_tokens, objects};
 use tempfile::tempdir;
 
 #[tokio::test]
 async fn three_nodes_cool_days_and_carry_out_deletes_imports_and_retention() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(3, &store, &[]);
+    let mut site = ColdCluster::start(3, &store, &[]);
     site.import(SERIES, 3..9).await;
     site.import(SERIES, 1..2).await;
     let status = site.await_cold(6).await;
@@ -57,7 +55,7 @@ async fn days_cool_in_an_s3_server_are_replaced_and_return() {
     let (server, unused) = (Seaweed::start(), tempdir().unwrap());
     let endpoint = format!("--cold.endpoint={}", server.url);
     let flags = ["--cold.url=s3://backups/some/prefix", &endpoint, "--cold.access-key=backup-key", "--cold.secret-key=backup-secret"];
-    let mut site = Site::start(3, &unused, &flags);
+    let mut site = ColdCluster::start(3, &unused, &flags);
     site.import(SERIES, 3..6).await;
     assert_eq!(site.await_cold(3).await["coldSamples"], 864);
     site.check().await;
@@ -78,7 +76,7 @@ async fn days_cool_in_an_s3_server_are_replaced_and_return() {
 #[tokio::test]
 async fn a_long_history_cools_and_leaves_the_store_with_its_workspace() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(1, &store, &["--cluster.initial-shards=1"]);
+    let mut site = ColdCluster::start(1, &store, &["--cluster.initial-shards=1"]);
     site.import(0..2, 3..4).await;
     site.await_cold(1).await;
     let (of_default, expected) = (objects(&store), std::mem::take(&mut site.expected));
@@ -87,7 +85,7 @@ async fn a_long_history_cools_and_leaves_the_store_with_its_workspace() {
     site.await_cold(146).await;
     site.check().await;
 
-    site.send(0, Method::DELETE, "/workspaces/team", Vec::new()).await;
+    site.node(0).succeed(Method::DELETE, "/workspaces/team", "").await;
     (site.workspace, site.expected) = ("default".to_owned(), expected);
     site.await_status(json!({"retiredShards": 0})).await;
     assert_eq!(objects(&store), of_default);
@@ -98,12 +96,12 @@ async fn a_long_history_cools_and_leaves_the_store_with_its_workspace() {
 #[tokio::test]
 async fn a_retention_rule_and_a_late_write_reach_cold_days() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(1, &store, &["--cluster.initial-shards=1"]);
+    let mut site = ColdCluster::start(1, &store, &["--cluster.initial-shards=1"]);
     site.import(SERIES, 3..7).await;
     site.await_cold(4).await;
     site.ctl(&format!("retention default --keep 4d {{id='{NEEDLE}-1'}}")).unwrap();
     let is_applied = || async {
-        let rules = site.send(0, Method::GET, &site.path("retention-rules"), Vec::new()).await;
+        let rules = site.node(0).succeed(Method::GET, &site.path("retention-rules"), "").await.json();
         rules["data"]["rules"][0]["deletedBefore"].as_str().map(str::to_owned)
     };
     let kept_from = eventually_async("the rule is carried out", is_applied).await;
@@ -125,14 +123,14 @@ async fn a_retention_rule_and_a_late_write_reach_cold_days() {
 #[tokio::test]
 async fn new_replicas_and_new_shards_read_cold_days_and_change_no_object() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(3, &store, &["--cluster.scale-lead=2s"]);
+    let mut site = ColdCluster::start(3, &store, &["--cluster.scale-lead=2s"]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     let (before, url) = (objects(&store), site.nodes[0].url.clone());
     site.join();
     eventually("the drain starts", || site.ctl("drain node-2").ok());
     wait_placed(&url, &["node-0", "node-1", "node-3"].map(|name| id_of(&url, name)));
-    crate::scale::scale(&url, 3);
+    scale(&url, 3);
     site.check().await;
     await_tokens(&store);
     assert_eq!(objects(&store), before);
@@ -146,8 +144,7 @@ async fn new_replicas_and_new_shards_read_cold_days_and_change_no_object() {
 #[tokio::test]
 async fn c11_objects_are_encrypted_keep_their_key_and_can_be_rewritten_with_a_new_one() {
     let (store, keys) = (tempdir().unwrap(), tempdir().unwrap());
-    fs::write(keys.path().join("key"), "5a".repeat(32)).unwrap();
-    let mut site = Site::start(1, &store, &[&format!("--storage.encryption-key-file={}", keys.path().join("key").display())]);
+    let mut site = ColdCluster::start(1, &store, &[&key_flag(&keys)]);
     site.import(SERIES, 3..5).await;
     site.await_cold(2).await;
     let before = objects(&store);
@@ -163,20 +160,19 @@ async fn c11_objects_are_encrypted_keep_their_key_and_can_be_rewritten_with_a_ne
     assert!(objects(&store).is_disjoint(&before));
     site.check().await;
     site.check_store().await;
-    let has_labels = |path| fs::read(path).is_ok_and(|bytes| bytes.windows(NEEDLE.len()).any(|window| window == NEEDLE.as_bytes()));
-    assert!(!files(store.path()).into_iter().any(has_labels));
+    assert!(!has_labels(store.path()));
 }
 
 #[tokio::test]
 async fn c12_a_recovered_cluster_reads_its_cold_days_and_removes_nothing_until_it_is_told_to() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(3, &store, &[]);
+    let mut site = ColdCluster::start(3, &store, &[]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     site.check().await;
     site.nodes.iter_mut().for_each(|node| drop(node.kill()));
     site.nodes.truncate(1);
-    let mut recover = Command::new(crate::launcher::FLOTILLA);
+    let mut recover = flotilla();
     assert!(recover.args(["ctl", "recover", "--accept-loss", "--data"]).arg(site.data(0)).output().unwrap().status.success());
     site.restart(0, &[]);
     site.await_warning("no cold object is removed").await;
@@ -196,7 +192,7 @@ async fn c12_a_recovered_cluster_reads_its_cold_days_and_removes_nothing_until_i
 #[tokio::test]
 async fn the_tier_is_turned_off_once_all_nodes_agree_and_the_store_is_then_not_needed() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(3, &store, &[]);
+    let mut site = ColdCluster::start(3, &store, &[]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     let before = objects(&store);

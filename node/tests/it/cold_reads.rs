@@ -2,24 +2,19 @@
 
 mod faults;
 
-use crate::backups::bucket::Bucket;
-use crate::backups::{files, has_labels, key_flag};
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::launcher::{FLOTILLA, get};
-use crate::local::{Up, eventually};
-use crate::members::Joined;
-use crate::scale::scale;
-use crate::single::metric;
+use crate::support::bucket::Bucket;
+use crate::support::{
+    Caller, DAY_MS, Joined, Up, compress, contains, ctl_command, eventually, eventually_async, files, free_ports, get, has_labels,
+    key_flag, metric_at, now_ms, scale, series,
+};
 use exchange::chunk::Encoder;
 use exchange::frame::{read_request, write_series};
 use model::{FloatHistogram, MatchOp, Matcher};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::process::Command;
 use tempfile::TempDir;
 
-const DAY_MS: i64 = 86_400_000;
 const DAYS: i64 = 3;
 const DAY_SAMPLES: i64 = 480;
 /// Series of floats. Those of one day fill two blocks.
@@ -27,7 +22,7 @@ const SERIES: i64 = 90;
 const METRIC: &str = "quixotic_metric";
 
 /// A node with three days of history in the workspace `default`, and its cold store.
-struct Site {
+struct ColdNode {
     up: Up,
     bucket: Bucket,
     flags: Vec<String>,
@@ -38,28 +33,13 @@ struct Site {
 /// A path and, for a remote read, a body.
 type Read = (String, Vec<u8>);
 
-async fn send(method: Method, url: String, body: Vec<u8>) -> (StatusCode, Vec<u8>) {
-    let response = crate::http::client().request(method, url).body(body).send().await.unwrap();
-    (response.status(), response.bytes().await.unwrap().to_vec())
-}
-
-/// Sends a request until it has a final result, which must be a success.
-async fn succeed(method: Method, url: String, body: impl Into<Vec<u8>>) -> Vec<u8> {
-    let body = body.into();
-    let ask = || async { Some(send(method.clone(), url.clone(), body.clone()).await).filter(|(status, _)| *status != 503) };
-    let (status, answer) = eventually_async(&url, ask).await;
-    assert!(status.is_success(), "{url}: {status} {}", String::from_utf8_lossy(&answer));
-    answer
-}
-
 /// The responses to reads, each of which must succeed at once.
 async fn responses(url: &str, reads: &[Read], mut before_each: impl FnMut()) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for (path, body) in reads {
         before_each();
-        let (status, answer) = send(if body.is_empty() { Method::GET } else { Method::POST }, format!("{url}{path}"), body.clone()).await;
-        assert_eq!(status, StatusCode::OK, "{path}: {}", String::from_utf8_lossy(&answer));
-        all.push(answer);
+        let method = if body.is_empty() { Method::GET } else { Method::POST };
+        all.push(Caller::unpooled(url).send_once(method, path, body).await.expect(200).body.to_vec());
     }
     all
 }
@@ -70,19 +50,22 @@ fn assert_same(reads: &[Read], found: &[Vec<u8>], expected: &[Vec<u8>]) {
     }
 }
 
-impl Site {
+impl ColdNode {
     async fn start(more: &[&str]) -> Self {
         let (dir, bucket) = (tempfile::tempdir().unwrap(), Bucket::start().await);
         let endpoint = format!("--cold.endpoint={}", bucket.url);
         let store = ["--cold.url=s3://bucket", &endpoint, "--cold.access-key=key", "--cold.secret-key=long-secret"];
         let common = ["--cold.after=off", "--cold.settle=1s", "--web.enable-admin-api", "--self-metrics.interval=0"];
         let flags = [&store[..], &common, more].concat();
-        let mut up = Up::start_with(1, &dir, &flags);
-        up.wait_ready();
+        let up = Up::ready(1, &dir, &flags);
         let flags = flags.into_iter().map(str::to_owned).collect();
         let site = Self { up, bucket, flags, first_ms: (now_ms() / DAY_MS - DAYS - 2) * DAY_MS, dir };
         site.import("default", SERIES).await;
         site
+    }
+
+    fn node(&self) -> Caller {
+        Caller::unpooled(&self.url(""))
     }
 
     fn url(&self, path: &str) -> String {
@@ -106,20 +89,18 @@ impl Site {
             let (name, id) = (if number == count { "mixed" } else { METRIC }, format!("narwhal-{number}"));
             write_series(&mut body, 0, [("__name__", name), ("id", id.as_str())], &chunks.finish());
         }
-        succeed(Method::POST, self.url(&format!("/workspaces/{workspace}/api/v1/import/chunks")), body).await;
+        self.node().succeed(Method::POST, &format!("/workspaces/{workspace}/api/v1/import/chunks"), body).await;
     }
 
     /// Moves the history of a workspace to the cold store, and forgets the requests that this took.
     async fn cool(&self, workspace: &str) {
-        let url = self.url(&format!("/workspaces/{workspace}/configuration"));
-        let configure = || async { send(Method::PATCH, url.clone(), br#"{"coldAfterDays":1}"#.into()).await.0.is_success().then_some(()) };
+        let (node, path) = (self.node(), format!("/workspaces/{workspace}/configuration"));
+        let configure = || async { node.send_once(Method::PATCH, &path, r#"{"coldAfterDays":1}"#).await.status.is_success().then_some(()) };
         eventually_async("the workspace has a cold tier", configure).await;
         let is_cold = |one: &Value| one["id"] == workspace && one["coldDays"] == DAYS;
         eventually("the days are cold", || self.ctl("cold status")?["workspaces"].as_array()?.iter().any(is_cold).then_some(()));
         // Until a checkpoint, which this forces, imported samples are still read from the head.
-        let url = self.url(&format!("/workspaces/{workspace}/api/v1/admin/tsdb/clean_tombstones"));
-        let flush = || async { send(Method::POST, url.clone(), Vec::new()).await.0.is_success().then_some(()) };
-        eventually_async("the head is flushed", flush).await;
+        node.succeed(Method::POST, &format!("/workspaces/{workspace}/api/v1/admin/tsdb/clean_tombstones"), "").await;
         self.take_reads();
     }
 
@@ -128,7 +109,7 @@ impl Site {
     }
 
     fn ctl_with_code(&self, args: &str, code: i32) -> Option<Value> {
-        let out = Command::new(FLOTILLA).args(["ctl", "--json", "--url", &self.url("")]).args(args.split(' ')).output().unwrap();
+        let out = ctl_command(&self.url(""), &["--json"]).args(args.split(' ')).output().unwrap();
         serde_json::from_slice(&out.stdout).ok().filter(|_| out.status.code() == Some(code))
     }
 
@@ -149,16 +130,14 @@ impl Site {
     }
 
     async fn get(&self, path: &str) -> (StatusCode, Value) {
-        let (status, body) = send(Method::GET, self.url(path), Vec::new()).await;
-        (status, serde_json::from_slice(&body).unwrap())
+        self.node().send_once(Method::GET, path, "").await.with_json()
     }
 
     fn remote_reads(&self) -> [Read; 2] {
         let matcher = Matcher::new("id", MatchOp::Regex, "narwhal-(.|.?0)").unwrap();
         let streamed = read_request(self.first_ms + DAY_MS / 2, i64::MAX, &[matcher]);
         // The last field names the response type.
-        [&streamed[..], &streamed[..streamed.len() - 3]]
-            .map(|request| ("/api/v1/read".to_owned(), snap::raw::Encoder::new().compress_vec(request).unwrap()))
+        [&streamed[..], &streamed[..streamed.len() - 3]].map(|request| ("/api/v1/read".to_owned(), compress(request)))
     }
 
     /// Reads of every kind that look at the history, up to `end_ms`.
@@ -185,7 +164,7 @@ impl Site {
         for (id, start, end) in [(1, 0, 9 * 86_400), (2, 0, 3600), (3, 0, 3600), (3, 3000, 7300)] {
             let (start, end) = (first + start, first + end);
             let query = format!("match[]=%7Bid=%22narwhal-{id}%22%7D&start={start}&end={end}");
-            succeed(Method::POST, self.url(&format!("/workspaces/{workspace}/api/v1/admin/tsdb/delete_series?{query}")), "").await;
+            self.node().succeed(Method::POST, &format!("/workspaces/{workspace}/api/v1/admin/tsdb/delete_series?{query}"), "").await;
         }
     }
 }
@@ -193,17 +172,16 @@ impl Site {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_returns_the_same_bytes_after_cooling_on_any_node_and_no_file_has_label_text() {
     let keys = tempfile::tempdir().unwrap();
-    let site = Site::start(&[&key_flag(&keys), "--cluster.scale-lead=2s"]).await;
+    let site = ColdNode::start(&[&key_flag(&keys), "--cluster.scale-lead=2s"]).await;
     let url = site.url("");
-    let created: Value = serde_json::from_slice(&succeed(Method::POST, site.url("/workspaces"), "{}").await).unwrap();
-    let second = created["workspaceId"].as_str().unwrap();
+    let second = &site.node().create_workspace().await;
     site.import(second, 2).await;
     let from_ms = scale(&url, 2);
     let live = (0..8).map(|id| series(&[("__name__", METRIC), ("id", &format!("narwhal-{id}"))], &[(from_ms + 1000, 1.0)])).collect();
-    assert_eq!(Caller::new(&site.up).write(0, "/api/v1/write", live).await.0, StatusCode::NO_CONTENT);
+    Caller::new(&site.up).store(0, live).await;
     // Two nodes keep a single replica, so the second reads by RPC.
     let flags: Vec<&str> = site.flags.iter().map(String::as_str).collect();
-    let other = Joined::start_with(crate::local::free_ports(2), "other", &site.dir, site.up.port + 1, &flags);
+    let other = Joined::start_with(free_ports(2), "other", &site.dir, site.up.port + 1, &flags);
     eventually("the second node answers", || get(other.port, "/api/v1/labels").filter(|(status, _)| *status == 200));
 
     let mut reads = site.reads(from_ms + 2000);
@@ -220,7 +198,7 @@ async fn every_route_returns_the_same_bytes_after_cooling_on_any_node_and_no_fil
     assert_same(&reads, &responses(&url, &reads, || ()).await, &before);
     assert_eq!(site.take_reads(), (0, 0));
     assert!(files(&site.cache()).len() >= 15 && !has_labels(&site.cache()));
-    assert!(site.bucket.lock().objects.values().all(|bytes| !bytes.windows(7).any(|text| text == b"narwhal" || text == b"quixoti")));
+    assert!(site.bucket.lock().objects.values().all(|bytes| !contains(bytes, "narwhal") && !contains(bytes, "quixoti")));
 
     // Each route finds its files damaged, and fetches the blocks again.
     let damage = || files(&site.cache()).iter().for_each(|path| std::fs::write(path, "damaged").unwrap());
@@ -228,11 +206,11 @@ async fn every_route_returns_the_same_bytes_after_cooling_on_any_node_and_no_fil
         assert_same(&reads, &responses(url, &reads, damage).await, &before);
     }
     assert!(site.take_reads().1 > 0);
-    assert_eq!(metric(site.up.port, "flotilla_damaged_reads_total").unwrap_or(0), 0);
+    assert_eq!(metric_at(site.up.port, "flotilla_damaged_reads_total").unwrap_or(0), 0);
 
     let rules = format!("name: g\ninterval: 1s\nrules: [{{record: total, expr: 'sum(count_over_time({METRIC}[9d]))'}}]");
     damage();
-    succeed(Method::POST, site.url("/prometheus/config/v1/rules/cold"), rules).await;
+    site.node().succeed(Method::POST, "/prometheus/config/v1/rules/cold", rules).await;
     let recorded =
         || async { site.get("/api/v1/query?query=total").await.1["data"]["result"][0]["value"][1].as_str()?.parse::<i64>().ok() };
     assert_eq!(eventually_async("the rule is evaluated", recorded).await, SERIES * DAYS * DAY_SAMPLES + 8);
@@ -241,11 +219,10 @@ async fn every_route_returns_the_same_bytes_after_cooling_on_any_node_and_no_fil
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_small_cache_stays_within_its_size_and_deletes_and_backups_see_cold_days() {
     let backups = tempfile::tempdir().unwrap();
-    let site = Site::start(&["--cold.cache=600KiB", &format!("--backup.url=file://{}", backups.path().display())]).await;
+    let site = ColdNode::start(&["--cold.cache=600KiB", &format!("--backup.url=file://{}", backups.path().display())]).await;
     let (url, reads) = (site.url(""), site.reads(site.first_ms + DAYS * DAY_MS));
     // The expected responses come from a workspace that stays local.
-    let created: Value = serde_json::from_slice(&succeed(Method::POST, site.url("/workspaces"), "{}").await).unwrap();
-    let local = created["workspaceId"].as_str().unwrap();
+    let local = &site.node().create_workspace().await;
     site.import(local, SERIES).await;
     site.cool("default").await;
     site.delete("default").await;
@@ -270,7 +247,7 @@ async fn a_small_cache_stays_within_its_size_and_deletes_and_backups_see_cold_da
     let copy = format!("{url}/workspaces/{}", restored["workspaces"][0].as_str().unwrap());
     assert_same(&reads, &responses(&copy, &reads, || ()).await, &expected);
 
-    succeed(Method::PATCH, site.url("/workspaces/default/configuration"), json!({"coldAfterDays": 0}).to_string()).await;
-    succeed(Method::DELETE, copy, "").await;
+    site.node().succeed(Method::PATCH, "/workspaces/default/configuration", json!({"coldAfterDays": 0}).to_string()).await;
+    site.node().succeed(Method::DELETE, copy.strip_prefix(&url).unwrap(), "").await;
     eventually("the cache drops objects that are not used", || std::fs::read_dir(site.cache()).unwrap().next().is_none().then_some(()));
 }

@@ -1,7 +1,6 @@
 //! `ETag`, `If-Match` and `If-None-Match` on three nodes, and moves of rule groups.
 
-use crate::access::{self, ROOT, Who, World};
-use crate::cluster::{Caller, eventually_async, now_ms};
+use crate::support::{Caller, ROOT, Reply, Up, Who, World, eventually_async, now_ms, send};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::time::format_time;
@@ -13,13 +12,6 @@ const ALERTMANAGER: &str = "/mimir/api/v1/alerts";
 const NONE: (&str, &str) = ("x-unconditional", "1");
 const ABSENT: (&str, &str) = ("if-none-match", "*");
 
-#[derive(Debug)]
-struct Reply {
-    status: u16,
-    etag: String,
-    body: String,
-}
-
 /// Root, or the holder of a token.
 struct Client<'a> {
     caller: &'a Caller,
@@ -28,37 +20,32 @@ struct Client<'a> {
 
 impl Client<'_> {
     /// Sends a request to a node, again for as long as that is unavailable.
-    async fn send(&self, node: usize, (method, path): (Method, &str), header: (&str, &str), body: &str) -> Reply {
-        eventually_async(path, || async {
-            let request = self.caller.client.request(method.clone(), format!("{}{path}", self.caller.urls[node]));
-            let request = match &self.token {
-                Some(token) => request.bearer_auth(token),
-                None => request.basic_auth(ROOT.0, Some(ROOT.1)),
-            };
-            let response = request.header(header.0, header.1).body(body.to_owned()).send().await.ok()?;
-            let etag = response.headers().get("etag").map(|tag| tag.to_str().unwrap().to_owned()).unwrap_or_default();
-            Some(Reply { status: response.status().as_u16(), etag, body: response.text().await.ok()? }).filter(|reply| reply.status != 503)
-        })
-        .await
+    async fn ask(&self, node: usize, (method, path): (Method, &str), header: (&str, &str), body: &str) -> Reply {
+        let request = self.caller.request(node, method, path);
+        let request = match &self.token {
+            Some(token) => request.bearer_auth(token),
+            None => request.basic_auth(ROOT.0, Some(ROOT.1)),
+        };
+        send(request.header(header.0, header.1).body(body.to_owned())).await
     }
 
     async fn get(&self, path: &str) -> Reply {
-        self.send(0, (Method::GET, path), NONE, "").await
+        self.ask(0, (Method::GET, path), NONE, "").await
     }
 
     async fn post(&self, path: &str, header: (&str, &str), body: &str) -> Reply {
-        self.send(0, (Method::POST, path), header, body).await
+        self.ask(0, (Method::POST, path), header, body).await
     }
 
     /// Sends two changes to two nodes at once, and returns the one that wins. It can be repeated at the third node; the other cannot.
     async fn race(&self, change: (Method, &str), header: (&str, &str), bodies: &[String; 2]) -> usize {
         let (first, second) =
-            tokio::join!(self.send(1, change.clone(), header, &bodies[0]), self.send(2, change.clone(), header, &bodies[1]));
+            tokio::join!(self.ask(1, change.clone(), header, &bodies[0]), self.ask(2, change.clone(), header, &bodies[1]));
         let winner = usize::from(first.status == 412);
         let (won, lost) = if winner == 0 { (first, second) } else { (second, first) };
-        assert!(won.status < 300 && lost.status == 412, "{change:?}: {won:?} {lost:?}");
-        for (index, status) in [(winner, won.status), (1 - winner, 412)] {
-            let reply = self.send(0, change.clone(), header, &bodies[index]).await;
+        assert!(won.status.is_success() && lost.status == 412, "{change:?}: {won:?} {lost:?}");
+        for (index, status) in [(winner, won.status), (1 - winner, lost.status)] {
+            let reply = self.ask(0, change.clone(), header, &bodies[index]).await;
             assert_eq!(reply.status, status, "{change:?} repeated: {reply:?}");
         }
         winner
@@ -67,16 +54,16 @@ impl Client<'_> {
     /// Races two edits of the resource at `path`. `body` makes a change with a number that the resource then shows.
     async fn race_edits(&self, path: &str, change: (Method, &str), body: impl Fn(u32) -> String) {
         let before = self.get(path).await;
-        assert!(before.status == 200 && !before.etag.is_empty(), "{path}: {before:?}");
+        assert!(before.status == 200 && !before.etag().is_empty(), "{path}: {before:?}");
         let numbers = [7001, 7002];
-        let winner = self.race(change, ("if-match", &before.etag), &numbers.map(body)).await;
+        let winner = self.race(change, ("if-match", &before.etag()), &numbers.map(body)).await;
         let after = self.get(path).await;
-        assert!(after.etag != before.etag && after.body.contains(&numbers[winner].to_string()), "{path}: {after:?}");
+        assert!(after.etag() != before.etag() && after.text().contains(&numbers[winner].to_string()), "{path}: {after:?}");
     }
 
     /// Returns the stored groups as `namespace/group`.
     async fn groups(&self) -> Vec<String> {
-        let all: Value = yaml::from_slice(self.get(RULES).await.body.as_bytes()).unwrap();
+        let all: Value = yaml::from_slice(self.get(RULES).await.text().as_bytes()).unwrap();
         let mut names = Vec::new();
         for (namespace, groups) in all.as_object().unwrap() {
             names.extend(groups.as_array().unwrap().iter().map(|group| format!("{namespace}/{}", group["name"].as_str().unwrap())));
@@ -107,23 +94,23 @@ fn policy(number: u32, statement: &Value) -> String {
 async fn check_rules(root: &Client<'_>) {
     let (namespace, one) = (&*format!("{RULES}/n"), &*format!("{RULES}/n/g"));
     root.race((Method::POST, namespace), ABSENT, &[group("g", 1), group("g", 2)]).await;
-    let (of_group, of_namespace) = (root.get(one).await.etag, root.get(namespace).await.etag);
+    let (of_group, of_namespace) = (root.get(one).await.etag(), root.get(namespace).await.etag());
     assert_eq!(root.post(namespace, ABSENT, &group("other", 1)).await.status, 202);
-    assert_eq!(root.get(one).await.etag, of_group, "a change of another group is no conflict");
+    assert_eq!(root.get(one).await.etag(), of_group, "a change of another group is no conflict");
     root.race_edits(one, (Method::POST, namespace), |number| group("g", number)).await;
     for (path, stale) in [(one, &of_group), (namespace, &of_namespace)] {
-        assert_eq!(root.send(1, (Method::DELETE, path), ("if-match", stale), "").await.status, 412, "{path}");
+        assert_eq!(root.ask(1, (Method::DELETE, path), ("if-match", stale), "").await.status, 412, "{path}");
     }
     root.race_edits(namespace, (Method::PUT, namespace), file).await;
 
     let amp = "/workspaces/default/rulegroupsnamespaces/n";
-    let etag = root.get(amp).await.etag;
-    assert_eq!(etag, root.get(namespace).await.etag);
+    let etag = root.get(amp).await.etag();
+    assert_eq!(etag, root.get(namespace).await.etag());
     root.race((Method::PUT, amp), ("if-match", &etag), &[1, 2].map(|n| json!({"data": STANDARD.encode(file(n))}).to_string())).await;
-    assert_eq!(root.send(1, (Method::DELETE, amp), ("if-match", &etag), "").await.status, 412);
-    let etag = root.get(amp).await.etag;
+    assert_eq!(root.ask(1, (Method::DELETE, amp), ("if-match", &etag), "").await.status, 412);
+    let etag = root.get(amp).await.etag();
     for node in [1, 2] {
-        assert_eq!(root.send(node, (Method::DELETE, amp), ("if-match", &etag), "").await.status, 202);
+        assert_eq!(root.ask(node, (Method::DELETE, amp), ("if-match", &etag), "").await.status, 202);
     }
     let settings = "/config/v1/rule-settings";
     root.race_edits(settings, (Method::PUT, settings), |number| format!("global: {{external_labels: {{a: '{number}'}}}}")).await;
@@ -133,11 +120,11 @@ async fn check_moves(root: &Client<'_>, world: &World) {
     for (namespace, name) in [("a", "first"), ("a", "second"), ("b", "taken")] {
         assert_eq!(root.post(&format!("{RULES}/{namespace}"), NONE, &group(name, 1)).await.status, 202);
     }
-    assert_eq!(root.send(0, (Method::PUT, "/workspaces/default/limits"), NONE, r#"{"max_rule_groups": 3}"#).await.status, 200);
-    let etag = root.get(&format!("{RULES}/a/first")).await.etag;
+    assert_eq!(root.ask(0, (Method::PUT, "/workspaces/default/limits"), NONE, r#"{"max_rule_groups": 3}"#).await.status, 200);
+    let etag = root.get(&format!("{RULES}/a/first")).await.etag();
     for (query, name) in [("", "second"), ("?to=b", "taken")] {
         let reply = root.post(&format!("{RULES}/a/first/move{query}"), ("if-match", &etag), &group(name, 2)).await;
-        assert!(reply.status == 400 && reply.body.contains("already has a group"), "{reply:?}");
+        assert!(reply.status == 400 && reply.text().contains("already has a group"), "{reply:?}");
     }
     let path = format!("{RULES}/a/first/move");
     let renamed = ["x", "y"][root.race((Method::POST, &path), ("if-match", &etag), &[group("x", 1), group("y", 1)]).await];
@@ -151,7 +138,7 @@ async fn check_moves(root: &Client<'_>, world: &World) {
         assert_eq!(user.post(&format!("{RULES}/b/taken/move"), NONE, &group("taken", 1)).await.status, 202, "{name}");
         assert_eq!(user.post(&path, NONE, &group("taken", 1)).await.status, 403, "{name}");
     }
-    let etag = root.get(&format!("{RULES}/b/taken")).await.etag;
+    let etag = root.get(&format!("{RULES}/b/taken")).await.etag();
     let moved = ["v", "w"][root.race((Method::POST, &path), ("if-match", &etag), &[group("v", 1), group("w", 1)]).await];
     assert_eq!(root.groups().await, [format!("a/{renamed}"), "a/second".to_owned(), format!("a/{moved}")]);
     assert_eq!(root.get(&format!("{RULES}/b")).await.status, 404);
@@ -169,17 +156,17 @@ async fn check_alertmanager(root: &Client<'_>, world: &World) {
     root.race_edits(ALERTMANAGER, (Method::POST, ALERTMANAGER), definition).await;
     let reader = user(root, world, "reader", json!([{"Effect": "Allow", "Action": "aps:Describe*", "Resource": "*"}])).await;
     let redacted = reader.get(ALERTMANAGER).await;
-    assert!(redacted.status == 200 && !redacted.body.contains("hunter2"), "{redacted:?}");
-    assert_eq!(root.post(ALERTMANAGER, ("if-match", &redacted.etag), &definition(3)).await.status, 412);
+    assert!(redacted.status == 200 && !redacted.text().contains("hunter2"), "{redacted:?}");
+    assert_eq!(root.post(ALERTMANAGER, ("if-match", &redacted.etag()), &definition(3)).await.status, 412);
 
-    let (amp, etag) = ("/workspaces/default/alertmanager/definition", root.get(ALERTMANAGER).await.etag);
-    for (body, expected) in [(definition(4), r#""isValid":true"#), (redacted.body, "placeholder"), ("route: {}".to_owned(), "plain")] {
+    let (amp, etag) = ("/workspaces/default/alertmanager/definition", root.get(ALERTMANAGER).await.etag());
+    for (body, expected) in [(definition(4), r#""isValid":true"#), (redacted.text(), "placeholder"), ("route: {}".to_owned(), "plain")] {
         let reply = root.post("/workspaces/default/api/v1/check_alertmanager", NONE, &body).await;
-        assert!(reply.status == 200 && reply.body.contains(expected), "{reply:?}");
+        assert!(reply.status == 200 && reply.text().contains(expected), "{reply:?}");
     }
-    assert_eq!(root.get(amp).await.etag, etag, "a check stores nothing");
+    assert_eq!(root.get(amp).await.etag(), etag, "a check stores nothing");
     root.race((Method::PUT, amp), ("if-match", &etag), &[5, 6].map(|n| json!({"data": STANDARD.encode(definition(n))}).to_string())).await;
-    assert_eq!(root.send(1, (Method::DELETE, ALERTMANAGER), ("if-match", &etag), "").await.status, 412);
+    assert_eq!(root.ask(1, (Method::DELETE, ALERTMANAGER), ("if-match", &etag), "").await.status, 412);
 }
 
 async fn check_silences(root: &Client<'_>) {
@@ -189,14 +176,14 @@ async fn check_silences(root: &Client<'_>) {
         json!({"id": id, "matchers": matchers, "startsAt": starts, "endsAt": ends, "createdBy": "c", "comment": comment.to_string()})
             .to_string()
     };
-    let created: Value = serde_json::from_str(&root.post(path, NONE, &silence("", "1", 0)).await.body).unwrap();
+    let created: Value = serde_json::from_str(&root.post(path, NONE, &silence("", "1", 0)).await.text()).unwrap();
     let id = created["silenceID"].as_str().unwrap();
     let one = format!("/alertmanager/api/v2/silence/{id}");
     root.race_edits(&one, (Method::POST, path), |number| silence(id, "1", number)).await;
     // Other matchers replace the silence with a new one.
-    let etag = root.get(&one).await.etag;
+    let etag = root.get(&one).await.etag();
     root.race((Method::POST, path), ("if-match", &etag), &[silence(id, "2", 0), silence(id, "3", 0)]).await;
-    let pending: Vec<Value> = serde_json::from_str(&root.get(&format!("{path}?expired=false")).await.body).unwrap();
+    let pending: Vec<Value> = serde_json::from_str(&root.get(&format!("{path}?expired=false")).await.text()).unwrap();
     assert_eq!(pending.len(), 1, "{pending:?}");
 }
 
@@ -219,10 +206,10 @@ async fn check_settings_and_policies(root: &Client<'_>, world: &World) {
 #[tokio::test]
 async fn of_two_racing_edits_exactly_one_wins() {
     let dir = tempfile::tempdir().unwrap();
-    let up = access::start(3, &dir);
+    let up = Up::with_auth(3, &dir, &[]);
     let caller = Caller::new(&up);
-    let (root, world) = (Client { caller: &caller, token: None }, World { client: caller.client.clone(), url: caller.urls[0].clone() });
-    let has_etag = || async { (!root.get("/workspaces/default/limits").await.etag.is_empty()).then_some(()) };
+    let (root, world) = (Client { caller: &caller, token: None }, World::new(&up));
+    let has_etag = || async { (!root.get("/workspaces/default/limits").await.etag().is_empty()).then_some(()) };
     eventually_async("the cluster has its feature level", has_etag).await;
     Box::pin(check_rules(&root)).await;
     Box::pin(check_moves(&root, &world)).await;

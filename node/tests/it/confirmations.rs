@@ -1,9 +1,7 @@
 //! `flotilla ctl` asks a person at a terminal before it destroys data, and never asks a script.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::{Up, eventually};
-use crate::members::ctl;
-use reqwest::StatusCode;
+use crate::support::peers::program;
+use crate::support::{Caller, FLOTILLA, Up, ctl, eventually, now_ms, series};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
@@ -17,8 +15,8 @@ fn on_terminal(shell: &str, url: &str, args: &[&str], typed: &str) -> (bool, Str
 
 /// As [`on_terminal`], but runs `meanwhile` between the question and the answer.
 fn on_terminal_after(shell: &str, url: &str, args: &[&str], typed: &str, meanwhile: Option<&dyn Fn()>) -> (bool, String) {
-    let mut command = Command::new("python3");
-    command.args(["-c", ON_A_TERMINAL, "sh", "-c", shell, "sh", env!("CARGO_BIN_EXE_flotilla"), "ctl", "--url", url]).args(args);
+    let mut command = Command::new(program("python"));
+    command.args(["-c", ON_A_TERMINAL, "sh", "-c", shell, "sh", FLOTILLA, "ctl", "--url", url]).args(args);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut keyboard = child.stdin.take().unwrap();
     if let Some(meanwhile) = meanwhile {
@@ -41,18 +39,18 @@ fn assert_declined(url: &str, args: &[&str], losses: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs FLOTILLA_CLIENTS"]
 async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     let dir = tempfile::tempdir().unwrap();
     let store = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(
+    let up = Up::ready(
         1,
         &dir,
         &["--limits.late-window=10d", "--query.usage-observation=1s", &format!("--backup.url=file://{}", store.path().display())],
     );
-    up.wait_ready();
     let (url, caller, now) = (&up.urls()[0], Caller::new(&up), now_ms());
     let samples = vec![series(&[("__name__", "m"), ("job", "debug")], &[(now - 5 * 86_400_000, 1.0), (now, 2.0)])];
-    assert_eq!(caller.write(0, "/api/v1/write", samples).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, samples).await;
     let file = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
         dir.path().join(name).display().to_string()

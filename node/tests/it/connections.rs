@@ -1,7 +1,6 @@
 //! Idle connections, rejected bodies and the limit of open files.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::single::{Single, metric};
+use crate::support::{Shared, Single, caller, metric_at, now_ms, series};
 use proto::node::ProbeRequest;
 use reqwest::StatusCode;
 use std::io::{Read, Write};
@@ -19,7 +18,7 @@ fn idle(port: u16, count: usize, sent: &[u8]) -> Vec<TcpStream> {
 
 /// Writes and reads on a new connection. Each write is synced, and so updates the ledger.
 async fn assert_serves(node: &Single) {
-    let (caller, t) = (Caller { client: crate::http::client(), urls: vec![node.url.clone()] }, now_ms());
+    let (caller, t) = (caller(&[&node.url]), now_ms());
     for i in 0..5 {
         let written = caller.write(0, "/api/v1/write", vec![series(&[("__name__", "m")], &[(t + i, 1.0)])]).await;
         assert_eq!(written.0, StatusCode::NO_CONTENT, "{}", node.log());
@@ -34,32 +33,32 @@ async fn the_soft_limit_of_open_files_is_raised_to_the_hard_limit() {
     assert_eq!(node.proc_numbers("limits", "Max open files"), [4096, 4096]);
     let _idle = idle(node.port, 1050, b"");
     assert_serves(&node).await;
-    assert!(metric(node.port, "flotilla_open_connections{listener=\"web\"}") > Some(1050));
+    assert!(metric_at(node.port, "flotilla_open_connections{listener=\"web\"}") > Some(1050));
 }
 
 #[tokio::test]
 async fn idle_connections_beyond_a_low_hard_limit_make_way_for_new_clients() {
     let node = Single::start_with("ulimit -n 256", "127.0.0.1", &[]);
     assert!(node.log().contains("the limit of open files restricts connections"), "{}", node.log());
-    assert_eq!(metric(node.port, "flotilla_connections_limit{listener=\"web\"}"), Some(96));
+    assert_eq!(metric_at(node.port, "flotilla_connections_limit{listener=\"web\"}"), Some(96));
     let _kept_alive = idle(node.port, 100, b"GET /-/healthy HTTP/1.1\r\nhost: a\r\n\r\n");
     let _silent = (idle(node.port, 300, b""), idle(node.port + 1, 150, b""));
     assert_serves(&node).await;
     let mut rpc = cluster::peers::Peers::default().client(&format!("127.0.0.1:{}", node.port + 1)).unwrap();
     rpc.probe(ProbeRequest::default()).await.unwrap();
-    assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"web\"}") > Some(400 - 96));
-    assert!(metric(node.port, "flotilla_evicted_connections_total{listener=\"rpc\"}") > Some(150 - 32));
+    assert!(metric_at(node.port, "flotilla_evicted_connections_total{listener=\"web\"}") > Some(400 - 96));
+    assert!(metric_at(node.port, "flotilla_evicted_connections_total{listener=\"rpc\"}") > Some(150 - 32));
 }
 
-#[test]
-fn a_connection_survives_a_request_that_is_rejected_before_its_body_arrives() {
-    let node = Single::start_with("true", "127.0.0.1", &[]);
+#[tokio::test]
+async fn a_connection_survives_a_request_that_is_rejected_before_its_body_arrives() {
+    let shared = Shared::node().await;
     let body = vec![b'x'; 8 << 20];
     for (path, status) in
         [("/workspaces/none/api/v1/write", 404), ("/workspaces/none/api/v1/import", 404), ("/a/b/c", 404), ("/metrics", 405)]
     {
         let head = format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n", body.len());
-        let mut stream = idle(node.port, 1, head.as_bytes()).remove(0);
+        let mut stream = idle(shared.port, 1, head.as_bytes()).remove(0);
         let mut first = [0; 12];
         stream.read_exact(&mut first).unwrap();
         assert_eq!(first, format!("HTTP/1.1 {status}").as_bytes(), "{path}");

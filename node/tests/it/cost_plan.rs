@@ -1,20 +1,15 @@
 //! Cost plans: their rules on the server, and `flotilla ctl cost` from the report to the undo.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::{Up, eventually, free_ports};
-use crate::members::ctl;
+use crate::support::peers::run_script;
+use crate::support::{Caller, DAY_MS, FLOTILLA, Up, ctl, ctl_text, eventually, free_ports, now_ms, series};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use std::process::Command;
 use tempfile::TempDir;
 
-const DAY_MS: i64 = 86_400_000;
 const SHORT_OBSERVATION: [&str; 2] = ["--query.usage-observation=1s", "--self-metrics.interval=0"];
 
 fn start(nodes: u16, dir: &TempDir, flags: &[&str]) -> Up {
-    let mut up = Up::start_with(nodes, dir, &[&SHORT_OBSERVATION[..], flags].concat());
-    up.wait_ready();
-    up
+    Up::ready(nodes, dir, &[&SHORT_OBSERVATION[..], flags].concat())
 }
 
 /// Returns the data and the entity tag of a list of rules.
@@ -41,7 +36,7 @@ async fn lists_change_by_compare_and_set_and_only_generated_rules_cause_warnings
     let dir = tempfile::tempdir().unwrap();
     let up = start(3, &dir, &[]);
     let caller = Caller::new(&up);
-    assert_eq!(caller.write(0, "/api/v1/write", vec![series(&[("__name__", "m")], &[(now_ms(), 1.0)])]).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, vec![series(&[("__name__", "m")], &[(now_ms(), 1.0)])]).await;
     let own = json!({"source_labels": ["__name__"], "regex": "own", "action": "drop"});
     let marked = json!({"source_labels": ["__name__"], "regex": "gone|a\\.b", "action": "drop", "replacement": "flotilla:cost-plan"});
     let (own_days, short) = (json!({"selector": "own", "days": 3}), json!({"selector": "{__name__=~\"short\"}", "days": 3}));
@@ -90,9 +85,7 @@ async fn lists_change_by_compare_and_set_and_only_generated_rules_cause_warnings
 }
 
 fn printed(url: &str, args: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "--url", url]).args(args).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    ctl_text(url, args).unwrap()
 }
 
 #[tokio::test]
@@ -106,7 +99,7 @@ async fn a_plan_is_checked_again_applied_once_and_undone() {
     };
     let write = async |pod: &str| {
         let all = ["idle", odd, "panel", "kept"].map(|name| series(&[("__name__", name), ("pod", pod)], &[(now_ms(), 1.0)]));
-        assert_eq!(caller.write(0, "/api/v1/write", all.into()).await.0, StatusCode::NO_CONTENT);
+        caller.store(0, all.into()).await;
     };
     write("a").await;
     let own = json!([{"regex": "noise", "action": "labeldrop"}]);
@@ -175,7 +168,7 @@ fn the_plan_for_a_node_exporter_saves_the_predicted_series_and_changes_no_panel_
     let flag = format!("--scrape.config-file={}", config.display());
     let [planned, control] = dirs.each_ref().map(|dir| start(1, dir, &[&flag, "--web.enable-admin-api"]));
     let (port, control_url) = (port.to_string(), control.urls().remove(0));
-    crate::amp::run("cost_plan.py", &planned, &[("PORT", &port), ("CONTROL", &control_url), ("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"))]);
+    run_script("cost_plan.py", &planned, &[("PORT", &port), ("CONTROL", &control_url), ("FLOTILLA", FLOTILLA)]);
 }
 
 #[test]

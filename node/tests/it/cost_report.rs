@@ -1,19 +1,13 @@
 //! The cost report over HTTP: its figures, its recommendations, and who may read it.
 
-use crate::access::{World, start};
-use crate::access_series::caller;
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{Up, eventually};
-use crate::members::ctl;
-use crate::scale::scale;
+use crate::support::{Caller, DAY_MS, Up, World, caller_as, ctl, eventually, eventually_async, now_ms, scale, send, series};
 use reqwest::StatusCode;
-use rules::cost::{MetricState, Remedy, Report};
+use rules::cost::{MetricCost, MetricState, Remedy, Report};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-const DAY_MS: i64 = 86_400_000;
 const COST: &str = "/workspaces/default/cost";
 
 async fn report(caller: &Caller, node: usize, query: &[(&str, &str)]) -> Report {
@@ -34,17 +28,7 @@ async fn write(caller: &Caller, metrics: &[(&str, usize)]) {
     let t = now_ms();
     let one = |name, i: usize| series(&[("__name__", name), ("i", &i.to_string())], &[(t - 1, 1.0), (t, 2.0)]);
     let rows = metrics.iter().flat_map(|(name, count)| (0..*count).map(move |i| one(*name, i))).collect();
-    assert_eq!(caller.write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
-}
-
-async fn send(request: reqwest::RequestBuilder) {
-    eventually_async("an accepted request", || async {
-        let response = request.try_clone().unwrap().send().await.unwrap();
-        let status = response.status();
-        assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{}", response.text().await.unwrap());
-        status.is_success().then_some(())
-    })
-    .await;
+    caller.store(0, rows).await;
 }
 
 /// Imports 144 samples of a day for the `ids` of a constant and of a metric of noise.
@@ -55,21 +39,20 @@ async fn import_day(caller: &Caller, start_ms: i64, ids: Range<u32>) {
         format!("{}\n", json!({"metric": {"__name__": name, "id": id.to_string()}, "timestamps": timestamps, "values": values}))
     };
     let body: String = ids.flat_map(|id| [line("constant", id, |_| 1.0), line("noise", id, |t| (t as f64).sin())]).collect();
-    send(caller.client.post(format!("{}/api/v1/import", caller.urls[0])).body(body)).await;
+    send(caller.client.post(format!("{}/api/v1/import", caller.urls[0])).body(body)).await.success();
 }
 
 const RULES: &str = "groups: [{name: g, interval: 1s, rules: [{record: unread_output, expr: 'sum by (job) (h_bucket) or vector(1)'}, {alert: A, expr: 'up == 0'}]}]";
 
 async fn put_rules(caller: &Caller, namespace: &str) {
     let url = format!("{}/prometheus/config/v1/rules/{namespace}", caller.urls[0]);
-    send(caller.client.put(url).header("content-type", "application/yaml").body(RULES)).await;
+    send(caller.client.put(url).header("content-type", "application/yaml").body(RULES)).await.success();
 }
 
 #[tokio::test]
 async fn every_node_reports_the_last_complete_day_of_all_shards() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--cluster.initial-shards=3"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--cluster.initial-shards=3"]);
     let caller = Caller::new(&up);
     let empty = report(&caller, 0, &[]).await;
     assert_eq!((empty.measured_day_ms, empty.metrics_total), (None, 0));
@@ -120,8 +103,7 @@ fn majority_of_a_shard(url: &str) -> Option<[u16; 2]> {
 #[tokio::test]
 async fn a_shard_without_a_majority_fails_the_report() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(5, &dir, &["--cluster.initial-shards=10", "--query.timeout=3s"]);
-    up.wait_ready();
+    let up = Up::ready(5, &dir, &["--cluster.initial-shards=10", "--query.timeout=3s"]);
     let caller = Caller::new(&up);
     write(&caller, &[("live", 100)]).await;
     // Some shards are on other nodes.
@@ -143,8 +125,7 @@ async fn a_shard_without_a_majority_fails_the_report() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recommendations_count_each_series_once_after_a_reshard_and_respect_existing_rules() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--cluster.scale-lead=2s", "--cluster.initial-shards=2", "--query.usage-observation=1s"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--cluster.scale-lead=2s", "--cluster.initial-shards=2", "--query.usage-observation=1s"]);
     let caller = Caller::new(&up);
     let metrics = [("s", 40), ("s_sum", 20), ("s_count", 20), ("h_bucket", 30), ("h_sum", 3), ("dropped", 7)];
     write(&caller, &metrics).await;
@@ -153,11 +134,14 @@ async fn recommendations_count_each_series_once_after_a_reshard_and_respect_exis
     put_rules(&caller, "team").await;
     let url = |route: &str| format!("{}/workspaces/default/{route}", caller.urls[0]);
     let drop_rule = json!({"write_relabel_configs": [{"action": "drop", "source_labels": ["__name__"], "regex": "drop.*"}]});
-    send(caller.client.put(url("ingest-rules")).json(&drop_rule)).await;
+    send(caller.client.put(url("ingest-rules")).json(&drop_rule)).await.success();
     let retention = json!({"rules": [{"selector": "{__name__=~\"h_.*\"}", "days": 5}, {"selector": "{env=\"dev\"}", "days": 5}]});
-    send(caller.client.put(url("retention-rules")).json(&retention)).await;
+    send(caller.client.put(url("retention-rules")).json(&retention)).await.success();
 
-    let is_complete = |found: &Report| found.is_observed && names(found).contains(&"unread_output");
+    // A report reads the volume of the day before it reads the active series. A metric whose first sample arrives between the two reads is
+    // listed without a volume, and so without a recommendation.
+    let is_measured = |metric: &MetricCost| metric.name == "unread_output" && metric.bytes_per_day.is_some();
+    let is_complete = |found: &Report| found.is_observed && found.metrics.iter().any(is_measured);
     let found = eventually_async("the end of the observation", || async { Some(report(&caller, 0, &[]).await).filter(is_complete) }).await;
     let metric = |name: &str| found.metrics.iter().find(|metric| metric.name == name).unwrap();
     assert_eq!(metrics.map(|(name, _)| metric(name).series as usize), metrics.map(|(_, count)| count));
@@ -171,7 +155,7 @@ async fn recommendations_count_each_series_once_after_a_reshard_and_respect_exis
     assert_eq!(found.unread_rules, ["team/g/unread_output"]);
     assert_eq!(report(&caller, 0, &[("match", "h_sum")]).await.recommendations.len(), 2);
 
-    send(caller.client.put(url("pages/rare")).json(&json!({"panels": [{"expr": ["s_sum"]}]}))).await;
+    send(caller.client.put(url("pages/rare")).json(&json!({"panels": [{"expr": ["s_sum"]}]}))).await.success();
     let found = report(&caller, 0, &[("match", "s_sum")]).await;
     assert_eq!((found.metrics[0].readers[0].name.as_str(), found.recommendations.len()), ("rare", 1), "a saved page is a reader");
 }
@@ -179,8 +163,8 @@ async fn recommendations_count_each_series_once_after_a_reshard_and_respect_exis
 #[tokio::test]
 async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_caller_may_list() {
     let dir = tempfile::tempdir().unwrap();
-    let up = start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let up = Up::with_auth(1, &dir, &[]);
+    let world = World::new(&up);
     let allow = |actions: Value| json!({"Effect": "Allow", "Action": actions, "Resource": "*"});
     let restrict = |workspace: &str, selector: &str| {
         let (resource, condition) =
@@ -188,11 +172,11 @@ async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_
         json!({"Effect": "Allow", "Action": "aps:QueryMetrics", "Resource": resource, "Condition": condition})
     };
     let deny = json!({"Effect": "Deny", "Action": "aps:*", "Resource": "arn:aws:aps:*:*:rulegroupsnamespace/default/secret"});
-    let owner = caller(&up, &world.user_with("owner", allow(json!("aps:*"))).await);
-    let partial = caller(&up, &world.user_with("partial", json!([allow(json!("aps:*")), deny])).await);
-    let counter = caller(&up, &world.user_with("counter", allow(json!("aps:GetTsdbStatus"))).await);
+    let owner = caller_as(&up, &world.user_with("owner", allow(json!("aps:*"))).await);
+    let partial = caller_as(&up, &world.user_with("partial", json!([allow(json!("aps:*")), deny])).await);
+    let counter = caller_as(&up, &world.user_with("counter", allow(json!("aps:GetTsdbStatus"))).await);
     let statements = json!([allow(json!("aps:GetTsdbStatus")), restrict("default", "{team=\"a\"}"), restrict("other", "{zone=\"a\"}")]);
-    let restricted = caller(&up, &world.user_with("restricted", statements).await);
+    let restricted = caller_as(&up, &world.user_with("restricted", statements).await);
     write(&owner, &[("h_bucket", 1)]).await;
     put_rules(&owner, "open").await;
     put_rules(&owner, "secret").await;

@@ -1,9 +1,6 @@
 //! Definitions and deltas on a node that has no replica of the meta group.
 
-use crate::cluster::{Caller, eventually_async};
-use crate::local::{Up, eventually, free_ports, is_alive};
-use crate::members::{Joined, caller, ctl, id_of};
-use crate::senders::wait_level;
+use crate::support::{Caller, Joined, Up, caller, ctl, eventually, eventually_async, free_ports, id_of, is_alive, send, wait_level};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::peers::{Peers, header, request};
@@ -12,7 +9,7 @@ use meta::MetaState;
 use meta::content::ContentId;
 use meta::state::Version;
 use proto::node::{FetchContentRequest, FetchMetaReply, FetchMetaRequest};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use std::time::Duration;
@@ -26,19 +23,12 @@ fn rule_file(group: &str, padding_bytes: usize) -> String {
     format!("groups:\n- name: {group}\n  interval: 1h\n  rules: [{{record: r, expr: up}}]\n# {}\n", "x".repeat(padding_bytes))
 }
 
-async fn send(caller: &Caller, node: usize, method: Method, path: &str, body: &str) -> String {
-    eventually_async(path, || async {
-        let response = caller.client.request(method.clone(), format!("{}{path}", caller.urls[node])).body(body.to_owned()).send().await;
-        let response = response.ok().filter(|response| response.status() != StatusCode::SERVICE_UNAVAILABLE)?;
-        let (status, text) = (response.status(), response.text().await.ok()?);
-        assert!(status.is_success(), "{path}: {status} {text}");
-        Some(text)
-    })
-    .await
+async fn ask(caller: &Caller, node: usize, method: Method, path: &str, body: &str) -> String {
+    send(caller.request(node, method, path).body(body.to_owned())).await.success().text()
 }
 
 async fn describe(caller: &Caller, node: usize, workspace: &str, name: &str) -> String {
-    let text = send(caller, node, Method::GET, &format!("/workspaces/{workspace}/rulegroupsnamespaces/{name}"), "").await;
+    let text = ask(caller, node, Method::GET, &format!("/workspaces/{workspace}/rulegroupsnamespaces/{name}"), "").await;
     let body: Value = serde_json::from_str(&text).unwrap();
     String::from_utf8(STANDARD.decode(body["ruleGroupsNamespace"]["data"].as_str().unwrap()).unwrap()).unwrap()
 }
@@ -73,12 +63,11 @@ fn place_control_group(url: &str, store: u64) {
 async fn a_node_outside_the_meta_group_follows_by_deltas_and_keeps_the_definitions_that_it_needs() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--self-metrics.interval=0", "--cluster.initial-shards=1"];
-    let mut up = Up::start_with(3, &dir, &flags);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &flags);
     let members = Caller::new(&up);
     wait_level(&members);
     let large = rule_file("large", 200_000);
-    send(&members, 0, Method::PUT, "/config/v1/rules/large", &large).await;
+    ask(&members, 0, Method::PUT, "/config/v1/rules/large", &large).await;
     let whole = fetch_meta(up.port + 1, Version::default()).await.state;
     assert!(whole.len() < 20_000, "the state has {} bytes", whole.len());
     let known: MetaState = meta::command::decode(&whole).unwrap();
@@ -93,17 +82,17 @@ async fn a_node_outside_the_meta_group_follows_by_deltas_and_keeps_the_definitio
 
     for (round, (writer, reader)) in [(0, OUTSIDER), (OUTSIDER, 1), (2, OUTSIDER)].into_iter().enumerate() {
         let file = rule_file("edited", round);
-        send(&all, writer, Method::PUT, "/config/v1/rules/edited", &file).await;
+        ask(&all, writer, Method::PUT, "/config/v1/rules/edited", &file).await;
         assert_eq!(describe(&all, reader, "default", "edited").await, file, "an acknowledged change is visible everywhere");
     }
     let groups: Vec<String> = (0..4).map(|node| format!("name: of-node-{node}\nrules: [{{record: r, expr: up}}]\n")).collect();
-    join_all(groups.iter().enumerate().map(|(node, group)| send(&all, node, Method::POST, "/config/v1/rules/edited", group))).await;
+    join_all(groups.iter().enumerate().map(|(node, group)| ask(&all, node, Method::POST, "/config/v1/rules/edited", group))).await;
     assert_eq!(describe(&all, OUTSIDER, "default", "edited").await.matches("of-node-").count(), 4, "no concurrent edit is lost");
 
     place_control_group(&all.urls[0], store);
     let unread = rule_file("unread", 0);
-    send(&all, 0, Method::PUT, "/config/v1/rules/unread", &unread).await;
-    send(&all, 0, Method::POST, "/mimir/api/v1/alerts", ALERTMANAGER).await;
+    ask(&all, 0, Method::PUT, "/config/v1/rules/unread", &unread).await;
+    ask(&all, 0, Method::POST, "/mimir/api/v1/alerts", ALERTMANAGER).await;
     for file in [unread.as_str(), ALERTMANAGER] {
         eventually_async("the content is pinned", || async { has_content(port + 1, file).await.then_some(()) }).await;
     }
@@ -112,7 +101,7 @@ async fn a_node_outside_the_meta_group_follows_by_deltas_and_keeps_the_definitio
         kill_process(pid, Signal::KILL).unwrap();
         eventually("the node has ended", || (!is_alive(pid)).then_some(()));
     }
-    assert!(send(&all, OUTSIDER, Method::GET, "/alertmanager/api/v2/receivers", "").await.contains("pager"));
+    assert!(ask(&all, OUTSIDER, Method::GET, "/alertmanager/api/v2/receivers", "").await.contains("pager"));
     kill_process(up.pid(), Signal::CONT).unwrap();
     up.wait_back(1..=3);
     assert_eq!(describe(&all, 1, "default", "large").await, large);
@@ -122,12 +111,11 @@ async fn a_node_outside_the_meta_group_follows_by_deltas_and_keeps_the_definitio
 async fn a_state_with_large_inline_settings_reaches_a_new_node_in_pieces() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--self-metrics.interval=0", "--cluster.initial-shards=1"];
-    let mut up = Up::start_with(1, &dir, &flags);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &flags);
     let first = Caller::new(&up);
     wait_level(&first);
     let file = rule_file("inline", 900_000);
-    send(&first, 0, Method::PUT, "/workspaces/system/config/v1/rules/flotilla", &file).await;
+    ask(&first, 0, Method::PUT, "/workspaces/system/config/v1/rules/flotilla", &file).await;
     assert!(fetch_meta(up.port + 1, Version::default()).await.is_large);
     let second = Joined::start_with(free_ports(2), "second", &dir, up.port + 1, &flags);
     assert_eq!(describe(&caller(&[&second.url]), 0, "system", "flotilla").await, file);

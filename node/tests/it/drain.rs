@@ -1,9 +1,6 @@
 //! Draining one of three nodes keeps both remaining copies.
 
-use crate::cluster::{now_ms, series};
-use crate::local::{Up, eventually};
-use crate::members::{Joined, caller, ctl, id_of, wait_placed};
-use crate::single::get;
+use crate::support::{Joined, Up, caller, ctl, eventually, get, id_of, now_ms, series, wait_placed};
 use reqwest::StatusCode;
 
 /// Drains and removes `name`, and checks that two copies are left and reported as too few.

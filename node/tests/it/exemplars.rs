@@ -1,8 +1,7 @@
 //! Exemplars that arrive without a sample, as Prometheus sends them.
 
-use crate::amp;
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::{Up, free_ports};
+use crate::support::peers::run_script;
+use crate::support::{Shared, Up, free_ports, now_ms, series};
 use proto::prometheus::{Exemplar, Label, TimeSeries};
 use reqwest::StatusCode;
 
@@ -10,17 +9,14 @@ use reqwest::StatusCode;
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn exemplars_histograms_and_metadata_of_a_real_prometheus_are_stored_with_both_protocol_versions() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    amp::run("prometheus_exemplars.py", &up, &[("PORT", &free_ports(2).to_string())]);
+    let up = Up::ready(3, &dir, &[]);
+    run_script("prometheus_exemplars.py", &up, &[("PORT", &free_ports(2).to_string())]);
 }
 
 #[tokio::test]
 async fn exemplars_that_cannot_be_stored_are_counted_and_fail_no_request() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
     let now = now_ms();
     let alone = |metric: &str, trace_id: &str, timestamp| {
         let exemplar = Exemplar { labels: vec![Label { name: "trace_id".into(), value: trace_id.into() }], value: 1.0, timestamp };
@@ -38,8 +34,8 @@ async fn exemplars_that_cannot_be_stored_are_counted_and_fail_no_request() {
     for request in [stored, dropped] {
         assert_eq!(caller.write(0, "/api/v1/write", request).await, (StatusCode::NO_CONTENT, String::new()));
     }
-    let metrics = crate::http::client().get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
-    assert!(metrics.contains("flotilla_dropped_exemplars_total{workspace=\"default\"} 6\n"), "{metrics}");
+    let metrics = caller.metrics(0).await;
+    assert!(metrics.contains(&format!("flotilla_dropped_exemplars_total{{workspace=\"{}\"}} 6\n", shared.id)), "{metrics}");
     let (_, found) = caller.get(0, "/api/v1/query_exemplars", &[("query", "m or never_written")]).await;
     let found = found["data"].as_array().unwrap().iter().flat_map(|series| series["exemplars"].as_array().unwrap());
     assert_eq!(found.map(|exemplar| &exemplar["labels"]["trace_id"]).collect::<Vec<_>>(), ["kept"]);

@@ -1,14 +1,11 @@
 //! Expired data leaves the disk.
 
-use crate::cluster::{Caller, eventually_async, now_ms};
-use crate::local::Up;
-use reqwest::StatusCode;
-use rustix::process::{Signal, kill_process};
+use crate::support::{Caller, DAY_MS, Up, eventually_async, now_ms};
+use reqwest::Method;
 use serde_json::json;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-const DAY_MS: i64 = 86_400_000;
 const SERIES_PER_DAY: i64 = 200;
 
 /// Disk space of the files under a folder whose path passes `is_counted`, including what is preallocated.
@@ -31,33 +28,22 @@ fn day_of_series(timestamp_ms: i64) -> String {
     (0..SERIES_PER_DAY).map(line).collect()
 }
 
-async fn import(caller: &Caller, body: &str) {
-    let post = || async {
-        let response = caller.client.post(format!("{}/api/v1/import", caller.urls[0])).body(body.to_owned()).send().await.unwrap();
-        Some(response.status()).filter(|status| *status != StatusCode::SERVICE_UNAVAILABLE)
-    };
-    assert_eq!(eventually_async("the import has a result", post).await, StatusCode::NO_CONTENT);
-}
-
 #[tokio::test]
 async fn c12_a_lower_retention_frees_the_samples_indexes_and_series_on_full_disks() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
     let (caller, t) = (Caller::new(&up), now_ms());
     for day in (10..30).chain([0]) {
-        import(&caller, &day_of_series(t - day * DAY_MS)).await;
+        caller.send(Method::POST, "/api/v1/import", day_of_series(t - day * DAY_MS)).await.expect(204);
     }
     let all = allocated(dir.path(), &|_| true);
     assert!(all < 3 * (64 << 20), "{all} bytes: no large files are preallocated");
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    assert_eq!(up.wait_exit().code(), Some(0));
+    assert_eq!(up.stop().code(), Some(0));
     let stored = || allocated(dir.path(), &|path| path.contains("chunkdb") && Path::new(path).extension().is_some_and(|e| e == "sst"));
     let before = stored();
 
     // Followers have used up their reserve too, and refuse all other entries.
-    let mut up = Up::start_with(3, &dir, &["--storage.min-free=4096TiB"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--storage.min-free=4096TiB"]);
     let caller = Caller::new(&up);
     let lower = || async {
         let request = caller.client.patch(format!("{}/workspaces/default/configuration", caller.urls[0]));

@@ -1,10 +1,6 @@
 //! Queries over several workspaces together: what one workspace with all series would answer, as far as who asks may see them.
 
-use crate::access::{ROOT, Who, World, start};
-use crate::access_series::caller;
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
-use prost::Message;
+use crate::support::{Caller, Shared, Up, Who, World, caller_as, now_ms, remote_write, send_once, series};
 use proto::prometheus::{Exemplar, Label, MetricMetadata, TimeSeries, WriteRequest};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -65,12 +61,11 @@ fn path(workspace: &str, rest: &str) -> String {
 #[tokio::test]
 async fn several_workspaces_answer_as_one_that_has_the_series_of_all() {
     let dir = tempfile::tempdir().unwrap();
-    let flags = ["--auth", &format!("--root-access-key={}", ROOT.0), &format!("--root-secret-key={}", ROOT.1)];
-    let mut up = Up::start_with(3, &dir, &[&flags[..], &["--enable-feature=promql-experimental-functions"]].concat());
-    up.wait_ready();
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+
+    let up = Up::with_auth(3, &dir, &["--enable-feature=promql-experimental-functions"]);
+    let world = World::new(&up);
     let (first, second, all) = (world.workspace("a").await, world.workspace("b").await, world.workspace("all").await);
-    let owner = caller(&up, &world.user("owner", &["aps:*"], json!("*")).await);
+    let owner = caller_as(&up, &world.user("owner", &["aps:*"], json!("*")).await);
     let t = now_ms() / 1000 * 1000;
     for (number, id) in [&first, &second].into_iter().enumerate() {
         assert_eq!(owner.write(number, &path(id, "remote_write"), timeseries(t, number as i64, None)).await.0, StatusCode::NO_CONTENT);
@@ -122,19 +117,15 @@ async fn several_workspaces_answer_as_one_that_has_the_series_of_all() {
 /// Tells what a family is.
 async fn describe(caller: &Caller, id: &str, help: &str) {
     let metadata = vec![MetricMetadata { r#type: 1, metric_family_name: "m".to_owned(), help: help.to_owned(), unit: String::new() }];
-    let body = WriteRequest { timeseries: vec![series(&[("__name__", "m")], &[(now_ms(), 1.0)])], metadata }.encode_to_vec();
-    let request = caller.client.post(format!("{}{}", caller.urls[0], path(id, "remote_write"))).header("content-encoding", "snappy");
-    let body = snap::raw::Encoder::new().compress_vec(&body).unwrap();
-    let status = request.header("content-type", "application/x-protobuf").body(body).send().await.unwrap().status();
-    assert_eq!(status, StatusCode::NO_CONTENT);
+    let message = WriteRequest { timeseries: vec![series(&[("__name__", "m")], &[(now_ms(), 1.0)])], metadata };
+    send_once(remote_write(caller.request(0, Method::POST, &path(id, "remote_write")), &message)).await.expect(204);
 }
 
 #[tokio::test]
 async fn a_query_of_several_workspaces_sees_what_may_be_seen_in_each_and_fails_if_one_is_closed() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
-    let (open, part, closed) = (world.workspace("open").await, world.workspace("part").await, world.workspace("closed").await);
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
+    let (open, part, closed) = (shared.id.clone(), world.workspace("part").await, world.workspace("closed").await);
     let owner = world.user("owner", &["aps:*"], json!("*")).await;
     let arn = |id: &str| format!("arn:aws:aps:us-east-1:000000000000:workspace/{id}");
     let reads = json!(["aps:QueryMetrics", "aps:GetSeries", "aps:GetLabels"]);
@@ -143,7 +134,7 @@ async fn a_query_of_several_workspaces_sees_what_may_be_seen_in_each_and_fails_i
         {"Effect": "Allow", "Action": reads, "Resource": arn(&part), "Condition": {"StringEquals": {"aps:LabelMatchers": "{team=\"x\"}"}}},
     ]);
     let reader = world.user_with("reader", statements).await;
-    let (own, t) = (caller(&up, &owner), now_ms());
+    let (own, t) = (caller_as(&shared, &owner), now_ms());
     for id in [&open, &part, &closed] {
         let one = |team: &str| series(&[("__name__", "m"), ("team", team)], &[(t, 1.0)]);
         assert_eq!(own.write(0, &path(id, "remote_write"), vec![one("x"), one("y")]).await.0, StatusCode::NO_CONTENT);

@@ -1,7 +1,6 @@
 //! Deleted workspaces leave nothing behind. `bench/years.py` measures the same over two years.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Up, eventually_async, now_ms, series};
 use reqwest::StatusCode;
 use serde_json::Value;
 

@@ -1,9 +1,6 @@
 //! Shards that nobody uses sleep, and nobody who uses them notices.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::integrity::metric;
-use crate::local::Up;
-use crate::senders::wait_level;
+use crate::support::{Caller, Up, eventually_async, metric, now_ms, series, wait_level};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use std::time::{Duration, Instant};

@@ -1,33 +1,19 @@
 //! An older image of a node's disk is no member of its groups: what it has forgotten must not count for a majority.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::integrity::metric;
-use crate::local::{Up, eventually, free_ports};
-use crate::members::{Joined, caller, ctl, id_of, wait_placed};
+use crate::support::{
+    Caller, Joined, Up, caller, copy, ctl, eventually, eventually_async, free_ports, id_of, metric, now_ms, replicas, series, wait_placed,
+};
 use cluster::peers::{Peers, header, request};
 use proto::node::{PingReply, PingRequest};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
-
-fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-}
 
 /// Puts the folder `image` in place of a node's.
 fn restore(dir: &Path, node: &str) {
     std::fs::remove_dir_all(dir.join(node)).unwrap();
     std::fs::rename(dir.join("image"), dir.join(node)).unwrap();
-}
-
-/// Ids of the replicas on a store.
-pub(crate) fn replicas(url: &str, store: u64) -> BTreeSet<u64> {
-    let shards = ctl(url, &["shards"]).unwrap();
-    let all = shards.as_array().unwrap().iter().flat_map(|shard| shard["replicas"].as_array().unwrap().clone());
-    all.filter(|replica: &Value| replica["store"] == store).map(|replica| replica["replica"].as_u64().unwrap()).collect()
 }
 
 /// What a node answers to a store.
@@ -41,8 +27,7 @@ async fn ping(rpc: u16, store: u64) -> Option<PingReply> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_others() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &[]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &[]);
     let (first_rpc, one) = (up.port + 1, up.urls()[0].clone());
     let (port, third) = (free_ports(2), free_ports(2));
     let start = || Joined::start_on(port, "two", &dir, first_rpc);
@@ -54,7 +39,7 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
     let urls = [one.as_str(), three.url.as_str()];
     let (writer, t) = (caller(&urls), now_ms());
     let rows = |t: i64| (0..50).map(|i| series(&[("__name__", "kept"), ("i", &i.to_string())], &[(t, 1.0)])).collect::<Vec<_>>();
-    assert_eq!(writer.write(0, "/api/v1/write", rows(t)).await.0, StatusCode::NO_CONTENT);
+    writer.store(0, rows(t)).await;
     two.kill();
     copy(&dir.path().join("two"), &dir.path().join("image"));
 
@@ -62,7 +47,7 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
     eventually("two has caught up", || (ctl(&two.url, &["status"]).ok()?["ready"] == true).then_some(()));
     let old = eventually_async("two answers", || ping(port + 1, 0)).await.synced;
     for step in 1..=20 {
-        assert_eq!(writer.write(0, "/api/v1/write", rows(t + step * 100)).await.0, StatusCode::NO_CONTENT);
+        writer.store(0, rows(t + step * 100)).await;
     }
     // Of this workspace's replicas the image holds nothing, not even that they were there.
     let created = writer.client.post(format!("{one}/workspaces")).json(&json!({})).send().await.unwrap();
@@ -135,7 +120,7 @@ async fn c12_a_replica_that_applied_what_a_lying_disk_has_lost_is_replaced() {
     let start = |at: u16, name: &str| Joined::start_with(port + 2 * at, name, &dir, port + 1, &["--self-metrics.interval=0"]);
     let write = async |node: &Joined, name: &str, t: i64| {
         let rows = vec![series(&[("__name__", name)], &[(t, 1.0)])];
-        assert_eq!(caller(&[&node.url]).write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+        caller(&[&node.url]).store(0, rows).await;
     };
     let wait_ready = |node: &Joined| eventually("it is ready", || (ctl(&node.url, &["status"]).ok()?["ready"] == true).then_some(()));
     let mut behind = start(0, "behind");

@@ -1,9 +1,10 @@
 //! Imports and retention rules, as clients see them.
 
-use crate::access::{World, start};
-use crate::access_series::caller;
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{PATIENCE, Up};
+use crate::support::peers::program;
+use crate::support::{
+    Caller, DAY_MS, MINUTE_MS, PATIENCE, Shared, Up, Who, World, agreed_digest, caller_as, ctl_text, eventually_async, now_ms, seconds,
+    series,
+};
 use exchange::chunk::Encoder;
 use exchange::frame::write_series;
 use model::FloatHistogram;
@@ -12,13 +13,10 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const MINUTE_MS: i64 = 60_000;
-const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 const CHUNKS: &str = "/api/v1/import/chunks";
 const LINES: &str = "/api/v1/import";
 
@@ -55,7 +53,7 @@ async fn import(caller: &Caller, body: &[u8]) -> [i64; 3] {
 
 /// The value of a query with at most one result, once the node answers.
 async fn value(caller: &Caller, node: usize, query: &str, time_ms: i64) -> Option<f64> {
-    let time = format!("{}.{:03}", time_ms / 1000, time_ms % 1000);
+    let time = seconds(time_ms);
     let ask = || async {
         let request = caller.client.get(format!("{}/api/v1/query", caller.urls[node])).query(&[("query", query), ("time", &time)]);
         request.send().await.ok().filter(|response| response.status() == StatusCode::OK)?.json::<Value>().await.ok()
@@ -71,16 +69,7 @@ async fn delete(caller: &Caller, selector: &str) {
 async fn assert_digests_agree(caller: &Caller) {
     let (_, shards) = caller.get(0, "/cluster/shards", &[]).await;
     for shard in shards["data"].as_array().unwrap().iter().filter(|shard| shard["workspace"] == "default") {
-        let path = format!("/cluster/shards/{}/digest", shard["id"]);
-        let at_same_entry = || async {
-            let mut told = Vec::new();
-            for node in 0..caller.urls.len() {
-                told.push(caller.get(node, &path, &[]).await.1["data"].clone());
-            }
-            told.iter().all(|one| one["applied"].is_u64() && one["applied"] == told[0]["applied"]).then_some(told)
-        };
-        let told = eventually_async("replicas are at the same entry", at_same_entry).await;
-        assert!(told.iter().all(|one| one["digest"] == told[0]["digest"]), "{told:?}");
+        agreed_digest(caller, &shard["id"]).await;
     }
 }
 
@@ -90,8 +79,7 @@ async fn c1_every_sample_is_there_once_after_a_killed_leader_live_writes_a_delet
     const SAMPLES: i64 = 144;
     const DAYS: i64 = 6;
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--self-metrics.interval=0s", "--web.enable-admin-api=true"]);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &["--self-metrics.interval=0s", "--web.enable-admin-api=true"]);
     let (caller, end_ms) = (Caller::new(&up), now_ms() / 1000 * 1000);
     let body = |day: i64| -> Vec<u8> {
         let samples = || (0..SAMPLES).rev().map(|step| (end_ms - day * DAY_MS - step * 10 * MINUTE_MS, 1.0));
@@ -99,7 +87,7 @@ async fn c1_every_sample_is_there_once_after_a_killed_leader_live_writes_a_delet
     };
     // One live sample is in the import too, one has another value there, and one lies between imported ones.
     let live = [(end_ms - 20 * MINUTE_MS, 1.0), (end_ms - 10 * MINUTE_MS, 100.0), (end_ms - MINUTE_MS, 1000.0)];
-    assert_eq!(caller.write(0, "/api/v1/write", vec![series(&[("__name__", "m"), ("n", "0")], &live)]).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, vec![series(&[("__name__", "m"), ("n", "0")], &live)]).await;
     assert_eq!(import(&caller, &body(0)).await, [SERIES * SAMPLES - 2, 1, 1]);
 
     let (_, shards) = caller.get(0, "/cluster/shards", &[]).await;
@@ -141,20 +129,19 @@ async fn c1_every_sample_is_there_once_after_a_killed_leader_live_writes_a_delet
 
 #[tokio::test]
 async fn one_node_takes_every_age_and_kind_of_sample_and_names_what_is_wrong() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let (caller, t) = (Caller::new(&up), now_ms() / 1000 * 1000);
-    let (_, status) = caller.get(0, "/workspaces/default/api/v1/import/status", &[]).await;
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let t = now_ms() / 1000 * 1000;
+    let (_, status) = caller.get(0, &shared.path("api/v1/import/status"), &[]).await;
     assert_eq!(status["data"]["nowMs"].as_i64().unwrap() - status["data"]["oldestMs"].as_i64().unwrap(), 150 * DAY_MS);
 
     let ages = [151 * DAY_MS, 149 * DAY_MS, 200 * MINUTE_MS, 120 * MINUTE_MS, 0, -30 * MINUTE_MS];
-    assert_eq!(caller.write(0, "/api/v1/write", vec![series(&[("__name__", "aged")], &[(t - 1000, 1.0)])]).await.0, StatusCode::NO_CONTENT);
-    let (_, answer) = post(&caller, CHUNKS, &frames(&[("__name__", "aged")], ages.map(|age| (t - age, 1.0)))).await;
+    caller.store(0, vec![series(&[("__name__", "aged")], &[(t - 1000, 1.0)])]).await;
+    let (_, answer) = post(caller, CHUNKS, &frames(&[("__name__", "aged")], ages.map(|age| (t - age, 1.0)))).await;
     let refused = json!({"greater_than_max_sample_age": 1, "too_far_in_future": 1});
     assert_eq!((&answer["data"]["stored"], &answer["data"]["refused"]), (&json!(4), &refused), "{answer}");
-    assert_eq!(value(&caller, 0, "count_over_time(aged[160d])", t).await, Some(5.0));
-    let (_, usage) = caller.get(0, "/workspaces/default/usage", &[]).await;
+    assert_eq!(value(caller, 0, "count_over_time(aged[160d])", t).await, Some(5.0));
+    let (_, usage) = caller.get(0, &shared.path("usage"), &[]).await;
     assert_eq!((&usage["data"]["ingested_samples"], &usage["data"]["stored_samples"]), (&json!(5), &json!(5)), "{usage}");
 
     let (mut chunks, mut body) = (Encoder::default(), Vec::new());
@@ -164,13 +151,13 @@ async fn one_node_takes_every_age_and_kind_of_sample_and_names_what_is_wrong() {
         chunks.push_histogram(t - 9 * DAY_MS + i64::from(step) * 1000, &histogram);
     }
     write_series(&mut body, 0, [("__name__", "latency")], &chunks.finish());
-    assert_eq!((import(&caller, &body).await, import(&caller, &body).await), ([300, 0, 0], [0, 300, 0]));
-    assert_eq!(value(&caller, 0, "histogram_count(sum_over_time(latency[10d]))", t).await, Some(45_150.0));
-    let (status, answer) = post(&caller, CHUNKS, &body[..body.len() - 1]).await;
+    assert_eq!((import(caller, &body).await, import(caller, &body).await), ([300, 0, 0], [0, 300, 0]));
+    assert_eq!(value(caller, 0, "histogram_count(sum_over_time(latency[10d]))", t).await, Some(45_150.0));
+    let (status, answer) = post(caller, CHUNKS, &body[..body.len() - 1]).await;
     assert_eq!((status, &answer["error"]), (StatusCode::BAD_REQUEST, &json!("frame at byte 0: the stream ends within the frame")));
 
-    cached_days_follow_imports(&caller, t).await;
-    lines_are_streamed(&caller, t).await;
+    cached_days_follow_imports(caller, t).await;
+    lines_are_streamed(caller, t).await;
 }
 
 async fn cached_days_follow_imports(caller: &Caller, t: i64) {
@@ -215,8 +202,7 @@ async fn c16_an_import_larger_than_the_head_goes_through_beside_new_live_series(
     const SERIES: i64 = 1000;
     const DAYS: i64 = 12;
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--storage.memory=64MiB", "--self-metrics.interval=0s"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--storage.memory=64MiB", "--self-metrics.interval=0s"]);
     let (caller, t) = (Caller::new(&up), now_ms());
     // The labels alone take more than the 30 MiB of the head.
     let (padding, mut most_bytes) = ("x".repeat(1500), 0.0);
@@ -229,7 +215,7 @@ async fn c16_an_import_larger_than_the_head_goes_through_beside_new_live_series(
         assert_eq!(stored + present, SERIES);
         let live = vec![series(&[("__name__", "live"), ("day", &day.to_string())], &[(t, 1.0)])];
         assert_eq!(caller.write_once(0, "/api/v1/write", live).await.0, StatusCode::NO_CONTENT);
-        let metrics = caller.client.get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
+        let metrics = caller.metrics(0).await;
         let used = metrics.lines().find(|line| line.starts_with("flotilla_storage_memory_used_bytes") && line.contains("\"heads\""));
         most_bytes = used.map_or(0.0f64, |line| line.rsplit(' ').next().unwrap().parse().unwrap()).max(most_bytes);
     }
@@ -239,12 +225,12 @@ async fn c16_an_import_larger_than_the_head_goes_through_beside_new_live_series(
 
 #[tokio::test]
 async fn a_label_policy_and_the_import_action_apply_to_both_formats() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
     let required = json!({"StringEquals": {"aps:RequiredLabels": "{team=\"a\"}"}});
-    let importer = caller(&up, &world.user_on_condition("importer", &["aps:ImportSamples"], required).await);
-    let writer = caller(&up, &world.user("writer", &["aps:RemoteWrite"], json!("*")).await);
+    let in_workspace = |who: &Who| Caller { urls: vec![shared.workspace_url()], ..caller_as(&shared, who) };
+    let importer = in_workspace(&world.user_on_condition("importer", &["aps:ImportSamples"], required).await);
+    let writer = in_workspace(&world.user("writer", &["aps:RemoteWrite"], json!("*")).await);
     let t = now_ms() - DAY_MS;
     let of = |team: &str| frames(&[("__name__", "m"), ("team", team)], [(t, 1.0)]);
     assert_eq!(post(&writer, CHUNKS, &of("a")).await.0, StatusCode::FORBIDDEN);
@@ -257,23 +243,19 @@ async fn a_label_policy_and_the_import_action_apply_to_both_formats() {
     assert_eq!(post(&importer, &format!("{LINES}?extra_label=team=b"), line.as_bytes()).await.0, StatusCode::FORBIDDEN);
 }
 
-fn retention(up: &Up, args: &[&str]) -> Result<String, String> {
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "--url", &up.urls()[0], "retention", "default"]).args(args).output();
-    let (output, text) = (output.unwrap(), |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned());
-    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+fn retention(shared: &Shared, args: &[&str]) -> Result<String, String> {
+    ctl_text(shared.caller.url(), &[&["retention", &shared.id], args].concat()).map(|text| text.trim().to_owned())
 }
 
 #[tokio::test]
 async fn a_retention_rule_is_tried_set_carried_out_and_obeyed_by_imports() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let (caller, t) = (Caller::new(&up), now_ms());
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let t = now_ms();
     let of = |job: &str| frames(&[("__name__", "m"), ("job", job)], [20, 10, 1].map(|days| (t - days * DAY_MS, 1.0)));
-    import(&caller, &[of("debug"), of("api")].concat()).await;
+    import(caller, &[of("debug"), of("api")].concat()).await;
     let keep = ["--keep", "7d", "{job=\"debug\"}"];
-    let tried = retention(&up, &[&keep[..], &["--dry-run"]].concat()).unwrap();
+    let tried = retention(&shared, &[&keep[..], &["--dry-run"]].concat()).unwrap();
     assert!(tried.ends_with("T00:00:00.000Z of 1 series\n  {__name__=\"m\", job=\"debug\"}"), "{tried}");
     for (args, cause) in [
         (&["--keep", "150d", "m"][..], "rule 1: days must be at least 1 and less than the workspace's retention of 150d"),
@@ -282,21 +264,21 @@ async fn a_retention_rule_is_tried_set_carried_out_and_obeyed_by_imports() {
         (&["--keep", "1d", "{job=~\".*\"}"], "rule 1: "),
         (&["--keep", "1d", "m", "--keep", "2d", "m"], "rule 2: rule 1 has the same selector"),
     ] {
-        let error = retention(&up, args).unwrap_err();
+        let error = retention(&shared, args).unwrap_err();
         assert!(error.contains(cause), "{error}");
     }
-    assert_eq!(retention(&up, &[]).unwrap(), "no retention rules");
+    assert_eq!(retention(&shared, &[]).unwrap(), "no retention rules");
 
-    assert_eq!(retention(&up, &keep).unwrap(), "keep 7d {job=\"debug\"}: nothing deleted yet");
-    let (_, answer) = post(&caller, CHUNKS, &of("debug")).await;
+    assert_eq!(retention(&shared, &keep).unwrap(), "keep 7d {job=\"debug\"}: nothing deleted yet");
+    let (_, answer) = post(caller, CHUNKS, &of("debug")).await;
     assert_eq!((&answer["data"]["present"], &answer["data"]["refused"]), (&json!(1), &json!({"retention_rule": 2})), "{answer}");
     let is_done = || async {
-        caller.get(0, "/workspaces/default/retention-rules", &[]).await.1["data"]["rules"][0]["deletedBefore"].is_string().then_some(())
+        caller.get(0, &shared.path("retention-rules"), &[]).await.1["data"]["rules"][0]["deletedBefore"].is_string().then_some(())
     };
     eventually_async("the rule is carried out", is_done).await;
-    assert_eq!(retention(&up, &["--clear"]).unwrap(), "no retention rules");
+    assert_eq!(retention(&shared, &["--clear"]).unwrap(), "no retention rules");
     for (job, samples) in [("debug", 1.0), ("api", 3.0)] {
-        assert_eq!(value(&caller, 0, &format!("count_over_time(m{{job=\"{job}\"}}[30d])"), t).await, Some(samples));
+        assert_eq!(value(caller, 0, &format!("count_over_time(m{{job=\"{job}\"}}[30d])"), t).await, Some(samples));
     }
 }
 
@@ -304,8 +286,7 @@ async fn a_retention_rule_is_tried_set_carried_out_and_obeyed_by_imports() {
 #[ignore = "needs FLOTILLA_CLIENTS"]
 async fn vmctl_imports_the_blocks_of_promtool_twice_into_a_workspace() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &[]);
     let (caller, first_s) = (Caller::new(&up), now_ms() / 1000 - 40 * 86_400);
     let mut text = String::new();
     for n in 0..20 {
@@ -314,9 +295,8 @@ async fn vmctl_imports_the_blocks_of_promtool_twice_into_a_workspace() {
     }
     writeln!(text, "special +Inf {first_s}\n# EOF").unwrap();
     std::fs::write(dir.path().join("input"), text).unwrap();
-    let run = |program: &str, args: &[&str]| {
-        let python = PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap());
-        let output = Command::new(python.with_file_name(program)).current_dir(dir.path()).args(args).output().unwrap();
+    let run = |name: &str, args: &[&str]| {
+        let output = Command::new(program(name)).current_dir(dir.path()).args(args).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     };
     run("promtool", &["tsdb", "create-blocks-from", "openmetrics", "input", "blocks"]);

@@ -1,23 +1,20 @@
 //! Remote write of both versions with all that it can carry, read back on every node, and again after all were killed.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Shared, Up, compress, now_ms, seconds, send_once, series};
 use crate::wire::*;
 use prost::Message;
 use proto::prometheus::{Exemplar, Label, MetricMetadata};
-use reqwest::StatusCode;
 use reqwest::header::HeaderMap;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 const V1: &str = "application/x-protobuf";
 const V2: &str = "application/x-protobuf;proto=io.prometheus.write.v2.Request";
 
-async fn send(caller: &Caller, node: usize, content_type: &str, body: &[u8]) -> (StatusCode, HeaderMap, String) {
-    let block = snap::raw::Encoder::new().compress_vec(body).unwrap();
-    let request = caller.client.post(format!("{}/api/v1/write", caller.urls[node]));
-    let request = request.header("content-encoding", "snappy").header("content-type", content_type);
-    let response = request.body(block).send().await.unwrap();
-    (response.status(), response.headers().clone(), response.text().await.unwrap())
+async fn post(caller: &Caller, node: usize, content_type: &str, body: &[u8]) -> (StatusCode, HeaderMap, String) {
+    let request = caller.request(node, Method::POST, "/api/v1/write").header("content-encoding", "snappy");
+    let reply = send_once(request.header("content-type", content_type).body(compress(body))).await;
+    (reply.status, reply.headers.clone(), reply.text())
 }
 
 /// Samples, histograms and exemplars that the answer says are written.
@@ -74,10 +71,6 @@ fn request_2(t: i64) -> Request2 {
     Request2 { symbols: symbols.map(str::to_owned).to_vec(), timeseries: vec![counter, histogram] }
 }
 
-fn seconds(ms: i64) -> String {
-    format!("{}.{:03}", ms / 1000, ms % 1000)
-}
-
 /// Everything that a reader sees of what was written.
 async fn seen(caller: &Caller, node: usize, t: i64) -> Value {
     let mut all = Vec::new();
@@ -105,19 +98,18 @@ async fn seen(caller: &Caller, node: usize, t: i64) -> Value {
 #[tokio::test]
 async fn all_that_remote_write_carries_is_read_on_every_node_also_after_all_were_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
     let one = request_1(t).encode_to_vec();
     let two = request_2(t).encode_to_vec();
-    let (status, headers, text) = send(&caller, 0, V1, &one).await;
+    let (status, headers, text) = post(&caller, 0, V1, &one).await;
     assert_eq!((status, written(&headers), text.as_str()), (StatusCode::NO_CONTENT, None, ""));
     // The second time, through another node, nothing changes and the counts are the same.
     for node in [1, 2] {
-        let (status, headers, text) = send(&caller, node, V2, &two).await;
+        let (status, headers, text) = post(&caller, node, V2, &two).await;
         assert_eq!((status, written(&headers), text.as_str()), (StatusCode::NO_CONTENT, Some([4, 1, 1]), ""));
-        assert_eq!(send(&caller, node, V1, &one).await.0, StatusCode::NO_CONTENT);
+        assert_eq!(post(&caller, node, V1, &one).await.0, StatusCode::NO_CONTENT);
     }
 
     let expected = seen(&caller, 0, t).await;
@@ -162,10 +154,8 @@ async fn all_that_remote_write_carries_is_read_on_every_node_also_after_all_were
 
 #[tokio::test]
 async fn version_2_tells_what_is_written_whatever_the_status() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
     let t = now_ms();
     let sample = |value| vec![Sample { value, timestamp: t, start_timestamp: 0 }];
     let series = |labels_refs: &[u32], value| Series2 { labels_refs: labels_refs.to_vec(), samples: sample(value), ..Series2::default() };
@@ -202,14 +192,14 @@ async fn version_2_tells_what_is_written_whatever_the_status() {
         (vec![0x2a, 0x7f], StatusCode::BAD_REQUEST, [0, 0, 0], "malformed remote write request"),
     ];
     for (body, status, counts, text) in cases {
-        let (found, headers, body) = send(&caller, 0, V2, &body).await;
+        let (found, headers, body) = post(caller, 0, V2, &body).await;
         assert_eq!((found, written(&headers)), (status, Some(counts)), "{body}");
         assert!(body.starts_with(text), "{body}");
     }
     for (content_type, text) in
         [("application/json", "expected application/x-protobuf"), ("application/x-protobuf;proto=x", "got application")]
     {
-        let (status, headers, body) = send(&caller, 0, content_type, &encode(vec![])).await;
+        let (status, headers, body) = post(caller, 0, content_type, &encode(vec![])).await;
         assert_eq!((status, written(&headers)), (StatusCode::UNSUPPORTED_MEDIA_TYPE, None));
         assert!(body.starts_with(text), "{body}");
     }
@@ -219,21 +209,16 @@ async fn version_2_tells_what_is_written_whatever_the_status() {
 
 #[tokio::test]
 async fn metadata_is_answered_within_its_limits() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    let metadata = |query: &'static [(&'static str, &'static str)]| {
-        let caller = &caller;
-        async move { caller.get(0, "/api/v1/metadata", query).await }
-    };
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let metadata = |query: &'static [(&'static str, &'static str)]| async move { caller.get(0, "/api/v1/metadata", query).await };
     let request = Request1 {
         timeseries: vec![],
         metadata: ["b", "a", "c"]
             .map(|family| MetricMetadata { r#type: 1, metric_family_name: family.into(), help: String::new(), unit: String::new() })
             .to_vec(),
     };
-    assert_eq!(send(&caller, 0, V1, &request.encode_to_vec()).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(post(caller, 0, V1, &request.encode_to_vec()).await.0, StatusCode::NO_CONTENT);
     let entry = json!([{"type": "counter", "unit": "", "help": ""}]);
     for (query, expected) in [
         (&[][..], json!({"a": entry, "b": entry, "c": entry})),
@@ -253,8 +238,7 @@ async fn metadata_is_answered_within_its_limits() {
 async fn c7_shards_that_lack_a_series_get_its_labels_and_every_sample() {
     const SERIES: usize = 12_000;
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &[]);
     let caller = Caller::new(&up);
     let now = now_ms();
     let padding = ["a".repeat(700), "b".repeat(700)];
@@ -265,13 +249,13 @@ async fn c7_shards_that_lack_a_series_get_its_labels_and_every_sample() {
     };
     let (status, text) = caller.write(0, "/api/v1/write", request(now - 48 * 3_600_000)).await;
     assert_eq!(status, StatusCode::BAD_REQUEST, "{text}");
-    assert_eq!(caller.write(0, "/api/v1/write", request(now)).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, request(now)).await;
     let time = (now / 1000 + 1).to_string();
     for (query, value) in [("count(known)", SERIES), ("sum(known)", SERIES * (SERIES - 1) / 2)] {
         let (_, found) = caller.get(0, "/api/v1/query", &[("query", query), ("time", &time)]).await;
         assert_eq!(found["data"]["result"][0]["value"][1], value.to_string(), "{query}: {found}");
     }
-    let metrics = crate::http::client().get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
+    let metrics = caller.metrics(0).await;
     let recognised: f64 = metrics
         .lines()
         .filter(|line| line.starts_with("flotilla_ingest_series_lookup_total") && !line.contains("\"new\""))

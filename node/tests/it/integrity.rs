@@ -1,10 +1,8 @@
 //! Damage on one node's disk: found, quarantined, never answered from, and repaired from the other nodes.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Up, agreed_digest, contains, eventually_async, id_of, metric, now_ms, replicas, series};
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
-use rustix::process::{Signal, kill_process};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +17,7 @@ fn data(t: i64) -> Vec<TimeSeries> {
 
 /// Writes samples, and lets every replica write its checkpoint.
 async fn store(caller: &Caller, t: i64) {
-    assert_eq!(caller.write(0, "/api/v1/write", data(t)).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, data(t)).await;
     let url = format!("{}/api/v1/admin/tsdb/clean_tombstones", caller.urls[0]);
     assert_eq!(caller.client.post(url).send().await.unwrap().status(), StatusCode::NO_CONTENT);
 }
@@ -46,12 +44,6 @@ fn damage_samples(folder: &Path, t: i64) -> Vec<PathBuf> {
     damaged
 }
 
-pub(crate) async fn metric(caller: &Caller, node: usize, line: &str) -> Option<f64> {
-    let response = caller.client.get(format!("{}/metrics", caller.urls[node])).send().await.ok()?;
-    let text = response.text().await.ok()?;
-    text.lines().find_map(|found| found.strip_prefix(line)).and_then(|value| value.trim().parse().ok())
-}
-
 #[tokio::test]
 async fn damaged_files_of_one_node_are_found_and_replaced_while_every_node_goes_on_answering() {
     damage_is_repaired("--storage.scrub-period=1s").await;
@@ -64,13 +56,12 @@ async fn damage_that_a_query_meets_is_repaired_long_before_the_scrubber_would_co
 
 async fn damage_is_repaired(scrub_period: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"]);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &["--web.enable-admin-api=true", scrub_period, "--self-metrics.interval=0s"]);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
     let samples: Vec<(i64, f64)> = (0..SAMPLES).map(|i| (t - (SAMPLES - i) * 10_000, 1.0)).collect();
     let gone = vec![series(&[("__name__", "gone")], &samples)];
-    assert_eq!(caller.write(0, "/api/v1/write", gone).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, gone).await;
     store(&caller, t).await;
     // No sample of it comes back, but the repair has to ask when its newest was.
     let url = format!("{}/api/v1/admin/tsdb/delete_series", caller.urls[0]);
@@ -124,13 +115,12 @@ fn damage_checkpoints(folder: &Path) -> Vec<PathBuf> {
 #[tokio::test]
 async fn replicas_whose_checkpoint_is_damaged_are_replaced_and_every_node_goes_on_answering() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--web.enable-admin-api=true", "--self-metrics.interval=0s"]);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &["--web.enable-admin-api=true", "--self-metrics.interval=0s"]);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
     store(&caller, t).await;
-    let store = crate::members::id_of(&caller.urls[0], "node-2");
-    let before = crate::image::replicas(&caller.urls[0], store);
+    let store = id_of(&caller.urls[0], "node-2");
+    let before = replicas(&caller.urls[0], store);
     let damaged = up.kill_and(2, || damage_checkpoints(&up.data.join("node-2/chunkdb/rocks")));
     assert!(!damaged.is_empty(), "checkpoints are on the disk");
     up.wait_back(2..=2);
@@ -140,7 +130,7 @@ async fn replicas_whose_checkpoint_is_damaged_are_replaced_and_every_node_goes_o
         let total = caller.result(0, "sum(count_over_time(kept[2h]))", t).await;
         assert_eq!(total[0]["value"][1], (SAMPLES * SERIES).to_string(), "never a wrong answer");
         lost = metric(&caller, 1, "flotilla_raft_lost_replicas").await;
-        after = crate::image::replicas(&caller.urls[0], store);
+        after = replicas(&caller.urls[0], store);
         if lost.is_none_or(|lost| lost == 0.0)
             && after != before
             && after.len() == before.len()
@@ -168,7 +158,7 @@ fn damage_family(folder: &Path, family: &str) -> usize {
         let mut bytes = fs::read(&path).unwrap();
         // What a file says of itself ends with its family.
         let name = format!("name{family}");
-        if bytes.windows(name.len()).any(|at| at == name.as_bytes()) {
+        if contains(&bytes, name) {
             bytes[20] ^= 0x55;
             fs::write(&path, bytes).unwrap();
             damaged += 1;
@@ -181,18 +171,15 @@ fn damage_family(folder: &Path, family: &str) -> usize {
 async fn database_with_a_file_that_cannot_be_dropped_is_set_aside_by_a_restart_and_filled_by_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--storage.scrub-period=1s", "--self-metrics.interval=0s"];
-    let mut up = Up::start_with(3, &dir, &flags);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &flags);
     let t = now_ms() / 1000 * 1000;
-    assert_eq!(Caller::new(&up).write(0, "/api/v1/write", data(t)).await.0, StatusCode::NO_CONTENT);
+    Caller::new(&up).store(0, data(t)).await;
     // A graceful stop makes files of everything.
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    up.wait_exit();
+    up.stop();
     let chunks = up.data.join("node-2/chunkdb");
     drop(up);
     assert!(damage_family(&chunks.join("rocks"), "series") > 0, "records of series are on the disk");
-    let mut up = Up::start_with(3, &dir, &flags);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &flags);
     let is_right = async |caller: &Caller| {
         for node in 0..3 {
             let total = caller.result(node, "sum(count_over_time(kept[2h]))", t).await;
@@ -228,29 +215,13 @@ async fn database_with_a_file_that_cannot_be_dropped_is_set_aside_by_a_restart_a
 #[tokio::test]
 async fn c1_every_node_tells_the_same_digest_of_a_shard_at_the_same_entry() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--self-metrics.interval=0s"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--self-metrics.interval=0s"]);
     let caller = Caller::new(&up);
-    assert_eq!(caller.write(0, "/api/v1/write", data(now_ms())).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, data(now_ms())).await;
     let (_, shards) = caller.get(0, "/cluster/shards", &[]).await;
     let mut digests = Vec::new();
     for shard in shards["data"].as_array().unwrap() {
-        let path = format!("/cluster/shards/{}/digest", shard["id"]);
-        let mut told = Vec::new();
-        for _ in 0..600 {
-            told.clear();
-            for node in 0..3 {
-                let (status, answer) = caller.get(node, &path, &[]).await;
-                assert_eq!(status, StatusCode::OK, "{path}: {answer}");
-                told.push((answer["data"]["applied"].clone(), answer["data"]["digest"].clone()));
-            }
-            if told.iter().all(|(applied, _)| *applied == told[0].0) {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        assert!(told.iter().all(|one| *one == told[0]), "{path}: {told:?}");
-        digests.push(told[0].1.to_string());
+        digests.push(agreed_digest(&caller, &shard["id"]).await.to_string());
     }
     digests.sort_unstable();
     digests.dedup();

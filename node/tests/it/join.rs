@@ -1,8 +1,6 @@
 //! Which cluster an empty node joins, and under which ID.
 
-use crate::local::{PATIENCE, Up, eventually, free_ports};
-use crate::members::{Joined, ctl, id_of, wait_placed};
-use crate::single::get;
+use crate::support::{Joined, PATIENCE, Up, ctl, eventually, free_ports, get, id_of, wait_placed};
 use cluster::peers::{Peers, header, request};
 use meta::command::{decode, encode};
 use meta::state::StoreReport;
@@ -54,8 +52,7 @@ async fn c12_a_node_that_joins_at_once_does_not_get_the_id_of_an_initial_member(
 #[test]
 fn c12_an_empty_node_does_not_join_a_cluster_of_another_name_but_a_member_keeps_starting() {
     let dir = tempfile::tempdir().unwrap();
-    let mut prod = Up::start_with(1, &dir, &["--cluster.name=prod"]);
-    prod.wait_ready();
+    let prod = Up::ready(1, &dir, &["--cluster.name=prod"]);
     let port = free_ports(2);
     let start = |name: &str| Joined::start_with(port, "new", &dir, prod.port + 1, &[&format!("--cluster.name={name}")]);
     let count_nodes = || ctl(&prod.urls()[0], &["nodes"]).unwrap().as_array().unwrap().len();
@@ -76,8 +73,7 @@ fn c12_an_empty_node_does_not_join_a_cluster_of_another_name_but_a_member_keeps_
 #[test]
 fn c12_initial_nodes_that_all_lost_their_disks_do_not_bootstrap_a_second_cluster() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(1, &dir, &[]);
     let later = ["two", "three"].map(|name| Joined::start(name, &dir, up.port + 1));
     let url = &up.urls()[0];
     wait_placed(url, &[1, id_of(url, "two"), id_of(url, "three")]);

@@ -1,11 +1,8 @@
 //! Failures of AWS KMS and Vault show when they happen, with the right status, and stop a rolling restart.
 
-use crate::cluster::{Caller, now_ms};
-use crate::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY, VAULT_TOKEN};
-use crate::keys::{VAULT_KEY, create, eventually_counts, key_file, start, write};
-use crate::local::{eventually, is_alive};
-use crate::members::ctl;
-use crate::single::{get, metric};
+use crate::support::keepers::{AWS_KEY, Keeper, VAULT_TOKEN};
+use crate::support::keys::{VAULT_KEY, create, eventually_counts, start, write};
+use crate::support::{Caller, ctl, eventually, get, is_alive, key_flag, metric_at, now_ms};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -14,14 +11,7 @@ use std::fs;
 #[tokio::test]
 async fn c11_a_wrapping_is_committed_only_if_it_unwraps_and_only_faults_of_the_key_are_the_clients() {
     let (dir, kms, vault) = (tempfile::tempdir().unwrap(), Keeper::kms(), Keeper::vault());
-    let flags = [
-        key_file(&dir),
-        format!("--kms.endpoint={}", kms.url),
-        format!("--kms.access-key={ACCESS_KEY}"),
-        format!("--kms.secret-key={SECRET_KEY}"),
-        format!("--vault.address={}", vault.url),
-        format!("--vault.token={VAULT_TOKEN}"),
-    ];
+    let flags = [&[key_flag(&dir)][..], &kms.kms_flags(), &vault.vault_flags()].concat();
     let (_up, caller) = start(1, &dir, &flags);
     let url = &caller.urls[0];
     for (provider, arn, cause) in [(&kms, AWS_KEY, "AccessDeniedException"), (&vault, VAULT_KEY, "permission denied")] {
@@ -57,7 +47,7 @@ async fn c11_an_expired_token_is_reported_at_once_and_stops_a_rolling_restart_at
     let token = dir.path().join("token");
     fs::write(&token, VAULT_TOKEN).unwrap();
     let (address, token_file) = (format!("--vault.address={}", vault.url), format!("--vault.token-file={}", token.display()));
-    let (up, caller) = start(3, &dir, &[key_file(&dir), address, token_file, "--storage.key-probe-interval=1s".to_owned()]);
+    let (up, caller) = start(3, &dir, &[key_flag(&dir), address, token_file, "--storage.key-probe-interval=1s".to_owned()]);
     let (id, t) = (create(&caller, Some(VAULT_KEY)).await.1["workspaceId"].as_str().unwrap().to_owned(), now_ms() / 1000 * 1000);
     write(&caller, &id, 1, t).await;
     eventually_counts(&caller, &id, t, "1").await;
@@ -66,13 +56,15 @@ async fn c11_an_expired_token_is_reported_at_once_and_stops_a_rolling_restart_at
         status["warnings"].as_array().unwrap().iter().filter(|warning| warning.as_str().unwrap().contains(text)).count()
     };
     eventually("every node has probed the key", || {
-        (0..3).all(|i| metric(up.port + 2 * i, "flotilla_key_requests_total{provider=\"Vault\",outcome=\"done\"}") >= Some(4)).then_some(())
+        (0..3)
+            .all(|i| metric_at(up.port + 2 * i, "flotilla_key_requests_total{provider=\"Vault\",outcome=\"done\"}") >= Some(4))
+            .then_some(())
     });
     assert_eq!(warnings_with(""), 0);
 
     fs::write(&token, "expired").unwrap();
     eventually("one node shows the failed probes of all", || (warnings_with("do not restart") == 3).then_some(()));
-    assert_eq!(metric(up.port, "flotilla_failed_key_probes"), Some(1));
+    assert_eq!(metric_at(up.port, "flotilla_failed_key_probes"), Some(1));
     assert_eq!(get(up.port, "/-/ready").unwrap().0, 200, "a running node still has the key");
 
     let pid = up.node_pid(1);

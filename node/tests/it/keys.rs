@@ -1,109 +1,31 @@
 //! Data keys of workspaces in a cluster of real processes: wrapped by others, changed, and gone for good.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY, VAULT_TOKEN};
-use crate::local::{Up, eventually, is_alive};
-use crate::members::ctl;
-use cluster::identity::Identity;
-use cluster::view::MetaView;
-use meta::MetaState;
+use crate::support::keepers::{AWS_KEY, Keeper, VAULT_TOKEN};
+use crate::support::keys::{Opened, VAULT_KEY, count, create, eventually_counts, open, start, write};
+use crate::support::{
+    Caller, Up, contains, copy, ctl, eventually, eventually_async, files, flotilla, is_alive, key_flag, metric, now_ms, run, series,
+};
 use model::seal::{DataKey, KEY_BYTES, OpenError, SealClass, SealContext};
-use model::{LogPoint, ReplicaId, ShardId, StoreId, WorkspaceId};
+use model::{LogPoint, ReplicaId, ShardId, WorkspaceId};
 use raft::{LogEngine, RocksEngine, RocksOptions};
 use reqwest::StatusCode;
-use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
-use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Arc;
-use storage::keys::NodeKeys;
 use storage::keys::fetch::take_all;
-use storage::meta_machine::MetaMachine;
-use tsdb::db::{Db, DbOptions, ShardIdentity};
+use tsdb::db::ShardIdentity;
 use tsdb::error::StoreError;
-use tsdb::store::faults::FaultPlan;
-
-/// A key of the cluster's own account: Vault's, where there is one.
-pub(crate) const VAULT_KEY: &str = "arn:aws:kms:us-east-1:000000000000:key/metrics";
-
-/// Writes a key file and gives the flag that names it.
-pub(crate) fn key_file(dir: &tempfile::TempDir) -> String {
-    let path = dir.path().join("key");
-    fs::write(&path, "5a".repeat(32)).unwrap();
-    format!("--storage.encryption-key-file={}", path.display())
-}
-
-pub(crate) fn start(nodes: u16, dir: &tempfile::TempDir, flags: &[String]) -> (Up, Caller) {
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let mut up = Up::start_with(nodes, dir, &flags);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    (up, caller)
-}
 
 /// Ends all nodes as an operator does: with checkpoints.
 fn stop(mut up: Up) {
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    up.wait_exit();
-}
-
-pub(crate) async fn create(caller: &Caller, arn: Option<&str>) -> (StatusCode, Value) {
-    let body = arn.map_or_else(|| json!({}), |arn| json!({"kmsKeyArn": arn}));
-    let answer = caller.client.post(format!("{}/workspaces", caller.urls[0])).json(&body).send().await.unwrap();
-    (answer.status(), answer.json().await.unwrap())
-}
-
-/// Writes one sample of `m{i=…}` into a workspace, as soon as it takes any.
-pub(crate) async fn write(caller: &Caller, workspace: &str, i: u32, t: i64) {
-    let path = format!("/workspaces/{workspace}/api/v1/remote_write");
-    for _ in 0..600 {
-        let (status, _) = caller.write(0, &path, vec![series(&[("__name__", "m"), ("i", &i.to_string())], &[(t, 1.0)])]).await;
-        if status == StatusCode::NO_CONTENT {
-            return;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-    panic!("{workspace} takes no samples");
-}
-
-/// Number of series of `m` in a workspace, or why it does not answer.
-async fn count(caller: &Caller, node: usize, workspace: &str, t: i64) -> Result<String, StatusCode> {
-    let time = (t / 1000).to_string();
-    let path = format!("/workspaces/{workspace}/api/v1/query");
-    let (status, body) = caller.get(node, &path, &[("query", "count(last_over_time(m[10m]))"), ("time", &time)]).await;
-    if status == StatusCode::OK { Ok(body["data"]["result"][0]["value"][1].as_str().unwrap_or("0").to_owned()) } else { Err(status) }
-}
-
-pub(crate) async fn eventually_counts(caller: &Caller, workspace: &str, t: i64, wanted: &str) {
-    for node in 0..caller.urls.len() {
-        let mut last = Err(StatusCode::OK);
-        for _ in 0..600 {
-            last = count(caller, node, workspace, t).await;
-            if last.as_deref() == Ok(wanted) {
-                break;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-        assert_eq!(last.as_deref(), Ok(wanted), "node {node}");
-    }
+    up.stop();
 }
 
 /// Waits until all nodes say that they miss the keys of so many workspaces.
-async fn eventually_misses(caller: &Caller, keys: &str) {
-    let wanted = format!("flotilla_workspaces_without_key {keys}");
-    for url in &caller.urls {
-        let mut found = None;
-        for _ in 0..600 {
-            let text = caller.client.get(format!("{url}/metrics")).send().await.unwrap().text().await.unwrap();
-            found = text.lines().find(|line| line.starts_with("flotilla_workspaces_without_key ")).map(str::to_owned);
-            if found.as_ref() == Some(&wanted) {
-                break;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-        assert_eq!(found.as_ref(), Some(&wanted), "{url}");
+async fn eventually_misses(caller: &Caller, keys: u32) {
+    for node in 0..caller.urls.len() {
+        let misses = || async { metric(caller, node, "flotilla_workspaces_without_key").await.filter(|found| *found == f64::from(keys)) };
+        eventually_async(&format!("node {node} misses {keys} keys"), misses).await;
     }
 }
 
@@ -111,10 +33,9 @@ async fn eventually_misses(caller: &Caller, keys: &str) {
 async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back_with_it() {
     let dir = tempfile::tempdir().unwrap();
     let kms = Keeper::kms();
-    let credentials = [format!("--kms.access-key={ACCESS_KEY}"), format!("--kms.secret-key={SECRET_KEY}")];
+
     // No probes: the test counts unwraps.
-    let flags =
-        [&[key_file(&dir), format!("--kms.endpoint={}", kms.url), "--storage.key-probe-interval=0".to_owned()], &credentials[..]].concat();
+    let flags = [&[key_flag(&dir), "--storage.key-probe-interval=0".to_owned()][..], &kms.kms_flags()].concat();
     let (up, caller) = start(3, &dir, &flags);
     let t = now_ms() / 1000 * 1000;
     let (status, refused) = create(&caller, Some("arn:aws:kms:eu-west-1:123456789012:key/another")).await;
@@ -140,10 +61,10 @@ async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back
         assert_eq!(count(&caller, node, id, t).await, Err(StatusCode::SERVICE_UNAVAILABLE));
     }
     write(&caller, WorkspaceId::DEFAULT, 2, t).await;
-    eventually_misses(&caller, "1").await;
+    eventually_misses(&caller, 1).await;
     kms.set_up(true);
     eventually_counts(&caller, id, t, "2").await;
-    eventually_misses(&caller, "0").await;
+    eventually_misses(&caller, 0).await;
 
     // One that never had its key applies what is written, and stores it once the key comes. Its creation unwraps once.
     kms.allow_unwraps(1);
@@ -151,9 +72,9 @@ async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back
     let young = made["workspaceId"].as_str().unwrap();
     write(&caller, young, 1, t).await;
     eventually_counts(&caller, young, t, "1").await;
-    eventually_misses(&caller, "1").await;
+    eventually_misses(&caller, 1).await;
     kms.allow_unwraps(usize::MAX);
-    eventually_misses(&caller, "0").await;
+    eventually_misses(&caller, 0).await;
     stop(up);
     let (_up, caller) = start(3, &dir, &flags);
     eventually_counts(&caller, young, t, "1").await;
@@ -166,7 +87,7 @@ async fn c11_keys_are_rotated_and_wrapped_anew_and_every_sample_is_read_after_it
     let vault = Keeper::vault();
     let token = dir.path().join("token");
     fs::write(&token, format!("{VAULT_TOKEN}\n")).unwrap();
-    let flags = [key_file(&dir), format!("--vault.address={}", vault.url), format!("--vault.token-file={}", token.display())];
+    let flags = [key_flag(&dir), format!("--vault.address={}", vault.url), format!("--vault.token-file={}", token.display())];
     let (up, caller) = start(3, &dir, &flags);
     let t = now_ms() / 1000 * 1000;
     let (status, made) = create(&caller, Some(VAULT_KEY)).await;
@@ -206,35 +127,6 @@ async fn c11_keys_are_rotated_and_wrapped_anew_and_every_sample_is_read_after_it
     eventually_counts(&caller, &id, t, "4").await;
 }
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).unwrap();
-        }
-    }
-}
-
-/// What whoever has a node's directory and the key file can open.
-pub(crate) struct Opened {
-    pub(crate) db: Db,
-    keys: NodeKeys,
-    store: StoreId,
-    meta: Arc<MetaState>,
-}
-
-pub(crate) fn open(node: &Path, key_file: &Path) -> Opened {
-    let store = StoreId(Identity::open(node).unwrap().membership.unwrap().store_id);
-    let keys = NodeKeys::open(node, Some(key_file), store).unwrap();
-    let options = DbOptions { path: node.join("chunkdb"), memory_bytes: 16 << 20, seal: keys.seal.clone(), faults: FaultPlan::default() };
-    let (db, view) = (Db::open(options).unwrap(), MetaView::default());
-    MetaMachine::open(db.open_shard(ShardId::META, ReplicaId(store.0)).unwrap(), view.clone()).unwrap();
-    Opened { db, keys, store, meta: view.get() }
-}
-
 /// The entry of the meta group's log that holds `text`, as it lies on the disk.
 fn sealed_entry(node: &Path, opened: &Opened, text: &str) -> Vec<u8> {
     let engine = RocksEngine::open(&node.join("raftdb"), RocksOptions::default()).unwrap();
@@ -248,15 +140,12 @@ fn sealed_entry(node: &Path, opened: &Opened, text: &str) -> Vec<u8> {
     entries.find(holds).expect("the log has the entry").1.to_vec()
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
-}
-
 /// Files that hold any 16 bytes in a row of what is looked for: compression may have cut it to pieces.
 fn traces(folder: &Path, wanted: &[u8]) -> Vec<PathBuf> {
-    let pieces: HashSet<&[u8]> = wanted.windows(16).collect();
-    files(folder).into_iter().filter(|path| fs::read(path).unwrap().windows(16).any(|window| pieces.contains(window))).collect()
+    // Any 16 bytes in a row contain one of these pieces, so the slow search reads only the few files that have one.
+    let is_candidate = |bytes: &[u8]| wanted.chunks_exact(8).any(|piece| contains(bytes, piece));
+    let has_trace = |bytes: &[u8]| is_candidate(bytes) && wanted.windows(16).any(|piece| contains(bytes, piece));
+    files(folder).into_iter().filter(|path| has_trace(&fs::read(path).unwrap())).collect()
 }
 
 /// Ends all nodes without a word.
@@ -269,7 +158,7 @@ fn cut_power(up: Up) {
 #[tokio::test]
 async fn c11_copies_of_a_deleted_workspace_cannot_be_opened_with_all_disks_and_the_key_file() {
     let dir = tempfile::tempdir().unwrap();
-    let (flags, key) = ([key_file(&dir)], dir.path().join("key"));
+    let (flags, key) = ([key_flag(&dir)], dir.path().join("key"));
     let (up, caller) = start(3, &dir, &flags);
     let t = now_ms() / 1000 * 1000;
     let id = create(&caller, None).await.1["workspaceId"].as_str().unwrap().to_owned();
@@ -324,16 +213,13 @@ async fn c11_copies_of_a_deleted_workspace_cannot_be_opened_with_all_disks_and_t
 
 /// What `flotilla ctl recover` tells of a node that is stopped.
 fn recover(node: &Path, key_file: &str) -> String {
-    let shown = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "recover", key_file, "--data"]).arg(node).output().unwrap();
-    let (out, err) = (String::from_utf8_lossy(&shown.stdout), String::from_utf8_lossy(&shown.stderr));
-    assert!(shown.status.success(), "{out}{err}");
-    out.into_owned()
+    run(flotilla().args(["ctl", "recover", key_file, "--data"]).arg(node)).unwrap()
 }
 
 #[tokio::test]
 async fn c12_an_encrypted_disk_can_be_recovered() {
     let dir = tempfile::tempdir().unwrap();
-    let flag = key_file(&dir);
+    let flag = key_flag(&dir);
     let (up, caller) = start(1, &dir, std::slice::from_ref(&flag));
     write(&caller, WorkspaceId::DEFAULT, 1, now_ms()).await;
     let node = up.data.join("node-1");
@@ -345,14 +231,14 @@ async fn c12_an_encrypted_disk_can_be_recovered() {
 #[tokio::test]
 async fn c12_an_encrypted_disk_can_be_recovered_although_keys_stand_in_the_log_alone_or_are_gone() {
     let dir = tempfile::tempdir().unwrap();
-    let flag = key_file(&dir);
+    let flag = key_flag(&dir);
     let (up, caller) = start(1, &dir, std::slice::from_ref(&flag));
     // So much that an idle node writes a checkpoint of the shard. One of the meta group, which has the key, is not due for minutes.
     let t = now_ms();
     let samples: Vec<(i64, f64)> = (t..t + 1000).map(|t| (t, 1.0)).collect();
     for request in 0..6 {
         let rows = (0..100).map(|i| series(&[("__name__", "m"), ("i", &format!("{request}-{i}"))], &samples)).collect();
-        assert_eq!(caller.write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+        caller.store(0, rows).await;
     }
     let metrics = format!("{}/metrics", caller.urls[0]);
     eventually_async("the shard has a checkpoint", || async {

@@ -1,31 +1,16 @@
 //! Write requests as large as they may be, and as many as a node has room for.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::integrity::metric;
-use crate::local::Up;
+use crate::support::{Caller, Up, compress, eventually_async, metric, now_ms, send, send_once, series};
 use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REMOTE_WRITE_DECODED_BYTES_MAX};
 use prost::Message;
 use proto::prometheus::WriteRequest;
-use reqwest::{Response, StatusCode};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
-async fn post(caller: &Caller, node: usize, body: Vec<u8>) -> Response {
-    let request = caller.client.post(format!("{}/api/v1/write", caller.urls[node]));
-    let request = request.header("content-encoding", "snappy").header("content-type", "application/x-protobuf");
-    request.body(body).send().await.unwrap()
-}
-
-/// Sends as a sender does: what is answered with 503 comes again.
-async fn post_until_taken(caller: &Caller, node: usize, body: Vec<u8>) -> StatusCode {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let status = post(caller, node, body.clone()).await.status();
-        if status != StatusCode::SERVICE_UNAVAILABLE || Instant::now() > deadline {
-            return status;
-        }
-    }
+fn post(caller: &Caller, node: usize, body: Vec<u8>) -> RequestBuilder {
+    let request = caller.request(node, Method::POST, "/api/v1/write").header("content-encoding", "snappy");
+    request.header("content-type", "application/x-protobuf").body(body)
 }
 
 /// One series of a request with a sample and labels of about so many bytes.
@@ -78,17 +63,15 @@ fn announce(up: &Up, bytes: usize) -> TcpStream {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_largest_requests_go_through_three_nodes_and_one_byte_more_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     let (caller, t) = (Caller::new(&up), now_ms());
-    let compress = |body: &[u8]| snap::raw::Encoder::new().compress_vec(body).unwrap();
 
     let (decoded, decoded_series) = request_of(REMOTE_WRITE_DECODED_BYTES_MAX, "decoded", t);
     assert_eq!(decoded.len(), REMOTE_WRITE_DECODED_BYTES_MAX);
     let more = compress(&request_of(REMOTE_WRITE_DECODED_BYTES_MAX + 1, "more", t).0);
     assert!(more.len() < REMOTE_WRITE_COMPRESSED_BYTES_MAX);
-    assert_eq!(post(&caller, 0, more).await.status(), StatusCode::PAYLOAD_TOO_LARGE);
-    assert_eq!(post_until_taken(&caller, 0, compress(&decoded)).await, StatusCode::NO_CONTENT);
+    assert_eq!(send_once(post(&caller, 0, more)).await.status, StatusCode::PAYLOAD_TOO_LARGE);
+    assert_eq!(send(post(&caller, 0, compress(&decoded))).await.status, StatusCode::NO_CONTENT);
 
     // What stands around the body in its block.
     let around = uncompressed(&vec![0; 15 << 20]).len() - (15 << 20);
@@ -98,7 +81,7 @@ async fn the_largest_requests_go_through_three_nodes_and_one_byte_more_is_refuse
     let mut answer = String::new();
     BufReader::new(announce(&up, block.len() + 1)).read_line(&mut answer).unwrap();
     assert_eq!(answer, "HTTP/1.1 413 Payload Too Large\r\n");
-    assert_eq!(post_until_taken(&caller, 1, block).await, StatusCode::NO_CONTENT);
+    assert_eq!(send(post(&caller, 1, block)).await.status, StatusCode::NO_CONTENT);
 
     for node in 0..3 {
         for (metric, series) in [("decoded", decoded_series), ("sent", sent_series)] {
@@ -113,26 +96,25 @@ async fn the_largest_requests_go_through_three_nodes_and_one_byte_more_is_refuse
 async fn c7_a_node_without_room_for_more_requests_answers_503_and_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     // With so little memory the largest request needs all the room that there is.
-    let mut up = Up::start_with(1, &dir, &["--storage.memory=64MiB"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--storage.memory=64MiB"]);
     let (caller, t) = (Caller::new(&up), now_ms());
-    let request = |n: i64| snap::raw::Encoder::new().compress_vec(&piece("kept", n as usize, 0, t)).unwrap();
-    assert_eq!(post(&caller, 0, request(0)).await.status(), StatusCode::NO_CONTENT);
+    let request = |n: i64| compress(&piece("kept", n as usize, 0, t));
+    assert_eq!(send_once(post(&caller, 0, request(0))).await.status, StatusCode::NO_CONTENT);
 
     // One of these takes all the room by what it says it will need; the other finds none.
     let slow: Vec<TcpStream> = (0..2).map(|_| announce(&up, REMOTE_WRITE_COMPRESSED_BYTES_MAX)).collect();
     // A request that came in between would keep both out.
     let no_room = || metric(&caller, 0, "flotilla_refused_writes_total{reason=\"no_room\"}");
     eventually_async("both have come", || async { (no_room().await == Some(1.0)).then_some(()) }).await;
-    let refused = post(&caller, 0, request(1)).await;
-    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(refused.headers()["retry-after"], "1");
-    assert_eq!(refused.text().await.unwrap(), "too many inflight push requests\n");
+    let refused = send_once(post(&caller, 0, request(1))).await;
+    assert_eq!(refused.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(refused.header("retry-after"), "1");
+    assert_eq!(refused.text(), "too many inflight push requests\n");
     let counted = caller.result(0, "count(kept)", t).await;
     assert_eq!(counted[0]["value"][1], "1", "it goes on reading");
     assert_eq!(no_room().await, Some(2.0));
 
     drop(slow);
-    assert_eq!(post_until_taken(&caller, 0, request(1)).await, StatusCode::NO_CONTENT);
+    assert_eq!(send(post(&caller, 0, request(1))).await.status, StatusCode::NO_CONTENT);
     assert_eq!(caller.result(0, "count(kept)", t).await[0]["value"][1], "2");
 }

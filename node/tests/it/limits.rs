@@ -1,30 +1,26 @@
 //! What workspaces may take and what they took, over all nodes and through the death of any.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{PATIENCE, Up, eventually};
-use crate::senders::wait_level;
-use crate::single::metric;
-use cluster::peers::{Peers, header, request};
-use proto::node::BudgetsRequest;
+use crate::support::{
+    Caller, PATIENCE, Shared, Up, eventually, eventually_async, metric_at, now_ms, series, shards_with_share, wait_level,
+};
+
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tsdb::shard::BudgetUse;
 
 /// A cluster that can do all of it.
 fn start(nodes: u16, dir: &TempDir) -> (Up, Caller) {
-    let mut up = Up::start(nodes, dir);
-    up.wait_ready();
+    let up = Up::ready(nodes, dir, &[]);
     let caller = Caller::new(&up);
     wait_level(&caller);
     (up, caller)
 }
 
-async fn put_limits(caller: &Caller, node: usize, limits: Value) -> (StatusCode, Value) {
-    let request = caller.client.put(format!("{}/workspaces/default/limits", caller.urls[node])).json(&limits);
+async fn put_limits(caller: &Caller, node: usize, workspace: &str, limits: Value) -> (StatusCode, Value) {
+    let request = caller.client.put(format!("{}/workspaces/{workspace}/limits", caller.urls[node])).json(&limits);
     let answer = request.send().await.unwrap();
     (answer.status(), answer.json().await.unwrap())
 }
@@ -44,29 +40,14 @@ async fn leader_of_meta(caller: &Caller, node: usize) -> u16 {
     u16::try_from(eventually_async("somebody leads the meta group", leader).await).unwrap()
 }
 
-/// Shards of `default` that have a share of the limit of series, as their leaders tell.
-pub(crate) async fn shards_with_share(up: &Up) -> usize {
-    let timeout = Duration::from_secs(5);
-    let mut count = 0;
-    for node in 0..up.nodes {
-        let mut client = Peers::default().client(&format!("127.0.0.1:{}", up.port + 2 * node + 1)).unwrap();
-        let asked =
-            BudgetsRequest { header: Some(header("", 0, timeout)), workspaces: vec!["default".to_owned()], ..BudgetsRequest::default() };
-        let Ok(told) = client.budgets(request(asked, timeout)).await else { continue };
-        let uses = told.into_inner().shards.into_iter().map(|shard| BudgetUse::decode(&shard.used).unwrap());
-        count += uses.filter(|of| of.budgets.series.is_some()).count();
-    }
-    count
-}
-
 #[tokio::test]
 async fn only_the_leader_of_the_meta_group_reports_the_configured_limits() {
     let dir = tempfile::tempdir().unwrap();
     let (mut up, caller) = start(3, &dir);
-    assert_eq!(put_limits(&caller, 0, json!({"max_series": 7})).await.0, StatusCode::OK);
+    assert_eq!(put_limits(&caller, 0, "default", json!({"max_series": 7})).await.0, StatusCode::OK);
     for is_first in [true, false] {
         let leader = eventually("the leader reports the limit, and no other node", || {
-            let having = |series| (1..=3).filter(|n| metric(up.port + 2 * (n - 1), series).is_some_and(|value| value > 0)).collect();
+            let having = |series| (1..=3).filter(|n| metric_at(up.port + 2 * (n - 1), series).is_some_and(|value| value > 0)).collect();
             let leaders: Vec<u16> = having("flotilla_raft_leader{group=\"0\"}");
             let reporting: Vec<u16> = having("flotilla_configured_limit{workspace=\"default\",limit=\"max_series\"}");
             (leaders.len() == 1 && leaders == reporting).then(|| leaders[0])
@@ -79,21 +60,21 @@ async fn only_the_leader_of_the_meta_group_reports_the_configured_limits() {
 
 #[tokio::test]
 async fn limits_are_replaced_as_a_whole_and_all_that_is_wrong_is_told() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_up, caller) = start(1, &dir);
-    let (status, body) = put_limits(&caller, 0, json!({"ingestion_rate": 1000, "max_label_names_per_series": 2})).await;
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let (status, body) = put_limits(caller, 0, &shared.id, json!({"ingestion_rate": 1000, "max_label_names_per_series": 2})).await;
     assert_eq!((status, &body["data"]["ingestion_rate"], &body["data"]["max_series"]), (StatusCode::OK, &json!(1000.0), &Value::Null));
     let long = vec![series(&[("__name__", "m"), ("a", "1"), ("b", "2")], &[(now_ms(), 1.0)])];
     let (status, text) = caller.write(0, "/api/v1/write", long.clone()).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
     assert!(text.contains("series has too many labels (actual: 3, limit: 2)"), "{text}");
-    let (status, body) = put_limits(&caller, 0, json!({"max_serie": 1, "max_rules": "x"})).await;
+    let (status, body) = put_limits(caller, 0, &shared.id, json!({"max_serie": 1, "max_rules": "x"})).await;
     let error = body["error"].as_str().unwrap();
     assert!(status == StatusCode::BAD_REQUEST && error.contains("max_serie") && error.contains("max_rules"), "{status} {body}");
-    assert_eq!(put_limits(&caller, 0, json!({"max_series": 7})).await.0, StatusCode::OK);
-    let (_, body) = caller.get(0, "/workspaces/default/limits", &[]).await;
+    assert_eq!(put_limits(caller, 0, &shared.id, json!({"max_series": 7})).await.0, StatusCode::OK);
+    let (_, body) = caller.get(0, &shared.path("limits"), &[]).await;
     assert_eq!((&body["data"]["ingestion_rate"], &body["data"]["max_series"]), (&Value::Null, &json!(7)));
-    assert_eq!(caller.write(0, "/api/v1/write", long).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, long).await;
     assert_eq!(caller.get(0, "/workspaces/ws-none/limits", &[]).await.0, StatusCode::NOT_FOUND);
 }
 
@@ -103,13 +84,13 @@ async fn c9_the_ingestion_rate_holds_over_all_nodes_also_when_its_leader_dies() 
     let dir = tempfile::tempdir().unwrap();
     let (up, caller) = start(3, &dir);
     let limits = json!({"ingestion_rate": RATE, "ingestion_burst_size": 2000});
-    assert_eq!(put_limits(&caller, 1, limits).await.0, StatusCode::OK);
+    assert_eq!(put_limits(&caller, 1, "default", limits).await.0, StatusCode::OK);
     for node in 0..3 {
         // Whoever tells the limits has heard of the newest.
         assert_eq!(caller.get(node, "/workspaces/default/limits", &[]).await.1["data"]["ingestion_rate"], RATE);
     }
     let t = now_ms();
-    assert_eq!(caller.write(0, "/api/v1/write", many(0..100, t)).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, many(0..100, t)).await;
     let leader = leader_of_meta(&caller, 0).await;
     let alive: Vec<usize> = (0..3).filter(|node| *node + 1 != usize::from(leader)).collect();
     for is_killed in [false, true] {
@@ -144,7 +125,7 @@ async fn c9_the_limit_of_series_is_used_up_but_not_passed_and_who_is_there_stays
     const LIMIT: usize = 300;
     let dir = tempfile::tempdir().unwrap();
     let (mut up, caller) = start(3, &dir);
-    assert_eq!(put_limits(&caller, 0, json!({"max_series": LIMIT})).await.0, StatusCode::OK);
+    assert_eq!(put_limits(&caller, 0, "default", json!({"max_series": LIMIT})).await.0, StatusCode::OK);
     eventually_async("every shard has its share", || async { (shards_with_share(&up).await == 3).then_some(()) }).await;
     let t = now_ms();
     let deadline = Instant::now() + PATIENCE;
@@ -187,17 +168,11 @@ async fn c9_the_limit_of_series_is_used_up_but_not_passed_and_who_is_there_stays
 
 #[tokio::test]
 async fn series_of_a_new_workspace_are_active_also_where_their_first_samples_are_old() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_up, caller) = start(1, &dir);
-    let created = caller.client.post(format!("{}/workspaces", caller.urls[0])).json(&json!({})).send().await.unwrap();
-    let created: Value = created.json().await.unwrap();
-    let id = created["workspaceId"].as_str().unwrap();
-    let (write, usage) = (format!("/workspaces/{id}/api/v1/remote_write"), format!("/workspaces/{id}/usage"));
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let usage = shared.path("usage");
     let t = now_ms() - 600_000;
-    eventually_async("the workspace takes writes", || async {
-        (caller.write(0, &write, many(0..50, t)).await.0 == StatusCode::NO_CONTENT).then_some(())
-    })
-    .await;
+    caller.store(0, many(0..50, t)).await;
     eventually_async("all series are active", || async {
         (caller.get(0, &usage, &[]).await.1["data"]["active_series"] == 50).then_some(())
     })
@@ -218,7 +193,7 @@ async fn usage_is_what_was_acknowledged_whichever_nodes_die() {
         assert!(Instant::now() < deadline, "series are not counted");
     }
     // A retry of what is there, and another value: neither is ingested.
-    assert_eq!(caller.write(1, "/api/v1/write", many(0..50, t)).await.0, StatusCode::NO_CONTENT);
+    caller.store(1, many(0..50, t)).await;
     let other = vec![series(&[("__name__", "m"), ("i", "0")], &[(t, 2.0)])];
     assert_eq!(caller.write(2, "/api/v1/write", other).await.0, StatusCode::BAD_REQUEST);
     assert_eq!(caller.write(2, "/api/v1/write", vec![series(&[("a", "b")], &[(t, 2.0)])]).await.0, StatusCode::BAD_REQUEST);
@@ -241,11 +216,11 @@ async fn usage_is_what_was_acknowledged_whichever_nodes_die() {
 
 #[tokio::test]
 async fn mimirs_cardinality_api_counts_over_all_shards() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_up, caller) = start(3, &dir);
+    let shared = Shared::cluster().await;
+    let caller = &shared.caller;
     let t = now_ms();
     let one = |n: usize| series(&[("__name__", "m"), ("job", ["a", "a", "b"][n % 3]), ("pod", &format!("p{n}"))], &[(t, 1.0)]);
-    assert_eq!(caller.write(0, "/api/v1/write", (0..30).map(one).collect()).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, (0..30).map(one).collect()).await;
     let (status, names) = caller.get(1, "/prometheus/api/v1/cardinality/label_names", &[("limit", "2")]).await;
     let largest = json!([{"label_name": "pod", "label_values_count": 30}, {"label_name": "job", "label_values_count": 2}]);
     assert_eq!(status, StatusCode::OK, "{names}");

@@ -1,10 +1,6 @@
 //! More workspaces than the heartbeat interval alone would allow.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::integrity::metric;
-use crate::local::Up;
-use crate::members::ctl;
-use crate::senders::wait_level;
+use crate::support::{Caller, Up, ctl, eventually_async, metric, now_ms, series, wait_level};
 use futures::future::join_all;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};

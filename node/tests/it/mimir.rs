@@ -1,9 +1,6 @@
 //! The requests of Mimir's clients: addresses, namespaces, group fields, chosen workspace IDs, and lists of several workspaces.
 
-use crate::access::{ROOT, Who, World};
-use crate::access_series::caller;
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
+use crate::support::{AS_ROOT, Caller, ROOT, Secured, Who, ctl_command, eventually_async, now_ms, run, series};
 use auth::sigv4::{Service, Signer, amz_date};
 use auth::{Payload, Secret};
 use base::client::escape;
@@ -11,45 +8,25 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::process::Command;
 
 const ALLOY: &str = "alloy%2Fns%2Fname%2Fuid";
 const ALERT: &str = "name: g\ninterval: 1s\nrules:\n- alert: Always\n  expr: vector(1)\n";
-
-struct Node {
-    up: Up,
-    world: World,
-    /// May do everything in all workspaces, and nothing to the cluster.
-    owner: Caller,
-    dir: tempfile::TempDir,
-}
 
 fn statement(effect: &str, action: &str, resource: &str) -> Value {
     let resource = if resource == "*" { resource.to_owned() } else { format!("arn:aws:aps:*:*:{resource}") };
     json!({"Effect": effect, "Action": action, "Resource": resource})
 }
 
-/// Sends a request, again for as long as the node is unavailable.
-async fn send(who: &Caller, method: Method, path: &str, body: &str) -> (u16, String) {
-    eventually_async(path, || async {
-        let response = who.client.request(method.clone(), format!("{}{path}", who.urls[0])).body(body.to_owned()).send().await.ok()?;
-        Some((response.status().as_u16(), response.text().await.unwrap())).filter(|(status, _)| *status != 503)
-    })
-    .await
+async fn expect(status: u16, who: &Caller, method: Method, path: &str, body: &str) -> String {
+    who.send(method, path, body).await.expect(status).text()
 }
 
-async fn expect(status: u16, who: &Caller, method: Method, path: &str, body: &str) -> String {
-    let (found, text) = send(who, method, path, body).await;
-    assert_eq!(found, status, "{path}: {text}");
-    text
+async fn start(flags: &[&str]) -> Secured {
+    Secured::start(&[&["--self-metrics.interval=0"], flags].concat()).await
 }
 
 async fn get(who: &Caller, path: &str) -> String {
     expect(200, who, Method::GET, path, "").await
-}
-
-async fn data(who: &Caller, path: &str) -> Value {
-    serde_json::from_str::<Value>(&get(who, path).await).unwrap()["data"].take()
 }
 
 async fn write(who: &Caller, workspace: &str) -> (StatusCode, String) {
@@ -57,27 +34,10 @@ async fn write(who: &Caller, workspace: &str) -> (StatusCode, String) {
     who.write(0, &format!("/workspaces/{workspace}/mimir/api/v1/push"), samples).await
 }
 
-impl Node {
-    async fn start(flags: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-        let mut up = Up::start_with(1, &dir, &[&[key.as_str(), &secret, "--self-metrics.interval=0"], flags].concat());
-        up.wait_ready();
-        let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
-        let owner = caller(&up, &world.user("owner", &["aps:*"], json!("*")).await);
-        Self { up, world, owner, dir }
-    }
-
-    async fn user(&self, name: &str, statements: &[Value]) -> Caller {
-        caller(&self.up, &self.world.user_with(name, json!(statements)).await)
-    }
-
-    /// Runs `flotilla ctl` as root, and returns its output or its error.
-    fn ctl(&self, arguments: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flotilla"));
-        command.current_dir(self.dir.path()).args(["ctl", "--url", &self.world.url, "--user", &format!("{}:{}", ROOT.0, ROOT.1)]);
-        let (output, text) = (command.args(arguments).output().unwrap(), |bytes| String::from_utf8(bytes).unwrap());
-        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+impl Secured {
+    /// Runs `flotilla ctl` as root in the test's directory.
+    fn ctl(&self, args: &[&str]) -> Result<String, String> {
+        run(ctl_command(&self.world.url, &[&[AS_ROOT], args].concat()).current_dir(&self.dir))
     }
 
     fn create(&self, id: &str) {
@@ -98,11 +58,11 @@ impl Node {
 
 #[tokio::test]
 async fn one_address_serves_mimirs_clients_and_no_alias_passes_a_deny() {
-    let node = Node::start(&[]).await;
+    let node = start(&[]).await;
     let owner = &node.owner;
     let denied = ["aps:QueryMetrics", "aps:RemoteWrite"].map(|action| statement("Deny", action, "workspace/default"));
     let namespace = statement("Deny", "aps:*", "rulegroupsnamespace/default/alloy/ns/*");
-    let fenced = node.user("fenced", &[&denied[..], &[namespace, statement("Allow", "aps:*", "*")]].concat()).await;
+    let fenced = node.user("fenced", json!([&denied[..], &[namespace, statement("Allow", "aps:*", "*")]].concat())).await;
     for base in ["/mimir", "/mimir/", "/workspaces/default/mimir", "/workspaces/default", "/workspaces/default/", "/"] {
         let (rules, query) = (format!("{base}/prometheus/config/v1/rules"), format!("{base}/prometheus/api/v1/query?query=1"));
         assert_eq!(get(owner, &rules).await, "{}\n");
@@ -112,7 +72,7 @@ async fn one_address_serves_mimirs_clients_and_no_alias_passes_a_deny() {
             expect(403, &fenced, Method::GET, &path, "").await;
         }
         get(owner, &format!("{base}/alertmanager/api/v2/status")).await;
-        assert_eq!(data(owner, &format!("{base}/prometheus/api/v1/alerts")).await, json!({"alerts": []}));
+        assert_eq!(owner.data(&format!("{base}/prometheus/api/v1/alerts")).await, json!({"alerts": []}));
         for path in [base.to_owned(), format!("{base}/"), format!("{base}/prometheus"), format!("{base}/ready")] {
             get(owner, &path).await;
         }
@@ -134,14 +94,14 @@ async fn one_address_serves_mimirs_clients_and_no_alias_passes_a_deny() {
     expect(200, owner, Method::POST, &tags, r#"{"tags":{"secret":"yes"}}"#).await;
     let mut by_tag = statement("Deny", "aps:*", "*");
     by_tag["Condition"] = json!({"StringEquals": {"aws:ResourceTag/secret": "yes"}});
-    expect(403, &node.user("tagged", &[by_tag, statement("Allow", "aps:*", "*")]).await, Method::GET, &path, "").await;
-    assert_ne!(send(owner, Method::DELETE, &format!("/config/v1/rules//{ALLOY}"), "").await.0, 202);
+    expect(403, &node.user("tagged", json!([by_tag, statement("Allow", "aps:*", "*")])).await, Method::GET, &path, "").await;
+    assert_ne!(owner.send(Method::DELETE, &format!("/config/v1/rules//{ALLOY}"), "").await.status, 202);
     expect(202, owner, Method::DELETE, &format!("/mimir/prometheus/config/v1/rules/{ALLOY}/g"), "").await;
 }
 
 #[tokio::test]
 async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_them() {
-    let node = Node::start(&[]).await;
+    let node = start(&[]).await;
     let owner = &node.owner;
     for id in ["a", "b"] {
         node.create(id);
@@ -155,7 +115,7 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
     let own = [statement("Allow", "aps:*", "*/default*"), statement("Allow", "aps:QueryMetrics", "workspace/a")];
     let mut some = statement("Allow", "aps:QueryMetrics", "workspace/b");
     some["Condition"] = json!({"StringEquals": {"aps:LabelMatchers": "{team=\"x\"}"}});
-    let (stranger, scoped) = (node.user("stranger", &own).await, node.user("scoped", &[&own[..], &[some]].concat()).await);
+    let (stranger, scoped) = (node.user("stranger", json!(own)).await, node.user("scoped", json!([&own[..], &[some]].concat())).await);
     let amp = json!({"name": "n", "data": STANDARD.encode(&file)}).to_string();
     for (method, path, body) in [
         (Method::POST, "/config/v1/rules/n", &post),
@@ -173,7 +133,7 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
     expect(202, &stranger, Method::POST, "/config/v1/rules/n", "name: other\nrules: []").await;
     expect(403, &stranger, Method::POST, &format!("/config/v1/rules/n/g/backfill?start={}", now_ms() / 1000 - 60), "").await;
 
-    let query = async |text: &str| data(owner, &format!("/api/v1/query?query={}", escape(text))).await["result"].take();
+    let query = async |text: &str| owner.data(&format!("/api/v1/query?query={}", escape(text))).await["result"].take();
     let counted = eventually_async("the rules run", async || query("of_b").await.get(0).cloned()).await;
     assert_eq!(counted["value"][1], "1");
     let copied = eventually_async("the copies", async || Some(query("copy[5m]").await).filter(|all| all.get(1).is_some())).await;
@@ -191,7 +151,7 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
 
     expect(202, owner, Method::DELETE, "/workspaces/b", "").await;
     node.create("b");
-    let error = async || data(owner, "/api/v1/rules").await["groups"][0]["rules"][0]["lastError"].as_str().map(str::to_owned);
+    let error = async || owner.data("/api/v1/rules").await["groups"][0]["rules"][0]["lastError"].as_str().map(str::to_owned);
     eventually_async("the rule fails", async || error().await.filter(|error| error.contains("\"b\" was deleted"))).await;
     expect(202, owner, Method::POST, "/config/v1/rules/n", &post).await;
     eventually_async("the rule runs again", async || error().await.is_none().then_some(())).await;
@@ -199,7 +159,7 @@ async fn a_group_reads_the_sources_that_its_author_may_read_and_no_successor_of_
 
 #[tokio::test]
 async fn one_file_creates_a_source_and_its_reader() {
-    let node = Node::start(&[]).await;
+    let node = start(&[]).await;
     let apply = |workspaces: &str| {
         std::fs::write(node.dir.path().join("all.yml"), format!("workspaces: {{{workspaces}}}")).unwrap();
         node.ctl(&["apply", "all.yml"])
@@ -213,7 +173,7 @@ async fn one_file_creates_a_source_and_its_reader() {
 
 #[tokio::test]
 async fn chosen_ids_are_the_operators_are_listed_together_and_inherit_nothing() {
-    let node = Node::start(&["--cluster.create-on-write-max=3"]).await;
+    let node = start(&["--cluster.create-on-write-max=3"]).await;
     let owner = &node.owner;
     expect(403, owner, Method::PUT, "/cluster/workspaces/a", "").await;
     for id in ["default", "ws-1", "a%7Cb"] {
@@ -229,14 +189,14 @@ async fn chosen_ids_are_the_operators_are_listed_together_and_inherit_nothing() 
     assert!(apply("c").unwrap_err().contains("cannot be changed"));
     assert!(node.ctl(&["workspace", "create", "--id", "second"]).unwrap_err().contains("alias of workspace b"));
 
-    let writer = node.user("writer", &[statement("Allow", "aps:RemoteWrite", "*")]).await;
+    let writer = node.user("writer", json!([statement("Allow", "aps:RemoteWrite", "*")])).await;
     let (status, text) = write(&writer, "c").await;
     assert!(status == StatusCode::FORBIDDEN && text.contains("aps:CreateWorkspace"), "{status} {text}");
     get(owner, "/workspaces/c/api/v1/push").await;
     expect(404, owner, Method::GET, "/workspaces/c/api/v1/labels", "").await;
     let (first, second) = tokio::join!(write(owner, "c"), write(owner, "c"));
     assert!(first.0.is_success() && second.0.is_success(), "{first:?} {second:?}");
-    assert_eq!(data(owner, "/workspaces/c/api/v1/labels").await, json!(["__name__"]));
+    assert_eq!(owner.data("/workspaces/c/api/v1/labels").await, json!(["__name__"]));
     let (status, text) = write(owner, "d").await;
     assert!(status == StatusCode::NOT_FOUND && text.contains("create-on-write-max"), "{status} {text}");
     let audit = node.world.ask(&Who::Root, Method::GET, "/api/v1/audit?action=aps:CreateWorkspace").await.2;
@@ -246,18 +206,19 @@ async fn chosen_ids_are_the_operators_are_listed_together_and_inherit_nothing() 
         expect(202, owner, Method::POST, &format!("/workspaces/{id}/config/v1/rules/n"), ALERT).await;
     }
     let listed = async |who: &Caller, list: &str, field: &str, pointer: &str| -> Vec<Value> {
-        let all = data(who, &format!("/workspaces/a%7Cb/api/v1/{list}")).await;
+        let all = who.data(&format!("/workspaces/a%7Cb/api/v1/{list}")).await;
         all[field].as_array().unwrap().iter().map(|item| item.pointer(pointer).unwrap().clone()).collect()
     };
     let alerts = async |who: &Caller| listed(who, "alerts", "alerts", "/labels/__workspace__").await;
     eventually_async("both alerts fire", async || (alerts(owner).await == ["a", "b"]).then_some(())).await;
     assert_eq!(listed(owner, "rules", "groups", "/rules/0/alerts/0/labels/__workspace__").await, ["a", "b"]);
-    let token = data(owner, "/api/v1/rules?workspaces=a%7Cb&group_limit=1").await["groupNextToken"].take();
+    let token = owner.data("/api/v1/rules?workspaces=a%7Cb&group_limit=1").await["groupNextToken"].take();
     assert_eq!(
         listed(owner, &format!("rules?group_limit=1&group_next_token={}", token.as_str().unwrap()), "groups", "/workspace").await,
         ["b"]
     );
-    let fenced = node.user("fenced", &[statement("Allow", "aps:*", "*"), statement("Deny", "aps:*", "rulegroupsnamespace/a/n")]).await;
+    let fenced =
+        node.user("fenced", json!([statement("Allow", "aps:*", "*"), statement("Deny", "aps:*", "rulegroupsnamespace/a/n")])).await;
     assert_eq!([alerts(&fenced).await, listed(&fenced, "rules", "groups", "/workspace").await], [["b"], ["b"]]);
 
     let silence = json!({
@@ -270,7 +231,7 @@ async fn chosen_ids_are_the_operators_are_listed_together_and_inherit_nothing() 
     expect(202, owner, Method::DELETE, "/workspaces/a", "").await;
     node.create("a");
     assert_eq!(get(owner, "/workspaces/a/alertmanager/api/v2/silences").await.trim(), "[]");
-    assert_eq!(data(owner, "/workspaces/a/api/v1/labels").await, json!([]));
+    assert_eq!(owner.data("/workspaces/a/api/v1/labels").await, json!([]));
     assert_eq!(alerts(owner).await, ["b"]);
 }
 
@@ -280,8 +241,7 @@ async fn an_id_that_is_used_again_has_its_own_key_and_survives_a_restart_and_a_r
     std::fs::write(outside.path().join("key"), "5a".repeat(32)).unwrap();
     std::fs::create_dir(outside.path().join("store")).unwrap();
     let folder = outside.path().display();
-    let mut node =
-        Node::start(&[&format!("--storage.encryption-key-file={folder}/key"), &format!("--backup.url=file://{folder}/store")]).await;
+    let mut node = start(&[&format!("--storage.encryption-key-file={folder}/key"), &format!("--backup.url=file://{folder}/store")]).await;
     for is_deleted in [true, false] {
         node.create("a.b");
         assert!(write(&node.owner, "a.b").await.0.is_success());
@@ -293,11 +253,11 @@ async fn an_id_that_is_used_again_has_its_own_key_and_survives_a_restart_and_a_r
     expect(202, &node.owner, Method::POST, &rules, &format!("{ALERT}source_tenants: [default]\n")).await;
     node.ctl(&["backup", "create", "--wait"]).unwrap();
     node.up.kill(1..=1);
-    assert_eq!(data(&node.owner, count).await["result"][0]["value"][1], "1");
+    assert_eq!(node.owner.data(count).await["result"][0]["value"][1], "1");
 
     expect(202, &node.owner, Method::DELETE, "/workspaces/a.b", "").await;
     node.ctl(&["backup", "restore", "--workspace", "a.b", "--wait"]).unwrap();
-    assert_eq!(data(&node.owner, count).await["result"][0]["value"][1], "1");
+    assert_eq!(node.owner.data(count).await["result"][0]["value"][1], "1");
     node.ctl(&["backup", "resume-rules", "a.b"]).unwrap();
     assert!(get(&node.owner, &rules).await.contains("source_tenants"));
     let alerts = async || get(&node.owner, "/workspaces/a.b/api/v1/alerts").await;

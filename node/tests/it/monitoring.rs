@@ -1,8 +1,8 @@
 //! The alert rules and dashboards that Flotilla ships for itself. `deploy/tests/test_monitoring.py` tests them under real faults.
 
-use crate::amp::run;
-use crate::local::Up;
-use crate::single::{Single, get};
+use crate::support::peers::program;
+use crate::support::peers::run_script;
+use crate::support::{FLOTILLA, Single, Up, flotilla, get};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,7 +29,7 @@ fn every_alert_has_a_passing_unit_test_and_a_runbook() {
         assert!(runbooks.contains(&format!("\n## {name}\n")), "{name} has no runbook");
         assert!(rules.contains(&format!("runbooks.md#{}\n", name.to_lowercase())), "{name} does not link to its runbook");
     }
-    succeeds(Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["tool", "test-rules"]).arg(path(RULE_TESTS)));
+    succeeds(flotilla().args(["tool", "test-rules"]).arg(path(RULE_TESTS)));
 }
 
 #[test]
@@ -44,16 +44,14 @@ fn every_line_of_the_metrics_becomes_a_sample_of_the_system_workspace() {
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn promtool_passes_the_rule_tests_and_the_dashboards_are_current() {
-    let python = PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap());
-    succeeds(Command::new(python.with_file_name("promtool")).args(["test", "rules"]).arg(path(RULE_TESTS)));
-    succeeds(Command::new(python).arg(path("deploy/monitoring/dashboards.py")).arg("--check"));
+    succeeds(Command::new(program("promtool")).args(["test", "rules"]).arg(path(RULE_TESTS)));
+    succeeds(Command::new(program("python")).arg(path("deploy/monitoring/dashboards.py")).arg("--check"));
 }
 
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn the_built_in_rules_run_and_every_dashboard_query_returns_data() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=1s", "--query.cache-min-time=0"]);
-    up.wait_ready();
-    run("monitoring.py", &up, &[("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"))]);
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=1s", "--query.cache-min-time=0"]);
+    run_script("monitoring.py", &up, &[("FLOTILLA", FLOTILLA)]);
 }

@@ -1,10 +1,7 @@
 //! OTLP from outside: the OpenTelemetry SDK with both exporters, and what the write path does to its requests.
 
-use crate::access::{self, ROOT};
-use crate::amp::run;
-use crate::cluster::Caller;
-use crate::local::Up;
-use crate::senders::wait_level;
+use crate::support::peers::run_script;
+use crate::support::{Caller, ROOT, Up, wait_level};
 
 const FLOTILLA: (&str, &str) = ("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"));
 
@@ -12,16 +9,15 @@ const FLOTILLA: (&str, &str) = ("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"));
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn the_sdk_writes_over_http_and_grpc_to_three_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     wait_level(&Caller::new(&up));
-    run("otlp_sdk.py", &up, &[FLOTILLA]);
+    run_script("otlp_sdk.py", &up, &[FLOTILLA]);
 }
 
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn errors_follow_the_specification_and_policies_rules_ha_pairs_and_limits_apply() {
     let dir = tempfile::tempdir().unwrap();
-    let up = access::start(1, &dir);
-    run("otlp_rules.py", &up, &[("AWS_ACCESS_KEY_ID", ROOT.0), ("AWS_SECRET_ACCESS_KEY", ROOT.1)]);
+    let up = Up::with_auth(1, &dir, &[]);
+    run_script("otlp_rules.py", &up, &[("AWS_ACCESS_KEY_ID", ROOT.0), ("AWS_SECRET_ACCESS_KEY", ROOT.1)]);
 }

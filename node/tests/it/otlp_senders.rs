@@ -1,14 +1,10 @@
 //! OTLP as collectors send it: targets that vanish, long and damaged attributes, compressed and large bodies.
 
-use crate::cluster::{Caller, now_ms};
-use crate::local::{PATIENCE, Up};
-use crate::senders::wait_level;
+use crate::support::{Caller, Shared, compress, now_ms, send};
 use flate2::write::ZlibEncoder;
-use reqwest::StatusCode;
+use reqwest::Method;
 use serde_json::{Value, json};
 use std::io::Write;
-use std::time::Duration;
-use tokio::time::Instant;
 
 fn attributes(pairs: &[(&str, &str)]) -> Value {
     pairs.iter().map(|(key, value)| json!({"key": key, "value": {"stringValue": value}})).collect()
@@ -25,17 +21,8 @@ fn request(resource: &[(&str, &str)], metrics: &[Value]) -> String {
 
 /// Sends JSON until the answer is final, and returns the body of the success.
 async fn export(caller: &Caller, node: usize, encoding: &str, body: impl Into<Vec<u8>>) -> Value {
-    let (body, deadline) = (body.into(), Instant::now() + PATIENCE);
-    loop {
-        let request = caller.client.post(format!("{}/v1/metrics", caller.urls[node])).header("content-type", "application/json");
-        let response = request.header("content-encoding", encoding).body(body.clone()).send().await.unwrap();
-        let (status, answer) = (response.status(), response.json::<Value>().await.unwrap());
-        if status != StatusCode::SERVICE_UNAVAILABLE || Instant::now() > deadline {
-            assert_eq!(status, StatusCode::OK, "{encoding}: {answer}");
-            return answer;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let request = caller.request(node, Method::POST, "/v1/metrics").header("content-type", "application/json");
+    send(request.header("content-encoding", encoding).body(body.into())).await.expect(200).json()
 }
 
 async fn count(caller: &Caller, selector: &str, time_ms: i64) -> usize {
@@ -44,11 +31,8 @@ async fn count(caller: &Caller, selector: &str, time_ms: i64) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_point_without_a_recorded_value_ends_its_series_on_any_node() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    tokio::task::block_in_place(|| wait_level(&caller));
+    let shared = Shared::cluster().await;
+    let caller = &shared.caller;
     let t = now_ms();
     let buckets = json!({"count": 3, "bucketCounts": [1, 1, 1], "explicitBounds": [1, 5]});
     let mut full = buckets.clone();
@@ -67,43 +51,42 @@ async fn a_point_without_a_recorded_value_ends_its_series_on_any_node() {
     let pair = |replica| [("pod", "pair"), ("cluster", "eu"), ("__replica__", replica)];
     let (gone, brief) = ([("pod", "gone")], [("pod", "brief")]);
     let first = [live(&gone), live(&[("pod", "gone"), ("other", "stays")]), live(&pair("a"))].concat();
-    assert_eq!(export(&caller, 0, "identity", request(&[], &first)).await, json!({}));
+    assert_eq!(export(caller, 0, "identity", request(&[], &first)).await, json!({}));
     // The replica that is not elected ends nothing. A repeated request changes nothing.
     let second = request(&[], &[stale(&gone), live(&brief), stale(&brief), stale(&pair("b"))].concat());
     for node in [1, 2] {
-        assert_eq!(export(&caller, node, "identity", second.as_str()).await, json!({}));
+        assert_eq!(export(caller, node, "identity", second.as_str()).await, json!({}));
     }
     for (selector, after) in [("{pod='gone', other=''}", 0), ("{pod='brief'}", 0), ("{other='stays'}", 23), ("{pod='pair'}", 23)] {
-        assert_eq!((count(&caller, selector, t - 1).await, count(&caller, selector, t).await), (23, after), "{selector}");
+        assert_eq!((count(caller, selector, t - 1).await, count(caller, selector, t).await), (23, after), "{selector}");
     }
-    assert_eq!(export(&caller, 2, "identity", request(&[], &stale(&pair("a")))).await, json!({}));
-    assert_eq!(count(&caller, "{pod='pair'}", t).await, 0);
+    assert_eq!(export(caller, 2, "identity", request(&[], &stale(&pair("a")))).await, json!({}));
+    assert_eq!(count(caller, "{pod='pair'}", t).await, 0);
     let invented = "{__name__=~'no_total_sum|native_.*'}";
     assert_eq!(caller.get(1, "/api/v1/series", &[("match[]", invented)]).await.1["data"], json!([]));
 }
 
 #[tokio::test]
 async fn long_damaged_compressed_and_large_requests_are_stored() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let (caller, t) = (Caller::new(&up), now_ms());
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let t = now_ms();
     let gauge = |via: &str| [metric("m", "gauge", t, &[("via", via)], json!({"asInt": 1}))];
 
     let resource = [("service.name", "jvm"), ("process.command_args", &"a".repeat(2593)), ("note", "HALF")];
-    let answer = export(&caller, 0, "identity", request(&resource, &gauge("jvm")).replace("HALF", r"ab\ud83d")).await;
+    let answer = export(caller, 0, "identity", request(&resource, &gauge("jvm")).replace("HALF", r"ab\ud83d")).await;
     let warning = "the value of label \"process_command_args\" is too long, and is shortened from 2593 to 2048 bytes";
     assert_eq!(answer, json!({"partialSuccess": {"rejectedDataPoints": "0", "errorMessage": warning}}));
-    assert_eq!(count(&caller, r"target_info{job='jvm', note='ab\ufffd', process_command_args=~'a+[.]{3}[0-9a-f]{16}'}", t).await, 1);
+    assert_eq!(count(caller, r"target_info{job='jvm', note='ab\ufffd', process_command_args=~'a+[.]{3}[0-9a-f]{16}'}", t).await, 1);
 
     // The padding makes the body expand beyond the first estimate of its size.
     let padded = |via: &str, bytes: usize| request(&[], &gauge(via)) + &" ".repeat(bytes);
     let mut zlib = ZlibEncoder::new(Vec::new(), flate2::Compression::fast());
     zlib.write_all(padded("deflate", 1 << 20).as_bytes()).unwrap();
-    let snappy = snap::raw::Encoder::new().compress_vec(padded("snappy", 0).as_bytes()).unwrap();
+    let snappy = compress(padded("snappy", 0).as_bytes());
     for (encoding, body) in [("deflate", zlib.finish().unwrap()), ("snappy", snappy), ("identity", padded("large", 17 << 20).into_bytes())]
     {
-        assert_eq!(export(&caller, 0, encoding, body).await, json!({}));
+        assert_eq!(export(caller, 0, encoding, body).await, json!({}));
     }
-    assert_eq!(count(&caller, "m{via=~'deflate|snappy|large'}", t).await, 3);
+    assert_eq!(count(caller, "m{via=~'deflate|snappy|large'}", t).await, 3);
 }

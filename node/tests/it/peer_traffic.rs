@@ -1,9 +1,6 @@
 //! What nodes send each other for a write, and the metrics that count it.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::launcher::{Node, get};
-use crate::local::{eventually, free_ports};
-use reqwest::StatusCode;
+use crate::support::{Caller, Node, caller, eventually, eventually_async, free_ports, get, now_ms, series, value_of};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -17,7 +14,7 @@ fn value(i: usize) -> usize {
 
 fn metric(node: &Node, series: &str) -> f64 {
     let text = get(node.port, "/metrics").unwrap().1;
-    text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')).map_or(0.0, |value| value.parse().unwrap())
+    value_of(&text, series).unwrap_or(0.0)
 }
 
 fn peer_bytes(node: &Node, direction: &str, zone: &str) -> f64 {
@@ -34,7 +31,7 @@ fn start(dir: &TempDir) -> (Vec<Node>, Caller) {
     };
     let mut nodes: Vec<Node> = ZONES.into_iter().zip(0..).map(start).collect();
     eventually("the nodes are ready", || nodes.iter_mut().all(Node::is_ready).then_some(()));
-    let caller = Caller { client: crate::http::builder().build().unwrap(), urls: nodes.iter().map(|node| node.url.clone()).collect() };
+    let caller = caller(&[&nodes[0].url, &nodes[1].url, &nodes[2].url]);
     (nodes, caller)
 }
 
@@ -50,7 +47,7 @@ async fn routed_samples_take_few_bytes_are_counted_by_zone_and_reach_their_own_s
     let t = now_ms() - 60_000;
     let write = async |node: usize, step: i64| {
         let one = |i: usize| series(&[("__name__", "m"), ("i", &i.to_string())], &[(t + step, value(i) as f64)]);
-        assert_eq!(caller.write(node, "/api/v1/write", (0..SERIES).map(one).collect()).await.0, StatusCode::NO_CONTENT);
+        caller.store(node, (0..SERIES).map(one).collect()).await;
     };
     write(0, 0).await;
     let leader = leader(&nodes);
@@ -92,7 +89,7 @@ async fn c4_a_part_with_the_id_of_a_forgotten_series_is_sent_again_and_stored() 
     let write = async |node: usize| {
         let t = now_ms();
         let both = [("deleted", 1.0), ("kept", 2.0)].map(|(name, value)| series(&[("__name__", name)], &[(t, value)]));
-        assert_eq!(caller.write(node, "/api/v1/write", both.to_vec()).await.0, StatusCode::NO_CONTENT);
+        caller.store(node, both.to_vec()).await;
         t
     };
     write(0).await;

@@ -1,7 +1,6 @@
 //! Queries that the nodes of a cluster compute together.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Up, now_ms, series};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -24,15 +23,14 @@ const QUERIES: [&str; 12] = [
 #[tokio::test]
 async fn every_node_answers_alike_and_a_lost_majority_is_told() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     let caller = Caller::new(&up);
     let t = now_ms() / 1000 * 1000;
     let one = |i: usize| {
         let (name, job) = (i.to_string(), (i % 3).to_string());
         series(&[("__name__", "m"), ("i", &name), ("job", &job)], &[(t - 20_000, i as f64), (t - 10_000, i as f64 + 0.5)])
     };
-    assert_eq!(caller.write(0, "/api/v1/write", (0..200).map(one).collect()).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, (0..200).map(one).collect()).await;
     assert_eq!(caller.result(0, "count(m)", t).await[0]["value"][1], "200");
     assert_eq!(caller.result(1, "sum(m)", t).await[0]["value"][1], "20000");
     for query in QUERIES {
@@ -55,11 +53,10 @@ async fn every_node_answers_alike_and_a_lost_majority_is_told() {
             caller.get(0, "/api/v1/query", &[("query", query), ("time", time), ("timeout", "8s"), ("partial_response", partial)]).await
         }
     };
-    let (status, body) = ask("sum(m)", "false").await;
+    let ((status, body), absent, partial) = tokio::join!(ask("sum(m)", "false"), ask("absent(m)", "true"), ask("sum(m)", "true"));
     assert_eq!((status, &body["errorType"]), (StatusCode::SERVICE_UNAVAILABLE, &json!("unavailable")), "{body}");
-    let (status, _) = ask("absent(m)", "true").await;
-    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "silence proves no absence");
-    let (status, body) = ask("sum(m)", "true").await;
+    assert_eq!(absent.0, StatusCode::SERVICE_UNAVAILABLE, "silence proves no absence");
+    let (status, body) = partial;
     assert_eq!(status, StatusCode::OK, "{body}");
     let warning = body["warnings"][0].as_str().unwrap_or_default();
     assert!(warning.contains("unavailable: result is partial at ") && warning.starts_with("shards ["), "{body}");

@@ -1,14 +1,9 @@
 //! The query API over HTTP: texts and codes of errors, what is busy and how it is stopped, results that are kept.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Up, eventually_async, http, now_ms, seconds, series, value_of};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::time::Duration;
-
-fn seconds(ms: i64) -> String {
-    format!("{}.{:03}", ms / 1000, ms % 1000)
-}
 
 /// Endpoint, form, and what is said to it.
 const REFUSED: &[(&str, &str, &str)] = &[
@@ -48,8 +43,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
 #[tokio::test]
 async fn parameters_are_judged_in_prometheus_words() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--enable-feature=promql-experimental-functions"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--enable-feature=promql-experimental-functions"]);
     let caller = Caller::new(&up);
     for (path, query, expected) in REFUSED {
         let url = format!("{}/api/v1/{path}", caller.urls[0]);
@@ -78,7 +72,7 @@ async fn parameters_are_judged_in_prometheus_words() {
 
     let t = now_ms();
     let three: Vec<_> = (0..3).map(|i| series(&[("__name__", "m"), ("i", &i.to_string())], &[(t - 1000, 1.0)])).collect();
-    assert_eq!(caller.write(0, "/api/v1/write", three).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, three).await;
     let now = seconds(t);
     let limited = get("/api/v1/query", &[("query", "m"), ("time", &now), ("limit", "2"), ("stats", "yes")]).await.1;
     assert_eq!(limited["data"]["result"].as_array().unwrap().len(), 2);
@@ -113,12 +107,11 @@ async fn assert_idle(up: &Up) {
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_are_listed_wait_in_turn_and_stop_when_cancelled_or_left() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--query.max-concurrency=1"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--query.max-concurrency=1"]);
     let caller = Caller::new(&up);
     let t = now_ms();
     let many: Vec<_> = (0..400).map(|i| series(&[("__name__", "m"), ("i", &i.to_string())], &[(t - 5_000_000, 1.0)])).collect();
-    assert_eq!(caller.write(0, "/api/v1/write", many).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, many).await;
     // Half a minute of work, in short pieces.
     let (start, end) = (seconds(t - 3_000_000), seconds(t));
     let slow = |url: &str| {
@@ -128,14 +121,8 @@ async fn queries_are_listed_wait_in_turn_and_stop_when_cancelled_or_left() {
     };
     let list = async |path: &str| caller.get(0, path, &[]).await.1["data"].as_array().unwrap().clone();
     let in_state = async |state: &str| {
-        for _ in 0..600 {
-            let listed = list("/api/v1/status/active_queries").await;
-            if let Some(found) = listed.iter().find(|q| q["state"] == state) {
-                return found.clone();
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        panic!("no query is {state}: {:?}", list("/admin/queries").await);
+        eventually_async(state, || async { list("/api/v1/status/active_queries").await.into_iter().find(|query| query["state"] == state) })
+            .await
     };
 
     let asked = tokio::spawn(slow(&caller.urls[0]).send());
@@ -168,31 +155,29 @@ async fn queries_are_listed_wait_in_turn_and_stop_when_cancelled_or_left() {
     assert_idle(&up).await;
 
     // A client of its own, so that dropping the request closes its connection.
-    let leaving = crate::http::client();
+    let leaving = http::client();
     let request = slow(&caller.urls[0]).build().unwrap();
     let left = tokio::spawn(async move { leaving.execute(request).await });
     in_state("running").await;
     left.abort();
     // The list is read once for each try, because the queries of the built-in rules come and go.
-    crate::cluster::eventually_async("no query is left", async || list("/admin/queries").await.is_empty().then_some(())).await;
+    eventually_async("no query is left", async || list("/admin/queries").await.is_empty().then_some(())).await;
     assert_idle(&up).await;
 }
 
 fn cached_slices(metrics: &str, outcome: &str) -> u64 {
-    let prefix = format!("flotilla_query_cache_slices_total{{outcome=\"{outcome}\"}} ");
-    metrics.lines().find_map(|line| line.strip_prefix(&prefix)).map_or(0, |count| count.parse().unwrap())
+    value_of(metrics, &format!("flotilla_query_cache_slices_total{{outcome=\"{outcome}\"}}")).unwrap_or(0)
 }
 
 #[tokio::test]
 async fn a_kept_result_is_used_until_something_is_written_into_its_time() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--limits.out-of-order-window=0s", "--query.cache-min-time=0s"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--limits.out-of-order-window=0s", "--query.cache-min-time=0s"]);
     let caller = Caller::new(&up);
     let t = now_ms() / 60_000 * 60_000;
     let samples: Vec<(i64, f64)> = (0..160).map(|i| (t - 150 * 60_000 + i * 60_000 - 7_000, i as f64)).take_while(|s| s.0 <= t).collect();
     let some: Vec<_> = (0..20).map(|i| series(&[("__name__", "m"), ("i", &i.to_string())], &samples)).collect();
-    assert_eq!(caller.write(0, "/api/v1/write", some).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, some).await;
     let (start, end) = (seconds(t - 120 * 60_000), seconds(t - 20 * 60_000));
     let ask = async |extra: &[(&str, &str)]| {
         let form = [&[("query", "sum by (i) (m)"), ("start", &*start), ("end", &*end), ("step", "60")], extra].concat();
@@ -201,7 +186,7 @@ async fn a_kept_result_is_used_until_something_is_written_into_its_time() {
         body["data"]["result"].clone()
     };
     let slices = async || {
-        let text = caller.client.get(format!("{}/metrics", caller.urls[1])).send().await.unwrap().text().await.unwrap();
+        let text = caller.metrics(1).await;
         ["hit", "partial", "miss"].map(|outcome| cached_slices(&text, outcome))
     };
     let form = [("query", "sum by (i) (m)"), ("start", &*start), ("end", &*end), ("step", "60"), ("explain", "analyze")];
@@ -227,7 +212,7 @@ async fn a_kept_result_is_used_until_something_is_written_into_its_time() {
 
     // A series whose first sample is an hour old: accepted, and in the middle of what is kept.
     let late = series(&[("__name__", "m"), ("i", "late")], &[(t - 60 * 60_000, 1.0)]);
-    assert_eq!(caller.write(2, "/api/v1/write", vec![late]).await.0, StatusCode::NO_CONTENT);
+    caller.store(2, vec![late]).await;
     let seen = ask(&[]).await;
     assert_eq!(seen.as_array().unwrap().len(), 21);
     assert_eq!(seen, ask(&[("nocache", "1")]).await);

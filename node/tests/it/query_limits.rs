@@ -1,28 +1,21 @@
 //! What queries of a workspace may cost, and where expensive ones are told.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{Up, eventually};
-use crate::senders::wait_level;
+use crate::support::{Caller, Shared, Up, eventually, eventually_async, now_ms, series};
 use reqwest::StatusCode;
+use rustix::process::Pid;
+use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
 use serde_json::{Value, json};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// A cluster of one node with a workspace that holds three series of 400 samples.
-async fn world(dir: &tempfile::TempDir) -> (Up, Caller, String, i64) {
-    let mut up = Up::start(1, dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    let made = caller.client.post(format!("{}/workspaces", up.urls()[0])).json(&json!({"alias": "limited"})).send().await.unwrap();
-    let id = made.json::<Value>().await.unwrap()["workspaceId"].as_str().unwrap().to_owned();
+/// Writes three series of 400 samples to each workspace, and returns the time of the last.
+async fn fill(caller: &Caller, workspaces: &[&str]) -> i64 {
     let t = now_ms() / 1000 * 1000;
     let samples: Vec<(i64, f64)> = (0..400).map(|n| (t - 399_000 + n * 1000, n as f64)).collect();
-    for workspace in [id.as_str(), "default"] {
+    for workspace in workspaces {
         let all = ["a", "b", "c"].map(|i| series(&[("__name__", "m"), ("i", i)], &samples)).to_vec();
-        let written = caller.write(0, &format!("/workspaces/{workspace}/api/v1/remote_write"), all).await;
-        assert_eq!(written.0, StatusCode::NO_CONTENT, "{}", written.1);
+        assert_eq!(caller.write(0, &path(workspace, "remote_write"), all).await, (StatusCode::NO_CONTENT, String::new()));
     }
-    (up, caller, id, t)
+    t
 }
 
 async fn limit(caller: &Caller, id: &str, limits: &Value) {
@@ -33,14 +26,26 @@ async fn limit(caller: &Caller, id: &str, limits: &Value) {
     .await;
 }
 
+fn pin_to_one_core(process: Pid) {
+    let mut one = CpuSet::new();
+    one.set(sched_getcpu());
+    for thread in std::fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())).unwrap() {
+        let id = Pid::from_raw(thread.unwrap().file_name().to_str().unwrap().parse().unwrap());
+        // A thread may have ended meanwhile.
+        assert!(matches!(sched_setaffinity(id, &one), Ok(()) | Err(rustix::io::Errno::SRCH)));
+    }
+}
+
 fn path(workspace: &str, rest: &str) -> String {
     format!("/workspaces/{workspace}/api/v1/{rest}")
 }
 
 #[tokio::test]
 async fn queries_that_look_at_more_than_their_workspace_lets_them_are_refused_and_others_are_not() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_up, caller, id, t) = world(&dir).await;
+    let shared = Shared::node().await;
+    let (caller, id) = (Caller::new(&shared), shared.id.clone());
+    let other = &caller.create_workspace().await;
+    let t = fill(&caller, &[&id, other]).await;
     let limits = json!({"max_query_range_ms": 3_600_000, "max_samples_per_query": 1000, "max_query_concurrency": 1});
     limit(&caller, &id, &limits).await;
     let (now, earlier) = ((t / 1000).to_string(), (t / 1000 - 7200).to_string());
@@ -57,10 +62,10 @@ async fn queries_that_look_at_more_than_their_workspace_lets_them_are_refused_an
         assert_eq!((status, &body["error"]), (expected, &json!(text)), "{body}");
     }
     assert_eq!(ask(&id, "m[5m]").await.0, StatusCode::OK, "900 samples");
-    assert_eq!(caller.get(0, &path("default", "query_range"), &range).await.0, StatusCode::OK);
-    assert_eq!(ask("default", "m[10m]").await.0, StatusCode::OK);
+    assert_eq!(caller.get(0, &path(other, "query_range"), &range).await.0, StatusCode::OK);
+    assert_eq!(ask(other, "m[10m]").await.0, StatusCode::OK);
     // Together with another workspace the narrower limit holds.
-    let both = [("query", "m[2h]"), ("time", &now), ("workspaces", "default")];
+    let both = [("query", "m[2h]"), ("time", &now), ("workspaces", other)];
     assert_eq!(caller.get(0, &path(&id, "query"), &both).await.1["error"], too_long);
     // One at a time, and none is lost.
     let many = futures::future::join_all((0..8).map(|_| ask(&id, "sum(rate(m[5m]))"))).await;
@@ -69,8 +74,9 @@ async fn queries_that_look_at_more_than_their_workspace_lets_them_are_refused_an
 
 #[tokio::test]
 async fn queries_and_writes_end_when_their_workspace_is_deleted() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_up, caller, id, t) = world(&dir).await;
+    let shared = Shared::node().await;
+    let (caller, id) = (Caller::new(&shared), shared.id.clone());
+    let t = fill(&caller, &[&id]).await;
     // Most of the queries wait for the only slot, and start after the deletion.
     limit(&caller, &id, &json!({"max_query_concurrency": 1})).await;
     let request = async |n: usize| {
@@ -99,13 +105,13 @@ async fn queries_and_writes_end_when_their_workspace_is_deleted() {
 #[tokio::test]
 async fn a_flood_of_queries_gives_way_where_cores_are_scarce_and_none_of_it_is_lost() {
     let dir = tempfile::tempdir().unwrap();
-    let (up, caller, id, _) = world(&dir).await;
+    let up = Up::ready(1, &dir, &[]);
+    let caller = Caller::new(&up);
+    let id = caller.create_workspace().await;
+    fill(&caller, &[&id, "default"]).await;
     limit(&caller, &id, &json!({"max_query_concurrency": 1})).await;
     // On one core the node's threads wait for each other, however large the machine is.
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let core = status.split_once("Cpus_allowed_list:").unwrap().1.trim().split(['-', ',', '\n']).next().unwrap();
-    let pinned = Command::new("taskset").args(["-apc", core, &up.node_pid(1).as_raw_nonzero().to_string()]).output();
-    assert!(pinned.is_ok(), "{pinned:?}");
+    pin_to_one_core(up.node_pid(1));
     let keep_asking = async |(workspace, query): (&str, &str)| {
         while caller.get(0, &path(workspace, "query"), &[("query", query)]).await.0 == StatusCode::OK {}
     };
@@ -113,7 +119,7 @@ async fn a_flood_of_queries_gives_way_where_cores_are_scarce_and_none_of_it_is_l
     let askers = [(id.as_str(), "sum(sum_over_time(m[5m:10ms]))"), ("default", "m")].repeat(8);
     let paced = |workspace: &str| format!("flotilla_paced_queries_total{{workspace=\"{workspace}\"}}");
     let rests = eventually_async("places of the flood rest", || async {
-        let metrics = caller.client.get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
+        let metrics = caller.metrics(0).await;
         let count: u64 = metrics.lines().find_map(|line| line.strip_prefix(&paced(&id)))?.trim().parse().unwrap();
         (count >= 10).then_some(metrics)
     });
@@ -127,13 +133,8 @@ async fn a_flood_of_queries_gives_way_where_cores_are_scarce_and_none_of_it_is_l
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_rate_of_queries_holds_over_all_nodes_and_touches_nobody_else() {
     const RATE: u64 = 5;
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    wait_level(&caller);
-    let made = caller.client.post(format!("{}/workspaces", caller.urls[0])).json(&json!({})).send().await.unwrap();
-    let id = made.json::<Value>().await.unwrap()["workspaceId"].as_str().unwrap().to_owned();
+    let shared = Shared::cluster().await;
+    let (caller, id) = (Caller::new(&shared), &shared.id);
     let limits = json!({"query_rate": RATE, "query_burst_size": RATE});
     let set = caller.client.put(format!("{}/workspaces/{id}/limits", caller.urls[1])).json(&limits).send().await.unwrap();
     assert_eq!(set.status(), StatusCode::OK);
@@ -143,7 +144,7 @@ async fn the_rate_of_queries_holds_over_all_nodes_and_touches_nobody_else() {
     }
     let (began, mut answered, mut refused) = (Instant::now(), 0, 0);
     while began.elapsed() < Duration::from_secs(4) {
-        match caller.get((answered + refused) as usize % 3, &path(&id, "query"), &[("query", "1")]).await {
+        match caller.get((answered + refused) as usize % 3, &path(id, "query"), &[("query", "1")]).await {
             (StatusCode::OK, _) => answered += 1,
             (status, body) => {
                 let told = (status, &body["errorType"], &body["error"]);
@@ -160,13 +161,14 @@ async fn the_rate_of_queries_holds_over_all_nodes_and_touches_nobody_else() {
 
 #[tokio::test]
 async fn expensive_queries_are_warned_of_refused_and_logged_as_it_was_asked() {
-    let dir = tempfile::tempdir().unwrap();
-    let (up, caller, id, t) = world(&dir).await;
+    let shared = Shared::node().await;
+    let (caller, id) = (Caller::new(&shared), shared.id.clone());
+    let t = fill(&caller, &[&id]).await;
     let now = (t / 1000).to_string();
     let group = "arn:aws:logs:us-east-1:000000000000:log-group:/teams/limited:*";
     let logging = json!({"destinations": [{"cloudWatchLogs": {"logGroupArn": group}, "filters": {"qspThreshold": 500}}]});
     eventually_async("the cluster's level allows it", || async {
-        let answer = caller.client.post(format!("{}/workspaces/{id}/logging/query", up.urls()[0])).json(&logging).send().await.unwrap();
+        let answer = caller.client.post(format!("{}/workspaces/{id}/logging/query", shared.urls()[0])).json(&logging).send().await.unwrap();
         (answer.status() == StatusCode::ACCEPTED).then_some(())
     })
     .await;
@@ -182,10 +184,10 @@ async fn expensive_queries_are_warned_of_refused_and_logged_as_it_was_asked() {
     assert_eq!(ask("m", &[(error, "x")]).await.0, StatusCode::BAD_REQUEST);
 
     let range = [("query", "sum_over_time(m[3m])"), ("start", &now), ("end", &now), ("step", "15")];
-    let request = caller.client.get(format!("{}{}", up.urls()[0], path(&id, "query_range"))).query(&range);
+    let request = caller.client.get(format!("{}{}", shared.urls()[0], path(&id, "query_range"))).query(&range);
     let request = request.header("User-Agent", "tester/1").header("X-Dashboard-Uid", "board").header("X-Panel-Id", "7");
     assert_eq!(request.send().await.unwrap().status(), StatusCode::OK);
-    let file = up.data.join("node-1/query-logs/+teams+limited.jsonl");
+    let file = shared.data.join("node-1/query-logs/+teams+limited.jsonl");
     let text = eventually("the query is logged", || std::fs::read_to_string(&file).ok().filter(|text| text.ends_with('\n')));
     let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let [line] = &lines[..] else { panic!("only one query processed more than 500 samples: {text}") };

@@ -1,10 +1,6 @@
 //! The memory budget that all readers of a node share, and blocked queries.
 
-use crate::access::{self, ROOT, Who, World};
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{PATIENCE, Up, eventually};
-use crate::members::ctl;
-use crate::single::metric;
+use crate::support::{Caller, ROOT, Up, Who, World, compress, ctl, eventually, eventually_async, metric_at, now_ms, series};
 use futures::future::{join, join_all};
 use prost::Message;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
@@ -25,9 +21,8 @@ struct Small {
 
 impl Small {
     async fn start(dir: &tempfile::TempDir) -> Self {
-        let mut up = Up::start_with(NODES, dir, &["--query.memory=8MiB", "--self-metrics.interval=0s", "--query.cache=0"]);
-        up.wait_ready();
-        let caller = Caller { client: crate::http::builder().timeout(PATIENCE).build().unwrap(), urls: up.urls() };
+        let up = Up::ready(NODES, dir, &["--query.memory=8MiB", "--self-metrics.interval=0s", "--query.cache=0"]);
+        let caller = Caller::new(&up);
         let at = now_ms() / 1000 - 400;
         let mut all: Vec<_> = (0..SERIES).map(|i| series(&[("__name__", "m"), ("i", &i.to_string())], &[(at * 1000, i as f64)])).collect();
         // The labels of `wide` take 2 MiB, and those of both metrics more than half of the budget.
@@ -36,7 +31,7 @@ impl Small {
             let one = |i: usize| series(&[("__name__", name), ("i", &format!("{i}{padding}"))], &[(at * 1000 + 300_000, 1.0)]);
             all.extend((0..count).map(one));
         }
-        assert_eq!(caller.write(0, "/api/v1/write", all).await.0, StatusCode::NO_CONTENT);
+        caller.store(0, all).await;
         let outsider = eventually("one node has no replica", || {
             let shards = ctl(&caller.urls[0], &["shards"]).ok()?;
             let replicas = shards.as_array()?.iter().find(|shard| shard["workspace"] == "default")?["replicas"].as_array()?.clone();
@@ -53,7 +48,7 @@ impl Small {
     }
 
     fn metric(&self, node: usize, name: &str) -> u64 {
-        metric(self.up.port + 2 * node as u16, name).unwrap_or(0)
+        metric_at(self.up.port + 2 * node as u16, name).unwrap_or(0)
     }
 
     fn restarts(&self, node: usize) -> u64 {
@@ -67,7 +62,7 @@ impl Small {
             let matchers = vec![LabelMatcher { r#type: 0, name: "__name__".to_owned(), value: "wide".to_owned() }];
             let queries = vec![Query { start_timestamp_ms: 0, end_timestamp_ms: now_ms(), matchers, hints: None }];
             let request = ReadRequest { queries, accepted_response_types: vec![response_type] };
-            client.post(format!("{url}/api/v1/read")).body(snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).unwrap())
+            client.post(format!("{url}/api/v1/read")).body(compress(&request.encode_to_vec()))
         };
         let request = match kind {
             0 => client.get(format!("{url}/api/v1/series?match[]=wide")),
@@ -145,8 +140,8 @@ async fn c16_all_readers_share_one_budget_and_only_those_that_cannot_fit_alone_f
 #[tokio::test]
 async fn an_operator_blocks_queries_in_one_workspace_and_its_owner_cannot_lift_the_block() {
     let dir = tempfile::tempdir().unwrap();
-    let up = access::start(1, &dir);
-    let world = World { client: crate::http::builder().build().unwrap(), url: up.urls()[0].clone() };
+    let up = Up::with_auth(1, &dir, &[]);
+    let world = World::new(&up);
     let id = world.workspace("team").await;
     let owner = world.user("owner", &["aps:*"], json!("*")).await;
     let root = format!("{}:{}", ROOT.0, ROOT.1);

@@ -1,8 +1,7 @@
 //! Notifications as they leave a cluster: their payloads, failing receivers, the emergency webhook, and the example of Docker Compose.
 
-use crate::amp::run;
-use crate::cluster::eventually_async;
-use crate::local::{Up, free_ports};
+use crate::support::peers::run_script;
+use crate::support::{FLOTILLA, Up, eventually_async, free_ports, http};
 use axum::Router;
 use axum::routing::post;
 use rustix::process::{Signal, kill_process};
@@ -14,19 +13,17 @@ use std::sync::{Arc, Mutex};
 #[ignore = "needs FLOTILLA_CLIENTS, user namespaces"]
 fn payloads_equal_those_of_alertmanager_and_failures_are_retried_alike() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--web.external-url=http://flotilla.test"]);
-    up.wait_ready();
-    run("receivers.py", &up, &[("PORT", &free_ports(1).to_string())]);
-    run("receiver_failures.py", &up, &[]);
+    let up = Up::ready(1, &dir, &["--web.external-url=http://flotilla.test"]);
+    run_script("receivers.py", &up, &[("PORT", &free_ports(1).to_string())]);
+    run_script("receiver_failures.py", &up, &[]);
 }
 
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn the_files_of_the_compose_cluster_lead_to_a_mail() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    run("compose.py", &up, &[("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"))]);
+    let up = Up::ready(1, &dir, &[]);
+    run_script("compose.py", &up, &[("FLOTILLA", FLOTILLA)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,14 +39,11 @@ async fn a_node_without_a_quorum_calls_the_emergency_webhook() {
             recorded.lock().unwrap().insert(kind.to_owned(), alert["status"].as_str().unwrap().to_owned());
         }
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let webhook = format!("--emergency.webhook-url=http://{}/hook", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, Router::new().route("/hook", post(record))).into_future());
+    let webhook = format!("--emergency.webhook-url={}/hook", http::serve(Router::new().route("/hook", post(record))).await);
 
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &[&webhook, "--emergency.after=1s", "--self-metrics.alerts=false", "--egress.deny=127.0.0.0/8"]);
-    up.wait_ready();
-    let (client, workspace) = (crate::http::client(), format!("{}/workspaces/default", up.urls()[0]));
+    let up = Up::ready(3, &dir, &[&webhook, "--emergency.after=1s", "--self-metrics.alerts=false", "--egress.deny=127.0.0.0/8"]);
+    let (client, workspace) = (http::client(), format!("{}/workspaces/default", up.urls()[0]));
     let definition = "alertmanager_config: '{route: {receiver: a}, receivers: [{name: a}]}'";
     eventually_async("the workspace has a control group", || async {
         let stored = client.post(format!("{workspace}/mimir/api/v1/alerts")).body(definition).send().await.ok()?;

@@ -1,10 +1,10 @@
 //! Remote read, `/federate` and the status routes.
 
 mod limits;
-pub(crate) mod prometheus;
+mod prometheus;
 mod shards;
 
-use crate::cluster::eventually_async;
+use crate::support::{compress, remote_write, send};
 use exchange::chunk::Samples;
 use model::histogram::{FloatHistogram, Span, absolute_counts};
 use model::sample::{NORMAL_NAN_BITS, stale_nan};
@@ -115,22 +115,10 @@ fn varied(times: &[i64]) -> Vec<TimeSeries> {
     all
 }
 
-fn compressed(message: &impl Message) -> Vec<u8> {
-    snap::raw::Encoder::new().compress_vec(&message.encode_to_vec()).unwrap()
-}
-
 /// Sends a remote write request to the API under `base`.
 async fn write(client: &Client, base: &str, timeseries: &[TimeSeries]) {
     // A `WriteRequest` has the same encoding.
-    let body = compressed(&QueryResult { timeseries: timeseries.to_vec() });
-    eventually_async("the write is stored", || async {
-        let request = client.post(format!("{base}/api/v1/write")).header("content-encoding", "snappy");
-        let response = request.header("content-type", "application/x-protobuf").body(body.clone()).send().await.ok()?;
-        let status = response.status();
-        assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{status}: {:?}", response.text().await);
-        status.is_success().then_some(())
-    })
-    .await;
+    send(remote_write(client.post(format!("{base}/api/v1/write")), &QueryResult { timeseries: timeseries.to_vec() })).await.success();
 }
 
 /// A query for the series whose name matches a regular expression.
@@ -140,16 +128,16 @@ fn query(name: &str, start_timestamp_ms: i64, end_timestamp_ms: i64) -> Query {
 }
 
 fn request(queries: &[Query], response_type: i32) -> Vec<u8> {
-    compressed(&ReadRequest { queries: queries.to_vec(), accepted_response_types: vec![response_type] })
+    compress(&ReadRequest { queries: queries.to_vec(), accepted_response_types: vec![response_type] }.encode_to_vec())
 }
 
-async fn send(client: &Client, base: &str, queries: &[Query], response_type: i32) -> Response {
+async fn begin_read(client: &Client, base: &str, queries: &[Query], response_type: i32) -> Response {
     client.post(format!("{base}/api/v1/read")).body(request(queries, response_type)).send().await.unwrap()
 }
 
 /// Returns the series of each query, in the order of the response.
 async fn read(client: &Client, base: &str, queries: &[Query], response_type: i32) -> Vec<Vec<Series>> {
-    let response = send(client, base, queries, response_type).await;
+    let response = begin_read(client, base, queries, response_type).await;
     let (status, body) = (response.status(), response.bytes().await.unwrap());
     assert_eq!(status, StatusCode::OK, "{}", String::from_utf8_lossy(&body));
     if response_type == SAMPLES {

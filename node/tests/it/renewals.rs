@@ -1,21 +1,19 @@
 //! Credentials and certificates that age, and senders that must lose nothing meanwhile (`invariants.md` C7).
 
-use crate::access::{ROOT, Who, World};
-use crate::cluster::{eventually_async, now_ms, series};
-use crate::local::{Up, eventually, free_ports};
-use crate::members::ctl;
-use crate::oidc::{Issuer, Key, issuer};
-use crate::process::Server;
+use crate::support::oidc::{Issuer, Key, issuer};
+use crate::support::peers::program;
+use crate::support::{
+    ROOT, ROOT_KEY, Server, ShiftedClock, Single, Up, Who, World, backup_job, compress, ctl, eventually, eventually_async, free_ports,
+    http, now_ms, series, sum_of, write_request,
+};
 use auth::sigv4::{Service, Signer, amz_date};
 use auth::{Payload, Secret};
 use base::tls::authority::{Authority, Life};
 use prost::Message;
-use proto::prometheus::WriteRequest;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -27,19 +25,19 @@ use tokio::net::{TcpListener, TcpStream};
 const ROLE_ARN: &str = "arn:aws:iam::000000000000:role/writer";
 
 /// A node with access control that trusts an issuer and has a backup store.
-struct Site {
+struct OidcNode {
     up: Up,
     world: World,
     _dir: TempDir,
 }
 
-impl Site {
+impl OidcNode {
     fn start(issuer: &Issuer, shared: &Path, env: &[(&str, PathBuf)]) -> Self {
         fs::create_dir_all(shared.join("backups")).unwrap();
         fs::write(shared.join("issuer-token"), "of-the-pod").unwrap();
         let flags = [
-            format!("--root-access-key={}", ROOT.0),
-            format!("--root-secret-key={}", ROOT.1),
+            ROOT_KEY[0].to_owned(),
+            ROOT_KEY[1].to_owned(),
             format!("--auth.oidc-issuer={}", issuer.url),
             "--auth.oidc-fetch".to_owned(),
             format!("--auth.oidc-token-file={}={}", issuer.url, shared.join("issuer-token").display()),
@@ -49,7 +47,7 @@ impl Site {
         let dir = tempfile::tempdir().unwrap();
         let mut up = Up::start_with_env(1, &dir, &flags.each_ref().map(String::as_str), env);
         up.wait_ready();
-        Self { world: World { client: crate::http::client(), url: up.urls()[0].clone() }, up, _dir: dir }
+        Self { world: World::new(&up), up, _dir: dir }
     }
 
     /// Creates a role that may write, and a workspace whose ID it returns.
@@ -61,14 +59,6 @@ impl Site {
         let holder = json!({"kind": "role", "name": "writer"});
         self.world.access("attach-policy", json!({"holder": holder, "policy": "AmazonPrometheusRemoteWriteAccess"})).await;
         self.world.workspace("own").await
-    }
-
-    fn job(&self, name: &str) {
-        let user = format!("{}:{}", ROOT.0, ROOT.1);
-        eventually(name, || match ctl(&self.world.url, &["--user", &user, "backup", name, "--wait"]) {
-            Err(error) if !error.contains(": failed") => None,
-            ended => Some(ended.unwrap()),
-        });
     }
 
     /// Returns the reply of STS for a session of 15 minutes.
@@ -120,7 +110,7 @@ impl Site {
 
 fn write_body() -> Vec<u8> {
     let timeseries = vec![series(&[("__name__", "m")], &[(now_ms(), 1.0)])];
-    snap::raw::Encoder::new().compress_vec(&WriteRequest { timeseries, metadata: vec![] }.encode_to_vec()).unwrap()
+    compress(&write_request(timeseries).encode_to_vec())
 }
 
 fn element<'a>(xml: &'a str, name: &str) -> &'a str {
@@ -129,9 +119,8 @@ fn element<'a>(xml: &'a str, name: &str) -> &'a str {
 
 /// Returns the sum of the series of a metric on a `/metrics` page whose line contains `label`.
 async fn metric(url: &str, name: &str, label: &str) -> Option<f64> {
-    let text = crate::http::client().get(format!("{url}/metrics")).send().await.ok()?.text().await.ok()?;
-    let lines = text.lines().filter(|line| line.starts_with(name) && line.contains(label));
-    Some(lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum())
+    let text = http::client().get(format!("{url}/metrics")).send().await.ok()?.text().await.ok()?;
+    Some(sum_of(&text, name, &[label]))
 }
 
 #[tokio::test]
@@ -139,22 +128,22 @@ async fn c7_writes_get_503_until_a_restore_or_a_renewal_and_other_requests_get_4
     let (shared, key) = (tempfile::tempdir().unwrap(), Key::new("k"));
     let issuer = issuer(&key).await;
     issuer.failures.store(2, Ordering::Relaxed);
-    let old = Site::start(&issuer, shared.path(), &[]);
+    let old = OidcNode::start(&issuer, shared.path(), &[]);
     let workspace = old.prepare(&issuer).await;
     let [write, otlp, query] =
         ["api/v1/remote_write", "api/v1/otlp/v1/metrics", "api/v1/query"].map(|path| format!("/workspaces/{workspace}/{path}"));
     let session = old.assume(&key.token(&issuer.url)).await;
     assert_eq!(issuer.asked.load(Ordering::Relaxed), 3, "one request has outlasted two failed fetches");
     let Who::Token { token, .. } = old.world.user("agent", &["aps:RemoteWrite"], json!("*")).await else { panic!() };
-    old.job("create");
+    backup_job(&old.world.url, "create");
     drop(old);
 
-    let new = Site::start(&issuer, shared.path(), &[]);
+    let new = OidcNode::start(&issuer, shared.path(), &[]);
     assert_eq!(new.signed(&session, &write, now_ms()).await, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(new.with_token(&token, &write).await, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(new.with_token(&token, &otlp).await, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(new.with_token(&token, &query).await, StatusCode::FORBIDDEN);
-    new.job("restore");
+    backup_job(&new.world.url, "restore");
     assert_eq!(new.signed(&session, &write, now_ms()).await, StatusCode::NO_CONTENT);
     assert_eq!(new.with_token(&token, &write).await, StatusCode::NO_CONTENT);
     assert_eq!(new.with_token(&token, "/workspaces/ws-none/api/v1/remote_write").await, StatusCode::NOT_FOUND);
@@ -199,7 +188,7 @@ impl Prometheus {
         });
         fs::write(dir.join("prometheus.yml"), config.to_string()).unwrap();
         fs::write(dir.join("web-identity"), token).unwrap();
-        let mut command = Command::new(PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name("prometheus"));
+        let mut command = Command::new(program("prometheus"));
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--log.level=warn", "--web.listen-address", &address]);
         command.current_dir(dir).env_clear().env("HOME", dir).env("AWS_WEB_IDENTITY_TOKEN_FILE", dir.join("web-identity"));
         command.envs([("AWS_ENDPOINT_URL_STS", sts_url), ("AWS_ROLE_ARN", ROLE_ARN), ("AWS_EC2_METADATA_DISABLED", "true")]);
@@ -207,7 +196,7 @@ impl Prometheus {
     }
 
     /// Checks that the site receives each scrape so far, and prints the count.
-    async fn assert_none_lost(&self, site: &Site, workspace: &str) {
+    async fn assert_none_lost(&self, site: &OidcNode, workspace: &str) {
         let scraped = scrapes(&self.url).await;
         let last = *scraped.last().unwrap();
         let ask =
@@ -222,13 +211,13 @@ impl Prometheus {
 
 /// Returns the timestamps of `up`.
 async fn scrapes(url: &str) -> BTreeSet<i64> {
-    let request = crate::http::client().get(format!("{url}/api/v1/query?query=up[10m]")).basic_auth(ROOT.0, Some(ROOT.1));
+    let request = http::client().get(format!("{url}/api/v1/query?query=up[10m]")).basic_auth(ROOT.0, Some(ROOT.1));
     let body: Value = request.send().await.unwrap().json().await.unwrap_or_default();
     let samples = body["data"]["result"][0]["values"].as_array().into_iter().flatten();
     samples.map(|sample| (sample[0].as_f64().unwrap() * 1000.0).round() as i64).collect()
 }
 
-async fn await_refusals(site: &Site, count: f64) {
+async fn await_refusals(site: &OidcNode, count: f64) {
     let ask = || async { metric(&site.world.url, "flotilla_refused_writes_total", "credentials").await.filter(|seen| *seen >= count) };
     eventually_async("the sender repeats its write", ask).await;
 }
@@ -264,7 +253,7 @@ async fn c7_prometheus_starts_despite_a_failed_key_fetch_and_loses_no_scrape_in_
     let (shared, key) = (tempfile::tempdir().unwrap(), Key::new("k"));
     let issuer = issuer(&key).await;
     issuer.failures.store(1, Ordering::Relaxed);
-    let old = Site::start(&issuer, shared.path(), &[]);
+    let old = OidcNode::start(&issuer, shared.path(), &[]);
     let workspace = old.prepare(&issuer).await;
     let target = Arc::new(AtomicU16::new(old.up.port));
     let url = balancer(Arc::clone(&target)).await;
@@ -274,12 +263,12 @@ async fn c7_prometheus_starts_despite_a_failed_key_fetch_and_loses_no_scrape_in_
     eventually_async("Prometheus writes", || async { scrapes(&stored).await.pop_first() }).await;
     // The backup then has everything that the old cluster has acknowledged.
     target.store(0, Ordering::Relaxed);
-    old.job("create");
+    backup_job(&old.world.url, "create");
     drop(old);
-    let new = Site::start(&issuer, shared.path(), &[]);
+    let new = OidcNode::start(&issuer, shared.path(), &[]);
     target.store(new.up.port, Ordering::Relaxed);
     await_refusals(&new, 3.0).await;
-    new.job("restore");
+    backup_job(&new.world.url, "restore");
     sender.assert_none_lost(&new, &workspace).await;
 }
 
@@ -290,17 +279,13 @@ async fn c7_prometheus_starts_despite_a_failed_key_fetch_and_loses_no_scrape_in_
 async fn c7_prometheus_loses_no_scrape_while_it_uses_a_session_that_has_ended() {
     let lag_s: u64 = std::env::var("SENDER_LAG_S").map_or(0, |text| text.parse().unwrap());
     let (shared, key) = (tempfile::tempdir().unwrap(), Key::new("k"));
-    let (issuer, path) = (issuer(&key).await, |name: &str| shared.path().join(name));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../jepsen/src/cluster/clock/shift.c");
-    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(path("shift.so")).status().unwrap().success());
-    fs::write(path("shift"), [0; 16]).unwrap();
-    let shift = |ms: i64| fs::File::options().write(true).open(path("shift")).unwrap().write_all_at(&ms.to_ne_bytes(), 0).unwrap();
+    let (issuer, clock) = (issuer(&key).await, ShiftedClock::new(shared.path()));
     // The node issues the session 15 minutes in the past.
-    shift(-900_000);
-    let site = Site::start(&issuer, shared.path(), &[("LD_PRELOAD", path("shift.so")), ("CLOCK_SHIFT_FILE", path("shift"))]);
+    clock.set(-900_000);
+    let site = OidcNode::start(&issuer, shared.path(), &clock.env);
     let workspace = site.prepare(&issuer).await;
     let ended = site.assume(&key.token_at(&issuer.url, now_ms() - 900_000)).await;
-    shift(0);
+    clock.set(0);
     let served = Arc::new(parking_lot::Mutex::new(ended));
     let reply = {
         let served = Arc::clone(&served);
@@ -309,9 +294,7 @@ async fn c7_prometheus_loses_no_scrape_while_it_uses_a_session_that_has_ended() 
             std::future::ready(xml.replace(element(&xml, "Expiration"), &model::time::format_time(now_ms() + 1000)))
         }
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let sts_url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(reply)).await });
+    let sts_url = http::serve(axum::Router::new().fallback(reply)).await;
     let write_url = format!("{}/workspaces/{workspace}/api/v1/remote_write", site.world.url);
     let sender = Prometheus::start(shared.path(), "unused", &sts_url, &write_url);
     await_refusals(&site, 3.0).await;
@@ -336,7 +319,7 @@ async fn the_status_and_the_metrics_show_aging_certificates_and_plain_requests()
     };
     install(now_s + 86_400);
     let files = [format!("--web.tls-cert-file={}", cert.display()), format!("--web.tls-key-file={}", key.display())];
-    let node = crate::single::Single::start(&["--web.tls=optional", &files[0], &files[1]]);
+    let node = Single::start(&["--web.tls=optional", &files[0], &files[1]]);
     let url = format!("http://127.0.0.1:{}", node.port);
     let await_problems = |expected: &[&str]| {
         eventually(&format!("the problems are {expected:?}"), || {
@@ -353,7 +336,7 @@ async fn the_status_and_the_metrics_show_aging_certificates_and_plain_requests()
     assert_eq!(gauge("flotilla_tls_certificate_faults").await, Some(1.0));
     install(now_s + 90 * 86_400);
     await_problems(&[]);
-    let client = crate::http::client();
+    let client = http::client();
     for _ in 0..3 {
         client.get(format!("{url}/api/v1/labels")).send().await.unwrap().text().await.unwrap();
     }

@@ -6,11 +6,10 @@ mod clients;
 mod evaluation;
 mod failover;
 
-use crate::cluster::{Caller, eventually_async};
-use crate::local::Up;
+use crate::support::{Caller, Up, ctl_command, eventually_async, run};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
-use std::process::Command;
+use std::ops::Deref;
 use tempfile::TempDir;
 
 /// A running cluster and a client of its workspace `default`.
@@ -20,6 +19,14 @@ struct Cluster {
     dir: TempDir,
 }
 
+impl Deref for Cluster {
+    type Target = Caller;
+
+    fn deref(&self) -> &Caller {
+        &self.caller
+    }
+}
+
 impl Cluster {
     /// Starts a cluster with `rules` as the namespace `main`.
     fn start(nodes: u16, rules: &str, flags: &[&str]) -> Self {
@@ -27,31 +34,13 @@ impl Cluster {
         let file = dir.path().join("main.yml");
         std::fs::write(&file, rules).unwrap();
         let own = ["--self-metrics.interval=0", "--rules.evaluation-interval=500ms", "--rules", file.to_str().unwrap()];
-        let mut up = Up::start_with(nodes, &dir, &[flags, &own].concat());
-        up.wait_ready();
+        let up = Up::ready(nodes, &dir, &[flags, &own].concat());
         Self { caller: Caller::new(&up), up, dir }
     }
 
-    /// Sends a request, again for as long as the node is unavailable.
-    async fn send(&self, method: Method, path: &str, body: &str) -> (StatusCode, String) {
-        let request = || self.caller.client.request(method.clone(), format!("{}{path}", self.caller.urls[0])).body(body.to_owned());
-        eventually_async(path, || async {
-            let response = request().send().await.ok().filter(|response| response.status() != StatusCode::SERVICE_UNAVAILABLE)?;
-            Some((response.status(), response.text().await.ok()?))
-        })
-        .await
-    }
-
     async fn put(&self, namespace: &str, rules: &str) {
-        let (status, body) = self.send(Method::PUT, &format!("/config/v1/rules/{namespace}"), rules).await;
+        let (status, body) = self.send(Method::PUT, &format!("/config/v1/rules/{namespace}"), rules).await.with_text();
         assert_eq!(status, StatusCode::ACCEPTED, "{body}");
-    }
-
-    /// Returns the `data` of a successful response.
-    async fn data(&self, path: &str) -> Value {
-        let (status, body) = self.send(Method::GET, path, "").await;
-        assert_eq!(status, StatusCode::OK, "{path}: {body}");
-        serde_json::from_str::<Value>(&body).unwrap()["data"].take()
     }
 
     async fn query(&self, query: &str) -> Vec<Value> {
@@ -82,10 +71,6 @@ impl Cluster {
 
     /// Runs `flotilla ctl rules` in the test's directory, and returns its output or its error.
     fn ctl(&self, arguments: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flotilla"));
-        let output =
-            command.current_dir(self.dir.path()).args(["ctl", "--url", &self.caller.urls[0], "rules"]).args(arguments).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+        run(ctl_command(self.url(), &["rules"]).args(arguments).current_dir(&self.dir))
     }
 }

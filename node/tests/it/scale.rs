@@ -1,8 +1,6 @@
 //! A workspace that gets more and fewer shards under load, beside one with the same samples that does not.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::{Up, eventually};
-use crate::members::ctl;
+use crate::support::{Caller, Up, ctl, eventually, now_ms, scale, seconds, series};
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -64,7 +62,6 @@ async fn answer(caller: &Caller, node: usize, workspace: &str, path: &str, query
 
 /// Both workspaces answer alike, on every node, up to `end_ms`.
 async fn compare(caller: &Caller, twin: &str, begin_ms: i64, end_ms: i64) {
-    let seconds = |ms: i64| format!("{}.{:03}", ms / 1000, ms % 1000);
     let (start, end) = (seconds(begin_ms), seconds(end_ms));
     for query in QUERIES {
         let params = [("query", query), ("start", start.as_str()), ("end", end.as_str()), ("step", "0.7")];
@@ -78,31 +75,10 @@ async fn compare(caller: &Caller, twin: &str, begin_ms: i64, end_ms: i64) {
     assert_eq!(all, answer(caller, 1, twin, "series", &[("match[]", "moving")]).await);
 }
 
-/// Changes the number of shards and waits until the new one holds; answers its first millisecond.
-pub(crate) fn scale(url: &str, shards: usize) -> i64 {
-    let decided = eventually("the change is decided", || {
-        let workspaces = ctl(url, &["workspaces"]).ok()?;
-        let default = workspaces.as_array()?.iter().find(|workspace| workspace["id"] == "default")?.clone();
-        if !default["pending"].is_null() {
-            return None;
-        }
-        if default["shards"] != shards {
-            // Refused while the one before is too recent; aborted, and to be asked for again, if a shard does not take its fence in time.
-            let _ = ctl(url, &["scale", "default", "--shards", &shards.to_string()]);
-            return None;
-        }
-        Some(default)
-    });
-    let from_ms = decided["generations"].as_array().unwrap().last().unwrap()["from_ms"].as_i64().unwrap();
-    eventually("it holds", || (now_ms() > from_ms + 3000).then_some(()));
-    from_ms
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c8_a_workspace_grows_and_shrinks_under_load_and_answers_as_one_that_does_not() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--cluster.scale-lead=2s"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &["--cluster.scale-lead=2s"]);
     let caller = Caller::new(&up);
     let made = caller.client.post(format!("{}/workspaces", caller.urls[0])).body("{}").send().await.unwrap();
     let twin = made.json::<Value>().await.unwrap()["workspaceId"].as_str().unwrap().to_owned();
@@ -143,12 +119,11 @@ fn default_workspace(url: &str) -> Value {
 async fn c9_series_count_once_and_none_is_refused_across_reshards() {
     const COUNT: usize = 480;
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--cluster.scale-lead=4s", "--cluster.initial-shards=2"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--cluster.scale-lead=4s", "--cluster.initial-shards=2"]);
     let caller = Caller::new(&up);
     let url = caller.urls[0].clone();
     let rows = || (0..COUNT).map(|i| series(&[("__name__", "kept"), ("i", &i.to_string())], &[(now_ms(), 1.0)])).collect::<Vec<_>>();
-    assert_eq!(caller.write(0, "/api/v1/write", rows()).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, rows()).await;
     ctl(&url, &["limits", "default", "--set", "max_series=500"]).unwrap();
     let resharding = std::thread::spawn(move || [scale(&url, 5), scale(&url, 3)]);
     while !resharding.is_finished() {
@@ -168,16 +143,15 @@ async fn c9_series_count_once_and_none_is_refused_across_reshards() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c8_a_shard_near_the_end_of_its_series_ids_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--cluster.scale-lead=2s", "--cluster.scale-series-ids=1000"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--cluster.scale-lead=2s", "--cluster.scale-series-ids=1000"]);
     let caller = Caller::new(&up);
     let (url, began_ms) = (caller.urls[0].clone(), now_ms());
     let rows = |count: usize, t: i64| (0..count).map(|i| series(&[("__name__", "kept"), ("i", &i.to_string())], &[(t, 1.0)])).collect();
-    assert_eq!(caller.write(0, "/api/v1/write", rows(1000, began_ms)).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, rows(1000, began_ms)).await;
     let workspace = eventually("a new generation", || Some(default_workspace(&url)).filter(|found| found["generations"][1].is_object()));
     assert_eq!(workspace["shards"], 1);
     let from_ms = workspace["generations"][1]["from_ms"].as_i64().unwrap();
-    assert_eq!(caller.write(0, "/api/v1/write", rows(10, from_ms)).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, rows(10, from_ms)).await;
     for (query, expected) in [("sum(count_over_time(kept[1h]))", "1010"), ("count(kept)", "1000")] {
         assert_eq!(caller.result(0, query, from_ms).await[0]["value"][1], expected, "{query}");
     }

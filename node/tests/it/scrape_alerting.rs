@@ -1,13 +1,12 @@
 //! The Alertmanagers of the operator's `prometheus.yml`.
 
-use crate::local::{Up, eventually, free_ports};
-use crate::scrape_file::{Peer, flag, json_of, reload, write};
-use crate::single::{Single, get};
+use crate::support::peers::{program, real_alertmanager};
+use crate::support::scrape::{Peer, flag, json_of, reload, write};
+use crate::support::{Server, Single, Up, eventually, free_ports, get};
 use base::tls::authority::{Authority, Life};
 use model::{Clock, clock::SystemClock};
 use serde_json::{Value, json};
-use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 const RULES: &str = "groups: [{name: g, rules: [{alert: Paged, expr: vector(1), labels: {replica: a}}]}]";
 
@@ -66,8 +65,7 @@ fn a_new_leader_reaches_the_alertmanagers_while_their_discovery_fails() {
     write(&dir, "found.yml", &format!("- targets: ['127.0.0.1:{}']", peer.port));
     let config =
         "global: {evaluation_interval: 1s}\nrule_files: [a.rules]\nalerting: {alertmanagers: [file_sd_configs: [files: [found.yml]]]}";
-    let mut up = Up::start_with(3, &dir, &[&flag(&write(&dir, "prometheus.yml", config)), "--rules.alert.resend-delay=1s"]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[&flag(&write(&dir, "prometheus.yml", config)), "--rules.alert.resend-delay=1s"]);
     let ports = [up.port, up.port + 2, up.port + 4];
     wait_for_alert(&peer, "Paged");
     eventually("all nodes know it", || ports.iter().all(|port| listed(*port)["activeAlertmanagers"][0].is_object()).then_some(()));
@@ -91,16 +89,8 @@ fn is_positive(line: &str, metric: &str) -> bool {
     line.starts_with(metric) && !line.ends_with(" 0")
 }
 
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 #[test]
-#[ignore = "needs FLOTILLA_CLIENTS"]
+#[ignore = "needs FLOTILLA_CLIENTS, user namespaces"]
 fn the_real_alertmanager_is_found_by_file_discovery_and_reached_with_a_client_certificate() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1));
     let life = || Life::days(SystemClock::default().now_ms(), 1).unwrap();
@@ -121,21 +111,18 @@ fn the_real_alertmanager_is_found_by_file_discovery_and_reached_with_a_client_ce
     ] {
         write(&dir, name, text);
     }
-    let program = |name: &str| {
-        let mut command = Command::new(Path::new(&std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name(name));
-        command.current_dir(dir.path());
-        command
-    };
+
     let flags = ["--config.file=alertmanager.yml", "--web.config.file=web.yml", "--storage.path=am", "--cluster.listen-address="];
-    // Debian's build needs template files at a fixed path. A mount namespace provides empty ones for this process only.
-    let script = r#"mount -t tmpfs none /usr/share && mkdir -p "$0" && touch "$0/default.tmpl" "$0/email.tmpl" && exec "$@""#;
-    let mut server = Command::new("unshare");
-    server.args(["--map-root-user", "--mount", "sh", "-c", script, "/usr/share/prometheus/alertmanager"]);
-    server.arg(program("prometheus-alertmanager").get_program()).arg("--log.level=error").current_dir(dir.path());
-    let _server = Process(server.args(flags).arg(format!("--web.listen-address=127.0.0.1:{port}")).spawn().unwrap());
+    let mut server = real_alertmanager();
+    server.arg("--log.level=error").current_dir(dir.path());
+    let _server = Server::spawn(server.args(flags).arg(format!("--web.listen-address=127.0.0.1:{port}")));
     let alerts = || {
         let url = format!("--alertmanager.url=https://127.0.0.1:{port}");
-        let output = program("amtool").args([&url, "--http.config.file=client.yml", "--output=json", "alert", "query"]).output().unwrap();
+        let output = Command::new(program("amtool"))
+            .current_dir(dir.path())
+            .args([&url, "--http.config.file=client.yml", "--output=json", "alert", "query"])
+            .output()
+            .unwrap();
         serde_json::from_slice::<Value>(&output.stdout).ok()
     };
     eventually("Alertmanager is ready", alerts);

@@ -1,7 +1,6 @@
 //! Scrape targets that hang, never end, expand without end or send garbage.
 
-use crate::local::eventually;
-use crate::single::{Single, get};
+use crate::support::{Single, eventually, get};
 use serde_json::Value;
 use std::io::Write;
 use std::time::Duration;

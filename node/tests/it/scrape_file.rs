@@ -1,87 +1,19 @@
 //! The operator's `prometheus.yml`: its start, its reloads, its rules and settings, and the quick start.
 
-use crate::access::{self, Who, World};
-use crate::access_audit::audit;
-use crate::launcher::{FLOTILLA, Node};
-use crate::local::{PATIENCE, Up, eventually, free_ports, is_alive};
-use crate::single::{Single, get, metric};
+use crate::support::peers::program;
+use crate::support::scrape::{Peer, flag, json_of, reload, write};
+use crate::support::{FLOTILLA, Node, Single, Up, Who, World, audit, eventually, flotilla, free_ports, get, is_alive, metric_at, request};
 use reqwest::{Method, StatusCode};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
-use tempfile::TempDir;
 
 const RULES: &str = "groups: [{name: g, rules: [{alert: Answered, expr: answer == 42}]}]";
 const RELOADED: &str = "prometheus_config_last_reload_successful";
-
-/// A target and an Alertmanager in one. It keeps the heads and bodies of its requests.
-pub(crate) struct Peer {
-    pub(crate) port: u16,
-    pub(crate) heads: Arc<Mutex<String>>,
-    pub(crate) posted: Arc<Mutex<String>>,
-}
-
-impl Peer {
-    pub(crate) fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let peer = Self { port: listener.local_addr().unwrap().port(), heads: Arc::default(), posted: Arc::default() };
-        let (heads, posted) = (Arc::clone(&peer.heads), Arc::clone(&peer.posted));
-        let answer = move |stream: TcpStream| -> std::io::Result<()> {
-            stream.set_read_timeout(Some(PATIENCE))?;
-            let mut reader = BufReader::new(&stream);
-            let head: Vec<String> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-            let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
-            heads.lock().unwrap().push_str(&head.join("\n"));
-            reader.take(length.unwrap_or(0)).read_to_string(&mut posted.lock().unwrap())?;
-            let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nConnection: close\r\nContent-Length: 10";
-            write!(&stream, "{head}\r\n\r\nanswer 42\n")
-        };
-        std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(answer(stream))));
-        peer
-    }
-
-    fn jobs(&self, names: &[&str]) -> String {
-        let job =
-            |name: &&str| format!("- {{job_name: {name}, scrape_interval: 1s, static_configs: [targets: ['127.0.0.1:{}']]}}\n", self.port);
-        format!("scrape_configs:\n{}", names.iter().map(job).collect::<String>())
-    }
-}
-
-/// Replaces a file in one step, and returns its path.
-pub(crate) fn write(dir: &TempDir, name: &str, text: &str) -> PathBuf {
-    let (new, path) = (dir.path().join("new"), dir.path().join(name));
-    fs::write(&new, text).unwrap();
-    fs::rename(new, &path).unwrap();
-    path
-}
-
-pub(crate) fn flag(path: &Path) -> String {
-    format!("--prometheus-config={}", path.display())
-}
-
-fn send(port: u16, method: &str, path: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    write!(stream, "{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    (answer.split(' ').nth(1).unwrap().parse().unwrap(), answer.split_once("\r\n\r\n").unwrap().1.to_owned())
-}
-
-/// Reloads, and repeats that while the workspace has no leader.
-pub(crate) fn reload(port: u16) -> (u16, String) {
-    eventually("the leader is reached", || Some(send(port, "POST", "/-/reload", "")).filter(|(status, _)| *status != 503))
-}
-
-pub(crate) fn json_of(port: u16, path: &str) -> Value {
-    get(port, path).and_then(|(_, body)| serde_json::from_str(&body).ok()).unwrap_or_default()
-}
 
 fn wait_for_series(port: u16, prefix: &str, selector: &str) {
     let path = format!("{prefix}/api/v1/query?query={}", base::client::escape(selector));
@@ -108,7 +40,7 @@ fn an_invalid_file_at_the_start_is_named_with_its_line() {
         let config = flag(&write(&dir, "prometheus.yml", text));
         for command in [&["up"][..], &["serve", "--bootstrap", "--web.listen-address=127.0.0.1:1"]] {
             let data = dir.path().join("data");
-            let output = Command::new(FLOTILLA).args(command).arg(&config).arg("--data").arg(&data).output().unwrap();
+            let output = flotilla().args(command).arg(&config).arg("--data").arg(&data).output().unwrap();
             let error = String::from_utf8(output.stderr).unwrap();
             assert_eq!(output.status.code(), Some(2), "{error}");
             assert!(error.split_once(file).is_some_and(|(_, rest)| rest.contains(cause)) && !data.exists(), "{error}");
@@ -119,8 +51,7 @@ fn an_invalid_file_at_the_start_is_named_with_its_line() {
 #[test]
 fn a_cluster_follows_changes_and_keeps_the_old_file_while_the_new_one_is_invalid() {
     let (dir, peer) = (tempfile::tempdir().unwrap(), Peer::start());
-    let mut up = Up::start_with(3, &dir, &[&flag(&write(&dir, "prometheus.yml", &peer.jobs(&["a"])))]);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[&flag(&write(&dir, "prometheus.yml", &peer.jobs(&["a"])))]);
     let ports = [up.port, up.port + 2, up.port + 4];
     wait_for_series(up.port, "", "answer{job='a'}");
     write(&dir, "prometheus.yml", &peer.jobs(&["a", "b"]));
@@ -128,9 +59,9 @@ fn a_cluster_follows_changes_and_keeps_the_old_file_while_the_new_one_is_invalid
 
     write(&dir, "prometheus.yml", &(peer.jobs(&["a"]) + "unknown: 1\n"));
     for port in ports {
-        let (status, body) = send(port, "PUT", "/-/reload", "");
+        let (status, body) = request(port, "PUT", "/-/reload", "").unwrap();
         assert!(status == 500 && body.contains("prometheus.yml: line 3"), "{status} {body}");
-        assert_eq!(metric(port, RELOADED), Some(0));
+        assert_eq!(metric_at(port, RELOADED), Some(0));
         assert_eq!(json_of(port, "/api/v1/status/runtimeinfo")["data"]["reloadConfigSuccess"], false);
     }
     assert_eq!(json_of(up.port, "/api/v1/scrape_pools")["data"]["scrapePools"], json!(["a", "b"]));
@@ -139,16 +70,16 @@ fn a_cluster_follows_changes_and_keeps_the_old_file_while_the_new_one_is_invalid
     write(&dir, "prometheus.yml", &(peer.jobs(&["c"]) + "remote_write: [url: 'http://127.0.0.1:1/']\n"));
     let (status, body) = reload(ports[1]);
     assert!(status == 200 && body.contains("warning: ") && body.contains("remote_write"), "{status} {body}");
-    assert_eq!(ports.map(|port| metric(port, RELOADED)), [Some(1); 3]);
+    assert_eq!(ports.map(|port| metric_at(port, RELOADED)), [Some(1); 3]);
     wait_for_series(up.port, "", "answer{job='c'}");
 
     // An empty file is used only on request, so its effect shows that the signal has reached every node.
     let pids = up.node_pids();
     write(&dir, "prometheus.yml", "");
-    eventually("all nodes refuse the empty file", || ports.iter().all(|port| metric(*port, RELOADED) == Some(0)).then_some(()));
+    eventually("all nodes refuse the empty file", || ports.iter().all(|port| metric_at(*port, RELOADED) == Some(0)).then_some(()));
     assert_eq!(json_of(up.port, "/api/v1/scrape_pools")["data"]["scrapePools"], json!(["c"]));
     kill_process(up.pid(), Signal::HUP).unwrap();
-    eventually("all nodes reload", || ports.iter().all(|port| metric(*port, RELOADED) == Some(1)).then_some(()));
+    eventually("all nodes reload", || ports.iter().all(|port| metric_at(*port, RELOADED) == Some(1)).then_some(()));
     eventually("the job ends", || (json_of(up.port, "/api/v1/scrape_pools")["data"]["scrapePools"] == json!([])).then_some(()));
     assert!(pids == up.node_pids() && pids.into_iter().all(is_alive));
 }
@@ -178,11 +109,11 @@ alerting:
     assert!(!get(port, "/workspaces/system/api/v1/status/config").unwrap().1.contains("job_name"));
 
     // A reload without a change writes nothing, and an edit through the API does not last.
-    assert_eq!(send(port, "PUT", "/config/v1/rules/b.rules", RULES).0, 202);
+    assert_eq!(request(port, "PUT", "/config/v1/rules/b.rules", RULES).unwrap().0, 202);
     let before = namespaces(port);
     assert_eq!(before[0]["tags"], json!({"flotilla:applied-by": "prometheus.yml"}));
     assert_eq!((reload(port).0, namespaces(port)), (200, before));
-    assert!(send(port, "PUT", "/config/v1/rules/a.rules", "groups: []").1.contains("overrides this change"));
+    assert!(request(port, "PUT", "/config/v1/rules/a.rules", "groups: []").unwrap().1.contains("overrides this change"));
     eventually("the file's rules are back", || get(port, "/config/v1/rules/a.rules")?.1.contains("Answered").then_some(()));
 
     write(&dir, "b.rules", "groups: []");
@@ -198,7 +129,7 @@ alerting:
         [&json!({"external_labels": {}}), &json!([])]
     );
 
-    assert_eq!(send(port, "PUT", "/config/v1/rule-settings", "global: {external_labels: {mine: x}}").0, 202);
+    assert_eq!(request(port, "PUT", "/config/v1/rule-settings", "global: {external_labels: {mine: x}}").unwrap().0, 202);
     write(&dir, "prometheus.yml", "global: {evaluation_interval: 2s}");
     assert_eq!(reload(port).0, 200);
     let global = json!({"external_labels": {"mine": "x"}, "evaluation_interval": "2s"});
@@ -226,7 +157,7 @@ fn a_leader_without_the_setting_keeps_the_rules_and_says_so() {
     let mut node = Node::start(&data, port, &["--bootstrap"]);
     eventually("the leader reports it", || node.log().contains("its rules and settings stay").then_some(()));
     assert_eq!(names(&namespaces(port)), ["a.rules"]);
-    assert_eq!(send(port, "POST", "/-/reload", "").0, 404);
+    assert_eq!(request(port, "POST", "/-/reload", "").unwrap().0, 404);
 
     // Without a file to reload, the signal has its default effect.
     let pid = fs::read_to_string(data.join("pid")).unwrap().trim().parse().unwrap();
@@ -237,17 +168,16 @@ fn a_leader_without_the_setting_keeps_the_rules_and_says_so() {
 #[tokio::test]
 async fn with_access_control_a_reload_is_audited_and_up_defines_no_source() {
     let (dir, open_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let up = access::start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let up = Up::with_auth(1, &dir, &[]);
+    let world = World::new(&up);
     let tenant = world.user("tenant", &["aps:*"], json!("*")).await;
     assert_eq!(world.ask(&tenant, Method::POST, "/-/reload").await.0, StatusCode::FORBIDDEN);
     assert_eq!(world.ask(&Who::Root, Method::POST, "/-/reload").await.0, StatusCode::NOT_FOUND, "no node has a sources file");
     let records = audit(&world, "").await;
     assert!(records.iter().any(|record| record["status"] == 404 && record.to_string().contains("POST /-/reload")), "{records:?}");
 
-    let mut open = Up::start(1, &open_dir);
-    open.wait_ready();
-    assert_eq!(send(open.port, "POST", "/-/reload", ""), (200, String::new()));
+    let open = Up::ready(1, &open_dir, &[]);
+    assert_eq!(request(open.port, "POST", "/-/reload", "").unwrap(), (200, String::new()));
     let sources = scrape::source::Sources::parse(&fs::read(open.data.join("local-sources.yml")).unwrap(), &open.data).unwrap();
     assert!(sources.get("local").unwrap().networks.iter().all(|network| network.addr().is_loopback()));
 }
@@ -256,7 +186,7 @@ async fn with_access_control_a_reload_is_audited_and_up_defines_no_source() {
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn the_commands_of_the_quick_start_give_a_graph_and_a_page() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/quickstart.py");
-    let mut command = Command::new(std::env::var("FLOTILLA_CLIENTS").unwrap());
+    let mut command = Command::new(program("python"));
     let output = command.arg(script).arg(FLOTILLA).arg(free_ports(8).to_string()).env("PYTHONDONTWRITEBYTECODE", "1").output().unwrap();
     assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
 }

@@ -1,7 +1,7 @@
 //! Real exporters are scraped beside a real Prometheus, and the series are compared.
 
-use crate::amp::run;
-use crate::local::{Up, free_ports};
+use crate::support::peers::run_script;
+use crate::support::{Up, free_ports};
 
 /// Prometheus listens on `port`, and the exporters of `scrape_samples.py` on the three ports after it.
 fn config(port: u16) -> String {
@@ -34,7 +34,6 @@ fn real_exporters_give_the_series_that_prometheus_stores() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(4));
     let file = dir.path().join("prometheus.yml");
     std::fs::write(&file, config(port)).unwrap();
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0", &format!("--scrape.config-file={}", file.display())]);
-    up.wait_ready();
-    run("scrape_samples.py", &up, &[("PORT", &port.to_string()), ("CONFIG", file.to_str().unwrap())]);
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=0", &format!("--scrape.config-file={}", file.display())]);
+    run_script("scrape_samples.py", &up, &[("PORT", &port.to_string()), ("CONFIG", file.to_str().unwrap())]);
 }

@@ -1,7 +1,6 @@
 //! Scraping on several nodes: owners, handovers, pauses and stale markers.
 
-use crate::cluster::{Caller, eventually_async, now_ms};
-use crate::local::Up;
+use crate::support::{Caller, Up, eventually_async, http, now_ms, value_of};
 use axum::extract::Path;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
@@ -9,9 +8,7 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 const TARGETS: usize = 24;
 const INTERVAL_MS: i64 = 4_000;
@@ -23,7 +20,7 @@ struct Cluster {
     caller: Caller,
     file: PathBuf,
     address: String,
-    _exporter: AbortOnDropHandle<()>,
+
     _dir: TempDir,
 }
 
@@ -41,16 +38,12 @@ fn numbered(count: usize) -> Vec<(String, &'static str)> {
 impl Cluster {
     /// Starts the nodes without jobs.
     async fn start(nodes: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let routes = axum::Router::new().route("/{name}", axum::routing::get(answer));
-        let _exporter = AbortOnDropHandle::new(tokio::spawn(async move { axum::serve(listener, routes).await.unwrap() }));
+        let address = http::serve(axum::Router::new().route("/{name}", axum::routing::get(answer))).await.replace("http://", "");
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("prometheus.yml");
         std::fs::write(&file, "scrape_configs: []\n").unwrap();
-        let mut up = Up::start_with(nodes, &dir, &["--self-metrics.interval=0", "--scrape.config-file", file.to_str().unwrap()]);
-        up.wait_ready();
-        Self { caller: Caller::new(&up), up, file, address, _exporter, _dir: dir }
+        let up = Up::ready(nodes, &dir, &["--self-metrics.interval=0", "--scrape.config-file", file.to_str().unwrap()]);
+        Self { caller: Caller::new(&up), up, file, address, _dir: dir }
     }
 
     /// Configures one job, with an instance and a path for each target.
@@ -87,10 +80,8 @@ impl Cluster {
     /// The number of targets that each node owns.
     async fn owned(&self) -> Vec<usize> {
         let mut owned = Vec::new();
-        for url in &self.caller.urls {
-            let text = self.caller.client.get(format!("{url}/metrics")).send().await.unwrap().text().await.unwrap();
-            let line = text.lines().find_map(|line| line.strip_prefix("flotilla_scrape_targets{workspace=\"default\"} "));
-            owned.push(line.map_or(0, |count| count.parse().unwrap()));
+        for node in 0..self.caller.urls.len() {
+            owned.push(value_of(&self.caller.metrics(node).await, "flotilla_scrape_targets{workspace=\"default\"}").unwrap_or(0));
         }
         owned
     }

@@ -1,18 +1,11 @@
 //! The targets API and `ctl targets`.
 
-use crate::access::{ROOT, Who, World};
-use crate::access_series::caller;
-use crate::cluster::{Caller, eventually_async};
-use crate::local::Up;
-use crate::members::ctl;
-use crate::remote_read::prometheus::Prometheus;
+use crate::support::peers::Prometheus;
+use crate::support::{AUTH, Caller, Up, Who, World, caller, caller_as, ctl, ctl_command, eventually_async, http};
 use reqwest::{Method, StatusCode};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
-use std::process::Command;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
-use tokio_util::task::AbortOnDropHandle;
 
 const TARGETS: &str = "/api/v1/targets";
 const METADATA: &str = "/api/v1/targets/metadata";
@@ -49,22 +42,19 @@ const SECRETS: &str = r#"
 struct Scraping {
     up: Up,
     config: String,
-    _exporter: AbortOnDropHandle<()>,
+
     _dir: TempDir,
 }
 
 async fn start(nodes: u16, jobs: &str, flags: &[&str]) -> Scraping {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let jobs = jobs.replace("ADDRESS", &listener.local_addr().unwrap().to_string());
     let metrics = || async { ([("content-type", "text/plain; version=0.0.4")], "# HELP m Some help.\n# TYPE m gauge\nm 1\n") };
-    let routes = axum::Router::new().route("/metrics", axum::routing::get(metrics));
-    let _exporter = AbortOnDropHandle::new(tokio::spawn(async move { axum::serve(listener, routes).await.unwrap() }));
+    let url = http::serve(axum::Router::new().route("/metrics", axum::routing::get(metrics))).await;
+    let jobs = jobs.replace("ADDRESS", url.trim_start_matches("http://"));
     let (dir, config) = (tempfile::tempdir().unwrap(), format!("global: {{scrape_interval: 2s}}\nscrape_configs:{jobs}"));
     let file = dir.path().join("prometheus.yml");
     std::fs::write(&file, &config).unwrap();
-    let mut up = Up::start_with(nodes, &dir, &[&["--scrape.config-file", file.to_str().unwrap()], flags].concat());
-    up.wait_ready();
-    Scraping { up, config, _exporter, _dir: dir }
+    let up = Up::ready(nodes, &dir, &[&["--scrape.config-file", file.to_str().unwrap()], flags].concat());
+    Scraping { up, config, _dir: dir }
 }
 
 /// Returns the answer of `targets` once `count` targets have been scraped.
@@ -108,7 +98,7 @@ fn assert_covers(ours: &Value, theirs: &Value) {
 async fn the_answers_have_the_fields_and_errors_of_prometheus() {
     let scraping = start(1, TEAMS, &[]).await;
     let (ours, prometheus) = (Caller::new(&scraping.up), Prometheus::start(&scraping.config));
-    let theirs = Caller { client: ours.client.clone(), urls: vec![prometheus.url.clone()] };
+    let theirs = caller(&[&prometheus.url]);
     tokio::join!(scraped(&ours, 2), scraped(&theirs, 2));
     for (path, query) in [
         (TARGETS, ("state", "any")),
@@ -167,8 +157,7 @@ async fn credentials_and_control_characters_are_not_shown() {
     let all = scraped(&Caller::new(&scraping.up), 1).await;
     assert!(!all.to_string().contains("hunter2") && all.to_string().contains("module=plain"), "{all}");
     assert!(all["data"]["problems"].to_string().contains("consul") && all["warnings"].to_string().contains("consul"), "{all}");
-    let arguments = ["ctl", "--url", &scraping.up.urls()[0], "targets", "--explain"];
-    let output = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(arguments).output().unwrap();
+    let output = ctl_command(&scraping.up.urls()[0], &["targets", "--explain"]).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("+ __tmp=\"xxxxx\"") && text.contains("Step 3") && !text.contains("hunter2") && !text.contains('\x1b'), "{text}");
     assert!(String::from_utf8(output.stderr).unwrap().contains("consul"));
@@ -176,16 +165,15 @@ async fn credentials_and_control_characters_are_not_shown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_label_scoped_user_sees_only_its_targets() {
-    let flags = ["--auth", &format!("--root-access-key={}", ROOT.0), &format!("--root-secret-key={}", ROOT.1)];
-    let scraping = start(1, &format!("{TEAMS}{SECRETS}"), &flags).await;
-    let world = World { client: Caller::new(&scraping.up).client, url: scraping.up.urls().remove(0) };
+    let scraping = start(1, &format!("{TEAMS}{SECRETS}"), &AUTH).await;
+    let world = World::new(&scraping.up);
     let condition = json!({"StringEquals": {"aps:LabelMatchers": "{team=\"a\"}"}});
     let statements = json!([
         {"Effect": "Allow", "Action": "aps:GetStatus", "Resource": "*"},
         {"Effect": "Allow", "Action": "aps:QueryMetrics", "Resource": "*", "Condition": condition},
     ]);
     let user = world.user_with("a", statements).await;
-    let own = scraped(&caller(&scraping.up, &user), 2).await;
+    let own = scraped(&caller_as(&scraping.up, &user), 2).await;
     let target = json!({"labels": {"team": "a"}});
     assert_covers(&own["data"], &json!({"activeTargets": [target, target], "droppedTargets": []}));
     assert!(["consul", "__address__", "module", "unsupported"].iter().all(|hidden| !own.to_string().contains(hidden)), "{own}");

@@ -1,12 +1,10 @@
 //! Senders of an HA pair, and rules for what is taken in.
 
-use crate::amp;
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::{Up, eventually, free_ports};
-use crate::members::ctl;
-use prost::Message;
-use proto::prometheus::WriteRequest;
-use reqwest::StatusCode;
+use crate::support::peers::run_script;
+use crate::support::{
+    Caller, Shared, Up, ctl, eventually, eventually_async, free_ports, now_ms, remote_write, series, wait_level, write_request,
+};
+use reqwest::{Method, StatusCode};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -16,27 +14,19 @@ use std::time::Duration;
 const SERIES: i64 = 20;
 const SCRAPE_MS: i64 = 500;
 
-/// Waits until the cluster does what the newest binary can.
-pub(crate) fn wait_level(caller: &Caller) {
-    let is_raised = |url: &String| ctl(url, &["status"]).is_ok_and(|status| status["level"] == meta::LEVEL);
-    eventually("the feature level is raised", || caller.urls.iter().all(is_raised).then_some(()));
-}
-
 /// A sender of a pair as agents are: scrapes on its own, and sends what is not answered with a success once more, until it is ended.
-async fn send(caller: Caller, replica: &'static str, newest: Arc<AtomicI64>) {
+async fn keep_scraping(caller: Caller, replica: &'static str, newest: Arc<AtomicI64>) {
     for n in 0usize.. {
         let t = now_ms();
         let scraped = (0..SERIES).map(|i| {
             let labels = [("__name__", "scrapes_total"), ("__replica__", replica), ("cluster", "eu"), ("i", &i.to_string())];
             series(&labels, &[(t, if replica == "a" { 1.0 } else { 2.0 })])
         });
-        let body = WriteRequest { timeseries: scraped.collect(), metadata: vec![] }.encode_to_vec();
-        let body = snap::raw::Encoder::new().compress_vec(&body).unwrap();
+        let message = write_request(scraped.collect());
         for attempt in n.. {
-            let url = &caller.urls[attempt % caller.urls.len()];
-            let request = caller.client.post(format!("{url}/api/v1/write")).header("content-encoding", "snappy");
+            let request = caller.request(attempt % caller.urls.len(), Method::POST, "/api/v1/write");
             // A node may be down.
-            match request.header("content-type", "application/x-protobuf").body(body.clone()).send().await.map(|answer| answer.status()) {
+            match remote_write(request, &message).send().await.map(|answer| answer.status()) {
                 Ok(status) if status.is_success() => break,
                 Ok(status) => assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "a sender never retries another error"),
                 Err(_) => {}
@@ -61,14 +51,13 @@ async fn stored(caller: &Caller, node: usize, at_ms: i64) -> Vec<Vec<(f64, Strin
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c10_a_series_follows_one_sender_of_a_pair_and_the_other_after_its_end_whoever_leads() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
     let caller = Caller::new(&up);
     wait_level(&caller);
     let newest = [Arc::<AtomicI64>::default(), Arc::default()];
-    let a = tokio::spawn(send(Caller::new(&up), "a", Arc::clone(&newest[0])));
+    let a = tokio::spawn(keep_scraping(Caller::new(&up), "a", Arc::clone(&newest[0])));
     eventually("a writes", || (newest[0].load(Ordering::Relaxed) > 0).then_some(()));
-    let b = tokio::spawn(send(Caller::new(&up), "b", Arc::clone(&newest[1])));
+    let b = tokio::spawn(keep_scraping(Caller::new(&up), "b", Arc::clone(&newest[1])));
     let begin_ms = now_ms();
     tokio::time::sleep(Duration::from_secs(4)).await;
     a.abort();
@@ -113,12 +102,12 @@ async fn c10_a_series_follows_one_sender_of_a_pair_and_the_other_after_its_end_w
     let of = |replica: &'static str| {
         series(&[("__name__", "scrapes_total"), ("__replica__", replica), ("cluster", "eu"), ("i", "0")], &[(now_ms(), 1.0)])
     };
-    assert_eq!(caller.write(0, "/api/v1/write", vec![of("b")]).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, vec![of("b")]).await;
     assert_eq!(caller.write(0, "/api/v1/write", vec![of("a")]).await.0, StatusCode::ACCEPTED);
     let mixed = vec![of("a"), series(&[("__name__", "alone"), ("cluster", "eu")], &[(now_ms(), 7.0)])];
-    assert_eq!(caller.write(1, "/api/v1/write", mixed).await.0, StatusCode::NO_CONTENT);
+    caller.store(1, mixed).await;
     assert_eq!(caller.result(2, "alone", now_ms()).await[0]["value"][1], "7");
-    let metrics = caller.client.get(format!("{}/metrics", caller.urls[0])).send().await.unwrap().text().await.unwrap();
+    let metrics = caller.metrics(0).await;
     assert!(metrics.contains("flotilla_ha_deduplicated_samples_total{workspace=\"default\"}"), "{metrics}");
     assert!(metrics.contains("flotilla_ha_elections_total{workspace=\"default\"}"));
 }
@@ -126,13 +115,10 @@ async fn c10_a_series_follows_one_sender_of_a_pair_and_the_other_after_its_end_w
 #[tokio::test]
 async fn rules_are_tried_on_live_series_and_hold_on_every_node_once_they_are_set() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    wait_level(&caller);
+    let shared = Shared::cluster().await;
+    let caller = &shared.caller;
     let write = |node: usize| {
         let one = |name: &str, pod: &str| series(&[("__name__", name), ("job", "a"), ("pod", pod)], &[(now_ms(), 1.0)]);
-        let caller = &caller;
         async move { caller.write(node, "/api/v1/write", vec![one("up", "x"), one("up", "y"), one("go_gc", "x"), one("build", "x")]).await }
     };
     assert_eq!(write(0).await, (StatusCode::NO_CONTENT, String::new()));
@@ -140,28 +126,30 @@ async fn rules_are_tried_on_live_series_and_hold_on_every_node_once_they_are_set
     let drop_noise = "- source_labels: [__name__]\n  regex: go_.*\n  action: drop\n";
     std::fs::write(&file, format!("write_relabel_configs:\n{drop_noise}- regex: pod\n  action: labeldrop\n")).unwrap();
     let file = file.to_str().unwrap();
-    let tried = ctl(&caller.urls[1], &["ingest-rules", "default", "--dry-run", file]).unwrap();
+    let tried = ctl(&caller.urls[1], &["ingest-rules", &shared.id, "--dry-run", file]).unwrap();
     let counts = ["live", "examined", "unchanged", "changed", "dropped", "merged", "refused"].map(|kind| tried[kind].as_i64().unwrap());
     assert_eq!((counts, &tried["isSample"]), ([4, 4, 0, 3, 1, 2, 0], &json!(false)), "{tried}");
     assert_eq!(tried["examples"]["dropped"], json!([r#"{__name__="go_gc", job="a", pod="x"}"#]));
     assert_eq!(tried["examples"]["merged"][0]["into"], r#"{__name__="up", job="a"}"#);
-    let far = format!("{}/workspaces/default/ingest-rules/dry-run?lookback=3h", caller.urls[1]);
+    let far = format!("{}/ingest-rules/dry-run?lookback=3h", shared.workspace_url());
     let refused = caller.client.post(far).body("[]").send().await.unwrap();
     assert_eq!(refused.status(), StatusCode::BAD_REQUEST, "series that ended would be missing");
-    let shown = || ctl(&caller.urls[2], &["ingest-rules", "default"]).unwrap();
+    let shown = || ctl(&caller.urls[2], &["ingest-rules", &shared.id]).unwrap();
     assert_eq!(shown(), json!({"ha_deduplication": true, "write_relabel_configs": []}), "trying sets nothing");
 
     std::fs::write(file, drop_noise).unwrap();
-    ctl(&caller.urls[0], &["ingest-rules", "default", "--set", file]).unwrap();
+    ctl(&caller.urls[0], &["ingest-rules", &shared.id, "--set", file]).unwrap();
     assert_eq!(shown()["write_relabel_configs"], json!([{"source_labels": ["__name__"], "regex": "go_.*", "action": "drop"}]));
     // The nodes know all of these series from before.
     for node in 0..3 {
-        wait_rules(&caller, node).await;
+        wait_rules(caller, node).await;
         for _ in 0..2 {
             assert_eq!(write(node).await, (StatusCode::NO_CONTENT, String::new()), "a success for the sender");
         }
-        let metrics = caller.client.get(format!("{}/metrics", caller.urls[node])).send().await.unwrap().text().await.unwrap();
-        let is_counted = |line: &str| line.starts_with("flotilla_discarded_samples_total") && line.contains("reason=\"relabel\"");
+        let metrics = caller.metrics(node).await;
+        let is_counted = |line: &str| {
+            line.starts_with("flotilla_discarded_samples_total") && line.contains(&shared.id) && line.contains("reason=\"relabel\"")
+        };
         assert!(metrics.lines().any(is_counted), "{metrics}");
     }
     let kept = caller.result(0, "count_over_time(go_gc[5m])", now_ms()).await;
@@ -169,34 +157,30 @@ async fn rules_are_tried_on_live_series_and_hold_on_every_node_once_they_are_set
     assert_eq!(caller.result(0, "count_over_time(build[5m])", now_ms()).await[0]["value"][1], "7");
 
     std::fs::write(file, "- {action: drop, regex: '('}").unwrap();
-    let refused = ctl(&caller.urls[0], &["ingest-rules", "default", "--set", file]).unwrap_err();
+    let refused = ctl(&caller.urls[0], &["ingest-rules", &shared.id, "--set", file]).unwrap_err();
     assert!(refused.contains("rule 1: error parsing regexp"), "{refused}");
-    let put = |body: &'static str| caller.client.put(format!("{}/workspaces/default/ingest-rules", caller.urls[1])).body(body).send();
+    let put = |body: &'static str| caller.request(1, Method::PUT, &shared.path("ingest-rules")).body(body).send();
     assert_eq!(put("[]").await.unwrap().status(), StatusCode::OK);
     assert_eq!(shown()["write_relabel_configs"], json!([]));
 }
 
 /// Waits until a node has heard of the newest rules.
 async fn wait_rules(caller: &Caller, node: usize) {
-    for _ in 0..600 {
+    let is_dropped = || async {
         let t = now_ms();
         let probe = vec![series(&[("__name__", "go_probe"), ("t", &t.to_string())], &[(t, 1.0)])];
-        assert_eq!(caller.write(node, "/api/v1/write", probe).await.0, StatusCode::NO_CONTENT);
-        if caller.result(node, &format!("go_probe{{t=\"{t}\"}}"), t).await == json!([]) {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("node {node} does not hear of rules");
+        caller.store(node, probe).await;
+        (caller.result(node, &format!("go_probe{{t=\"{t}\"}}"), t).await == json!([])).then_some(())
+    };
+    eventually_async("the node has the rules", is_dropped).await;
 }
 
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 fn two_prometheus_servers_of_a_pair_make_one_series_also_after_one_was_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     wait_level(&Caller::new(&up));
     let port = free_ports(2).to_string();
-    amp::run("prometheus_pair.py", &up, &[("PORT", &port)]);
+    run_script("prometheus_pair.py", &up, &[("PORT", &port)]);
 }

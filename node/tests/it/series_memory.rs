@@ -1,12 +1,9 @@
 //! Workspaces share the memory for series, and imports do not lead around the series limits.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::integrity::metric;
-use crate::limits::shards_with_share;
-use crate::local::{Up, free_ports};
-use crate::members::{Joined, caller, id_of, wait_placed};
-use crate::scale::scale;
-use crate::senders::wait_level;
+use crate::support::{
+    Caller, Joined, Up, caller, eventually_async, free_ports, id_of, metric, now_ms, scale, series, shards_with_share, wait_level,
+    wait_placed,
+};
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use serde_json::{Value, json};

@@ -1,10 +1,7 @@
 //! The routes of sessions and of single sign-on. The browser tests run the whole flow against a real provider.
 
-use crate::access::{ROOT, Who, World};
-use crate::access_audit::audit;
-use crate::cluster::{eventually_async, now_ms};
-use crate::local::Up;
-use crate::oidc::Key;
+use crate::support::oidc::Key;
+use crate::support::{Up, Who, World, audit, eventually_async, now_ms};
 use axum::Router;
 use axum::routing::{get, post};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -47,10 +44,8 @@ fn request(world: &World, method: Method, path: &str) -> RequestBuilder {
 }
 
 async fn start(dir: &tempfile::TempDir, more: &[&str]) -> (Up, World) {
-    let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-    let mut up = Up::start_with(1, dir, &[&[key.as_str(), secret.as_str(), "--auth"], more].concat());
-    up.wait_ready();
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let up = Up::with_auth(1, dir, more);
+    let world = World::new(&up);
     eventually_async("the cluster issues sessions", || async {
         (world.ask(&Who::Root, Method::POST, "/session").await.0 == StatusCode::OK).then_some(())
     })

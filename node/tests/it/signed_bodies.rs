@@ -1,21 +1,16 @@
 //! Bodies of signed requests cost bounded memory until their signature is verified.
 
-use crate::access::ROOT;
-use crate::cluster::{now_ms, series};
-use crate::local::PATIENCE;
-use crate::single::Single;
+use crate::support::{AUTH, PATIENCE, ROOT, Single, compress, http, now_ms, series, write_request};
 use auth::sigv4::{Service, Signer, amz_date};
 use auth::{Payload, Secret};
 use prost::Message;
-use proto::prometheus::WriteRequest;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
 const BODY_BYTES: usize = 16 << 20;
 
 fn start() -> Single {
-    let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-    Single::start(&["--auth", &key, &secret, "--root-may-write", "--storage.memory=256MiB"])
+    Single::start(&[&AUTH[..], &["--root-may-write", "--storage.memory=256MiB"]].concat())
 }
 
 /// Sends the head of a write that is signed for `signed_body` and announces `length` bytes.
@@ -58,7 +53,7 @@ fn unfinished(node: &Single, key: &str) -> Vec<TcpStream> {
 fn write_body(count: u64) -> Vec<u8> {
     let noise = |i: u64| (0..64).map(|j| format!("{:016x}", (i * 64 + j).wrapping_mul(0x9e37_79b9_7f4a_7c15))).collect::<String>();
     let timeseries = (0..count).map(|i| series(&[("__name__", "m"), ("i", &noise(i))], &[(now_ms(), 1.0)])).collect();
-    snap::raw::Encoder::new().compress_vec(&WriteRequest { timeseries, metadata: vec![] }.encode_to_vec()).unwrap()
+    compress(&write_request(timeseries).encode_to_vec())
 }
 
 fn signed_write(node: &Single, body: &[u8]) -> u16 {
@@ -80,7 +75,7 @@ fn c16_an_unknown_key_is_rejected_before_its_body_is_kept() {
 async fn c16_unverified_bodies_of_a_known_key_share_a_budget_that_leaves_room_for_other_writers() {
     let node = start();
     let mut streams = unfinished(&node, ROOT.0);
-    let request = crate::http::client().post(format!("{}/api/v1/write", node.url)).basic_auth(ROOT.0, Some(ROOT.1));
+    let request = http::client().post(format!("{}/api/v1/write", node.url)).basic_auth(ROOT.0, Some(ROOT.1));
     assert_eq!(request.header("content-encoding", "snappy").body(write_body(200)).send().await.unwrap().status(), 204);
     let finish = |stream: &mut TcpStream| {
         let _ = stream.write_all(&[1]);

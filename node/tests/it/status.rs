@@ -1,54 +1,38 @@
 //! The verdict of the status, as `ctl`, the HTTP API and the users of one workspace see it. Access control is on.
 
-use crate::cluster::eventually_async;
-use crate::local::{Up, eventually};
+use crate::support::{AS_ROOT, Caller, Up, ctl_text, eventually, eventually_async, send};
 use alerting::alertmanager::definition::wrap;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
-use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
-const ROOT: (&str, &str) = ("root-key", "root-secret");
 /// Shorter than any wait for a leader, so a status that needs one never arrives.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn start(nodes: u16, dir: &TempDir, flags: &[&str]) -> (Up, Node) {
-    let (key, secret) = (format!("--root-access-key={}", ROOT.0), format!("--root-secret-key={}", ROOT.1));
-    let common = ["--auth", &key, &secret, "--root-may-write", "--self-metrics.interval=0"];
-    let up = Up::start_with(nodes, dir, &[&common[..], flags].concat());
-    let node = Node(up.urls()[0].clone());
+    let common = ["--root-may-write", "--self-metrics.interval=0"];
+    let up = Up::with_auth(nodes, dir, &[&common, flags].concat());
+    let node = Node(Caller::root(&up.urls()[0]));
     (up, node)
 }
 
 /// The root user at one node.
-struct Node(String);
+struct Node(Caller);
 
 impl Node {
     fn ctl(&self, args: &str) -> String {
-        eventually(args, || {
-            let mut command = Command::new(env!("CARGO_BIN_EXE_flotilla"));
-            command.args(["ctl", "--url", &self.0, "--user", &format!("{}:{}", ROOT.0, ROOT.1)]).args(args.split(' '));
-            let output = command.output().unwrap();
-            output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
-        })
+        let words: Vec<&str> = [AS_ROOT].into_iter().chain(args.split(' ')).collect();
+        eventually(args, || ctl_text(self.0.url(), &words).ok())
     }
 
-    /// Repeats a request while the node is unavailable, and returns the text of its successful response.
-    async fn send(&self, method: Method, path: &str, body: &str) -> String {
-        eventually_async(path, || async {
-            let request = crate::http::client().request(method.clone(), format!("{}{path}", self.0)).basic_auth(ROOT.0, Some(ROOT.1));
-            let response = request.timeout(REQUEST_TIMEOUT).body(body.to_owned()).send().await.ok()?;
-            let (status, text) = (response.status(), response.text().await.ok()?);
-            assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{path}: {status} {text}");
-            status.is_success().then_some(text)
-        })
-        .await
+    async fn ask(&self, method: Method, path: &str, body: &str) -> String {
+        send(self.0.request(0, method, path).timeout(REQUEST_TIMEOUT).body(body.to_owned())).await.success().text()
     }
 
     async fn get(&self, path: &str) -> Value {
-        serde_json::from_str::<Value>(&self.send(Method::GET, path, "").await).unwrap()["data"].take()
+        serde_json::from_str::<Value>(&self.ask(Method::GET, path, "").await).unwrap()["data"].take()
     }
 
     /// Waits until the response of `path` has this verdict and problems of all these kinds.
@@ -76,8 +60,8 @@ fn health_path(workspace: &str) -> String {
 #[tokio::test]
 async fn a_hibernating_cluster_without_two_of_three_nodes_is_down_and_shows_no_leaders() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut up, node) = start(3, &dir, &["--cluster.hibernate-after=1s", "--cluster.initial-shards=1"]);
-    up.wait_ready();
+    let (up, node) = start(3, &dir, &["--cluster.hibernate-after=1s", "--cluster.initial-shards=1"]);
+
     assert_eq!(node.wait("healthy", &[]).await["redundancy"], "full");
     assert!(node.ctl("wait redundant").contains("full redundancy"));
 
@@ -95,7 +79,7 @@ async fn a_hibernating_cluster_without_two_of_three_nodes_is_down_and_shows_no_l
     assert!(shown.contains(line) && shown.lines().any(|line| line.split_whitespace().eq(["verdict", "down"])), "{shown}");
     let own = node.wait_at(&health_path("default"), "down", &["no_quorum"]).await;
     assert!(!own.to_string().contains("node-"), "{own}");
-    let is_exported = || async { node.send(Method::GET, "/metrics", "").await.contains("flotilla_cluster_verdict{verdict=\"down\"} 1") };
+    let is_exported = || async { node.ask(Method::GET, "/metrics", "").await.contains("flotilla_cluster_verdict{verdict=\"down\"} 1") };
     eventually_async("the metric", || async { is_exported().await.then_some(()) }).await;
 
     signal(Signal::CONT);
@@ -105,15 +89,15 @@ async fn a_hibernating_cluster_without_two_of_three_nodes_is_down_and_shows_no_l
 #[tokio::test]
 async fn a_failing_receiver_degrades_the_cluster_but_neither_shows_to_others_nor_delays_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut up, node) = start(1, &dir, &[]);
-    up.wait_ready();
+    let (_up, node) = start(1, &dir, &[]);
+
     assert_eq!(node.wait("healthy", &[]).await["redundancy"], "none");
 
     let definition =
         |integration: &str| wrap(&format!("route: {{receiver: pager, group_wait: 0s}}\nreceivers: [{{name: pager{integration}}}]\n"), &[]);
-    let webhook = format!(", webhook_configs: [{{url: '{}/no-such-hook'}}]", node.0);
-    node.send(Method::POST, "/mimir/api/v1/alerts", &definition(&webhook)).await;
-    node.send(Method::POST, "/alertmanager/api/v2/alerts", r#"[{"labels": {"alertname": "Quixotic"}}]"#).await;
+    let webhook = format!(", webhook_configs: [{{url: '{}/no-such-hook'}}]", node.0.url());
+    node.ask(Method::POST, "/mimir/api/v1/alerts", &definition(&webhook)).await;
+    node.ask(Method::POST, "/alertmanager/api/v2/alerts", r#"[{"labels": {"alertname": "Quixotic"}}]"#).await;
     let status = node.wait("degraded", &["notifications_failing"]).await;
     let failing = problem(&status, "notifications_failing");
     assert_eq!((&failing["cannot"], &failing["workspaces"]), (&json!(["notify"]), &json!(["default"])));
@@ -124,7 +108,7 @@ async fn a_failing_receiver_degrades_the_cluster_but_neither_shows_to_others_nor
     assert_eq!(node.ctl("wait redundant").trim(), "All replicas are available, but the cluster has no redundancy.");
     assert_eq!(node.ctl("wait safe-to-stop").trim(), "The node can be stopped.");
 
-    node.send(Method::POST, "/mimir/api/v1/alerts", &definition("")).await;
+    node.ask(Method::POST, "/mimir/api/v1/alerts", &definition("")).await;
     node.wait("healthy", &[]).await;
     assert!(node.ctl("status").starts_with("The cluster is healthy.\n"));
 }
@@ -132,18 +116,18 @@ async fn a_failing_receiver_degrades_the_cluster_but_neither_shows_to_others_nor
 #[tokio::test]
 async fn rules_that_a_restore_paused_and_rules_that_all_fail_degrade_the_cluster() {
     let (dir, store) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (mut up, node) = start(1, &dir, &[&format!("--backup.url=file://{}", store.path().display())]);
-    up.wait_ready();
+    let (_up, node) = start(1, &dir, &[&format!("--backup.url=file://{}", store.path().display())]);
+
     let path = "/workspaces/default/config/v1/rules/own";
     let group = |expr: &str| format!("name: g\ninterval: 1s\nrules:\n- record: r\n  expr: {expr}\n");
-    node.send(Method::POST, path, &group("vector(1)")).await;
+    node.ask(Method::POST, path, &group("vector(1)")).await;
     node.ctl("backup create --wait");
     node.ctl("backup restore --workspace default --as copy --wait");
     let status = node.wait("degraded", &["rules_paused"]).await;
     node.ctl(&format!("backup resume-rules {}", problem(&status, "rules_paused")["workspaces"][0].as_str().unwrap()));
     node.wait("healthy", &[]).await;
 
-    node.send(Method::POST, path, &group(r#"vector(1) * on() (vector(1) or label_replace(vector(1), "a", "b", "", ""))"#)).await;
+    node.ask(Method::POST, path, &group(r#"vector(1) * on() (vector(1) or label_replace(vector(1), "a", "b", "", ""))"#)).await;
     assert_eq!(problem(&node.wait("degraded", &["rules_failing"]).await, "rules_failing")["workspaces"], json!(["default"]));
 }
 
@@ -151,11 +135,10 @@ async fn rules_that_a_restore_paused_and_rules_that_all_fail_degrade_the_cluster
 async fn a_cluster_whose_disks_are_all_full_is_down_although_its_nodes_are_ready() {
     let dir = tempfile::tempdir().unwrap();
     let (mut up, _) = start(1, &dir, &[]);
-    up.wait_ready();
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    up.wait_exit();
-    let (mut up, node) = start(1, &dir, &["--storage.min-free=4096TiB"]);
-    up.wait_ready();
+
+    up.stop();
+    let (_up, node) = start(1, &dir, &["--storage.min-free=4096TiB"]);
+
     let status = node.wait("down", &["no_disk_space", "disk_full"]).await;
     assert_eq!(problem(&status, "no_disk_space")["cannot"], json!(["write", "evaluate_rules"]));
 }

@@ -1,8 +1,6 @@
 //! A cluster outlives the nodes and disks that it began with: those that are gone count for nothing, and nobody needs them to find the others.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::{Up, eventually, free_ports};
-use crate::members::{Joined, ctl, id_of, wait_placed};
+use crate::support::{Caller, Joined, Up, ctl, eventually, free_ports, id_of, now_ms, series, wait_placed};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;

@@ -1,8 +1,8 @@
 //! Encrypted clusters of real processes.
 
-use crate::cluster::{eventually_async, now_ms, series};
-use crate::launcher::Node;
-use crate::local::{Up, eventually, free_ports};
+use crate::support::{
+    AUTH, Node, Up, compress, eventually, eventually_async, flotilla, free_ports, now_ms, run, series, sum_of, write_request,
+};
 use axum::http::{Method, Request, StatusCode};
 use base::client::{Credentials, HttpClient, Trust};
 use base::config::{RpcTls, TlsMode};
@@ -17,24 +17,20 @@ use cluster::peers::{Peers, header, request};
 use model::{Clock, StoreId, clock::SystemClock};
 use prost::Message;
 use proto::node::PingRequest;
-use proto::prometheus::WriteRequest;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn flotilla(arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_flotilla")).args(arguments).output().unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8(text).unwrap())
+fn outcome(arguments: &[&str]) -> Result<String, String> {
+    run(flotilla().args(arguments))
 }
 
 fn now() -> Life {
@@ -61,7 +57,7 @@ impl Asker {
 
     async fn write(&self, node: usize, name: &str, t: i64, value: f64) -> Result<StatusCode, String> {
         let timeseries = vec![series(&[("__name__", name)], &[(t, value)])];
-        let body = snap::raw::Encoder::new().compress_vec(&WriteRequest { timeseries, metadata: vec![] }.encode_to_vec()).unwrap();
+        let body = compress(&write_request(timeseries).encode_to_vec());
         let request = Request::post(format!("{}/api/v1/write", self.urls[node]))
             .header("content-encoding", "snappy")
             .header("content-type", "application/x-protobuf");
@@ -87,8 +83,7 @@ impl Asker {
     /// The sum of a metric's series whose labels hold all of `parts`.
     async fn metric(&self, node: usize, name: &str, parts: &[&str]) -> u64 {
         let (_, text) = self.text(node, "/metrics", &[]).await.unwrap();
-        let lines = text.lines().filter(|line| line.starts_with(name) && parts.iter().all(|part| line.contains(part)));
-        lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
+        sum_of(&text, name, parts) as u64
     }
 }
 
@@ -130,13 +125,8 @@ async fn load(asker: Arc<Asker>, trusted: Trust, stop: Arc<AtomicBool>, done: Ar
 
 async fn taken(asker: &Asker, door: &str, at_least: u64) {
     for node in 0..asker.urls.len() {
-        for round in 0.. {
-            if asker.metric(node, "flotilla_tls_reloads_total", &[door, "taken"]).await >= at_least {
-                break;
-            }
-            assert!(round < 600, "node {node} takes up its certificates");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let is_taken = || async { (asker.metric(node, "flotilla_tls_reloads_total", &[door, "taken"]).await >= at_least).then_some(()) };
+        eventually_async("the node takes up its certificates", is_taken).await;
     }
 }
 
@@ -152,11 +142,11 @@ async fn an_encrypted_cluster_serves_while_its_certificates_and_its_authority_ar
     // The tools that come along.
     let url = asker.urls[1].clone();
     let ca = folder.join("ca.crt").display().to_string();
-    let (ok, text) = flotilla(&["ctl", "nodes", "--url", &url, "--ca", &ca]);
-    assert!(ok && text.contains("node-3"), "{text}");
-    assert!(!flotilla(&["ctl", "nodes", "--url", &url]).0, "an authority that nobody knows");
-    assert!(flotilla(&["health", &format!("{url}/-/ready"), "--ca", &ca]).0);
-    assert!(!flotilla(&["health", &url.replace("https", "http")]).0);
+    let text = outcome(&["ctl", "nodes", "--url", &url, "--ca", &ca]).unwrap();
+    assert!(text.contains("node-3"), "{text}");
+    assert!(outcome(&["ctl", "nodes", "--url", &url]).is_err(), "an authority that nobody knows");
+    assert!(outcome(&["health", &format!("{url}/-/ready"), "--ca", &ca]).is_ok());
+    assert!(outcome(&["health", &url.replace("https", "http")]).is_err());
 
     // Under load, first new certificates of the same authority.
     let both = folder.join("both.crt");
@@ -196,13 +186,7 @@ async fn an_encrypted_cluster_serves_while_its_certificates_and_its_authority_ar
     kill_process(restarted, Signal::KILL).unwrap();
     up.line("node-3: died");
     let anew = Asker::new(asker.urls.clone(), &trust(&folder));
-    for round in 0.. {
-        if anew.value(2, "kept").await.is_ok_and(|value| value == "7") {
-            break;
-        }
-        assert!(round < 1200, "node 3 is back");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    eventually_async("node 3 is back", || async { anew.value(2, "kept").await.ok().filter(|value| value == "7") }).await;
     assert_eq!(anew.value(2, "count(under_load)").await.unwrap(), "1");
     // Whom only the old authority knows is out.
     fs::write(folder.join("old.crt"), &outcast.certificate).unwrap();
@@ -352,9 +336,9 @@ impl Fleet {
     fn new(dir: &tempfile::TempDir) -> Self {
         let folder = dir.path().join("certs");
         let dir_flag = folder.display().to_string();
-        assert!(flotilla(&["ctl", "certs", "ca", "--dir", &dir_flag]).0);
+        assert!(outcome(&["ctl", "certs", "ca", "--dir", &dir_flag]).is_ok());
         for name in ["n1", "n2", "n3"] {
-            assert!(flotilla(&["ctl", "certs", "node", name, "--dir", &dir_flag]).0);
+            assert!(outcome(&["ctl", "certs", "node", name, "--dir", &dir_flag]).is_ok());
         }
         Self { port: free_ports(6), data: dir.path().join("data"), folder, nodes: vec![None, None, None] }
     }
@@ -386,13 +370,8 @@ impl Fleet {
 }
 
 async fn ready(asker: &Asker, node: usize) {
-    for round in 0.. {
-        if asker.text(node, "/-/ready", &[]).await.is_ok_and(|(status, _)| status == StatusCode::OK) {
-            return;
-        }
-        assert!(round < 600, "node {node} is ready");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let is_ready = || async { asker.text(node, "/-/ready", &[]).await.ok().filter(|(status, _)| *status == StatusCode::OK) };
+    eventually_async("the node is ready", is_ready).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -451,7 +430,7 @@ async fn persistent(asker: Arc<Asker>, stop: Arc<AtomicBool>, acknowledged: Arc<
 #[tokio::test]
 async fn a_role_that_trusts_encrypted_requests_alone_is_assumed_over_https() {
     let dir = tempfile::tempdir().unwrap();
-    let (_up, asker, _) = start(1, &dir, &["--auth", "--root-access-key=root-key", "--root-secret-key=root-secret"]);
+    let (_up, asker, _) = start(1, &dir, &AUTH);
     let post = async |path: &str, kind: &str, body: String| {
         let request = Request::post(format!("{}{path}", asker.urls[0]))
             .header("authorization", format!("Basic {}", BASE64_STANDARD.encode("root-key:root-secret")))
@@ -466,14 +445,9 @@ async fn a_role_that_trusts_encrypted_requests_alone_is_assumed_over_https() {
     assert_eq!(status, StatusCode::OK, "{text}");
     let role = "arn%3Aaws%3Aiam%3A%3A000000000000%3Arole%2Freader";
     let form = format!("Action=AssumeRole&Version=2011-06-15&RoleArn={role}&RoleSessionName=session");
-    let mut answer = (StatusCode::INTERNAL_SERVER_ERROR, String::new());
+
     // The cluster's first session key may still be on its way.
-    for _ in 0..100 {
-        answer = post("/", "application/x-www-form-urlencoded", form.clone()).await;
-        if answer.0 != StatusCode::INTERNAL_SERVER_ERROR {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let assume = || async { Some(post("/", "application/x-www-form-urlencoded", form.clone()).await).filter(|answer| answer.0 != 500) };
+    let answer = eventually_async("the cluster has a session key", assume).await;
     assert!(answer.0 == StatusCode::OK && answer.1.contains("<SecretAccessKey>"), "{answer:?}");
 }

@@ -8,7 +8,7 @@ mod mistakes;
 mod peers;
 mod replicas;
 
-use crate::cluster::now_ms;
+use crate::support::{DAY_MS, Shared, flotilla, now_ms};
 use exchange::block::{BlockWriter, ChunkReader, IndexReader, Tombstones, is_ulid, ulid};
 use exchange::chunk::Samples;
 use model::{Labels, Sample};
@@ -21,10 +21,6 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tempfile::TempDir;
 
-const MINUTE_MS: i64 = 60_000;
-const HOUR_MS: i64 = 60 * MINUTE_MS;
-const DAY_MS: i64 = 24 * HOUR_MS;
-
 /// Midnight in UTC, some days ago. The result does not change if a day ends during the tests.
 fn midnight(days_ago: i64) -> i64 {
     static TODAY: LazyLock<i64> = LazyLock::new(|| now_ms() / DAY_MS);
@@ -35,6 +31,7 @@ fn midnight(days_ago: i64) -> i64 {
 struct Tool {
     dir: TempDir,
     url: String,
+    workspace: Option<String>,
 }
 
 #[derive(Debug)]
@@ -63,7 +60,11 @@ impl Run {
 
 impl Tool {
     fn new(url: &str) -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), url: url.to_owned() }
+        Self { dir: tempfile::tempdir().unwrap(), url: url.to_owned(), workspace: None }
+    }
+
+    fn of(shared: &Shared) -> Self {
+        Self { workspace: Some(shared.id.clone()), ..Self::new(shared.caller.url()) }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -71,8 +72,9 @@ impl Tool {
     }
 
     fn command(&self, name: &str, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flotilla"));
+        let mut command = flotilla();
         command.args(["tool", name, "--url", &self.url]).args(args).current_dir(&self.dir);
+        command.args(self.workspace.iter().map(|id| format!("--workspace={id}")));
         command.env_clear().env("HOME", self.dir.path()).stdin(Stdio::null());
         command
     }
@@ -142,12 +144,4 @@ fn write_block(parent: &Path, series: &[(Labels, Samples)]) -> PathBuf {
     series.iter().for_each(|(labels, samples)| writer.add(labels, &samples.encode()).unwrap());
     writer.finish().unwrap();
     parent.join(name)
-}
-
-/// Serves `router` until the test ends and returns its URL.
-async fn serve(router: axum::Router) -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move { axum::serve(listener, router).await });
-    url
 }

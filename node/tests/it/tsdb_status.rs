@@ -1,7 +1,6 @@
 //! Cardinality over HTTP: any node counts over all shards as one plain count does.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
+use crate::support::{Shared, now_ms, series};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -47,10 +46,8 @@ fn counted(limit: usize) -> Value {
 
 #[tokio::test]
 async fn every_node_counts_the_series_of_all_shards_exactly() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::cluster().await;
+    let caller = &shared.caller;
     let empty = caller.get(0, "/api/v1/status/tsdb", &[]).await;
     assert_eq!(empty.0, StatusCode::OK);
     assert_eq!(empty.1["data"]["headStats"]["numSeries"], 0);
@@ -62,14 +59,14 @@ async fn every_node_counts_the_series_of_all_shards_exactly() {
         let labels: Vec<(&str, &str)> = labels.iter().map(|(name, value)| (*name, value.as_str())).collect();
         series(&labels, &[(t - 1000 - n as i64, 1.0), (t, 2.0)])
     };
-    assert_eq!(caller.write(0, "/api/v1/write", (0..SERIES).map(one).collect()).await.0, StatusCode::NO_CONTENT);
+    caller.store(0, (0..SERIES).map(one).collect()).await;
     let pairs: std::collections::BTreeSet<(&str, String)> = (0..SERIES).flat_map(labels).collect();
     let head = json!({
         "numSeries": SERIES, "numLabelPairs": pairs.len(), "chunkCount": SERIES, "minTime": t - 1000 - (SERIES as i64 - 1), "maxTime": t,
     });
     for node in 0..3 {
         for (limit, path) in
-            [(10, "/api/v1/status/tsdb"), (3, "/workspaces/default/api/v1/status/tsdb"), (5000, "/prometheus/api/v1/status/tsdb")]
+            [(10, "/api/v1/status/tsdb"), (3, &shared.path("api/v1/status/tsdb")), (5000, "/prometheus/api/v1/status/tsdb")]
         {
             let asked = limit.to_string();
             let query: &[(&str, &str)] = if limit == 10 { &[] } else { &[("limit", &asked)] };

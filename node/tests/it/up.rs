@@ -1,18 +1,17 @@
 //! `flotilla up` as its user sees it: real processes.
 
-use crate::local::{Up, eventually, free_ports, is_alive};
+use crate::support::{Up, eventually, flotilla, free_ports, is_alive};
 use base::client::Trust;
 use base::config::Address;
 use node::cli::probe::{Target, check};
 use rustix::process::{Signal, getpgid, kill_process};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 #[test]
 fn local_cluster_starts_heals_and_stops() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &[]);
 
     // Each node is a process of its own in up's group, and wrote its number where it is looked for.
     let group = getpgid(Some(up.pid())).unwrap();
@@ -50,8 +49,7 @@ fn local_cluster_starts_heals_and_stops() {
 #[test]
 fn nodes_die_with_their_supervisor() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     let pids = up.node_pids();
     kill_process(up.pid(), Signal::KILL).unwrap();
     eventually("all nodes are gone", || pids.iter().all(|pid| !is_alive(*pid)).then_some(()));
@@ -64,8 +62,7 @@ fn nodes_die_with_their_supervisor() {
 #[test]
 fn second_signal_exits_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(1, &dir, &[]);
     let pid = up.node_pid(1);
     // A node that is stopped in its tracks cannot drain, so that the second signal finds up waiting for it.
     kill_process(pid, Signal::STOP).unwrap();
@@ -79,7 +76,7 @@ fn second_signal_exits_at_once() {
 #[test]
 fn health_command_tells_whether_a_url_answers_200() {
     let closed = Target::new(Address::new("127.0.0.1", free_ports(1)), "/-/ready");
-    let health = |url: &str| Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["health", url]).stderr(Stdio::null()).status().unwrap();
+    let health = |url: &str| flotilla().args(["health", url]).stderr(Stdio::null()).status().unwrap();
     assert_eq!(health(&format!("http://{}{}", closed.address, closed.path)).code(), Some(1));
     assert_eq!(health("ftp://127.0.0.1").code(), Some(1));
 }
@@ -88,11 +85,8 @@ fn health_command_tells_whether_a_url_answers_200() {
 fn bad_configuration_is_told_whole_before_anything_starts() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let output = Command::new(env!("CARGO_BIN_EXE_flotilla"))
-        .args(["up", "--nodes", "3", "--query.timeout=soon", "--storage.memory=1", "--data"])
-        .arg(&data)
-        .output()
-        .unwrap();
+    let output =
+        flotilla().args(["up", "--nodes", "3", "--query.timeout=soon", "--storage.memory=1", "--data"]).arg(&data).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     let text = String::from_utf8(output.stderr).unwrap();
     assert!(text.contains("2 problems in the configuration"), "{text}");

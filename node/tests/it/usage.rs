@@ -1,8 +1,6 @@
 //! The record of which metrics are read, uploaded dashboards, and the keep list.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
-use crate::members::ctl;
+use crate::support::{Caller, Shared, Up, compress, ctl, eventually_async, now_ms, send, series};
 use prost::Message;
 use proto::remote_read;
 use reqwest::{Method, StatusCode};
@@ -14,8 +12,7 @@ use tempfile::TempDir;
 const STATS: &str = "/api/v1/status/metric_names_stats";
 
 fn start(nodes: u16, dir: &TempDir, flags: &[&str]) -> (Up, Caller) {
-    let mut up = Up::start_with(nodes, dir, &[&["--self-metrics.interval=0", "--query.cache-min-time=0s"], flags].concat());
-    up.wait_ready();
+    let up = Up::ready(nodes, dir, &[&["--self-metrics.interval=0", "--query.cache-min-time=0s"], flags].concat());
     let caller = Caller::new(&up);
     (up, caller)
 }
@@ -40,17 +37,6 @@ async fn counts(caller: &Caller, workspace: &str, params: &[(&str, &str)]) -> Va
     json!(stats["records"].as_array().unwrap().iter().map(count).collect::<BTreeMap<_, _>>())
 }
 
-/// Sends a request, again for as long as the node is unavailable. Returns the status, the ETag and the body.
-async fn send(caller: &Caller, method: Method, path: &str, if_match: Option<&str>, body: &str) -> (u16, String, Value) {
-    eventually_async(path, || async {
-        let request = caller.client.request(method.clone(), format!("{}{path}", caller.urls[0])).body(body.to_owned());
-        let response = if_match.into_iter().fold(request, |request, tag| request.header("if-match", tag)).send().await.ok()?;
-        let (status, tag) = (response.status().as_u16(), response.headers().get("etag").map(|tag| tag.to_str().unwrap().to_owned()));
-        Some((status, tag.unwrap_or_default(), response.json().await.unwrap_or_default())).filter(|_| status != 503)
-    })
-    .await
-}
-
 async fn read(caller: &Caller, node: usize, path: &str, params: &[(&str, &str)]) {
     let (status, body) = caller.get(node, path, params).await;
     assert_eq!(status, StatusCode::OK, "{path}: {body}");
@@ -65,7 +51,7 @@ fn control_groups(caller: &Caller) -> Vec<Value> {
 async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
     let dir = tempfile::tempdir().unwrap();
     let (_up, caller) = start(1, &dir, &["--enable-feature=promql-experimental-functions"]);
-    let other = send(&caller, Method::POST, "/workspaces", None, "{}").await.2["workspaceId"].as_str().unwrap().to_owned();
+    let other = caller.create_workspace().await;
     write(&caller, "default", &["both", "cached", "exemplars", "federate", "never", "p_1", "remote", "series", "target_info", "values"])
         .await;
     write(&caller, &other, &["both", "cached", "never"]).await;
@@ -89,7 +75,7 @@ async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
     let matchers = vec![remote_read::LabelMatcher { name: "__name__".to_owned(), value: "remote".to_owned(), ..Default::default() }];
     let query = remote_read::Query { end_timestamp_ms: now_ms(), matchers, ..Default::default() };
     let request = remote_read::ReadRequest { queries: vec![query], ..Default::default() };
-    let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).unwrap();
+    let body = compress(&request.encode_to_vec());
     assert_eq!(caller.client.post(format!("{}/api/v1/read", caller.urls[0])).body(body).send().await.unwrap().status(), StatusCode::OK);
     write(&caller, "default", &["later"]).await;
 
@@ -109,7 +95,7 @@ async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
     // A rule counts once, however often it is evaluated, and also for the workspace that it names as its source.
     let group = |more: &str| format!("groups: [{{name: g, interval: 1s, {more} rules: [{{record: out, expr: cached}}]}}]");
     for (namespace, file) in [("own", group("")), ("foreign", group(&format!("source_tenants: [{other}],")))] {
-        assert_eq!(send(&caller, Method::PUT, &format!("/config/v1/rules/{namespace}"), None, &file).await.0, 202);
+        assert_eq!(caller.send(Method::PUT, &format!("/config/v1/rules/{namespace}"), &file).await.status, 202);
     }
     let evaluated =
         || async { Some(counts(&caller, "default", &[("match_pattern", "^(out|cached)$")]).await).filter(|counts| counts["out"] == 0) };
@@ -140,8 +126,7 @@ async fn c17_facts_outlast_a_change_of_the_leader_a_lost_quorum_and_a_stop() {
     assert_eq!(counts(&caller, "default", &[]).await, json!({"first": 1, "second": 1, "third": 0}));
 
     read(&caller, 2, "/api/v1/query", &[("query", "third")]).await;
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    up.wait_exit();
+    up.stop();
     let (_up, caller) = start(3, &dir, &[]);
     let after = stats(&caller, "default", &[("match_pattern", "third")]).await;
     let is_sent = after["records"][0]["queryRequestsCount"] == 1;
@@ -154,7 +139,7 @@ async fn nothing_is_observed_while_a_node_is_unreachable() {
     let (up, caller) = start(3, &dir, &[]);
     let since = stats(&caller, "default", &[]).await["statsCollectedSince"].clone();
     kill_process(up.node_pid(3), Signal::STOP).unwrap();
-    let answer = send(&caller, Method::GET, STATS, None, "").await.2;
+    let answer = caller.send(Method::GET, STATS, "").await.json();
     kill_process(up.node_pid(3), Signal::CONT).unwrap();
     assert_eq!(answer["statsCollectedSince"], 0, "{answer}");
     assert_eq!(stats(&caller, "default", &[]).await["statsCollectedSince"], since);
@@ -179,8 +164,7 @@ async fn a_report_without_a_majority_is_unavailable() {
 async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     let dir = tempfile::tempdir().unwrap();
     let restart = |mut up: Up, flags: &[&str]| {
-        kill_process(up.pid(), Signal::TERM).unwrap();
-        up.wait_exit();
+        up.stop();
         start(1, &dir, flags)
     };
     let since = async |caller: &Caller| {
@@ -196,7 +180,7 @@ async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     assert_eq!((counts(&caller, "default", &[]).await, since(&caller).await), (json!({"a": 1, "b": 1}), first));
 
     let (up, caller) = restart(up, &["--query.usage-tracking=false"]);
-    let off = send(&caller, Method::GET, STATS, None, "").await.2;
+    let off = caller.send(Method::GET, STATS, "").await.json();
     assert_eq!((&off["statsCollectedSince"], &off["records"]), (&json!(0), &json!([])));
     let (mut up, caller) = restart(up, &[]);
     let second = since(&caller).await;
@@ -227,33 +211,31 @@ async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
 
 #[tokio::test]
 async fn dashboards_and_the_keep_list_are_stored_and_validated() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_up, caller) = start(1, &dir, &[]);
-    let (list, one, keep) =
-        ("/workspaces/default/cost/dashboards", "/workspaces/default/cost/dashboards/a%20b", "/workspaces/default/cost/keep");
-    assert_eq!(send(&caller, Method::GET, list, None, "").await.2["data"], json!([]));
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let (list, one, keep) = (&shared.path("cost/dashboards"), &shared.path("cost/dashboards/a%20b"), &shared.path("cost/keep"));
+    assert_eq!(caller.send(Method::GET, list, "").await.json()["data"], json!([]));
     let dashboard = json!({"dashboard": {"panels": [{"targets": [{"expr": "rate(x[$__rate_interval])"}, {"expr": "y +"}]}]}});
-    let stored = send(&caller, Method::PUT, one, None, &dashboard.to_string()).await.2["data"].take();
+    let stored = caller.send(Method::PUT, one, &dashboard.to_string()).await.data();
     assert_eq!(json!([stored["selectors"], stored["unparsed"][0]["name"], stored["unparsed"][0]["expression"]]), json!([2, "a b", "y +"]));
     for body in ["", "{", "{}", "[1]"] {
-        assert_eq!(send(&caller, Method::PUT, one, None, body).await.0, 400, "{body}");
+        assert_eq!(caller.send(Method::PUT, one, body).await.status, 400, "{body}");
     }
-    let listed = send(&caller, Method::GET, list, None, "").await.2["data"].take();
+    let listed = caller.send(Method::GET, list, "").await.data();
     assert_eq!(json!([listed[0]["name"], listed[0]["selectors"], listed[0]["modifiedMs"].is_i64()]), json!(["a b", 2, true]));
     for status in [200, 404] {
-        assert_eq!(send(&caller, Method::DELETE, one, None, "").await.0, status);
+        assert_eq!(caller.send(Method::DELETE, one, "").await.status, status);
     }
 
-    let (_, tag, default) = send(&caller, Method::GET, keep, None, "").await;
-    assert_eq!(default["data"], json!({"patterns": ["up", "ALERTS.*", "target_info"]}));
-    let (status, new_tag, _) = send(&caller, Method::PUT, keep, Some(&tag), r#"{"patterns": ["a.*"]}"#).await;
-    assert_eq!((status, send(&caller, Method::PUT, keep, Some(&tag), r#"{"patterns": []}"#).await.0), (200, 412));
+    let default = caller.send(Method::GET, keep, "").await;
+    let tag = default.etag();
+    assert_eq!(default.data(), json!({"patterns": ["up", "ALERTS.*", "target_info"]}));
+    let changed = send(caller.request(0, Method::PUT, keep).header("if-match", &tag).body(r#"{"patterns": ["a.*"]}"#)).await.expect(200);
+    send(caller.request(0, Method::PUT, keep).header("if-match", &tag).body(r#"{"patterns": []}"#)).await.expect(412);
     for body in [r#"{"patterns": ["("]}"#, r#"{"patterns": [""]}"#, r#"{"pattern": []}"#, "{}"] {
-        assert_eq!(send(&caller, Method::PUT, keep, None, body).await.0, 400, "{body}");
+        assert_eq!(caller.send(Method::PUT, keep, body).await.status, 400, "{body}");
     }
-    assert_eq!(
-        send(&caller, Method::GET, keep, None, "").await,
-        (200, new_tag, json!({"status": "success", "data": {"patterns": ["a.*"]}}))
-    );
-    assert_eq!(send(&caller, Method::GET, "/workspaces/absent/cost/keep", None, "").await.0, 404);
+    let kept = caller.send(Method::GET, keep, "").await.expect(200);
+    assert_eq!((kept.etag(), kept.json()), (changed.etag(), json!({"status": "success", "data": {"patterns": ["a.*"]}})));
+    assert_eq!(caller.send(Method::GET, "/workspaces/absent/cost/keep", "").await.status, 404);
 }

@@ -1,13 +1,9 @@
 //! The settings that decide which samples a workspace accepts: its windows and its HA failover timeout.
 
-use crate::cluster::{Caller, now_ms, series};
-use crate::local::Up;
-use crate::members::ctl;
+use crate::support::{Caller, HOUR_MS, Shared, Up, ctl, now_ms, series};
 use reqwest::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
-
-const HOUR_MS: i64 = 3_600_000;
 
 /// Writes one sample each of enough new series to reach every shard.
 async fn write_aged(caller: &Caller, node: usize, workspace: &str, age_ms: i64) -> (StatusCode, String) {
@@ -16,20 +12,14 @@ async fn write_aged(caller: &Caller, node: usize, workspace: &str, age_ms: i64) 
     caller.write(node, &format!("/workspaces/{workspace}/api/v1/remote_write"), batch).await
 }
 
-async fn create_workspace(caller: &Caller) -> String {
-    let created = caller.client.post(format!("{}/workspaces", caller.urls[0])).json(&json!({})).send().await.unwrap();
-    created.json::<Value>().await.unwrap()["workspaceId"].as_str().unwrap().to_owned()
-}
-
 #[tokio::test]
 async fn c6_the_windows_of_a_new_workspace_hold_from_its_first_answer() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--limits.out-of-order-window=1d"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--limits.out-of-order-window=1d"]);
     let caller = Caller::new(&up);
     assert_eq!(write_aged(&caller, 0, "default", 20 * HOUR_MS).await, (StatusCode::NO_CONTENT, String::new()));
     for _ in 0..3 {
-        let workspace = create_workspace(&caller).await;
+        let workspace = caller.create_workspace().await;
         assert_eq!(write_aged(&caller, 0, &workspace, 20 * HOUR_MS).await, (StatusCode::NO_CONTENT, String::new()));
         assert_eq!(write_aged(&caller, 0, &workspace, 25 * HOUR_MS).await.0, StatusCode::BAD_REQUEST);
     }
@@ -37,24 +27,22 @@ async fn c6_the_windows_of_a_new_workspace_hold_from_its_first_answer() {
 
 #[tokio::test]
 async fn c6_a_changed_window_holds_on_every_node_once_the_change_is_acknowledged() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
-    let workspace = create_workspace(&caller).await;
+    let shared = Shared::cluster().await;
+    let caller = &shared.caller;
+    let workspace = shared.id.clone();
     let url = |node: usize| format!("{}/workspaces/{workspace}/configuration", caller.urls[node]);
     for (node, field, hours) in [(0, "lateWindowInSeconds", 6), (1, "outOfOrderTimeWindowInSeconds", 12), (2, "lateWindowInSeconds", 48)] {
         let answer = caller.client.patch(url(node)).json(&json!({field: hours * 3600})).send().await.unwrap();
         assert_eq!(answer.status(), StatusCode::ACCEPTED);
         let other = (node + 1) % 3;
-        assert_eq!(write_aged(&caller, other, &workspace, (hours - 1) * HOUR_MS).await, (StatusCode::NO_CONTENT, String::new()));
-        assert_eq!(write_aged(&caller, other, &workspace, (hours + 1) * HOUR_MS).await.0, StatusCode::BAD_REQUEST);
+        assert_eq!(write_aged(caller, other, &workspace, (hours - 1) * HOUR_MS).await, (StatusCode::NO_CONTENT, String::new()));
+        assert_eq!(write_aged(caller, other, &workspace, (hours + 1) * HOUR_MS).await.0, StatusCode::BAD_REQUEST);
     }
     let windows = |flags: &[&str]| ctl(&caller.urls[1], &[&["windows", workspace.as_str()], flags].concat());
     assert_eq!(windows(&[]), Ok(json!({"late_window": "2d", "out_of_order_window": "12h"})));
     assert_eq!(windows(&["--late=90m", "--out-of-order=0"]), Ok(json!({"late_window": "1h30m", "out_of_order_window": "0s"})));
-    assert_eq!(write_aged(&caller, 2, &workspace, HOUR_MS).await.0, StatusCode::NO_CONTENT);
-    assert_eq!(write_aged(&caller, 2, &workspace, 2 * HOUR_MS).await.0, StatusCode::BAD_REQUEST);
+    assert_eq!(write_aged(caller, 2, &workspace, HOUR_MS).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(write_aged(caller, 2, &workspace, 2 * HOUR_MS).await.0, StatusCode::BAD_REQUEST);
     for (flag, expected) in [("--late=59s", "lateWindowInSeconds: 60 to"), ("--late=10y", "retention"), ("--late=61s5ms", "whole number")] {
         let error = windows(&[flag]).unwrap_err();
         assert!(error.contains(expected), "{flag}: {error}");
@@ -66,13 +54,12 @@ async fn c6_a_changed_window_holds_on_every_node_once_the_change_is_acknowledged
 #[tokio::test]
 async fn c10_the_failover_timeout_is_set_beside_the_ingest_rules() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
-    let caller = Caller::new(&up);
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
     let file = dir.path().join("rules.yml");
     let set = |timeout: &str| {
         std::fs::write(&file, format!("ha_failover_timeout: {timeout}\n")).unwrap();
-        ctl(&caller.urls[0], &["ingest-rules", "default", "--set", file.to_str().unwrap()])
+        ctl(&caller.urls[0], &["ingest-rules", &shared.id, "--set", file.to_str().unwrap()])
     };
     let write = async |replica: &str| {
         let sample = series(&[("__name__", "up"), ("__replica__", replica), ("cluster", "eu")], &[(now_ms(), 1.0)]);

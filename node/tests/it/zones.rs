@@ -1,10 +1,6 @@
 //! Reads from a node without a replica: they stay in its zone, and a slow replica is hedged.
 
-use crate::cluster::{now_ms, series};
-use crate::launcher::{Node, get};
-use crate::local::{eventually, free_ports};
-use crate::members::{caller, ctl, id_of};
-use reqwest::StatusCode;
+use crate::support::{Node, caller, ctl, eventually, free_ports, get, id_of, now_ms, series, sum_of};
 
 const SAME_ZONE: &str = "flotilla_remote_shard_reads_total{zone=\"same\"}";
 const OTHER_ZONE: &str = "flotilla_remote_shard_reads_total{zone=\"other\"}";
@@ -15,8 +11,7 @@ const HEDGES_WON: &str = "flotilla_hedged_reads_total{outcome=\"won\"}";
 fn increase<const N: usize>(node: &Node, names: [&str; N], work: impl FnOnce()) -> [u64; N] {
     let read = || {
         let (_, text) = get(node.port, "/metrics").unwrap();
-        let value = |line: &str| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap();
-        names.map(|name| text.lines().filter(|line| line.starts_with(name)).map(value).sum::<u64>())
+        names.map(|name| sum_of(&text, name, &[]) as u64)
     };
     let before = read();
     work();
@@ -59,7 +54,7 @@ async fn reads_stay_in_their_zone_and_only_recent_ones_are_hedged() {
     // A follower learns of a commit late, so only the read barrier makes it return the newest sample.
     for n in 0..20 {
         let rows = vec![series(&[("__name__", "zoned")], &[((first_s + n) * 1000, n as f64)])];
-        assert_eq!(writer.write(0, "/api/v1/write", rows).await.0, StatusCode::NO_CONTENT);
+        writer.store(0, rows).await;
         expect(reader, "/api/v1/query?query=zoned", &format!("\"{n}\"]"));
     }
     let labels = format!("/api/v1/label/__name__/values?start={first_s}");

@@ -1,20 +1,17 @@
 //! The API and the command line, on one node.
 
 use super::{Node, Sink, config, names, silence, time};
-use crate::cluster::eventually_async;
-use crate::local::Up;
+use crate::support::{Up, eventually_async};
 use alerting::alertmanager::definition::wrap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Method, StatusCode};
-use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alerts_are_taken_muted_delivered_explained_and_kept_over_a_restart() {
     let (dir, sink) = (tempfile::tempdir().unwrap(), Sink::start().await);
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    let mut up = Up::ready(1, &dir, &[]);
     let node = Node::of(&up, 0);
     let id = works_without_a_configuration(&node).await;
     refuses_bad_requests(&node).await;
@@ -22,23 +19,21 @@ async fn alerts_are_taken_muted_delivered_explained_and_kept_over_a_restart() {
     delivers(&node, &sink).await;
     explains(&node, &id).await;
 
-    kill_process(up.pid(), Signal::TERM).unwrap();
-    assert_eq!(up.wait_exit().code(), Some(0));
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    assert_eq!(up.stop().code(), Some(0));
+    let up = Up::ready(1, &dir, &[]);
     let node = Node::of(&up, 0);
     assert_eq!(names(&node.get("alerts?active=false&inhibited=false").await), ["Quiet"]);
     node.recorded("Flaky", "retrying").await;
     node.resolve(json!({"alertname": "Early"})).await;
     node.recorded("Early", "resolved").await;
-    assert_eq!(node.send(Method::DELETE, &format!("/alertmanager/api/v2/silence/{id}"), String::new()).await.0, StatusCode::OK);
+    assert_eq!(node.send(Method::DELETE, &format!("/alertmanager/api/v2/silence/{id}"), "").await.status, StatusCode::OK);
     sink.wait("Quiet", 1).await;
     sink.wait("Early", 2).await;
     assert_eq!((sink.statuses("Early"), sink.of("Source").len()), (vec!["firing".to_owned(), "resolved".to_owned()], 1));
     assert!(sink.of("Target").is_empty());
 
     node.ctl(&["alertmanager", "delete"]).unwrap();
-    let (status, body) = node.send(Method::GET, "/mimir/api/v1/alerts", String::new()).await;
+    let (status, body) = node.send(Method::GET, "/mimir/api/v1/alerts", "").await.with_json();
     assert_eq!((status, body), (StatusCode::NOT_FOUND, json!("alertmanager storage object not found\n")));
     assert_eq!(node.get("alerts?filter=alertname=Source").await[0]["receivers"], json!([{"name": "none"}]));
 }
@@ -48,7 +43,7 @@ async fn works_without_a_configuration(node: &Node) -> String {
         assert_eq!(node.get(path).await, json!([]));
     }
     for path in ["/alertmanager/-/ready", "/workspaces/default/alertmanager/-/healthy", "/mimir/alertmanager/api/v2/status"] {
-        assert_eq!(node.send(Method::GET, path, String::new()).await.0, StatusCode::OK, "{path}");
+        assert_eq!(node.send(Method::GET, path, "").await.status, StatusCode::OK, "{path}");
     }
     let id = node.silence("Quiet").await;
     for name in ["Early", "Quiet", "Source", "Target"] {
@@ -86,7 +81,7 @@ async fn refuses_bad_requests(node: &Node) {
     assert_eq!(names(&node.get("alerts?filter=alertname=Valid").await), ["Valid"]);
     let paths = ["alerts?filter=a", "alerts?filter=a=~(", "alerts?receiver=(", "history?kind=x", "history?limit=0", "explain?labels=a!=1"];
     for (path, status) in paths.map(|path| (path, 400)).into_iter().chain([("silence/7", 422), (&*format!("silence/{unknown}"), 404)]) {
-        assert_eq!(node.send(Method::GET, &format!("/alertmanager/api/v2/{path}"), String::new()).await.0, status, "{path}");
+        assert_eq!(node.send(Method::GET, &format!("/alertmanager/api/v2/{path}"), "").await.status, status, "{path}");
     }
 }
 
@@ -94,8 +89,8 @@ async fn validates_definitions(node: &Node, sink: &Sink, dir: &std::path::Path) 
     let from_file = "route: {receiver: r}\nreceivers:\n- name: r\n  webhook_configs:\n  - url_file: url.txt\n";
     for (definition, expected) in [(wrap(from_file, &[]), "line 5: url_file"), (config(sink), "plain alertmanager.yml")] {
         let body = json!({"data": STANDARD.encode(&definition)}).to_string();
-        let of_amp = node.send(Method::POST, "/workspaces/default/alertmanager/definition", body).await;
-        for (status, body) in [of_amp, node.send(Method::POST, "/mimir/api/v1/alerts", definition).await] {
+        let of_amp = node.send(Method::POST, "/workspaces/default/alertmanager/definition", body).await.with_json();
+        for (status, body) in [of_amp, node.send(Method::POST, "/mimir/api/v1/alerts", definition).await.with_json()] {
             assert!(status == StatusCode::BAD_REQUEST && body.to_string().contains(expected), "{status} {body}");
         }
     }
@@ -108,7 +103,7 @@ async fn validates_definitions(node: &Node, sink: &Sink, dir: &std::path::Path) 
     let shown = node.ctl(&["alertmanager", "show"]).unwrap();
     assert!(shown.contains("url: <secret>") && !shown.contains("hunter2"), "{shown}");
     assert_eq!(node.ctl(&["alertmanager", "show", "--definition"]).unwrap(), wrap(&config(sink), &[]));
-    let (_, described) = node.send(Method::GET, "/workspaces/default/alertmanager/definition", String::new()).await;
+    let (_, described) = node.send(Method::GET, "/workspaces/default/alertmanager/definition", "").await.with_json();
     assert_eq!(described["alertManagerDefinition"]["status"]["statusCode"], "ACTIVE");
     assert_eq!(node.get("receivers?receiver_matchers=name=~f.*").await, json!([{"name": "flaky", "labels": {"name": "flaky"}}]));
 }
@@ -139,7 +134,7 @@ async fn delivers(node: &Node, sink: &Sink) {
         "flotilla_alertmanager_alerts_coalesced_total{workspace=\"default\"}",
     ];
     eventually_async("the metrics", || async {
-        let (_, metrics) = node.send(Method::GET, "/metrics", String::new()).await;
+        let (_, metrics) = node.send(Method::GET, "/metrics", "").await.with_json();
         expected.iter().all(|line| metrics.as_str().unwrap().contains(line)).then_some(())
     })
     .await;

@@ -1,19 +1,16 @@
 //! amtool and Prometheus, unmodified, against three nodes.
 
 use super::{Node, Sink, config, names};
-use crate::local::{Up, free_ports};
+use crate::support::peers::program;
+use crate::support::{Server, Up, eventually_async, free_ports};
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-
-pub(super) fn program(name: &str) -> Command {
-    Command::new(PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name(name))
-}
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 /// Runs amtool with arguments that are separated by spaces.
 fn amtool(node: &Node, args: &str) -> String {
-    let url = format!("--alertmanager.url={}/workspaces/default/alertmanager", node.0);
-    let output = program("amtool").arg(url).args(args.split(' ')).stdin(Stdio::null()).output().unwrap();
+    let url = format!("--alertmanager.url={}/workspaces/default/alertmanager", node.url());
+    let output = Command::new(program("amtool")).arg(url).args(args.split(' ')).stdin(Stdio::null()).output().unwrap();
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && !err.contains("version"), "amtool {args}: {out}\n{err}");
     out.trim().to_owned()
@@ -23,19 +20,10 @@ fn amtool_json(node: &Node, args: &str) -> Value {
     serde_json::from_str(&amtool(node, &format!("--output=json {args}"))).unwrap()
 }
 
-struct Prometheus(Child);
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Starts a Prometheus that sends one alert to every node, as it would to the replicas of an Alertmanager cluster.
-fn prometheus(dir: &Path, nodes: &[Node]) -> Prometheus {
+fn prometheus(dir: &Path, nodes: &[Node]) -> Server {
     let rule = json!({"alert": "Outside", "expr": "vector(7)", "annotations": {"summary": "value {{ $value }}"}});
-    let targets: Vec<&str> = nodes.iter().map(|node| node.0.trim_start_matches("http://")).collect();
+    let targets: Vec<&str> = nodes.iter().map(|node| node.url().trim_start_matches("http://")).collect();
     let config = json!({
         "global": {"evaluation_interval": "1s", "external_labels": {"origin": "prometheus"}},
         "rule_files": ["rules.yml"],
@@ -45,15 +33,14 @@ fn prometheus(dir: &Path, nodes: &[Node]) -> Prometheus {
     std::fs::write(dir.join("prometheus.yml"), config.to_string()).unwrap();
     let listen = format!("--web.listen-address=127.0.0.1:{}", free_ports(1));
     let args = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--rules.alert.resend-delay=2s", "--log.level=error", &listen];
-    Prometheus(program("prometheus").current_dir(dir).args(args).spawn().unwrap())
+    Server::spawn(Command::new(program("prometheus")).current_dir(dir).args(args))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 async fn amtool_works_through_any_node_and_prometheus_sends_its_alerts() {
     let (dir, sink) = (tempfile::tempdir().unwrap(), Sink::start().await);
-    let mut up = Up::start(3, &dir);
-    up.wait_ready();
+    let up = Up::ready(3, &dir, &[]);
     let nodes = [0, 1, 2].map(|index| Node::of(&up, index));
     let [a, b, c] = &nodes;
     assert_eq!(amtool(a, "config routes test a=1"), "none");
@@ -89,7 +76,7 @@ async fn amtool_works_through_any_node_and_prometheus_sends_its_alerts() {
     assert_eq!(outside["labels"], json!({"alertname": "Outside", "origin": "prometheus"}));
     assert!(outside["annotations"]["summary"] == "value 7" && outside["generatorURL"].as_str().unwrap().contains("vector"), "{outside}");
     let first_end = b.get("alerts?filter=alertname=Outside").await[0]["endsAt"].clone();
-    crate::cluster::eventually_async("Prometheus repeats its alert", || async {
+    eventually_async("Prometheus repeats its alert", || async {
         (c.get("alerts?filter=alertname=Outside").await[0]["endsAt"] != first_end).then_some(())
     })
     .await;

@@ -1,17 +1,16 @@
 //! Alertmanager while its leader changes.
 
 use super::{Node, Sink, config, names};
-use crate::cluster::eventually_async;
-use crate::local::Up;
+use crate::support::{Up, eventually_async};
 use reqwest::Method;
 use serde_json::json;
 
 /// Returns the number of the node that leads the control group.
 async fn leader(node: &Node) -> u16 {
     eventually_async("the control group has a leader", || async {
-        let (_, shards) = node.send(Method::GET, "/cluster/shards", String::new()).await;
+        let (_, shards) = node.send(Method::GET, "/cluster/shards", "").await.with_json();
         let store = shards["data"].as_array()?.iter().find(|shard| shard["workspace"] == "(control)")?["leader"].as_u64()?;
-        let (_, nodes) = node.send(Method::GET, "/cluster/nodes", String::new()).await;
+        let (_, nodes) = node.send(Method::GET, "/cluster/nodes", "").await.with_json();
         nodes["data"].as_array()?.iter().find(|node| node["id"] == store)?["name"].as_str()?.strip_prefix("node-")?.parse().ok()
     })
     .await

@@ -1,7 +1,7 @@
 //! A mail server that refuses some recipients.
 
 use super::Node;
-use crate::local::Up;
+use crate::support::Up;
 use reqwest::Method;
 use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
@@ -42,8 +42,7 @@ async fn accepted_recipients_get_a_mail_once_and_refused_ones_are_named() {
     let (dir, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let ((sender, mails), address) = (mpsc::channel(), listener.local_addr().unwrap());
     std::thread::spawn(move || relay(&listener, &sender));
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=0"]);
     let node = Node::of(&up, 0);
     let mail = format!("from: a@a.test, to: 'ok@b.test, gone@b.test, later@b.test', smarthost: '{address}', require_tls: false");
     let route = "route: {receiver: r, group_by: [alertname], group_wait: 0s, group_interval: 1s}";
@@ -54,6 +53,6 @@ async fn accepted_recipients_get_a_mail_once_and_refused_ones_are_named() {
     node.recorded("Mailed", "delivered").await;
     assert_eq!(mails.try_iter().collect::<Vec<_>>(), ["ok", "later"]);
     assert_eq!(mails.recv_timeout(Duration::from_secs(3)).ok(), None, "later flushes send nothing");
-    let tested = node.send(Method::POST, "/alertmanager/api/v2/receivers/test?receiver=r", String::new()).await.1.to_string();
+    let tested = node.send(Method::POST, "/alertmanager/api/v2/receivers/test?receiver=r", "").await.json().to_string();
     assert!(tested.contains("RCPT for gone@b.test"), "{tested}");
 }

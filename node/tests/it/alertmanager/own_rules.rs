@@ -1,8 +1,7 @@
 //! The alerts of a workspace's own rules, on their way to its receivers.
 
 use super::{Node, Sink, config};
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::Up;
+use crate::support::{Caller, Up, eventually_async, http, now_ms, series};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -13,8 +12,7 @@ const MOVING: &str = "{alert: Moving, expr: vector(1), for: 1ms}";
 const MANY: usize = 800;
 
 async fn change(node: &Node, method: Method, path: &str, body: String) {
-    let (status, body) = node.send(method, path, body).await;
-    assert_eq!(status, StatusCode::ACCEPTED, "{path}: {body}");
+    node.send(method, path, body).await.expect(202);
 }
 
 /// Replaces a namespace with groups, each given as its name, its interval and its rules.
@@ -32,7 +30,7 @@ async fn delete(node: &Node, namespace: &str) {
 async fn firing(node: &Node, namespace: &str, group: &str, name: &str) -> Value {
     let path = format!("/api/v1/rules?file[]={namespace}&rule_group[]={group}&rule_name[]={name}");
     eventually_async(&path, || async {
-        let rule = node.send(Method::GET, &path, String::new()).await.1["data"]["groups"][0]["rules"][0].take();
+        let rule = node.send(Method::GET, &path, "").await.json()["data"]["groups"][0]["rules"][0].take();
         (rule["state"] == "firing" && rule["health"] == "ok").then_some(rule)
     })
     .await
@@ -76,7 +74,7 @@ async fn namesakes_keep_their_alerts(node: &Node, sink: &Sink) {
     let settled = async |namespace: &str, instances: &[&str]| {
         let path = format!("/api/v1/rules?file[]={namespace}");
         let seen = || async {
-            let group = node.send(Method::GET, &path, String::new()).await.1["data"]["groups"][0].take();
+            let group = node.send(Method::GET, &path, "").await.json()["data"]["groups"][0].take();
             let alerts = group["rules"].as_array()?.iter().flat_map(|rule| rule["alerts"].as_array().into_iter().flatten());
             let own: Vec<_> = alerts.filter(|alert| alert["state"] == "firing").filter_map(|alert| alert["labels"]["i"].as_str()).collect();
             (own == instances).then(|| group["lastEvaluation"].clone())
@@ -109,8 +107,11 @@ async fn external_labels_are_routed_and_links_work(node: &Node, sink: &Sink) {
     assert_eq!(sent["receiver"], "prod");
     assert_eq!(sent["commonLabels"], json!({"alertname": "Labelled", "env": "prod", "site": "own"}));
     for suffix in ["", "/"] {
-        let page = crate::http::client().get(format!("{}{suffix}", sent["externalURL"].as_str().unwrap())).send().await.unwrap();
-        assert_eq!((page.status(), page.url().as_str()), (StatusCode::OK, &*format!("{}/ui/alerts?workspace=default&tab=alerts", node.0)));
+        let page = http::client().get(format!("{}{suffix}", sent["externalURL"].as_str().unwrap())).send().await.unwrap();
+        assert_eq!(
+            (page.status(), page.url().as_str()),
+            (StatusCode::OK, &*format!("{}/ui/alerts?workspace=default&tab=alerts", node.url()))
+        );
     }
     let mut silence = super::silence("Labelled");
     let hosts: Vec<_> = (0..200).map(|n| format!("ip-10-0-{n}-23.eu-west-1.compute.internal")).collect();
@@ -123,7 +124,7 @@ async fn external_labels_are_routed_and_links_work(node: &Node, sink: &Sink) {
 
 async fn annotations_leave_labels_alone(node: &Node, up: &Up) {
     let slow = (0..MANY).map(|n| series(&[("__name__", "slow"), ("namespace", &n.to_string())], &[(now_ms(), 1.0)]));
-    assert_eq!(Caller::new(up).write(0, "/api/v1/write", slow.collect()).await.0, StatusCode::NO_CONTENT);
+    Caller::new(up).store(0, slow.collect()).await;
     let rule = r#"{alert: Many, expr: slow, labels: {owner: '{{ $labels.namespace }}', one: '{{ query "1" | first | value }}'},
         annotations: {count: '{{ query "count(slow)" | first | value }}'}}"#;
     put(node, "many", &[("g", "2s", rule)]).await;
@@ -165,8 +166,7 @@ async fn failures_are_logged(node: &Node, data: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alerts_get_external_labels_and_follow_their_rules_and_failures_are_logged() {
     let (dir, sink) = (tempfile::tempdir().unwrap(), Sink::start().await);
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=0"]);
     let node = Node::of(&up, 0);
     let routes = "  routes:\n  - {matchers: [env=prod], receiver: prod}\n";
     let receiver = format!("- {{name: prod, webhook_configs: [{{url: '{}/prod'}}]}}\n", sink.url);

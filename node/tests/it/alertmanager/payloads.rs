@@ -1,6 +1,7 @@
 //! Definitions with receivers that cannot deliver, and what a workspace learns from a service that rejects a message.
 
 use super::*;
+use crate::support::{Up, eventually_async, http};
 use alerting::alertmanager::definition::wrap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,9 @@ fn config_with(integrations: &str) -> String {
 }
 
 async fn put(node: &Node, integrations: &str) -> (StatusCode, Value) {
-    node.send(Method::PUT, DEFINITION, json!({"data": STANDARD.encode(wrap(&config_with(integrations), &[]))}).to_string()).await
+    node.send(Method::PUT, DEFINITION, json!({"data": STANDARD.encode(wrap(&config_with(integrations), &[]))}).to_string())
+        .await
+        .with_json()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,14 +26,11 @@ async fn a_workspace_learns_why_a_receiver_does_not_deliver() {
         recorded.lock().push(serde_json::from_str::<Value>(&body).unwrap()["text"].as_str().unwrap().to_owned());
         (StatusCode::BAD_REQUEST, r#"{"ok": false, "error_code": 400, "description": "Bad Request: chat not found for hunter2"}"#)
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(telegram)).into_future());
+    let address = http::serve(axum::Router::new().fallback(telegram)).await.replace("http://", "");
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start(1, &dir);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &[]);
     let node = Node::of(&up, 0);
-    let status = async || node.send(Method::GET, DEFINITION, String::new()).await.1["alertManagerDefinition"]["status"].clone();
+    let status = async || node.send(Method::GET, DEFINITION, "").await.json()["alertManagerDefinition"]["status"].clone();
 
     node.load(&config_with(&format!("telegram_configs: [{{api_url: 'http://{address}', bot_token: hunter2, chat_id: 1}}]"))).await;
     assert_eq!(status().await, json!({"statusCode": "ACTIVE"}));

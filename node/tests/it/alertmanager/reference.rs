@@ -1,14 +1,12 @@
 //! The answers of API v2, compared field by field with those of a real Alertmanager that gets the same requests.
 
-use super::clients::program;
 use super::{Node, time};
-use crate::cluster::{eventually_async, now_ms};
-use crate::local::{Up, free_ports};
+use crate::support::peers::real_alertmanager;
+use crate::support::{Caller, Server, Up, eventually_async, free_ports, http, now_ms, send};
 use model::time::parse_time;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::{Child, Command};
 
 /// No two groups have the same labels and receiver, because Alertmanager lists such groups in a random order.
 const CONFIG: &str = "
@@ -84,24 +82,12 @@ const READS: &[&str] = &[
     "receivers?receiver_matchers=team",
 ];
 
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn alertmanager(dir: &Path, address: &str) -> Process {
+fn alertmanager(dir: &Path, address: &str) -> Server {
     std::fs::write(dir.join("alertmanager.yml"), CONFIG).unwrap();
-    // Debian's build needs template files at a fixed path. A mount namespace provides empty ones for this process only.
-    let script = r#"mount -t tmpfs none /usr/share && mkdir -p "$0" && touch "$0/default.tmpl" "$0/email.tmpl" && exec "$@""#;
-    let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--mount", "sh", "-c", script, "/usr/share/prometheus/alertmanager"]);
-    command.arg(program("prometheus-alertmanager").get_program()).arg(format!("--web.listen-address={address}"));
+    let mut command = real_alertmanager();
+    command.arg(format!("--web.listen-address={address}"));
     command.args(["--config.file=alertmanager.yml", "--storage.path=reference", "--cluster.listen-address="]);
-    Process(command.args(["--web.route-prefix=/alertmanager", "--log.level=error"]).env("TZ", "UTC").current_dir(dir).spawn().unwrap())
+    Server::spawn(command.args(["--web.route-prefix=/alertmanager", "--log.level=error"]).env("TZ", "UTC").current_dir(dir))
 }
 
 /// One of the two servers, with the IDs of its silences in the order of their creation.
@@ -112,17 +98,13 @@ struct Side {
 
 impl Side {
     /// Returns the status and the normalized body. The texts of errors are not compared.
-    async fn send(&mut self, method: Method, path: &str, body: &Value) -> (u16, Value) {
+    async fn answer(&mut self, method: Method, path: &str, body: &Value) -> (u16, Value) {
         let with_ids = |text: &str| (0..).zip(&self.silences).fold(text.to_owned(), |text, (n, id)| text.replace(&format!("ID{n}"), id));
         let (url, body) = (format!("{}/alertmanager/api/v2/{}", self.url, with_ids(path)), with_ids(&body.to_string()));
-        let response = eventually_async(path, || async {
-            let request = crate::http::client().request(method.clone(), &url).header("content-type", "application/json");
-            let request = if method == Method::POST { request.body(body.clone()) } else { request };
-            request.send().await.ok().filter(|response| response.status() != 503)
-        })
-        .await;
-        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
-        let mut value = serde_json::from_str(&text).ok().filter(|_| status == 200).unwrap_or(Value::Null);
+        let request = http::client().request(method.clone(), &url).header("content-type", "application/json");
+        let reply = send(if method == Method::POST { request.body(body) } else { request }).await;
+        let status = reply.status.as_u16();
+        let mut value = serde_json::from_slice(&reply.body).ok().filter(|_| status == 200).unwrap_or(Value::Null);
         if let Some(id) = value["silenceID"].as_str().filter(|id| !self.silences.iter().any(|known| known == id)) {
             self.silences.push(id.to_owned());
         }
@@ -156,7 +138,7 @@ impl Side {
 
 /// Sends a request to both servers, and describes the difference of their answers.
 async fn difference([ours, theirs]: &mut [Side; 2], method: Method, path: &str, body: &Value) -> String {
-    let (ours, theirs) = (ours.send(method.clone(), path, body).await, theirs.send(method.clone(), path, body).await);
+    let (ours, theirs) = (ours.answer(method.clone(), path, body).await, theirs.answer(method.clone(), path, body).await);
     if ours == theirs {
         return String::new();
     }
@@ -224,18 +206,17 @@ fn shape(value: &Value) -> Value {
 async fn every_answer_of_api_v2_equals_that_of_alertmanager() {
     let (dir, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_ports(1)));
     let _reference = alertmanager(dir.path(), &address);
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0"]);
-    up.wait_ready();
-    let (node, reference) = (Node::of(&up, 0), Node(format!("http://{address}")));
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=0"]);
+    let (node, reference) = (Node::of(&up, 0), Node(Caller::unpooled(&format!("http://{address}"))));
     node.load(CONFIG).await;
-    let mut sides = [&node, &reference].map(|node| Side { url: node.0.clone(), silences: Vec::new() });
+    let mut sides = [&node, &reference].map(|node| Side { url: node.url().to_owned(), silences: Vec::new() });
     let mut wrong = String::new();
     for (method, path, body) in changes() {
         wrong += &difference(&mut sides, method, path, &body).await;
     }
     // Alertmanager groups alerts in the background, and knows that a group is muted after its first flush.
     eventually_async("Alertmanager has flushed", || async {
-        let groups = reference.send(Method::GET, "/alertmanager/api/v2/alerts/groups", String::new()).await.1.to_string();
+        let groups = reference.send(Method::GET, "/alertmanager/api/v2/alerts/groups", "").await.json().to_string();
         (groups.contains("always") && groups.contains("Valid")).then_some(())
     })
     .await;
@@ -248,7 +229,7 @@ async fn every_answer_of_api_v2_equals_that_of_alertmanager() {
 
     let [ours, theirs] = &mut sides;
     let (ours, mut theirs) =
-        (ours.send(Method::GET, "status", &Value::Null).await.1, theirs.send(Method::GET, "status", &Value::Null).await.1);
+        (ours.answer(Method::GET, "status", &Value::Null).await.1, theirs.answer(Method::GET, "status", &Value::Null).await.1);
     // An Alertmanager has a name only in a cluster.
     theirs["cluster"]["name"] = json!("");
     assert_eq!(shape(&ours), shape(&theirs));

@@ -1,15 +1,13 @@
 //! Rate limits of receivers, the proxy, settings that name files, and test notifications.
 
 use super::{Node, Sink};
-use crate::cluster::eventually_async;
-use crate::local::Up;
+use crate::support::{Up, ctl_command, eventually_async, http};
 use alerting::alertmanager::definition::wrap;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use parking_lot::Mutex;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -31,10 +29,7 @@ async fn slack() -> (String, Log) {
         log.lock().push(body);
         (StatusCode::OK, [("server", "test")], "ok")
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, axum::Router::new().route("/", axum::routing::post(receive))).into_future());
-    (url, taken)
+    (http::serve(axum::Router::new().route("/", axum::routing::post(receive))).await + "/", taken)
 }
 
 /// Starts a proxy that tunnels to ports of 127.0.0.1. Returns its address and the heads of its requests.
@@ -58,8 +53,7 @@ async fn proxy() -> (String, Log) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn eight_groups_reach_a_slack_that_takes_one_message_a_second_through_the_proxy() {
     let (dir, (url, taken), (proxy, heads)) = (tempfile::tempdir().unwrap(), slack().await, proxy().await);
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.alerts=false", &format!("--egress.proxy=http://u:hunter2@{proxy}")]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--self-metrics.alerts=false", &format!("--egress.proxy=http://u:hunter2@{proxy}")]);
     let node = Node::of(&up, 0);
     let config = |proxy: &str| {
         format!(
@@ -67,14 +61,14 @@ async fn eight_groups_reach_a_slack_that_takes_one_message_a_second_through_the_
              receivers: [{{name: r, slack_configs: [{{api_url: '{url}', http_config: {{proxy_url: 'http://{proxy}'}}}}]}}]\n"
         )
     };
-    let (status, error) = node.send(Method::POST, "/mimir/api/v1/alerts", wrap(&config("127.0.0.1:1"), &[])).await;
+    let (status, error) = node.send(Method::POST, "/mimir/api/v1/alerts", wrap(&config("127.0.0.1:1"), &[])).await.with_json();
     assert!(status == StatusCode::BAD_REQUEST && error.to_string().contains("line 2: proxy_url is not supported"), "{error}");
     let amp = json!({"data": BASE64_STANDARD.encode(wrap(&config("127.0.0.1:1"), &[]))}).to_string();
-    let (status, error) = node.send(Method::POST, "/workspaces/default/alertmanager/definition", amp).await;
+    let (status, error) = node.send(Method::POST, "/workspaces/default/alertmanager/definition", amp).await.with_json();
     assert!(status == StatusCode::BAD_REQUEST && error.to_string().contains("proxy_url is not supported"), "{error}");
     let own = wrap(&config(&proxy), &[]);
     eventually_async("the cluster's level allows proxy_url", || async {
-        (node.send(Method::POST, "/mimir/api/v1/alerts", own.clone()).await.0 == StatusCode::CREATED).then_some(())
+        (node.send(Method::POST, "/mimir/api/v1/alerts", &own).await.status == StatusCode::CREATED).then_some(())
     })
     .await;
     let alerts: Vec<Value> = (0..8).map(|group| json!({"labels": {"alertname": format!("Group{group}")}})).collect();
@@ -85,7 +79,7 @@ async fn eight_groups_reach_a_slack_that_takes_one_message_a_second_through_the_
     assert_eq!(node.get("history?kind=failed").await["events"], json!([]));
     assert!(heads.lock()[0].contains("Proxy-Authorization: Basic dTpodW50ZXIy\r\n"));
     for path in ["/api/v1/status/flags", "/api/v1/status/config", "/alertmanager/api/v2/history"] {
-        let (status, body) = node.send(Method::GET, path, String::new()).await;
+        let (status, body) = node.send(Method::GET, path, "").await.with_json();
         assert!(status == StatusCode::OK && !body.to_string().contains("hunter2"), "{path}: {body}");
     }
 }
@@ -93,8 +87,7 @@ async fn eight_groups_reach_a_slack_that_takes_one_message_a_second_through_the_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ctl_loads_secrets_from_files_and_tests_each_integration() {
     let (dir, files, sink) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Sink::start().await);
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.alerts=false"]);
-    up.wait_ready();
+    let up = Up::ready(1, &dir, &["--self-metrics.alerts=false"]);
     let node = Node::of(&up, 0);
     let test = async |receiver: &str| node.post(&format!("receivers/test?receiver={receiver}"), Value::Null).await;
     assert_eq!(test("none").await, (StatusCode::NOT_FOUND, json!("the Alertmanager configuration of the workspace is missing")));
@@ -104,7 +97,7 @@ async fn ctl_loads_secrets_from_files_and_tests_each_integration() {
          - {{name: mixed, webhook_configs: [{{url: '{}/flaky'}}, {{url_file: url}}]}}\n- {{name: empty}}\n",
         sink.url
     );
-    let (status, error) = node.send(Method::POST, "/mimir/api/v1/alerts", wrap(&config, &[])).await;
+    let (status, error) = node.send(Method::POST, "/mimir/api/v1/alerts", wrap(&config, &[])).await.with_json();
     assert!(status == StatusCode::BAD_REQUEST && error.to_string().contains("reads the file on the client"), "{error}");
     let load = |text: &str| {
         let path = files.path().join("alertmanager.yml");
@@ -119,8 +112,7 @@ async fn ctl_loads_secrets_from_files_and_tests_each_integration() {
 
     assert_eq!(node.ctl(&["alertmanager", "test", "good", "team=db"]).unwrap(), "webhook[0]: delivered\n");
     assert_eq!(sink.of("FlotillaTest")[0].body["commonLabels"], json!({"alertname": "FlotillaTest", "team": "db"}));
-    let mixed =
-        Command::new(env!("CARGO_BIN_EXE_flotilla")).args(["ctl", "--url", &node.0, "alertmanager", "test", "mixed"]).output().unwrap();
+    let mixed = ctl_command(node.url(), &["alertmanager", "test", "mixed"]).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&mixed.stdout), "webhook[0]: failed: unexpected status code 503\nwebhook[1]: delivered\n");
     assert!(!mixed.status.success() && sink.of("FlotillaTest").len() == 3);
     assert!(node.ctl(&["alertmanager", "test", "other"]).unwrap_err().contains("no receiver \"other\""));

@@ -1,9 +1,8 @@
 //! One node with the services of a cloud: stand-ins for AWS on 127.0.0.1, and Azurite.
 
-use super::{Site, files, folder_flag, key_flag};
-use crate::cluster::eventually_async;
-use crate::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY};
-use crate::local::{eventually, free_ports};
+use super::{BackupCluster, folder_flag};
+use crate::support::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY};
+use crate::support::{eventually, eventually_async, files, free_ports, http, key_flag};
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
@@ -12,20 +11,19 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use parking_lot::Mutex;
 use ring::hmac;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
 const TOPIC: &str = "arn:aws:sns:eu-west-1:123456789012:pages";
 const OUTAGE: Duration = Duration::from_secs(10);
 
 /// Backs up the workspace `default`, restores it beside itself, and forgets the backup.
-pub(super) async fn round_trip(site: &Site) {
+pub(super) async fn round_trip(site: &BackupCluster) {
     let operator = &site.operator;
     operator.import_history("default").await;
     let backup = operator.job("create");
@@ -113,10 +111,8 @@ impl Aws {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_pod_identity_serves_kms_sns_and_a_bucket_that_demands_checksums_and_has_an_outage() {
     let (dir, kms, state) = (tempfile::tempdir().unwrap(), Keeper::kms(), Arc::<Mutex<Aws>>::default());
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, token) = (format!("http://{}", listener.local_addr().unwrap()), dir.path().join("token"));
-    let server = axum::serve(listener, axum::Router::new().fallback(aws).with_state(Arc::clone(&state)));
-    let _server = AbortOnDropHandle::new(tokio::spawn(server.into_future()));
+    let url = http::serve(axum::Router::new().fallback(aws).with_state(Arc::clone(&state))).await;
+    let token = dir.path().join("token");
     fs::write(&token, "pod-token").unwrap();
     let flags = [
         "--aws.credentials=pod-identity".to_owned(),
@@ -129,7 +125,7 @@ async fn one_pod_identity_serves_kms_sns_and_a_bucket_that_demands_checksums_and
         "--backup.url=s3://bucket".to_owned(),
         key_flag(&dir),
     ];
-    let site = Site::start(1, &flags);
+    let site = BackupCluster::start(1, &flags);
     let operator = &site.operator;
     let created = operator.post("/workspaces", json!({"alias": "team", "kmsKeyArn": AWS_KEY, "clientToken": "t"})).await;
     let team = created["workspaceId"].as_str().unwrap();
@@ -140,8 +136,8 @@ async fn one_pod_identity_serves_kms_sns_and_a_bucket_that_demands_checksums_and
     let mut warnings = Vec::new();
     for (workspace, alert) in [(team, "Denied"), ("default", "Allowed")] {
         let definition = alerting::alertmanager::definition::wrap(&config, &[]);
-        let loaded = operator.send(Method::POST, &format!("/workspaces/{workspace}/mimir/api/v1/alerts"), definition).await;
-        warnings.push(serde_json::from_slice::<Value>(&loaded).unwrap()["warnings"].to_string());
+        let loaded = operator.succeed(Method::POST, &format!("/workspaces/{workspace}/mimir/api/v1/alerts"), definition).await;
+        warnings.push(loaded.json()["warnings"].to_string());
         operator.post(&format!("/workspaces/{workspace}/alertmanager/api/v2/alerts"), json!([{"labels": {"alertname": alert}}])).await;
     }
     assert!(warnings[0].contains(&format!("--sns.allow={team}={TOPIC}")) && warnings[1] == "[]", "{warnings:?}");
@@ -159,7 +155,7 @@ async fn one_pod_identity_serves_kms_sns_and_a_bucket_that_demands_checksums_and
 #[tokio::test]
 async fn forget_removes_the_temporary_file_of_a_killed_upload() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store)]);
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
     let backup = site.operator.job("create");
     fs::write(format!("{}#1", files(store.path())[0].display()), "half an object").unwrap();
     site.operator.job(&format!("forget {}", backup["id"].as_str().unwrap()));
@@ -184,14 +180,14 @@ async fn a_workspace_is_restored_from_an_azure_container() {
     let signed = format!("PUT{}x-ms-version:{version}\n/account/account/backups\nrestype:container", "\n".repeat(12));
     let signature = BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"account-key"), signed.as_bytes()));
     let create = || async {
-        let request = crate::http::client().put(format!("{url}/backups?restype=container")).header("x-ms-version", version);
+        let request = http::client().put(format!("{url}/backups?restype=container")).header("x-ms-version", version);
         request.header("authorization", format!("SharedKey account:{signature}")).send().await.ok()
     };
     assert_eq!(eventually_async("Azurite answers", create).await.status(), StatusCode::CREATED);
     let start = |key: &str| {
         let flags =
             format!("--backup.url=az://backups/a/b --backup.endpoint={url} --backup.azure-account=account --backup.azure-key={key}");
-        Site::start(1, &flags.split(' ').map(str::to_owned).collect::<Vec<_>>())
+        BackupCluster::start(1, &flags.split(' ').map(str::to_owned).collect::<Vec<_>>())
     };
     round_trip(&start(&key)).await;
     let error = start(&BASE64_STANDARD.encode("wrong-key")).operator.ctl("backup list").unwrap_err();

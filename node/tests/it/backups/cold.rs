@@ -1,7 +1,7 @@
 //! The cold tier as an operator uses it, and restores onto disks without room for the history.
 
-use super::{DAY_MS, NEEDLES, Operator, Site, count, files, folder_flag};
-use crate::local::eventually;
+use super::{BackupCluster, Operator, count, folder_flag};
+use crate::support::{AS_ROOT, DAY_MS, NEEDLES, ctl_command, eventually, files, http};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::fs;
@@ -17,7 +17,7 @@ fn cold_flags(store: &Path, more: &[&str]) -> Vec<String> {
 impl Operator {
     /// Returns the status of the cold tier, also if it has problems.
     fn cold_status(&self) -> Option<Value> {
-        serde_json::from_slice(&self.run_ctl("cold status").stdout).ok()
+        serde_json::from_slice(&ctl_command(self.url(), &[AS_ROOT, "--json", "cold", "status"]).output().unwrap().stdout).ok()
     }
 
     /// Waits until the workspace `default` has so many cold days, and returns its status.
@@ -33,16 +33,14 @@ impl Operator {
     }
 
     async fn refusal(&self, settings: Value) -> String {
-        let (status, body) = self.once(Method::PATCH, CONFIGURATION, settings.to_string().into()).await.unwrap();
-        assert_eq!(status, StatusCode::BAD_REQUEST, "{settings}");
-        String::from_utf8(body).unwrap()
+        self.send_once(Method::PATCH, CONFIGURATION, settings.to_string()).await.expect(400).text()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_turns_the_tier_on_finds_damage_and_turns_it_off() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &cold_flags(store.path(), &["--cold.after=off"]));
+    let site = BackupCluster::start(1, &cold_flags(store.path(), &["--cold.after=off"]));
     let operator = &site.operator;
     operator.import_history("default").await;
     let before = operator.contents("default").await;
@@ -93,7 +91,7 @@ async fn check_access(operator: &Operator) {
     let changes = ["/cluster/cold/verify", "/cluster/cold/resume", "/cluster/workspaces/default/cold/rewrite"];
     for (method, path) in changes.map(|path| (Method::POST, path)).into_iter().chain([(Method::GET, "/cluster/cold")]) {
         let expected = if method == Method::GET { StatusCode::OK } else { StatusCode::FORBIDDEN };
-        let request = crate::http::client().request(method, format!("{}{path}", operator.0));
+        let request = http::client().request(method, format!("{}{path}", operator.url()));
         let request = request.basic_auth(key["accessKeyId"].as_str().unwrap(), key["secretAccessKey"].as_str());
         assert_eq!(request.send().await.unwrap().status(), expected, "{path}");
     }
@@ -109,7 +107,7 @@ async fn check_access(operator: &Operator) {
 async fn a_restore_onto_small_disks_waits_for_restored_days_to_cool() {
     let [backups, unused, parent] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (before, first_ms) = {
-        let site = Site::start(1, &cold_flags(unused.path(), &[&folder_flag(&backups), "--cold.read-only"]));
+        let site = BackupCluster::start(1, &cold_flags(unused.path(), &[&folder_flag(&backups), "--cold.read-only"]));
         let first_ms = site.operator.import_history("default").await;
         site.operator.ctl("cold after default 1d").unwrap();
         site.operator.job("create");
@@ -121,7 +119,7 @@ async fn a_restore_onto_small_disks_waits_for_restored_days_to_cool() {
     let reserve = format!("--storage.min-free={}", disk.f_bavail * disk.f_frsize / 5 * 2);
     let (store, away) = (parent.path().join("cold"), parent.path().join("away"));
     fs::create_dir(&store).unwrap();
-    let mut site = Site::start(1, &cold_flags(&store, &[&folder_flag(&backups), &reserve]));
+    let mut site = BackupCluster::start(1, &cold_flags(&store, &[&folder_flag(&backups), &reserve]));
     let operator = site.operator.clone();
     eventually("the store is in use", || operator.ctl("cold status").ok()?["storeId"].as_str().map(drop));
     eventually("the disk is known", || (operator.ctl("nodes").ok()?[0]["freeBytes"].is_u64()).then_some(()));
@@ -145,13 +143,13 @@ async fn a_restore_onto_small_disks_waits_for_restored_days_to_cool() {
 
     // An import thaws the day, and its client retries meanwhile.
     let line = json!({"metric": {"__name__": "late"}, "values": [1], "timestamps": [first_ms]});
-    operator.send(Method::POST, "/api/v1/import", format!("{line}\n")).await;
+    operator.succeed(Method::POST, "/api/v1/import", format!("{line}\n")).await;
     assert_eq!(count(&operator.contents("default").await), count(&before) + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_store_the_tier_cannot_be_turned_on() {
-    let site = Site::start(1, &[]);
+    let site = BackupCluster::start(1, &[]);
     site.operator.get(CONFIGURATION).await;
     assert!(site.operator.refusal(json!({"coldAfterDays": 7})).await.contains("--cold.url"));
     assert_eq!(site.operator.ctl("cold status").unwrap()["isConfigured"], false);

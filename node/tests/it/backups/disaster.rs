@@ -1,8 +1,7 @@
 //! A cluster is backed up under writes and faults, loses every disk, and is restored into clusters of other sizes.
 
-use super::{Contents, DAY_MS, Operator, Site, count, day_files, folder_flag, has_labels, key_flag};
-use crate::cluster::{eventually_async, now_ms, series};
-use crate::local::eventually;
+use super::{BackupCluster, Contents, Operator, count, day_files, folder_flag};
+use crate::support::{DAY_MS, eventually, eventually_async, has_labels, http, key_flag, now_ms, series};
 use model::time::format_time;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, WriteRequest};
 use reqwest::{Method, StatusCode};
@@ -36,7 +35,7 @@ async fn three_nodes_are_restored_from_a_folder_into_one() {
 pub(super) async fn drill(flags: &[String], folder: Option<&Path>, sizes: &[u16]) {
     let before = back_up_under_faults(flags, folder).await;
     for nodes in sizes {
-        let mut site = Site::start(*nodes, flags);
+        let mut site = BackupCluster::start(*nodes, flags);
         let operator = site.operator.clone();
         eventually("the restore starts", || operator.ctl("backup restore").ok());
         operator.await_job("the workspaces are back", |job| job["workspaces"].as_array().unwrap().len() == 3);
@@ -58,15 +57,15 @@ async fn fill(operator: &Operator) -> (Before, i64) {
     traced.exemplars.push(Exemplar { labels: vec![Label { name: "trace_id".into(), value: "abc".into() }], value: 0.5, timestamp: t });
     let metadata = MetricMetadata { r#type: 1, metric_family_name: "traced".into(), help: "Has traces.".into(), unit: String::new() };
     operator.write(&workspace, &WriteRequest { timeseries: vec![traced], metadata: vec![metadata] }).await;
-    operator.send(Method::PUT, &path("config/v1/rules/ns"), RULES).await;
-    operator.send(Method::POST, &path("mimir/api/v1/alerts"), ALERTMANAGER).await;
-    operator.send(Method::PUT, &path("pages/overview"), r#"{"panels": [{"expr": ["quixotic_metric"]}]}"#).await;
+    operator.succeed(Method::PUT, &path("config/v1/rules/ns"), RULES).await;
+    operator.succeed(Method::POST, &path("mimir/api/v1/alerts"), ALERTMANAGER).await;
+    operator.succeed(Method::PUT, &path("pages/overview"), r#"{"panels": [{"expr": ["quixotic_metric"]}]}"#).await;
     let matchers = json!([{"name": "a", "value": "b", "isRegex": false}]);
     let silence =
         json!({"matchers": matchers, "startsAt": format_time(t), "endsAt": format_time(t + DAY_MS), "createdBy": "me", "comment": "c"});
     let silence = operator.post(&path("alertmanager/api/v2/silences"), silence).await["silenceID"].clone();
-    operator.send(Method::PUT, &format!("/cluster{}", path("ceilings")), r#"{"max_series": 2000}"#).await;
-    operator.send(Method::PUT, "/cluster/ceilings", r#"{"max_series": 1000}"#).await;
+    operator.succeed(Method::PUT, &format!("/cluster{}", path("ceilings")), r#"{"max_series": 2000}"#).await;
+    operator.succeed(Method::PUT, "/cluster/ceilings", r#"{"max_series": 1000}"#).await;
     operator.post("/access/create-user", json!({"name": "reader"})).await;
     let policy = json!({"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "aps:QueryMetrics", "Resource": "*"}});
     let holder = json!({"kind": "user", "name": "reader"});
@@ -78,7 +77,7 @@ async fn fill(operator: &Operator) -> (Before, i64) {
 
 async fn back_up_under_faults(flags: &[String], folder: Option<&Path>) -> Before {
     // The rate makes the first backup last long enough for nodes to die in it.
-    let mut site = Site::start(3, &[flags, &["--backup.rate=8KiB".to_owned()]].concat());
+    let mut site = BackupCluster::start(3, &[flags, &["--backup.rate=8KiB".to_owned()]].concat());
     let operator = site.operator.clone();
     let (mut before, first_ms) = fill(&operator).await;
     let (writer, workspace, stop) = (operator.clone(), before.workspace.clone(), Arc::new(AtomicBool::new(false)));
@@ -143,7 +142,7 @@ async fn check(operator: &Operator, before: &Before) {
     assert_eq!(operator.get(&path("/limits")).await["data"]["max_series"], 2000);
     let record = &operator.get("/api/v1/audit?action=aps:CreateWorkspace").await["data"][0];
     assert_eq!([&record["node"], &record["command"]], ["0", "POST /workspaces"]);
-    let query = || crate::http::client().get(format!("{}{}", operator.0, path("/api/v1/query?query=1")));
+    let query = || http::client().get(format!("{}{}", operator.url(), path("/api/v1/query?query=1")));
     let (id, secret) = (before.access_key["accessKeyId"].as_str().unwrap(), before.access_key["secretAccessKey"].as_str());
     for request in [query().bearer_auth(&before.token), query().basic_auth(id, secret)] {
         assert_eq!(request.send().await.unwrap().status(), StatusCode::OK);

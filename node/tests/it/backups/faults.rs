@@ -1,10 +1,9 @@
 //! Backups, verification and removal under faults of the store, of a key and of a shard.
 
-use super::bucket::Bucket;
-use super::{DAY_MS, Operator, Site, day_files, files, folder_flag, key_flag};
-use crate::cluster::eventually_async;
-use crate::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY};
-use crate::local::eventually;
+use super::{BackupCluster, Operator, day_files, folder_flag};
+use crate::support::bucket::Bucket;
+use crate::support::keepers::{AWS_KEY, Keeper};
+use crate::support::{Caller, DAY_MS, eventually, eventually_async, files, key_flag};
 use reqwest::Method;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -40,21 +39,17 @@ impl Operator {
     /// Waits for lines of `/metrics`, given without `flotilla_backup_`.
     async fn await_metrics(&self, lines: &[&str]) {
         eventually_async(&lines.join(", "), || async {
-            let metrics = String::from_utf8(self.send(Method::GET, "/metrics", "").await).unwrap();
+            let metrics = self.metrics(0).await;
             lines.iter().all(|line| metrics.contains(&format!("\nflotilla_backup_{line}\n"))).then_some(())
         })
         .await;
-    }
-
-    async fn create_workspace(&self, body: Value) -> String {
-        self.post("/workspaces", body).await["workspaceId"].as_str().unwrap().to_owned()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_removed_or_reused_because_a_listing_lacks_an_object() {
     let bucket = Bucket::start().await;
-    let site = Site::start(1, &bucket.flags(&[]));
+    let site = BackupCluster::start(1, &bucket.flags(&[]));
     let operator = &site.operator;
     operator.import_history("default").await;
     let kept = id(&operator.job("create"));
@@ -103,7 +98,7 @@ async fn nothing_is_removed_or_reused_because_a_listing_lacks_an_object() {
 #[tokio::test(flavor = "multi_thread")]
 async fn expiry_passes_an_empty_manifest_and_frees_a_full_store() {
     let bucket = Bucket::start().await;
-    let site = Site::start(1, &bucket.flags(&["--backup.interval=1s", "--backup.keep=2"]));
+    let site = BackupCluster::start(1, &bucket.flags(&["--backup.interval=1s", "--backup.keep=2"]));
     let operator = &site.operator;
     let first = eventually("a backup is made", || bucket.names("/manifests/").into_iter().next());
     let empty = format!("{}/20200101T000000Z-00000000", first.rsplit_once('/').unwrap().0);
@@ -125,7 +120,7 @@ async fn expiry_passes_an_empty_manifest_and_frees_a_full_store() {
 #[tokio::test]
 async fn damage_and_the_loss_of_the_last_backup_are_shown_and_foreign_files_stay() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store)]);
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
     let operator = &site.operator;
     let first_ms = operator.import_history("default").await;
     let older = id(&operator.job("create"));
@@ -168,12 +163,10 @@ async fn a_disabled_key_leaves_out_one_workspace_and_its_last_backup_stays() {
     let (store, keys, kms) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Keeper::kms());
     let mut flags = vec![folder_flag(&store), key_flag(&keys), "--backup.interval=2s".into(), "--backup.keep=1".into()];
     flags.push("--backup.keep-deleted=3d".into());
-    flags.extend(
-        [("endpoint", kms.url.as_str()), ("access-key", ACCESS_KEY), ("secret-key", SECRET_KEY)].map(|(k, v)| format!("--kms.{k}={v}")),
-    );
-    let site = Site::start(1, &flags);
+    flags.extend(kms.kms_flags());
+    let site = BackupCluster::start(1, &flags);
     let operator = &site.operator;
-    let tenant = operator.create_workspace(json!({"kmsKeyArn": AWS_KEY})).await;
+    let tenant = operator.post("/workspaces", json!({"kmsKeyArn": AWS_KEY})).await["workspaceId"].as_str().unwrap().to_owned();
     let has_tenant = |backup: &Value| each(&backup["workspaces"], "id").contains(&tenant);
     eventually("the tenant is backed up", || operator.backups().iter().any(has_tenant).then_some(()));
 
@@ -191,7 +184,7 @@ async fn a_disabled_key_leaves_out_one_workspace_and_its_last_backup_stays() {
     assert!(operator.warnings().contains("is incomplete for 1 workspace(s)"));
 
     // The tenant's last backup outlasts its deletion too.
-    operator.send(Method::DELETE, &format!("/workspaces/{tenant}"), "").await;
+    operator.succeed(Method::DELETE, &format!("/workspaces/{tenant}"), "").await;
     operator.await_metrics(&["left_out_workspaces 0"]).await;
     operator.await_job("an expiry has run", |job| job["kind"] == "forget" && job["state"] == "succeeded");
     assert!(operator.listed(&id(&backups[0]))["keptBecause"].as_str().unwrap().contains("deleted data"));
@@ -201,12 +194,12 @@ async fn a_disabled_key_leaves_out_one_workspace_and_its_last_backup_stays() {
 async fn groups_without_a_majority_leave_out_only_what_they_hold() {
     let store = tempfile::tempdir().unwrap();
     let flags = [&folder_flag(&store), "--cluster.initial-shards=1", "--backup.timeout=3s"];
-    let site = Site::start(5, &flags.map(str::to_owned));
+    let site = BackupCluster::start(5, &flags.map(str::to_owned));
     for _ in 0..3 {
-        site.operator.create_workspace(json!({})).await;
+        site.operator.create_workspace().await;
     }
     let alertmanager = "alertmanager_config: |\n  route: {receiver: nobody}\n  receivers: [{name: nobody}]\n";
-    site.operator.send(Method::POST, "/workspaces/system/mimir/api/v1/alerts", alertmanager).await;
+    site.operator.succeed(Method::POST, "/workspaces/system/mimir/api/v1/alerts", alertmanager).await;
     site.operator.job("create");
 
     // Two nodes that are a majority of the control group and of a shard, but not of the meta group or of the shard of `system`.
@@ -226,7 +219,7 @@ async fn groups_without_a_majority_leave_out_only_what_they_hold() {
     let nodes = site.operator.ctl("nodes").unwrap();
     let name_of = |store: u16| nodes.as_array().unwrap().iter().find(|node| node["id"] == store).unwrap()["name"].as_str().unwrap();
     let stopped = stopped.map(|store| name_of(store).trim_start_matches("node-").parse::<u16>().unwrap());
-    let operator = Operator(site.up.urls()[usize::from((1..=5).find(|number| !stopped.contains(number)).unwrap()) - 1].clone());
+    let operator = Operator(Caller::root(&site.up.urls()[usize::from((1..=5).find(|number| !stopped.contains(number)).unwrap()) - 1]));
     stopped.iter().for_each(|number| kill_process(site.up.node_pid(*number), Signal::STOP).unwrap());
     let failure = eventually("a backup ends", || Some(operator.failure("create")).filter(|error| error.contains(": failed")));
     stopped.iter().for_each(|number| kill_process(site.up.node_pid(*number), Signal::CONT).unwrap());
@@ -240,7 +233,7 @@ async fn groups_without_a_majority_leave_out_only_what_they_hold() {
 #[tokio::test]
 async fn a_needed_backup_is_not_forgotten_and_a_missing_one_is_not_skipped() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store)]);
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
     let operator = &site.operator;
     let first_ms = operator.import_history("default").await;
     let backup = id(&operator.job("create"));

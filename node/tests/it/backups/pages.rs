@@ -1,8 +1,7 @@
 //! Saved pages: their routes and permissions, and how they survive restarts and restores.
 
-use super::{NEEDLES, Operator, ROOT, Site, folder_flag, has_labels, key_flag};
-use crate::access::{Who, World};
-use crate::cluster::eventually_async;
+use super::{BackupCluster, Operator, folder_flag};
+use crate::support::{NEEDLES, Who, World, eventually_async, has_labels, key_flag, send};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -16,22 +15,16 @@ fn page(range: &str) -> Value {
 
 /// Returns the status, the entity tag and the body.
 async fn ask(operator: &Operator, method: Method, path: &str, header: (&str, &str), body: &Value) -> (u16, String, Value) {
-    let send = || async {
-        let request = crate::http::client().request(method.clone(), format!("{}{path}", operator.0)).basic_auth(ROOT.0, Some(ROOT.1));
-        let response = request.header(header.0, header.1).json(body).send().await.ok();
-        response.filter(|response| response.status() != StatusCode::SERVICE_UNAVAILABLE)
-    };
-    let response = eventually_async(path, send).await;
-    let tag = response.headers().get("etag").map(|tag| tag.to_str().unwrap().to_owned()).unwrap_or_default();
-    (response.status().as_u16(), tag, response.json().await.unwrap_or_default())
+    let reply = send(operator.request(0, method, path).header(header.0, header.1).json(body)).await;
+    (reply.status.as_u16(), reply.etag(), reply.json())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_of_pages_are_conditional_authorized_and_audited() {
-    let site = Site::start(1, &[]);
+    let site = BackupCluster::start(1, &[]);
     let (operator, path, any) = (&site.operator, format!("{TEAM}/{NAME}"), ("accept", "*/*"));
     assert_eq!(ask(operator, Method::GET, TEAM, any, &Value::Null).await.0, 404);
-    operator.send(Method::PUT, "/cluster/workspaces/team", "{}").await;
+    operator.succeed(Method::PUT, "/cluster/workspaces/team", "{}").await;
     assert_eq!(operator.get(TEAM).await["data"], json!([]));
     let (status, first, _) = ask(operator, Method::PUT, &path, ("if-none-match", "*"), &page("1h")).await;
     assert_eq!(status, 200);
@@ -48,7 +41,7 @@ async fn changes_of_pages_are_conditional_authorized_and_audited() {
     let listed = operator.get(TEAM).await;
     assert_eq!((&listed["data"][0]["name"], &listed["data"][0]["etag"]), (&json!("CPU / 100% ü"), &json!(second)));
 
-    let world = World { client: crate::http::client(), url: operator.0.clone() };
+    let world = World::at(operator.url());
     let reader = world.user("reader", &["aps:QueryMetrics"], json!("*")).await;
     let matchers = json!({"StringEquals": {"aps:LabelMatchers": "{team=\"a\"}"}});
     let scoped = json!({"Effect": "Allow", "Action": "aps:QueryMetrics", "Resource": "*", "Condition": matchers});
@@ -70,20 +63,20 @@ async fn changes_of_pages_are_conditional_authorized_and_audited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_are_encrypted_survive_a_restart_and_a_restore_and_end_with_their_workspace() {
     let (store, keys) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut site = Site::start(1, &[folder_flag(&store), key_flag(&keys)]);
+    let mut site = BackupCluster::start(1, &[folder_flag(&store), key_flag(&keys)]);
     let (operator, path) = (site.operator.clone(), format!("{TEAM}/{NAME}"));
-    operator.send(Method::PUT, "/cluster/workspaces/team", "{}").await;
-    operator.send(Method::PUT, &path, page("1h").to_string()).await;
+    operator.succeed(Method::PUT, "/cluster/workspaces/team", "{}").await;
+    operator.succeed(Method::PUT, &path, page("1h").to_string()).await;
     assert!(!has_labels(&site.up.data));
     site.up.kill(1..=1);
     assert_eq!(operator.get(&path).await["data"], page("1h"));
     operator.job("create");
     assert!(!has_labels(store.path()) && !has_labels(&site.up.data));
 
-    operator.send(Method::DELETE, "/workspaces/team", "").await;
-    let recreate = || async { operator.once(Method::PUT, "/cluster/workspaces/team", "{}".into()).await.filter(|one| one.0.is_success()) };
+    operator.succeed(Method::DELETE, "/workspaces/team", "").await;
+    let recreate = || async { operator.send_once(Method::PUT, "/cluster/workspaces/team", "{}").await.status.is_success().then_some(()) };
     eventually_async("the ID is free again", recreate).await;
-    operator.send(Method::PUT, &format!("{TEAM}/new"), page("2h").to_string()).await;
+    operator.succeed(Method::PUT, &format!("{TEAM}/new"), page("2h").to_string()).await;
     let listed = operator.get(TEAM).await;
     assert_eq!(listed["data"].as_array().unwrap().iter().map(|page| &page["name"]).collect::<Vec<_>>(), ["new"]);
 

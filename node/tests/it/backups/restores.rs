@@ -1,17 +1,15 @@
 //! Restores that cannot bring back everything, or that meet a cluster or a store which is already in use.
 
-use super::{DAY_MS, Operator, ROOT, Site, count, day_files, folder_flag, key_flag, read_all};
-use crate::cluster::{eventually_async, now_ms, series};
-use crate::keepers::{ACCESS_KEY, AWS_KEY, Keeper, SECRET_KEY, VAULT_TOKEN};
-use crate::keys::VAULT_KEY;
-use crate::local::eventually;
+use super::{BackupCluster, Operator, count, day_files, folder_flag, read_all};
+use crate::support::keepers::{AWS_KEY, Keeper};
+use crate::support::keys::VAULT_KEY;
+use crate::support::{AS_ROOT, DAY_MS, ROOT, eventually, eventually_async, flotilla, http, key_flag, now_ms, series};
 use exchange::chunk::Encoder;
 use exchange::frame::write_series;
 use proto::prometheus::WriteRequest;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::Command;
 
 /// Routes that read samples, and so fail at a gap that nobody has agreed to.
 const SAMPLE_ROUTES: [&str; 4] = [
@@ -59,14 +57,14 @@ impl Operator {
         let (mut chunks, mut body) = (Encoder::default(), Vec::new());
         chunks.push_float(timestamp_ms, 1.0);
         write_series(&mut body, 0, [("__name__", "old")], &chunks.finish());
-        self.send(Method::POST, &format!("/workspaces/{workspace}/api/v1/import/chunks"), body).await;
+        self.succeed(Method::POST, &format!("/workspaces/{workspace}/api/v1/import/chunks"), body).await;
     }
 
     /// Returns the status, the header `X-Missing-Data` and the body of a read, once the shards answer.
     async fn read(&self, workspace: &str, route: &str) -> (StatusCode, String, String) {
-        let url = format!("{}/workspaces/{workspace}/{route}", self.0);
+        let url = format!("{}/workspaces/{workspace}/{route}", self.url());
         eventually_async(route, || async {
-            let client = crate::http::client();
+            let client = http::client();
             let request = if route.ends_with("/read") { client.post(&url).body(read_all()) } else { client.get(&url) };
             let response = request.basic_auth(ROOT.0, Some(ROOT.1)).send().await.ok()?;
             let header = response.headers().get("x-missing-data").map_or("", |value| value.to_str().unwrap()).to_owned();
@@ -102,7 +100,7 @@ impl Operator {
 #[tokio::test]
 async fn the_gap_of_a_stopped_restore_is_reported_through_backups_until_it_is_accepted_or_expires() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store), "--query.lookback-delta=1h".into()]);
+    let site = BackupCluster::start(1, &[folder_flag(&store), "--query.lookback-delta=1h".into()]);
     let operator = &site.operator;
     let (first_ms, live_ms) = (operator.import_history("default").await, now_ms());
     operator.write_one("live", live_ms).await;
@@ -120,9 +118,9 @@ async fn the_gap_of_a_stopped_restore_is_reported_through_backups_until_it_is_ac
     }
     operator.ctl("backup cancel").unwrap();
     operator.assert_reported(&copy, "its restore was cancelled", StatusCode::OK).await;
-    let mut export = Command::new(env!("CARGO_BIN_EXE_flotilla"));
-    export.args(["tool", "export", "--format=json-lines", "--output=-", "--url", &operator.0, "--workspace", &copy]);
-    let export = export.args(["--user", &format!("{}:{}", ROOT.0, ROOT.1), "--start", &(first_ms / 1000).to_string()]).output().unwrap();
+    let mut export = flotilla();
+    export.args(["tool", "export", "--format=json-lines", "--output=-", "--url", operator.url(), "--workspace", &copy]);
+    let export = export.args([AS_ROOT, "--start", &(first_ms / 1000).to_string()]).output().unwrap();
     assert!(!export.status.success() && String::from_utf8_lossy(&export.stderr).contains("its restore was cancelled"), "{export:?}");
 
     let error = operator.failing_restore(&format!(" --workspace {copy} --as again"));
@@ -140,7 +138,7 @@ async fn the_gap_of_a_stopped_restore_is_reported_through_backups_until_it_is_ac
     let early = text(&operator.last_job()["workspaces"][0]).to_owned();
     assert!(operator.has_gaps(&early).await);
     for workspace in [&copy, &early] {
-        operator.send(Method::PATCH, &format!("/workspaces/{workspace}/configuration"), r#"{"retentionPeriodInDays":1}"#).await;
+        operator.succeed(Method::PATCH, &format!("/workspaces/{workspace}/configuration"), r#"{"retentionPeriodInDays":1}"#).await;
     }
     eventually_async("retention ends the gap", || async { (!operator.has_gaps(&early).await).then_some(()) }).await;
     assert!(operator.has_gaps(&copy).await, "this gap reaches into the retention period");
@@ -149,16 +147,8 @@ async fn the_gap_of_a_stopped_restore_is_reported_through_backups_until_it_is_ac
 #[tokio::test]
 async fn a_workspace_without_its_key_is_left_out_and_restored_later() {
     let (store, keys, kms, vault) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Keeper::kms(), Keeper::vault());
-    let flags = [
-        folder_flag(&store),
-        key_flag(&keys),
-        format!("--kms.endpoint={}", kms.url),
-        format!("--kms.access-key={ACCESS_KEY}"),
-        format!("--kms.secret-key={SECRET_KEY}"),
-        format!("--vault.address={}", vault.url),
-        format!("--vault.token={VAULT_TOKEN}"),
-    ];
-    let old = Site::start(1, &flags);
+    let flags = [&[folder_flag(&store), key_flag(&keys)][..], &kms.kms_flags(), &vault.vault_flags()].concat();
+    let old = BackupCluster::start(1, &flags);
     let tenant = text(&old.operator.post("/workspaces", json!({"kmsKeyArn": AWS_KEY})).await["workspaceId"]).to_owned();
     for workspace in ["default", &tenant] {
         old.operator.import_history(workspace).await;
@@ -171,7 +161,7 @@ async fn a_workspace_without_its_key_is_left_out_and_restored_later() {
     drop(old);
     let key_of_default = |operator: &Operator| operator.ctl("workspace default").unwrap()["kmsKeyArn"].clone();
 
-    let site = Site::start(1, &flags);
+    let site = BackupCluster::start(1, &flags);
     let error = site.operator.failing_restore(&format!(" {backup}"));
     assert!(error.contains(&format!("workspace {tenant} is left out: ")) && error.contains("AccessDeniedException"), "{error}");
     assert_eq!((count(&site.operator.contents("default").await), key_of_default(&site.operator)), (3600, json!(VAULT_KEY)));
@@ -182,7 +172,7 @@ async fn a_workspace_without_its_key_is_left_out_and_restored_later() {
     drop(site);
 
     vault.allow_unwraps(0);
-    let site = Site::start(1, &flags);
+    let site = BackupCluster::start(1, &flags);
     let (error, later) = (site.operator.failing_restore(""), format!("restore {backup} --workspace {tenant}"));
     assert!([incomplete.as_str(), "workspace default is left out: ", &later].iter().all(|part| error.contains(part)), "{error}");
     site.operator.job(&later);
@@ -198,27 +188,27 @@ async fn a_workspace_without_its_key_is_left_out_and_restored_later() {
 #[tokio::test]
 async fn a_new_cluster_is_restored_around_its_senders_and_its_own_backups() {
     let store = tempfile::tempdir().unwrap();
-    let old = Site::start(1, &[folder_flag(&store)]);
+    let old = BackupCluster::start(1, &[folder_flag(&store)]);
     old.operator.import_history("default").await;
     let buffered_ms = now_ms();
     old.operator.write_one("live", buffered_ms - 1).await;
     for namespace in ["flotilla", "own"] {
         let rules = format!("groups:\n- name: {namespace}\n  interval: 1s\n  rules:\n  - alert: A\n    expr: vector(1) < 0\n");
-        old.operator.send(Method::PUT, &format!("/workspaces/system/config/v1/rules/{namespace}"), rules).await;
+        old.operator.succeed(Method::PUT, &format!("/workspaces/system/config/v1/rules/{namespace}"), rules).await;
     }
     let shards = |operator: &Operator| operator.ctl("workspace default").ok()?["shards"].as_u64();
     let more = shards(&old.operator).unwrap() + 1;
-    old.operator.send(Method::POST, &format!("/cluster/workspaces/default/scale?shards={more}"), "").await;
+    old.operator.succeed(Method::POST, &format!("/cluster/workspaces/default/scale?shards={more}"), "").await;
     eventually("default has more shards", || shards(&old.operator).filter(|shards| *shards == more));
     let backup = old.operator.job("create");
     drop(old);
 
-    let new = Site::start(1, &[folder_flag(&store)]);
+    let new = BackupCluster::start(1, &[folder_flag(&store)]);
     let operator = &new.operator;
     operator.write_one("live", buffered_ms).await;
     operator.write_one("live", now_ms()).await;
     let own = operator.job("create");
-    let error = Site::start(1, &[folder_flag(&store)]).operator.failing_restore("");
+    let error = BackupCluster::start(1, &[folder_flag(&store)]).operator.failing_restore("");
     assert!(["ambiguous", text(&backup["id"]), text(&own["id"])].iter().all(|part| error.contains(part)), "{error}");
 
     let job = operator.job("restore");
@@ -239,7 +229,7 @@ async fn a_new_cluster_is_restored_around_its_senders_and_its_own_backups() {
 async fn a_restore_of_only_expired_samples_fails_and_names_the_option() {
     let store = tempfile::tempdir().unwrap();
     let short = ["--storage.retention=5s", "--limits.late-window=5s", "--limits.out-of-order-window=5s"].map(str::to_owned);
-    let site = Site::start(1, &[&short[..], &[folder_flag(&store)]].concat());
+    let site = BackupCluster::start(1, &[&short[..], &[folder_flag(&store)]].concat());
     let operator = &site.operator;
     // On a busy machine, a sample can expire on its way.
     let written_ms = eventually_async("a sample is stored", || async {
@@ -250,9 +240,9 @@ async fn a_restore_of_only_expired_samples_fails_and_names_the_option() {
     let written_ms = written_ms.await;
     // The rule refuses this sample in a restore, and deletes it only with its whole day.
     let ruled = text(&operator.post("/workspaces", json!({})).await["workspaceId"]).to_owned();
-    operator.send(Method::PATCH, &format!("/workspaces/{ruled}/configuration"), r#"{"retentionPeriodInDays":30}"#).await;
+    operator.succeed(Method::PATCH, &format!("/workspaces/{ruled}/configuration"), r#"{"retentionPeriodInDays":30}"#).await;
     operator.import_one(&ruled, now_ms() - DAY_MS - 600_000).await;
-    operator.send(Method::PUT, &format!("/workspaces/{ruled}/retention-rules"), r#"{"rules":[{"selector":"old","days":1}]}"#).await;
+    operator.succeed(Method::PUT, &format!("/workspaces/{ruled}/retention-rules"), r#"{"rules":[{"selector":"old","days":1}]}"#).await;
     operator.job("create");
     eventually("the sample expires", || (now_ms() > written_ms + 6000).then_some(()));
 
@@ -275,19 +265,19 @@ async fn a_restore_of_only_expired_samples_fails_and_names_the_option() {
 #[tokio::test]
 async fn an_import_reports_samples_that_yield_to_restored_ones() {
     let (store, first_ms) = (tempfile::tempdir().unwrap(), (now_ms() / DAY_MS - 2) * DAY_MS);
-    let import = async |site: &Site, first: i64, step: usize| -> Value {
+    let import = async |site: &BackupCluster, first: i64, step: usize| -> Value {
         let (mut chunks, mut body) = (Encoder::default(), Vec::new());
         (first..40).step_by(step).for_each(|scrape| chunks.push_float(first_ms + scrape * 15_000, 1.0));
         write_series(&mut body, 0, [("__name__", "old")], &chunks.finish());
-        let answer = site.operator.send(Method::POST, "/api/v1/import/chunks?ha_replica_name=a", body).await;
-        serde_json::from_slice::<Value>(&answer).unwrap()["data"].clone()
+        let answer = site.operator.succeed(Method::POST, "/api/v1/import/chunks?ha_replica_name=a", body).await;
+        answer.data()
     };
-    let old = Site::start(1, &[folder_flag(&store)]);
+    let old = BackupCluster::start(1, &[folder_flag(&store)]);
     assert_eq!(import(&old, 0, 2).await["stored"], 20);
     old.operator.job("create");
     drop(old);
 
-    let new = Site::start(1, &[folder_flag(&store)]);
+    let new = BackupCluster::start(1, &[folder_flag(&store)]);
     new.operator.job("restore");
     let odd = import(&new, 1, 2).await;
     assert_eq!([&odd["stored"], &odd["deduplicated"], &odd["conflicting"]], [0, 1, 19], "{odd}");

@@ -1,62 +1,11 @@
 //! Backups in a real S3 server.
 
+use super::BackupCluster;
 use super::clouds::round_trip;
 use super::disaster::drill;
-use super::{Site, has_labels, key_flag};
-use crate::local::{eventually, free_ports};
-use serde_json::json;
+use crate::support::peers::Seaweed;
+use crate::support::{has_labels, key_flag};
 use std::fs;
-use std::process::{Child, Command, Stdio};
-use tempfile::TempDir;
-
-/// SeaweedFS with all its ports on loopback, and the bucket `backups`.
-pub(crate) struct Seaweed {
-    child: Child,
-    pub(crate) url: String,
-    dir: TempDir,
-}
-
-impl Seaweed {
-    pub(crate) fn start() -> Self {
-        #[allow(clippy::disallowed_methods, reason = "the test runner names the program")]
-        let program = std::env::var("SEAWEEDFS_PROGRAM").unwrap();
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(8));
-        let credentials = json!([{"accessKey": "backup-key", "secretKey": "backup-secret"}]);
-        let identities =
-            json!({"identities": [{"name": "backup", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"]}]});
-        fs::write(dir.path().join("s3.json"), identities.to_string()).unwrap();
-        let ports = ["master", "volume", "filer", "s3"].into_iter().zip((port..).step_by(2));
-        let child = Command::new(program)
-            .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-s3", "-s3.config=s3.json"])
-            .args(["-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"])
-            .args(["-master.volumeSizeLimitMB=64", "-volume.max=32", "-volume.minFreeSpace=0"])
-            .args(ports.flat_map(|(name, port)| [format!("-{name}.port={port}"), format!("-{name}.port.grpc={}", port + 1)]))
-            .current_dir(dir.path())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let server = Self { child, url: format!("http://127.0.0.1:{}", port + 6), dir };
-        eventually("the bucket exists", || server.put("backups", &[]).then_some(()));
-        server
-    }
-
-    /// Returns whether a signed PUT with further arguments of curl succeeds.
-    fn put(&self, path: &str, args: &[&str]) -> bool {
-        let signed =
-            ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "backup-key:backup-secret", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"];
-        let mut curl = Command::new("curl");
-        curl.args(["-sf", "--noproxy", "*", "-m", "20", "-X", "PUT"]).args(signed).args(args).arg(format!("{}/{path}", self.url));
-        curl.output().unwrap().status.success()
-    }
-}
-
-impl Drop for Seaweed {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs SeaweedFS"]
@@ -70,12 +19,12 @@ async fn three_nodes_are_restored_from_a_bucket_into_five() {
 
     let with_secret =
         |secret: &str| [&store[..], &["--backup.access-key=backup-key".into(), format!("--backup.secret-key={secret}")]].concat();
-    let site = Site::start(1, &with_secret("backup-secret"));
+    let site = BackupCluster::start(1, &with_secret("backup-secret"));
     site.operator.job("verify");
     let own = site.operator.job("create");
     assert!(site.operator.job(&format!("forget {}", own["id"].as_str().unwrap()))["bytes"].as_u64() > Some(0));
     assert_eq!(site.operator.ctl("backup list").unwrap().as_array().unwrap().len(), 2);
-    let error = Site::start(1, &with_secret("wrong-secret")).operator.ctl("backup list").unwrap_err();
+    let error = BackupCluster::start(1, &with_secret("wrong-secret")).operator.ctl("backup list").unwrap_err();
     assert!(error.contains("SignatureDoesNotMatch"), "{error}");
 }
 
@@ -96,5 +45,5 @@ async fn a_workspace_is_restored_from_a_bucket_with_object_lock() {
         "--aws.profile=ops".to_owned(),
         format!("--aws.credentials-file={}", file.display()),
     ];
-    round_trip(&Site::start(1, &flags)).await;
+    round_trip(&BackupCluster::start(1, &flags)).await;
 }

@@ -1,8 +1,7 @@
 //! One node and its store: mistaken deletes, damage, removal, the schedule, and stores that fail.
 
-use super::{DAY_MS, Site, count, day_files, files, folder_flag, has_labels, key_flag, read_all};
-use crate::cluster::now_ms;
-use crate::local::eventually;
+use super::{BackupCluster, count, day_files, folder_flag, read_all};
+use crate::support::{DAY_MS, eventually, files, has_labels, http, key_flag, now_ms};
 use axum::http::HeaderMap;
 use exchange::chunk::Encoder;
 use exchange::frame::write_series;
@@ -10,7 +9,6 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::fs;
 use std::net::TcpListener;
-use tokio_util::task::AbortOnDropHandle;
 
 fn id(job: &Value) -> &str {
     job["id"].as_str().unwrap()
@@ -19,12 +17,12 @@ fn id(job: &Value) -> &str {
 #[tokio::test]
 async fn deleted_series_are_restored_beside_their_workspace() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store)]);
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
     let operator = &site.operator;
     let first_ms = operator.import_history("default").await;
     let (whole, first) = (operator.contents("default").await, operator.job("create --workspace default"));
     assert!(has_labels(store.path()), "the byte search finds labels that are not encrypted");
-    operator.send(Method::POST, "/api/v1/admin/tsdb/delete_series?match[]=%7Bid%3D~%22narwhal-1.*%22%7D", "").await;
+    operator.succeed(Method::POST, "/api/v1/admin/tsdb/delete_series?match[]=%7Bid%3D~%22narwhal-1.*%22%7D", "").await;
     let (rest, second) = (operator.contents("default").await, operator.job("create"));
     assert_eq!((whole.len(), rest.len()), (12, 9));
 
@@ -50,7 +48,7 @@ async fn deleted_series_are_restored_beside_their_workspace() {
     assert_eq!(count(&operator.contents(&part).await), 9 * 51);
 
     let third = operator.job(&format!("create --workspace {old}"));
-    operator.send(Method::DELETE, &format!("/workspaces/{old}"), "").await;
+    operator.succeed(Method::DELETE, &format!("/workspaces/{old}"), "").await;
     operator.job(&format!("restore --workspace {old}"));
     assert_eq!(operator.contents(&old).await, whole, "a deleted workspace comes back under its ID");
     for backup in [second, third] {
@@ -62,7 +60,7 @@ async fn deleted_series_are_restored_beside_their_workspace() {
 #[tokio::test]
 async fn damage_is_named_and_the_rest_is_restored_on_request() {
     let (store, keys) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let site = Site::start(1, &[folder_flag(&store), key_flag(&keys)]);
+    let site = BackupCluster::start(1, &[folder_flag(&store), key_flag(&keys)]);
     let operator = &site.operator;
     let first_ms = operator.import_history("default").await;
     let (whole, backup) = (operator.contents("default").await, operator.job("create"));
@@ -89,13 +87,12 @@ async fn damage_is_named_and_the_rest_is_restored_on_request() {
         format!("/workspaces/{copy}/api/v1/query?query=count(count_over_time(quixotic_metric[1h]))&time={time}{more}")
     };
     assert_eq!(operator.get(&query(3, "")).await["data"]["result"][0]["value"][1], "12", "the newest day came first");
-    let (status, body) = operator.once(Method::GET, &query(1, ""), Vec::new()).await.unwrap();
-    assert!(status == StatusCode::SERVICE_UNAVAILABLE && String::from_utf8(body).unwrap().contains("is being restored"));
+    let (status, body) = operator.send_once(Method::GET, &query(1, ""), "").await.with_text();
+    assert!(status == StatusCode::SERVICE_UNAVAILABLE && body.contains("is being restored"));
     assert!(operator.get(&query(1, "&partial_response=true")).await["warnings"][0].as_str().unwrap().contains("still missing"));
 
     assert!(operator.get(&format!("/workspaces/{copy}/api/v1/labels")).await["warnings"][0].as_str().unwrap().contains("still missing"));
-    let remote_read = operator.once(Method::POST, &format!("/workspaces/{copy}/api/v1/read"), read_all()).await.unwrap();
-    assert_eq!(remote_read.0, StatusCode::SERVICE_UNAVAILABLE);
+    operator.send_once(Method::POST, &format!("/workspaces/{copy}/api/v1/read"), read_all()).await.expect(503);
 
     assert_eq!(operator.job("resume --skip-damaged")["damaged"].as_array().unwrap().len(), 2);
     assert!((1200..3600).contains(&count(&operator.contents(&copy).await)));
@@ -107,7 +104,7 @@ async fn damage_is_named_and_the_rest_is_restored_on_request() {
     let healed = operator.job("restore --workspace default --as healed");
     assert_eq!(operator.contents(healed["workspaces"][0].as_str().unwrap()).await, whole);
 
-    let without_key = Site::start(1, &[folder_flag(&store)]);
+    let without_key = BackupCluster::start(1, &[folder_flag(&store)]);
     assert!(without_key.operator.ctl("backup restore").unwrap_err().contains("--storage.encryption-key-file"));
     assert!(without_key.operator.ctl(&format!("backup forget {}", id(&backup))).unwrap_err().contains("belongs to cluster"));
 }
@@ -115,11 +112,11 @@ async fn damage_is_named_and_the_rest_is_restored_on_request() {
 #[tokio::test]
 async fn the_schedule_keeps_the_newest_backups() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store), "--backup.interval=2s".into(), "--backup.keep=2".into()]);
+    let site = BackupCluster::start(1, &[folder_flag(&store), "--backup.interval=2s".into(), "--backup.keep=2".into()]);
     let ids = || Some(site.operator.ctl("backup list").ok()?.as_array()?.iter().map(|backup| id(backup).to_owned()).collect::<Vec<_>>());
     let first = eventually("a backup is made", || ids()?.into_iter().next());
     eventually("it is replaced by two newer ones", || ids().filter(|ids| ids.len() == 2 && !ids.contains(&first)));
-    let metrics = String::from_utf8(site.operator.send(Method::GET, "/metrics", "").await).unwrap();
+    let metrics = site.operator.metrics(0).await;
     assert!(["age_seconds ", "size_bytes ", "failures_total 0"].iter().all(|name| metrics.contains(&format!("\nflotilla_backup_{name}"))));
 }
 
@@ -129,7 +126,7 @@ async fn a_store_that_does_not_answer_fails_the_backup_and_not_the_writes() {
     let endpoint = format!("--backup.endpoint=http://{}", silent.local_addr().unwrap());
     let flags =
         ["--backup.url=s3://bucket", &endpoint, "--backup.access-key=key", "--backup.secret-key=long-secret", "--backup.timeout=2s"];
-    let site = Site::start(1, &flags.map(str::to_owned));
+    let site = BackupCluster::start(1, &flags.map(str::to_owned));
     let operator = &site.operator;
     eventually("the backup starts", || operator.ctl("backup create").ok());
     operator.import_history("default").await;
@@ -154,11 +151,8 @@ async fn full_bucket(method: Method, headers: HeaderMap, body: axum::body::Bytes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_bucket_behind_a_web_identity_fails_the_backup_with_its_cause() {
-    let (dir, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (url, token) = (format!("http://{}", listener.local_addr().unwrap()), dir.path().join("token"));
-    listener.set_nonblocking(true).unwrap();
-    let server = axum::serve(tokio::net::TcpListener::from_std(listener).unwrap(), axum::Router::new().fallback(full_bucket));
-    let _server = AbortOnDropHandle::new(tokio::spawn(server.into_future()));
+    let (dir, url) = (tempfile::tempdir().unwrap(), http::serve(axum::Router::new().fallback(full_bucket)).await);
+    let token = dir.path().join("token");
     fs::write(&token, "the-token").unwrap();
     let flags = [
         "--backup.url=s3://bucket".to_owned(),
@@ -167,7 +161,7 @@ async fn a_full_bucket_behind_a_web_identity_fails_the_backup_with_its_cause() {
         format!("--backup.web-identity-token-file={}", token.display()),
         "--backup.role-arn=arn:aws:iam::000000000000:role/backup".to_owned(),
     ];
-    let site = Site::start(1, &flags);
+    let site = BackupCluster::start(1, &flags);
     eventually("the backup starts", || site.operator.ctl("backup create").ok());
     let job = site.operator.await_job("the backup ends", |job| job["state"] != "running");
     assert!(job["error"].as_str().unwrap().contains("StorageFull"), "{job}");
@@ -177,7 +171,7 @@ async fn a_full_bucket_behind_a_web_identity_fails_the_backup_with_its_cause() {
 #[tokio::test]
 async fn a_day_of_several_steps_and_segments_is_restored() {
     let store = tempfile::tempdir().unwrap();
-    let site = Site::start(1, &[folder_flag(&store)]);
+    let site = BackupCluster::start(1, &[folder_flag(&store)]);
     let (operator, first_ms, mut body) = (&site.operator, (now_ms() / DAY_MS - 2) * DAY_MS, Vec::new());
     for series in 0..1100u64 {
         let mut chunks = Encoder::default();
@@ -192,7 +186,7 @@ async fn a_day_of_several_steps_and_segments_is_restored() {
         let (name, id) = (format!("m{}", series % 7), series.to_string());
         write_series(&mut body, 0, [("__name__", name.as_str()), ("id", id.as_str())].into_iter(), &chunks.finish());
     }
-    operator.send(Method::POST, "/api/v1/import/chunks", body).await;
+    operator.succeed(Method::POST, "/api/v1/import/chunks", body).await;
     operator.job("create");
     assert!(day_files(store.path(), "default", first_ms).iter().any(|path| path.extension().unwrap() == "1"));
     let copy = operator.job("restore --workspace default --as copy");

@@ -1,18 +1,15 @@
 //! No mistake of an operator destroys the only copy of a day.
 
-use super::site::{DAY_MS, SERIES, Site, await_tokens, files, objects, url_flag};
-use crate::cluster::{eventually_async, now_ms, series};
-use crate::local::eventually;
-use crate::members::caller;
+use super::site::{ColdCluster, SERIES, await_tokens, objects, url_flag};
+use crate::support::{DAY_MS, ShiftedClock, caller, copy, eventually, eventually_async, files, now_ms, series};
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 use std::fs;
-use std::process::Command;
 use tempfile::{TempDir, tempdir};
 
 /// A single node with three cold days.
-async fn cooled(store: &TempDir, flags: &[&str]) -> Site {
-    let mut site = Site::start(1, store, flags);
+async fn cooled(store: &TempDir, flags: &[&str]) -> ColdCluster {
+    let mut site = ColdCluster::start(1, store, flags);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     site.flush().await;
@@ -22,7 +19,7 @@ async fn cooled(store: &TempDir, flags: &[&str]) -> Site {
 #[tokio::test]
 async fn forgetting_all_backups_leaves_the_cold_days() {
     let (store, backups) = (tempdir().unwrap(), tempdir().unwrap());
-    let mut site = Site::start(1, &store, &[&format!("--backup.url=file://{}", backups.path().display())]);
+    let mut site = ColdCluster::start(1, &store, &[&format!("--backup.url=file://{}", backups.path().display())]);
     site.configure(json!({"coldAfterDays": 0})).await;
     site.import(SERIES, 3..6).await;
     let backup = eventually("a backup is made", || site.ctl("backup create --wait").ok());
@@ -50,10 +47,10 @@ async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
     site.refusal().await;
     site.import(SERIES, 6..7).await;
     site.delete(1).await;
-    let (status, answer) = site.once(0, Method::POST, "/api/v1/admin/tsdb/clean_tombstones", Vec::new()).await;
+    let (status, answer) = site.node(0).send_once(Method::POST, "/api/v1/admin/tsdb/clean_tombstones", "").await.with_json();
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{answer}");
     let (writer, t) = (caller(&[&site.nodes[0].url]), now_ms());
-    assert_eq!(writer.write(0, "/api/v1/write", vec![series(&[("__name__", "live")], &[(t, 1.0)])]).await.0, StatusCode::NO_CONTENT);
+    writer.store(0, vec![series(&[("__name__", "live")], &[(t, 1.0)])]).await;
     assert_eq!(writer.result(0, "live", t).await[0]["value"][1], "1");
     assert!(site.await_status(json!({"coldDays": 3, "waitingDays": 1})).await["lastError"].is_string());
     assert!(files(other.path()).is_empty());
@@ -77,7 +74,7 @@ async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
 #[tokio::test]
 async fn a_folder_that_is_not_shared_takes_no_day_until_it_is_corrected() {
     let (store, own) = (tempdir().unwrap(), [(); 3].map(|()| tempdir().unwrap()));
-    let (mut site, flags) = (Site::plan(3, &store, &[]), own.each_ref().map(|folder| url_flag(folder.path())));
+    let (mut site, flags) = (ColdCluster::plan(3, &store, &[]), own.each_ref().map(|folder| url_flag(folder.path())));
     site.launch(&[&[&flags[0]], &[&flags[1]], &[&flags[2]]]);
     site.import(SERIES, 3..6).await;
     site.await_warning("a folder that is not shared").await;
@@ -141,16 +138,14 @@ async fn a_clone_from_a_disk_image_pauses_removal_in_both_clusters_unless_it_is_
 #[tokio::test]
 async fn c5_a_clock_a_year_ahead_moves_and_removes_nothing_and_days_return_after_a_wrong_confirmation() {
     let store = tempdir().unwrap();
-    let mut site = Site::plan(1, &store, &["--cold.after=5d", "--cold.delete-after=7d"]);
-    let (library, shift) = (site.dir.path().join("shift.so"), site.dir.path().join("shift"));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../jepsen/src/cluster/clock/shift.c");
-    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
-    let restart_at = |site: &mut Site, days: i64| {
+    let mut site = ColdCluster::plan(1, &store, &["--cold.after=5d", "--cold.delete-after=7d"]);
+    let clock = ShiftedClock::new(site.dir.path());
+    let restart_at = |site: &mut ColdCluster, days: i64| {
         site.nodes.iter_mut().for_each(|node| drop(node.kill()));
-        fs::write(&shift, [(days * DAY_MS).to_ne_bytes(), [0; 8]].concat()).unwrap();
+        clock.set(days * DAY_MS);
         site.launch(&[&[]]);
     };
-    site.env = vec![("LD_PRELOAD", library), ("CLOCK_SHIFT_FILE", shift.clone())];
+    site.env = clock.env.to_vec();
     restart_at(&mut site, 0);
     site.import(SERIES, 7..9).await;
     site.import(SERIES, 2..4).await;
@@ -205,13 +200,13 @@ async fn damage_is_reported_until_it_is_repaired_and_an_orphan_is_kept() {
     assert_eq!(site.verify().await["damaged"], json!([]));
     site.await_cold(0).await;
     site.check().await;
-    assert_eq!(files(orphan.parent().unwrap()), [orphan].into());
+    assert_eq!(files(orphan.parent().unwrap()), [orphan]);
 }
 
 #[tokio::test]
 async fn a_lost_day_can_be_deleted_and_imported_again() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
+    let mut site = ColdCluster::start(3, &store, &["--cluster.initial-shards=1"]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     site.flush().await;
@@ -228,22 +223,22 @@ async fn a_lost_day_can_be_deleted_and_imported_again() {
 
 #[tokio::test]
 async fn a_node_with_an_old_copy_of_the_store_is_reported() {
-    let (store, copy) = (tempdir().unwrap(), tempdir().unwrap());
-    let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
+    let (store, old) = (tempdir().unwrap(), tempdir().unwrap());
+    let mut site = ColdCluster::start(3, &store, &["--cluster.initial-shards=1"]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
-    assert!(Command::new("cp").arg("-a").arg(store.path().join(".")).arg(copy.path()).status().unwrap().success());
+    copy(&store.path().join("."), old.path());
     // Another node must lead the meta group. The leader would report a second cluster.
     site.nodes[2].kill();
     site.configure(json!({"coldAfterDays": 2})).await;
-    site.restart(2, &[&url_flag(copy.path())]);
+    site.restart(2, &[&url_flag(old.path())]);
     site.await_warning("an old copy").await;
 }
 
 #[tokio::test]
 async fn a_query_on_any_replica_reports_a_missing_object() {
     let store = tempdir().unwrap();
-    let mut site = Site::start(3, &store, &["--cluster.initial-shards=1"]);
+    let mut site = ColdCluster::start(3, &store, &["--cluster.initial-shards=1"]);
     site.import(SERIES, 3..6).await;
     site.await_cold(3).await;
     site.flush().await;
@@ -251,7 +246,7 @@ async fn a_query_on_any_replica_reports_a_missing_object() {
         fs::remove_file(directory).unwrap();
         let end_ms = site.today_ms + (node as i64 - 4) * DAY_MS - 1000;
         let (status, answer) =
-            site.once(node, Method::GET, &format!("/api/v1/query?query=m[12h]&time={}", end_ms / 1000), Vec::new()).await;
+            site.node(node).send_once(Method::GET, &format!("/api/v1/query?query=m[12h]&time={}", end_ms / 1000), "").await.with_json();
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{answer}");
     }
     eventually_async("all are known", || async { (site.status().await["damaged"].as_array()?.len() == 3).then_some(()) }).await;

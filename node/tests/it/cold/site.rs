@@ -1,9 +1,6 @@
 //! A cluster with a cold store, whose nodes can have different flags, and a model of its samples.
 
-use crate::cluster::{eventually_async, now_ms};
-use crate::launcher::{FLOTILLA, Node};
-use crate::local::{eventually, free_ports};
-use crate::members::ctl;
+use crate::support::{Caller, DAY_MS, Node, copy, ctl, eventually, eventually_async, files, flotilla, free_ports, now_ms};
 use exchange::chunk::Encoder;
 use exchange::frame::write_series;
 use reqwest::{Method, StatusCode};
@@ -12,10 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use tempfile::TempDir;
 
-pub(super) const DAY_MS: i64 = 86_400_000;
 /// Part of every series' label `id`. No other text of the product has this word.
 pub(super) const NEEDLE: &str = "narwhal";
 pub(super) const SERIES: Range<u32> = 0..24;
@@ -35,7 +30,7 @@ const FLAGS: [&str; 8] = [
 /// Values by series and timestamp. A histogram stands as its sum.
 pub(super) type Contents = BTreeMap<String, BTreeMap<i64, f64>>;
 
-pub(super) struct Site {
+pub(super) struct ColdCluster {
     pub(super) nodes: Vec<Node>,
     pub(super) workspace: String,
     pub(super) expected: Contents,
@@ -51,7 +46,7 @@ pub(super) fn url_flag(folder: &Path) -> String {
     format!("--cold.url=file://{}", folder.display())
 }
 
-impl Site {
+impl ColdCluster {
     /// Starts nodes that share a store.
     pub(super) fn start(nodes: usize, store: &TempDir, flags: &[&str]) -> Self {
         let mut site = Self::plan(nodes, store, flags);
@@ -95,12 +90,12 @@ impl Site {
 
     /// Copies the disk of a single node, and returns the cluster that has not been started from it yet.
     pub(super) fn image(&self, store: &TempDir) -> Self {
-        let copy = Self { expected: self.expected.clone(), today_ms: self.today_ms, ..Self::plan(1, store, &[]) };
-        self.nodes[0].frozen(|| assert!(Command::new("cp").arg("-a").args([self.data(0), copy.data(0)]).status().unwrap().success()));
+        let clone = Self { expected: self.expected.clone(), today_ms: self.today_ms, ..Self::plan(1, store, &[]) };
+        self.nodes[0].frozen(|| copy(&self.data(0), &clone.data(0)));
         // A real clone is in another network, where the remembered address does not lead to the original.
-        let (identity, address) = (copy.data(0).join("identity.json"), |site: &Self| format!("127.0.0.1:{}", site.founders[0] + 1));
-        fs::write(&identity, fs::read_to_string(&identity).unwrap().replace(&address(self), &address(&copy))).unwrap();
-        copy
+        let (identity, address) = (clone.data(0).join("identity.json"), |site: &Self| format!("127.0.0.1:{}", site.founders[0] + 1));
+        fs::write(&identity, fs::read_to_string(&identity).unwrap().replace(&address(self), &address(&clone))).unwrap();
+        clone
     }
 
     pub(super) fn data(&self, number: usize) -> PathBuf {
@@ -115,7 +110,7 @@ impl Site {
         let by_name: BTreeMap<&str, &str> = all.map(|flag| (flag.split('=').next().unwrap(), flag)).collect();
         let flags: Vec<&str> = by_name.into_values().collect();
         fs::create_dir_all(self.data(number)).unwrap();
-        Node::start_with(Command::new(FLOTILLA).envs(self.env.iter().cloned()), "127.0.0.1", &self.data(number), port, &flags)
+        Node::start_with(flotilla().envs(self.env.iter().cloned()), "127.0.0.1", &self.data(number), port, &flags)
     }
 
     fn await_ready(&mut self, number: usize) {
@@ -126,24 +121,12 @@ impl Site {
         ctl(&self.nodes[0].url, &args.split(' ').collect::<Vec<_>>())
     }
 
-    pub(super) async fn once(&self, node: usize, method: Method, path: &str, body: Vec<u8>) -> (StatusCode, Value) {
-        let request = crate::http::client().request(method, format!("{}{path}", self.nodes[node].url));
-        let request = if body.starts_with(b"{") { request.header("content-type", "application/json") } else { request };
-        let response = request.body(body).send().await.unwrap();
-        let (status, text) = (response.status(), response.text().await.unwrap());
-        (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
-    }
-
-    /// Sends a request until it has a final result, which must be a success.
-    pub(super) async fn send(&self, node: usize, method: Method, path: &str, body: Vec<u8>) -> Value {
-        let ask = || async { Some(self.once(node, method.clone(), path, body.clone()).await).filter(|answer| answer.0 != 503) };
-        let (status, answer) = eventually_async(path, ask).await;
-        assert!(status.is_success(), "{path}: {status} {answer}");
-        answer
+    pub(super) fn node(&self, number: usize) -> Caller {
+        Caller::unpooled(&self.nodes[number].url)
     }
 
     pub(super) async fn post(&self, path: &str) -> Value {
-        self.send(0, Method::POST, path, Vec::new()).await["data"].clone()
+        self.node(0).succeed(Method::POST, path, "").await.json()["data"].clone()
     }
 
     pub(super) fn path(&self, rest: &str) -> String {
@@ -151,7 +134,7 @@ impl Site {
     }
 
     pub(super) async fn configure(&self, settings: Value) {
-        self.send(0, Method::PATCH, &self.path("configuration"), settings.to_string().into_bytes()).await;
+        self.node(0).succeed(Method::PATCH, &self.path("configuration"), settings.to_string()).await;
     }
 
     /// Imports samples into the days of these ages. Series 0 has histograms.
@@ -169,7 +152,7 @@ impl Site {
             }
             write_series(&mut body, 0, [("__name__", "m"), ("id", id.as_str())], &chunks.finish());
         }
-        self.send(0, Method::POST, &self.path("api/v1/import/chunks"), body).await;
+        self.node(0).succeed(Method::POST, &self.path("api/v1/import/chunks"), body).await;
     }
 
     pub(super) async fn delete(&mut self, number: u32) {
@@ -182,7 +165,7 @@ impl Site {
     }
 
     pub(super) async fn contents(&self, node: usize) -> Contents {
-        let answer = self.send(node, Method::GET, &self.query_path(), Vec::new()).await;
+        let answer = self.node(node).succeed(Method::GET, &self.query_path(), "").await.json();
         let point = |point: &Value| {
             let value = point[1].get("sum").unwrap_or(&point[1]);
             ((point[0].as_f64().unwrap() * 1000.0).round() as i64, value.as_str().unwrap().parse().unwrap())
@@ -203,14 +186,14 @@ impl Site {
 
     /// Checks that a query of all samples fails, and returns the error.
     pub(super) async fn refusal(&self) -> String {
-        let (status, answer) = self.once(0, Method::GET, &self.query_path(), Vec::new()).await;
+        let (status, answer) = self.node(0).send_once(Method::GET, &self.query_path(), "").await.with_json();
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{answer}");
         answer["error"].to_string()
     }
 
     /// The status of the tier, with the fields of the workspace merged into it.
     pub(super) async fn status(&self) -> Value {
-        let mut status = self.send(0, Method::GET, "/cluster/cold", Vec::new()).await["data"].take();
+        let mut status = self.node(0).succeed(Method::GET, "/cluster/cold", "").await.json()["data"].take();
         let own = status["workspaces"].as_array().unwrap().iter().find(|workspace| workspace["id"] == *self.workspace).cloned();
         status.as_object_mut().unwrap().extend(own.iter().flat_map(|own| own.as_object().unwrap().clone()));
         status
@@ -239,7 +222,7 @@ impl Site {
 
     pub(super) async fn await_warning(&self, text: &str) {
         let ask = || async {
-            let status = self.send(0, Method::GET, "/cluster/status", Vec::new()).await;
+            let status = self.node(0).succeed(Method::GET, "/cluster/status", "").await.json();
             status["data"]["warnings"].to_string().contains(text).then_some(())
         };
         eventually_async(text, ask).await;
@@ -249,8 +232,9 @@ impl Site {
         let mut report = self.post("/cluster/cold/verify").await;
         let (path, last) = (format!("/cluster/cold/verify?startedMs={}", report["startedMs"]), self.nodes.len() - 1);
         if report["isDone"] == false {
-            let ask =
-                || async { Some(self.send(last, Method::POST, &path, Vec::new()).await["data"].take()).filter(|it| it["isDone"] == true) };
+            let ask = || async {
+                Some(self.node(last).succeed(Method::POST, &path, "").await.json()["data"].take()).filter(|it| it["isDone"] == true)
+            };
             report = eventually_async("the verification ends", ask).await;
         }
         assert_eq!(report["verifiedObjects"], report["objects"]);
@@ -262,12 +246,6 @@ impl Site {
         let report = self.verify().await;
         assert_eq!((&report["damaged"], &report["orphans"]), (&json!([]), &json!([])), "{report}");
     }
-}
-
-/// All files below a folder.
-pub(super) fn files(folder: &Path) -> BTreeSet<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.flat_map(|entry| if entry.path().is_dir() { files(&entry.path()) } else { BTreeSet::from([entry.path()]) }).collect()
 }
 
 /// The directories of all day objects in a store.

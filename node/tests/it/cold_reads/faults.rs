@@ -1,13 +1,11 @@
 //! The requests that reads send to the cold store, their limits, and stores that fail.
 
-use super::{DAY_MS, DAY_SAMPLES, DAYS, METRIC, SERIES, Site, responses, send, succeed};
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::eventually;
-use crate::single::metric;
+use super::{ColdNode, DAY_SAMPLES, DAYS, METRIC, SERIES, responses};
+use crate::support::{Caller, DAY_MS, eventually, eventually_async, metric_at, now_ms, series};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-impl Site {
+impl ColdNode {
     fn date(&self, day: i64) -> String {
         model::time::format_time(self.first_ms + day * DAY_MS)[..10].to_owned()
     }
@@ -30,10 +28,10 @@ fn value(body: &Value) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
-    let mut site = Site::start(&["--cold.query-max-bytes=800KiB", "--query.max-concurrency=1"]).await;
+    let mut site = ColdNode::start(&["--cold.query-max-bytes=800KiB", "--query.max-concurrency=1"]).await;
     let group = "arn:aws:logs:us-east-1:000000000000:log-group:cold:*";
     let logging = json!({"destinations": [{"cloudWatchLogs": {"logGroupArn": group}, "filters": {"qspThreshold": 1}}]});
-    succeed(Method::POST, site.url("/workspaces/default/logging/query"), logging.to_string()).await;
+    site.node().succeed(Method::POST, "/workspaces/default/logging/query", logging.to_string()).await;
     site.cool("default").await;
     assert!(site.error(&site.count(""), StatusCode::UNPROCESSABLE_ENTITY).await.contains("more than --cold.query-max-bytes (819200)"));
     assert_eq!(site.take_reads(), (3, 0));
@@ -45,7 +43,7 @@ async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
         let are_waiting = || async { (site.bucket.lock().reads.iter().filter(|name| name.ends_with(".0")).count() >= 3).then_some(()) };
         eventually_async("the requests have arrived", are_waiting).await;
         let (caller, t) = (Caller::new(&site.up), now_ms());
-        assert_eq!(caller.write(0, "/api/v1/write", vec![series(&[("__name__", "live")], &[(t, 7.0)])]).await.0, StatusCode::NO_CONTENT);
+        caller.store(0, vec![series(&[("__name__", "live")], &[(t, 7.0)])]).await;
         assert_eq!(caller.result(0, "live", t).await[0]["value"][1], "7");
         site.bucket.lock().is_hanging = false;
     };
@@ -54,7 +52,7 @@ async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
     assert_eq!(site.take_reads(), (0, 3));
     let total = |field: &str| answers.iter().filter_map(|(_, body)| body["data"]["stats"]["cold"][field].as_u64()).sum::<u64>();
     assert!(total("requests") == 3 && total("bytes") <= 3 * 270_000, "{answers:?}");
-    assert_eq!(metric(site.up.port, "flotilla_cold_read_requests_total{result=\"ok\"}"), Some(6));
+    assert_eq!(metric_at(site.up.port, "flotilla_cold_read_requests_total{result=\"ok\"}"), Some(6));
     let log = site.up.data.join("node-1/query-logs/cold.jsonl");
     eventually("the requests are logged", || std::fs::read_to_string(&log).ok()?.contains("coldRequests").then_some(()));
 
@@ -69,14 +67,14 @@ async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
     std::fs::write(site.cache().join("left-by-a-crash"), "").unwrap();
     site.up.kill(1..=1);
     eventually("the cache is emptied", || (!site.cache().join("left-by-a-crash").exists()).then_some(()));
-    let again = succeed(Method::GET, site.url(&path), "").await;
-    assert_eq!(value(&serde_json::from_slice(&again).unwrap()), DAYS * DAY_SAMPLES);
+    let again = site.node().succeed(Method::GET, &path, "").await;
+    assert_eq!(value(&again.json()), DAYS * DAY_SAMPLES);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_and_names_the_days() {
     let backups = tempfile::tempdir().unwrap();
-    let site = Site::start(&["--query.cache-min-time=0s", &format!("--backup.url=file://{}", backups.path().display())]).await;
+    let site = ColdNode::start(&["--query.cache-min-time=0s", &format!("--backup.url=file://{}", backups.path().display())]).await;
     let (first, last) = (site.first_ms / 1000, (site.first_ms + DAYS * DAY_MS) / 1000);
     let range = format!("/api/v1/query_range?query=sum({METRIC})&start={first}&end={last}&step=3600");
     let expected = site.get(&format!("{range}&nocache=1")).await;
@@ -89,8 +87,8 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
     assert!(error.starts_with(&days) && !error.contains("bucket"), "{error}");
     assert!(site.error(&range, StatusCode::SERVICE_UNAVAILABLE).await.contains("from the cold store"));
     for (path, body) in site.remote_reads() {
-        let (status, text) = send(Method::POST, site.url(&path), body).await;
-        assert!(status == 503 && String::from_utf8_lossy(&text).contains(&days), "{status} {}", String::from_utf8_lossy(&text));
+        let (status, text) = site.node().send_once(Method::POST, &path, body).await.with_text();
+        assert!(status == 503 && text.contains(&days), "{status} {text}");
     }
     let (status, partial) = site.get(&format!("{all}&partial_response=true")).await;
     assert!(status == 200 && partial["warnings"].to_string().contains(&days), "{partial}");
@@ -104,10 +102,10 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
     assert!(site.take_reads().0 <= 3, "no request is repeated");
     let cold_rule = format!("{{record: cold, expr: 'sum(count_over_time({METRIC}[9d]))'}}");
     let group = format!("name: g\ninterval: 1s\nrules: [{cold_rule}, {cold_rule}, {{record: recent, expr: vector(1)}}]");
-    succeed(Method::POST, site.url("/prometheus/config/v1/rules/n"), group).await;
+    site.node().succeed(Method::POST, "/prometheus/config/v1/rules/n", group).await;
     let is_recorded = || async { site.get("/api/v1/query?query=recent").await.1["data"]["result"].get(0).map(drop) };
     eventually_async("a rule behind the cold ones is evaluated", is_recorded).await;
-    succeed(Method::DELETE, site.url("/prometheus/config/v1/rules/n"), "").await;
+    site.node().succeed(Method::DELETE, "/prometheus/config/v1/rules/n", "").await;
     site.bucket.lock().is_hanging = false;
 
     let segment = site.bucket.names(&format!("{}_", site.date(1))).into_iter().find(|name| name.ends_with(".0")).unwrap();
@@ -117,7 +115,7 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
     assert!(error.starts_with(&format!("cannot read {} of shard", site.date(1))) && error.ends_with("missing or damaged"), "{error}");
     assert_eq!(site.get(&site.instant(METRIC)).await.1["data"]["result"].as_array().unwrap().len(), SERIES as usize);
     eventually("the status has the damage", || site.ctl_with_code("cold status", 1)?.to_string().contains("wrong checksum").then_some(()));
-    assert_eq!(metric(site.up.port, "flotilla_damaged_reads_total").unwrap_or(0), 0);
+    assert_eq!(metric_at(site.up.port, "flotilla_damaged_reads_total").unwrap_or(0), 0);
     assert_eq!(site.ctl("backup create --wait"), None);
     assert!(site.ctl("backup status").unwrap().to_string().contains("cannot read the cold object"));
 
@@ -128,7 +126,7 @@ async fn a_store_that_refuses_hangs_or_is_damaged_fails_the_reads_that_need_it_a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_reports_a_new_leader_that_cannot_check_its_objects() {
-    let mut site = Site::start(&[]).await;
+    let mut site = ColdNode::start(&[]).await;
     site.cool("default").await;
     site.bucket.lock().is_hanging = true;
     site.up.kill(1..=1);

@@ -1,9 +1,10 @@
 //! Five nodes lose disks, and every group continues from its best survivor.
 
 use super::recover;
-use crate::cluster::{Caller, eventually_async, now_ms, series};
-use crate::local::{Up, eventually, free_ports, is_alive};
-use crate::members::{Joined, caller, ctl, id_of, wait_placed};
+use crate::support::{
+    Caller, Joined, Up, caller, ctl, eventually, eventually_async, free_ports, id_of, is_alive, key_flag, now_ms, seconds, series,
+    wait_placed,
+};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -23,8 +24,7 @@ impl Five {
     async fn start(dir: &tempfile::TempDir, workspaces: usize, flags: &[&str]) -> Self {
         // Without their own metrics all shards have the same load, so nothing moves by itself. Recorded queries would add groups.
         let own = ["--self-metrics.interval=0", "--cluster.initial-shards=1", "--query.usage-tracking=false"];
-        let mut up = Up::start_with(5, dir, &[flags, &own].concat());
-        up.wait_ready();
+        let up = Up::ready(5, dir, &[flags, &own].concat());
         let (all, written_ms, mut ids) = (Caller::new(&up), now_ms(), Vec::new());
         for _ in 0..workspaces {
             let created = all.client.post(format!("{}/workspaces", all.urls[0])).json(&json!({})).send().await.unwrap();
@@ -93,7 +93,7 @@ async fn write(caller: &Caller, workspace: &str, time_ms: i64) {
 
 /// The number of series at `time_ms`, and the warnings.
 async fn read(caller: &Caller, node: usize, workspace: &str, time_ms: i64) -> (usize, Value) {
-    let (path, time) = (format!("/workspaces/{workspace}/api/v1/query"), format!("{}.{:03}", time_ms / 1000, time_ms % 1000));
+    let (path, time) = (format!("/workspaces/{workspace}/api/v1/query"), seconds(time_ms));
     eventually_async(&format!("{workspace} answers"), || async {
         let (status, body) = caller.get(node, &path, &[("query", "kept"), ("time", &time)]).await;
         (status == StatusCode::OK).then(|| (body["data"]["result"].as_array().unwrap().len(), body["warnings"].clone()))
@@ -162,9 +162,7 @@ async fn c12_ten_workspaces_keep_their_samples_when_two_of_five_disks_are_lost()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c12_two_encrypted_survivors_recover_the_meta_group_and_report_the_shards_without_a_copy() {
     let dir = tempfile::tempdir().unwrap();
-    let key = dir.path().join("key");
-    std::fs::write(&key, "5a".repeat(32)).unwrap();
-    let key = format!("--storage.encryption-key-file={}", key.display());
+    let key = key_flag(&dir);
     let five = Five::start(&dir, 4, &[&key]).await;
     let lost: Vec<u16> = five.workspaces[0].1.iter().copied().collect();
     let survivors: Vec<u16> = (1..=5).filter(|node| !lost.contains(node)).collect();

@@ -1,10 +1,7 @@
 //! Policies, limits, aborted streams, and what the status routes reveal.
 
 use super::*;
-use crate::access::{self, ROOT, World};
-use crate::access_series::caller;
-use crate::cluster::now_ms;
-use crate::single::Single;
+use crate::support::{ROOT, Shared, Single, World, caller_as, eventually_async, http, now_ms};
 use axum::body::Body;
 use axum::http::Request;
 use exchange::frame::{FrameErrorKind, frames};
@@ -24,13 +21,12 @@ async fn refusal(response: Response) -> (u16, String) {
 
 #[tokio::test]
 async fn reads_follow_the_label_policy_and_the_limits_of_the_workspace_and_are_metered() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = access::start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
-    let base = format!("{}/workspaces/{}", world.url, world.workspace("limited").await);
-    let owner = caller(&up, &world.user("owner", &["aps:*"], json!("*")).await).client;
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
+    let base = shared.workspace_url();
+    let owner = caller_as(&shared, &world.user("owner", &["aps:*"], json!("*")).await).client;
     let policy = json!({"StringEquals": {"aps:LabelMatchers": ["{team=\"a\"}", "{team=~\"a|b\"}"]}});
-    let reader = caller(&up, &world.user_on_condition("reader", &["aps:QueryMetrics"], policy).await).client;
+    let reader = caller_as(&shared, &world.user_on_condition("reader", &["aps:QueryMetrics"], policy).await).client;
     let t = now_ms() - 5000;
     let written = ["a", "b", "c"].map(|team| floats(&[("__name__", "m"), ("team", team)], (0..10).map(|n| (t - 9 + n, 1.0))));
     write(&owner, &base, &written).await;
@@ -51,21 +47,21 @@ async fn reads_follow_the_label_policy_and_the_limits_of_the_workspace_and_are_m
         eventually_async("the limits are set", put).await;
     };
     limit(json!({"max_samples_per_query": 29, "max_query_range_ms": 60_000})).await;
-    assert_eq!(refusal(send(&owner, &base, &all, SAMPLES).await).await, (400, "exceeded sample limit (29)".to_owned()));
+    assert_eq!(refusal(begin_read(&owner, &base, &all, SAMPLES).await).await, (400, "exceeded sample limit (29)".to_owned()));
     assert_eq!(read(&owner, &base, &all, STREAMED).await[0].len(), 3, "a stream does not hold its samples in memory");
     let too_long = "the query time range exceeds the limit (query length: 2m, limit: 1m)".to_owned();
-    assert_eq!(refusal(send(&owner, &base, &[query("m", t - 120_000, t)], STREAMED).await).await, (400, too_long));
+    assert_eq!(refusal(begin_read(&owner, &base, &[query("m", t - 120_000, t)], STREAMED).await).await, (400, too_long));
     assert_eq!(federate(&owner, &base, &["m{"], "").await.0, StatusCode::BAD_REQUEST);
     for (body, status) in [(b"not snappy".to_vec(), 400), (vec![0; (1 << 20) + 1], 413)] {
         // The server may close the connection after an oversized body.
         let request = owner.post(format!("{base}/api/v1/read")).header("connection", "close");
         assert_eq!(request.body(body).send().await.unwrap().status().as_u16(), status);
     }
-    check_status(&owner, &base, dir.path().to_str().unwrap()).await;
+    check_status(&owner, &base, shared.data.to_str().unwrap()).await;
 
     limit(json!({"query_rate": 1, "query_burst_size": 1})).await;
     let refused = eventually_async("the rate is exceeded", || async {
-        Some(refusal(send(&owner, &base, &all, STREAMED).await).await).filter(|(status, _)| *status != 200)
+        Some(refusal(begin_read(&owner, &base, &all, STREAMED).await).await).filter(|(status, _)| *status != 200)
     });
     assert_eq!(refused.await, (429, "Rate exceeded".to_owned()));
 }
@@ -109,11 +105,11 @@ async fn large_read(client: &Client, url: &str) -> Vec<Query> {
 #[tokio::test]
 async fn a_cancelled_stream_is_aborted_over_every_http_version_and_streams_leave_slots_for_queries() {
     let node = Single::start(&["--query.max-concurrency=6"]);
-    let (client, url) = (crate::http::client(), node.url.as_str());
+    let (client, url) = (http::client(), node.url.as_str());
     let queries = large_read(&client, url).await;
     let body = request(&queries, STREAMED);
 
-    let http1 = send(&client, url, &queries, STREAMED).await;
+    let http1 = begin_read(&client, url, &queries, STREAMED).await;
     let channel = tonic::transport::Endpoint::from_shared(url.to_owned()).unwrap().connect().await.unwrap();
     let post = Request::post(format!("{url}/api/v1/read")).body(tonic::body::Body::new(Body::from(body.clone()))).unwrap();
     let http2 = channel.clone().oneshot(post).await.unwrap();
@@ -126,7 +122,7 @@ async fn a_cancelled_stream_is_aborted_over_every_http_version_and_streams_leave
 
     // A fourth stream waits, a query does not, and a client that goes away leaves the queue.
     tokio::select! {
-        _ = send(&client, url, &queries, STREAMED) => panic!("the fourth stream did not wait"),
+        _ = begin_read(&client, url, &queries, STREAMED) => panic!("the fourth stream did not wait"),
         () = async {
             active(&client, url, 3, 1).await;
             assert_eq!(data(&client, &format!("{url}/api/v1/query?query=count(noise)")).await["result"][0]["value"][1], "10");
@@ -145,16 +141,16 @@ async fn a_cancelled_stream_is_aborted_over_every_http_version_and_streams_leave
     let start = received.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4;
     assert_eq!(frames(&received[start..]).last().unwrap().unwrap_err().kind, FrameErrorKind::Truncated);
 
-    drop(send(&client, url, &queries, STREAMED).await);
+    drop(begin_read(&client, url, &queries, STREAMED).await);
     active(&client, url, 0, 0).await;
 }
 
 #[tokio::test]
 async fn a_client_that_stops_reading_holds_back_the_stream_until_the_query_timeout_aborts_it() {
     let node = Single::start(&["--query.timeout=6s"]);
-    let (client, url) = (crate::http::client(), node.url.as_str());
+    let (client, url) = (http::client(), node.url.as_str());
     let queries = large_read(&client, url).await;
-    let stalled = send(&client, url, &queries, STREAMED).await;
+    let stalled = begin_read(&client, url, &queries, STREAMED).await;
     assert_eq!(stalled.status(), StatusCode::OK);
     active(&client, url, 0, 0).await;
     assert!(stalled.bytes().await.is_err());

@@ -1,41 +1,16 @@
 //! A real Prometheus reads from Flotilla and federates it. Another one, with the same samples, gives the expected answers.
 
 use super::*;
-use crate::cluster::now_ms;
-use crate::local::free_ports;
-use crate::single::Single;
+use crate::support::peers::Prometheus;
+use crate::support::{Single, eventually_async, http, now_ms};
 use axum::Router;
 use axum::routing::post;
 use bytes::Bytes;
 use serde_json::Value;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use tempfile::TempDir;
 
 const EVERYTHING: &str = "{__name__=~\".+\"}";
 
-/// A Prometheus server, killed at the end of the test.
-pub(crate) struct Prometheus {
-    child: Child,
-    pub(crate) url: String,
-    _dir: TempDir,
-}
-
 impl Prometheus {
-    pub(crate) fn start(config: &str) -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1));
-        std::fs::write(dir.path().join("prometheus.yml"), config).unwrap();
-        let child = Command::new(PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name("prometheus"))
-            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", &format!("--web.listen-address=127.0.0.1:{port}")])
-            .args(["--web.enable-remote-write-receiver", "--enable-feature=native-histograms", "--log.level=warn"])
-            .current_dir(dir.path())
-            .env_clear()
-            .stdin(Stdio::null())
-            .spawn()
-            .unwrap();
-        Self { child, url: format!("http://127.0.0.1:{port}"), _dir: dir }
-    }
-
     /// Returns the sorted series of an instant query, or `None` if the server is not ready.
     async fn query(&self, client: &Client, query: &str, time_ms: i64) -> Option<Vec<String>> {
         let params = [("query", query), ("time", &(time_ms / 1000).to_string())];
@@ -48,24 +23,14 @@ impl Prometheus {
     }
 }
 
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// Starts a proxy that makes read requests ask for samples, since Prometheus always prefers chunks. Returns its URL.
 async fn samples_proxy(url: String) -> String {
     let forward = move |body: Bytes| async move {
         let request = ReadRequest::decode(&snap::raw::Decoder::new().decompress_vec(&body).unwrap()[..]).unwrap();
-        let response = send(&crate::http::client(), &url, &request.queries, SAMPLES).await;
+        let response = begin_read(&http::client(), &url, &request.queries, SAMPLES).await;
         (response.status(), response.headers().clone(), response.bytes().await.unwrap())
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, Router::new().route("/api/v1/read", post(forward))).await });
-    format!("http://{address}")
+    http::serve(Router::new().route("/api/v1/read", post(forward))).await
 }
 
 fn scrape_config(url: &str, protocol: &str) -> String {
@@ -88,7 +53,7 @@ fn scrape_config(url: &str, protocol: &str) -> String {
 #[ignore = "needs FLOTILLA_CLIENTS"]
 async fn prometheus_gets_the_same_results_by_remote_read_and_federation_as_from_its_own_storage() {
     let node = Single::start(&[]);
-    let client = crate::http::client();
+    let client = http::client();
     let t = now_ms() / 1000 * 1000 - 1000;
     let written = varied(&(-131..=0).map(|n| t + n * 1000).collect::<Vec<_>>());
     let oracle = Prometheus::start("");

@@ -1,19 +1,14 @@
 //! Reads that merge shards, generations and workspaces.
 
 use super::*;
-use crate::cluster::now_ms;
-use crate::local::Up;
-use crate::members::Joined;
-use crate::scale::scale;
-use crate::single::Single;
+use crate::support::{Joined, Shared, Up, eventually_async, http, now_ms, scale};
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn c8_reads_are_sorted_and_exact_across_shards_generations_and_workspaces_on_any_node() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--cluster.scale-lead=2s"]);
-    up.wait_ready();
-    let (client, url) = (crate::http::client(), up.urls()[0].clone());
+    let up = Up::ready(1, &dir, &["--cluster.scale-lead=2s"]);
+    let (client, url) = (http::client(), up.urls()[0].clone());
     let from_ms = scale(&url, 3);
     // Two nodes keep a single replica, so the second reads by RPC.
     let other = Joined::start("other", &dir, up.port + 1);
@@ -81,8 +76,8 @@ async fn several_workspaces(client: &Client, url: &str, other_url: &str) {
 #[tokio::test]
 async fn a_series_larger_than_any_page_is_streamed_whole_and_in_order() {
     const BUCKETS: usize = 2000;
-    let node = Single::start(&[]);
-    let (client, t) = (crate::http::client(), now_ms());
+    let shared = Shared::node().await;
+    let (client, t) = (shared.caller.client.clone(), now_ms());
     // 2,400 histograms of 16 KB each exceed the largest page.
     let times: Vec<i64> = (t - 2400..t).collect();
     let wide = |timestamp: &i64| Histogram {
@@ -96,9 +91,9 @@ async fn a_series_larger_than_any_page_is_streamed_whole_and_in_order() {
     let small = |name| floats(&[("__name__", name)], [(t, 1.0)]);
     for times in times.chunks(400) {
         let large = TimeSeries { histograms: times.iter().map(wide).collect(), ..floats(&[("__name__", "b")], []) };
-        write(&client, &node.url, &[small("a"), large, small("c")]).await;
+        write(&client, shared.caller.url(), &[small("a"), large, small("c")]).await;
     }
-    let body = send(&client, &node.url, &[query(".+", 0, t)], STREAMED).await.bytes().await.unwrap();
+    let body = begin_read(&client, shared.caller.url(), &[query(".+", 0, t)], STREAMED).await.bytes().await.unwrap();
     let (mut names, mut next_ms) = (Vec::new(), times[0]);
     for series in exchange::frame::frames(&body).flat_map(|frame| frame.unwrap().series()).map(Result::unwrap) {
         names.push(series.labels[0].1);

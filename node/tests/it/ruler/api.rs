@@ -1,12 +1,10 @@
 //! The status API, the configuration API, `flotilla ctl rules`, and who may use them.
 
 use super::Cluster;
-use crate::access::{self, Who, World};
-use crate::access_series::caller;
+use crate::support::{Shared, Who, World, caller_as, flotilla};
 use futures::future::join_all;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::process::Command;
 
 const RULES: &str = "
 groups:
@@ -59,13 +57,13 @@ async fn check_filters(cluster: &Cluster) {
     for query in
         ["type=x", "group_limit=0", "group_limit=x", "group_next_token=a", "group_limit=1&group_next_token=a", "match[]=(", "state=x"]
     {
-        assert_eq!(cluster.send(Method::GET, &format!("/api/v1/rules?{query}"), "").await.0, StatusCode::BAD_REQUEST, "{query}");
+        assert_eq!(cluster.send(Method::GET, &format!("/api/v1/rules?{query}"), "").await.status, StatusCode::BAD_REQUEST, "{query}");
     }
 }
 
 async fn check_configuration(cluster: &Cluster) {
     let root = "/prometheus/config/v1/rules";
-    let send = async |method: Method, path: &str, body: &str| cluster.send(method, &format!("{root}{path}"), body).await;
+    let send = async |method: Method, path: &str, body: &str| cluster.send(method, &format!("{root}{path}"), body).await.with_text();
     let group = |name: &str| json!({"name": name, "interval": "1h", "rules": [{"alert": "A", "expr": "up\n== 0", "labels": {"a": "007"}}]});
     assert_eq!(cluster.data("/api/v1/status/buildinfo").await["features"]["ruler_config_api"], "true");
     let (status, body) = send(Method::GET, "/test/test", "").await;
@@ -82,7 +80,7 @@ async fn check_configuration(cluster: &Cluster) {
     assert!(status == StatusCode::BAD_REQUEST && body.contains("line 4") && body.contains("parse error"), "{body}");
     assert_eq!(send(Method::DELETE, "/team%20a/g%2F3", "").await.0, StatusCode::ACCEPTED);
     assert_eq!(send(Method::DELETE, "/team%20a/g%2F3", "").await.0, StatusCode::NOT_FOUND);
-    assert_eq!(cluster.send(Method::PUT, "/workspaces/default/limits", r#"{"max_rule_groups": 10}"#).await.0, StatusCode::OK);
+    assert_eq!(cluster.send(Method::PUT, "/workspaces/default/limits", r#"{"max_rule_groups": 10}"#).await.status, StatusCode::OK);
     let (status, body) = send(Method::POST, "/team%20a", &bodies[3]).await;
     assert!(status == StatusCode::BAD_REQUEST && body.contains("rule groups limit (limit: 10 actual: 11)"), "{body}");
     assert_eq!(send(Method::DELETE, "/team%20a", "").await.0, StatusCode::ACCEPTED);
@@ -103,7 +101,7 @@ fn check_commands(cluster: &Cluster) {
     cluster.ctl(&["delete", "more", "g"]).unwrap();
     assert!(cluster.ctl(&["delete", "more"]).unwrap_err().contains("does not exist"));
 
-    let mut up = Command::new(env!("CARGO_BIN_EXE_flotilla"));
+    let mut up = flotilla();
     let output = up.current_dir(cluster.dir.path()).args(["up", "--config.check", "--rules", "manifest.yaml"]).output().unwrap();
     assert!(output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains("manifest.yaml: "), "{output:?}");
 }
@@ -118,16 +116,15 @@ async fn rules_are_listed_filtered_and_edited() {
 
 #[tokio::test]
 async fn a_principal_with_a_label_policy_can_neither_define_rules_nor_read_alerts() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = access::start(1, &dir);
-    let world = World { client: crate::http::client(), url: up.urls()[0].clone() };
+    let shared = Shared::node_with_auth().await;
+    let world = World::shared(&shared);
     let of_rules = json!({"Effect": "Allow", "Resource": "*", "Action": ["aps:List*", "aps:*RulerConfig", "aps:*RuleGroupsNamespace"]});
     let restricted = |action: &str, key: &str| json!({"Effect": "Allow", "Resource": "*", "Action": action, "Condition": {"StringEquals": {key: "{team=\"a\"}"}}});
     let deployer = world.user_with("deployer", json!([of_rules])).await;
     let reader = world.user_with("reader", json!([of_rules, restricted("aps:QueryMetrics", "aps:LabelMatchers")])).await;
     let writer = world.user_with("writer", json!([of_rules, restricted("aps:RemoteWrite", "aps:RequiredLabels")])).await;
     let is_denied = async |who: &Who, method: &Method, path: &str| {
-        let request = caller(&up, who).client.request(method.clone(), format!("{}/workspaces/default/{path}", world.url));
+        let request = caller_as(&shared, who).client.request(method.clone(), format!("{}/{path}", shared.workspace_url()));
         request.send().await.unwrap().status() == StatusCode::FORBIDDEN
     };
     for (method, path, expected) in [

@@ -2,8 +2,7 @@
 
 use super::Cluster;
 use super::evaluation::write_histogram;
-use crate::cluster::{now_ms, series};
-use reqwest::StatusCode;
+use crate::support::{now_ms, series};
 use serde_json::Value;
 
 const RULES: &str = "
@@ -31,7 +30,7 @@ async fn a_backfill_writes_what_the_group_would_have_written() {
     // The input ends after 20 s, and with the second batch.
     let start_ms = now_ms() / 1000 * 1000 - 400_000;
     let input = series(&[("__name__", "input")], &[(start_ms, 1.0), (start_ms + 20_000, model::sample::stale_nan())]);
-    assert_eq!(cluster.caller.write(0, "/api/v1/write", vec![input]).await.0, StatusCode::NO_CONTENT);
+    cluster.caller.store(0, vec![input]).await;
     write_histogram(&cluster, start_ms).await;
     let time = |after_ms: i64| model::time::format_time(start_ms + after_ms);
     let backfill =

@@ -1,13 +1,12 @@
 //! Rules beside a real Prometheus, and with boto3 and a real Alertmanager.
 
-use crate::amp::run;
-use crate::local::{Up, free_ports};
+use crate::support::peers::run_script;
+use crate::support::{Up, free_ports};
 
 fn run_on_one_node(script: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0", "--rules.alert.resend-delay=1s"]);
-    up.wait_ready();
-    run(script, &up, &[("AWS_ACCESS_KEY_ID", "AK"), ("AWS_SECRET_ACCESS_KEY", "SK"), ("PORT", &free_ports(2).to_string())]);
+    let up = Up::ready(1, &dir, &["--self-metrics.interval=0", "--rules.alert.resend-delay=1s"]);
+    run_script(script, &up, &[("AWS_ACCESS_KEY_ID", "AK"), ("AWS_SECRET_ACCESS_KEY", "SK"), ("PORT", &free_ports(2).to_string())]);
 }
 
 #[test]

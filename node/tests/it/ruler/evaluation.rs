@@ -1,10 +1,9 @@
 //! What rules write and which alerts they have.
 
 use super::Cluster;
-use crate::cluster::{eventually_async, now_ms, series};
+use crate::support::{eventually_async, now_ms, remote_write, send, series};
 use crate::wire::{Request1, Series1, whole_histogram};
 use model::time::parse_time;
-use prost::Message;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -41,20 +40,18 @@ groups:
 
 async fn write_input(cluster: &Cluster, instance: &str, value: f64) {
     let input = series(&[("__name__", "input"), ("instance", instance)], &[(now_ms(), value)]);
-    assert_eq!(cluster.caller.write(0, "/api/v1/write", vec![input]).await.0, StatusCode::NO_CONTENT);
+    cluster.caller.store(0, vec![input]).await;
 }
 
 pub(super) async fn write_histogram(cluster: &Cluster, time_ms: i64) {
     let labels = series(&[("__name__", "h")], &[]).labels;
     let timeseries = vec![Series1 { labels, histograms: vec![whole_histogram(time_ms, 4)], ..Series1::default() }];
-    let body = snap::raw::Encoder::new().compress_vec(&Request1 { timeseries, metadata: Vec::new() }.encode_to_vec()).unwrap();
-    let request = cluster.caller.client.post(format!("{}/api/v1/write", cluster.caller.urls[0])).header("content-encoding", "snappy");
-    assert!(request.header("content-type", "application/x-protobuf").body(body).send().await.unwrap().status().is_success());
+    send(remote_write(cluster.request(0, Method::POST, "/api/v1/write"), &Request1 { timeseries, metadata: Vec::new() })).await.success();
 }
 
 /// Returns the alerts that the workspace's Alertmanager has.
 async fn routed_alerts(cluster: &Cluster) -> Value {
-    serde_json::from_str(&cluster.send(Method::GET, "/alertmanager/api/v2/alerts", "").await.1).unwrap()
+    cluster.send(Method::GET, "/alertmanager/api/v2/alerts", "").await.json()
 }
 
 async fn check_recording(cluster: &Cluster) {
@@ -113,7 +110,7 @@ async fn rules_record_series_and_fire_alerts_and_their_series_end_with_them() {
     let config = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&config, "route: {receiver: team}\nreceivers: [{name: team}]").unwrap();
     let cluster = Cluster::start(1, RULES, &["--alertmanager-config", config.path().to_str().unwrap()]);
-    let (status, body) = cluster.send(Method::PUT, "/config/v1/rule-settings", "global: {external_labels: {site: eu}}").await;
+    let (status, body) = cluster.send(Method::PUT, "/config/v1/rule-settings", "global: {external_labels: {site: eu}}").await.with_text();
     assert_eq!(status, StatusCode::ACCEPTED, "{body}");
     write_input(&cluster, "b", 1.0).await;
     write_input(&cluster, "a", 7.0).await;
@@ -143,11 +140,11 @@ async fn rules_record_series_and_fire_alerts_and_their_series_end_with_them() {
 async fn rules_obey_the_limits_of_their_workspace_and_large_changes_are_committed() {
     let cluster = Cluster::start(1, "groups: []", &[]);
     let many = (0..2500).map(|n| series(&[("__name__", "many"), ("n", &n.to_string())], &[(now_ms() - 60_000, 1.0)])).collect();
-    assert_eq!(cluster.caller.write(0, "/api/v1/write", many).await.0, StatusCode::NO_CONTENT);
+    cluster.caller.store(0, many).await;
     let limits = json!({"max_label_value_length": 20, "max_query_range_ms": 3_600_000, "max_series_per_metric": 100_000}).to_string();
-    assert_eq!(cluster.send(Method::PUT, "/workspaces/default/limits", &limits).await.0, StatusCode::OK);
+    assert_eq!(cluster.send(Method::PUT, "/workspaces/default/limits", &limits).await.status, StatusCode::OK);
     let offset = json!({"ruleQueryOffsetInSeconds": 30}).to_string();
-    assert_eq!(cluster.send(Method::PATCH, "/workspaces/default/configuration", &offset).await.0, StatusCode::ACCEPTED);
+    assert_eq!(cluster.send(Method::PATCH, "/workspaces/default/configuration", &offset).await.status, StatusCode::ACCEPTED);
     let (long, summary) = ("x".repeat(21), "x".repeat(2000));
     let rules = format!(
         "groups:
@@ -174,7 +171,7 @@ async fn rules_obey_the_limits_of_their_workspace_and_large_changes_are_committe
     assert_eq!(cluster.rule("Many", "state", "firing").await["alerts"].as_array().unwrap().len(), 2500);
     assert_eq!(cluster.query("count(ALERTS)").await[0]["value"][1], "2500");
 
-    let metrics = cluster.send(Method::GET, "/metrics", "").await.1;
+    let metrics = cluster.send(Method::GET, "/metrics", "").await.text();
     let value = |name: &str| metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok()).unwrap();
     assert!(value("prometheus_rule_evaluation_failures_total{workspace=\"default\"}") >= 2.0);
     assert!(value("flotilla_ingest_samples_total{workspace=\"default\"}") > 7500.0);

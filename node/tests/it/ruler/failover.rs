@@ -1,7 +1,7 @@
 //! Rules through the loss of the node that schedules them.
 
 use super::Cluster;
-use crate::cluster::{eventually_async, now_ms};
+use crate::support::{eventually_async, now_ms};
 use model::time::parse_time;
 
 const GROUPS: usize = 4;

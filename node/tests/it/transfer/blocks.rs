@@ -1,7 +1,7 @@
 //! Directories of blocks as a source.
 
 use super::*;
-use crate::single::Single;
+use crate::support::{HOUR_MS, MINUTE_MS, Shared};
 use serde_json::json;
 
 fn named(name: &str) -> Labels {
@@ -20,10 +20,10 @@ fn write_thanos_block(parent: &Path, name: &str, times: &[i64], thanos: Value) -
     block
 }
 
-#[test]
-fn blocks_of_prometheus_thanos_and_mimir_are_imported() {
-    let node = Single::start(&[]);
-    let tool = Tool::new(&node.url);
+#[tokio::test]
+async fn blocks_of_prometheus_thanos_and_mimir_are_imported() {
+    let shared = Shared::node().await;
+    let tool = Tool::of(&shared);
     data_directory_with_overlap_expired_blocks_and_a_wal(&tool);
     thanos_bucket_with_ha_replicas(&tool);
     mimir_bucket_with_two_tenants(&tool);

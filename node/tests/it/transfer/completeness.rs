@@ -1,7 +1,7 @@
 //! An import mixes no series, and exits with 0 only if it has left nothing behind.
 
 use super::*;
-use crate::single::Single;
+use crate::support::{MINUTE_MS, Shared, http};
 use model::time::format_time;
 use serde_json::json;
 
@@ -53,10 +53,10 @@ fn stored(tool: &Tool, metric: &str) -> Vec<String> {
     counts.into_iter().map(|(labels, count)| format!("{} {count}", short(labels))).collect()
 }
 
-#[test]
-fn series_stay_apart_and_what_is_left_behind_is_named() {
-    let node = Single::start(&[]);
-    let tool = Tool::new(&node.url);
+#[tokio::test]
+async fn series_stay_apart_and_what_is_left_behind_is_named() {
+    let shared = Shared::node().await;
+    let tool = Tool::of(&shared);
     replica_labels_count_on_series(&tool, own_block);
     series_labels_that_collide_with_external_labels_stay(&tool, own_block);
     skipped_blocks_are_named_unless_others_cover_them(&tool, own_block);
@@ -66,8 +66,8 @@ fn series_stay_apart_and_what_is_left_behind_is_named() {
 
 #[tokio::test]
 async fn the_replicas_of_an_ha_pair_are_never_interleaved() {
-    let node = Single::start(&[]);
-    let (tool, t) = (Tool::new(&node.url), midnight(3));
+    let shared = Shared::node().await;
+    let (tool, t) = (Tool::of(&shared), midnight(3));
     let of = |metric: &str, replica: &str, start_ms| lines(&format!(r#"{metric}{{cluster="c",__replica__="{replica}"}}"#), start_ms, 0..2);
     let pair = |metric: &str| [of(metric, "a", t), of(metric, "b", t + 9000)].concat();
     fs::write(tool.path("file"), [lines("before", t, 0..2), pair("file"), lines("later", t, 0..2)].concat() + "# EOF\n").unwrap();
@@ -84,7 +84,7 @@ async fn the_replicas_of_an_ha_pair_are_never_interleaved() {
         format!("{}\n", json!({"metric": metric, "values": [1, 2], "timestamps": [start_ms, start_ms + MINUTE_MS]}))
     };
     for (body, deduplicated) in [([line("a", t), line("b", t + 9000)].concat(), "2"), (line("b", t + 9000), "2"), (line("a", t), "0")] {
-        let response = crate::http::client().post(format!("{}/api/v1/import", node.url)).body(body).send().await.unwrap();
+        let response = http::client().post(format!("{}/api/v1/import", shared.workspace_url())).body(body).send().await.unwrap();
         assert_eq!(
             (response.status().as_u16(), response.headers()["x-flotilla-samples-deduplicated"].to_str().unwrap()),
             (204, deduplicated)
@@ -98,10 +98,10 @@ async fn the_replicas_of_an_ha_pair_are_never_interleaved() {
     assert_eq!(tool.import(&["lone"]).expect(0, &["keep the label __replica__"]).counts(), [4, 0, 0]);
 }
 
-#[test]
-fn tenants_and_servers_stay_apart_and_unused_replica_labels_are_named() {
-    let node = Single::start(&[]);
-    let (tool, t) = (Tool::new(&node.url), midnight(3));
+#[tokio::test]
+async fn tenants_and_servers_stay_apart_and_unused_replica_labels_are_named() {
+    let shared = Shared::node().await;
+    let (tool, t) = (Tool::of(&shared), midnight(3));
     let block = |directory: &str, series: &[&str], labels: Value, resolution| {
         let text: String = series.iter().map(|series| lines(series, t, 0..3)).collect();
         thanos(own_block(&tool, directory, &text), labels, resolution);
@@ -132,11 +132,11 @@ fn tenants_and_servers_stay_apart_and_unused_replica_labels_are_named() {
     assert!(!run.stderr.contains("warning"), "{run:#?}");
 }
 
-#[test]
+#[tokio::test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
-fn the_same_holds_for_blocks_of_promtool() {
-    let node = Single::start(&[]);
-    let tool = Tool::new(&node.url);
+async fn the_same_holds_for_blocks_of_promtool() {
+    let shared = Shared::node().await;
+    let tool = Tool::of(&shared);
     replica_labels_count_on_series(&tool, promtool_block);
     series_labels_that_collide_with_external_labels_stay(&tool, promtool_block);
     skipped_blocks_are_named_unless_others_cover_them(&tool, promtool_block);

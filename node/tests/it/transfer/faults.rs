@@ -1,9 +1,7 @@
 //! Interrupted imports and broken streams.
 
 use super::*;
-use crate::cluster::{Caller, eventually_async};
-use crate::local::Up;
-use crate::single::Single;
+use crate::support::{Caller, Single, Up, agreed_digest, eventually_async, http};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::DefaultBodyLimit;
@@ -18,22 +16,21 @@ use std::time::Duration;
 /// Forwards requests to `target`. It withholds the response to the second accepted import request, and counts those requests.
 async fn stalling_proxy(target: String, accepted: Arc<AtomicU64>) -> String {
     let forward = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| async move {
-        let response = crate::http::client().request(method, format!("{target}{uri}")).headers(headers).body(body).send().await.unwrap();
+        let response = http::client().request(method, format!("{target}{uri}")).headers(headers).body(body).send().await.unwrap();
         let status = response.status();
         if status == StatusCode::OK && uri.path().ends_with("/chunks") && accepted.fetch_add(1, Ordering::SeqCst) == 1 {
             std::future::pending::<()>().await;
         }
         (status, response.bytes().await.unwrap())
     };
-    serve(Router::new().fallback(forward).layer(DefaultBodyLimit::disable())).await
+    http::serve(Router::new().fallback(forward).layer(DefaultBodyLimit::disable())).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn import_resumes_after_the_tool_and_a_leader_are_killed() {
     const SERIES: u64 = 500;
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--self-metrics.interval=0s"]);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &["--self-metrics.interval=0s"]);
     let caller = Caller::new(&up);
     let led_shard = || async {
         let (_, shards) = caller.get(0, "/cluster/shards", &[]).await;
@@ -64,14 +61,7 @@ async fn import_resumes_after_the_tool_and_a_leader_are_killed() {
     up.wait_back(leader..=leader);
     assert_eq!(tool.import(&["blocks"]).expect(0, &[]).counts(), [0, 3 * SERIES, 0]);
     assert!(Tool::new(&follower).stored("m") == read_blocks(&tool.path("blocks")));
-    let digests = || async {
-        let path = format!("/cluster/shards/{shard}/digest");
-        let all = futures::future::join_all((0..3).map(|node| caller.get(node, &path, &[]))).await;
-        let field = |name: &str| all.iter().map(|(_, body)| body["data"][name].clone()).collect::<Vec<_>>();
-        field("applied").iter().all(|applied| applied.is_u64() && *applied == field("applied")[0]).then(|| field("digest"))
-    };
-    let digests = eventually_async("the replicas have applied the same entries", digests).await;
-    assert!(digests.iter().all(|digest| !digest.is_null() && *digest == digests[0]), "{digests:?}");
+    agreed_digest(&caller, shard).await;
 }
 
 /// Serves two series by remote read, under a path that says how each response ends.
@@ -96,7 +86,7 @@ async fn source(time_ms: i64) -> String {
             Body::from_stream(body.chain(reset)),
         )
     };
-    serve(Router::new().route("/{mode}/api/v1/read", post(read))).await
+    http::serve(Router::new().route("/{mode}/api/v1/read", post(read))).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

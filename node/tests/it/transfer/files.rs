@@ -1,17 +1,17 @@
 //! Text files as a source and as the output of an export.
 
 use super::*;
-use crate::single::Single;
+use crate::support::{DAY_MS, Shared};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use model::sample::stale_nan;
 use serde_json::json;
 use std::io::Write;
 
-#[test]
-fn text_files_are_imported_and_exported() {
-    let node = Single::start(&[]);
-    let tool = Tool::new(&node.url);
+#[tokio::test]
+async fn text_files_are_imported_and_exported() {
+    let shared = Shared::node().await;
+    let tool = Tool::of(&shared);
     files_as_people_save_them(&tool);
     problems_are_named(&tool);
     exports_report_what_they_cannot_hold(&tool);
@@ -65,7 +65,9 @@ fn problems_are_named(tool: &Tool) {
     fs::write(tool.path("archive"), b"PK\x03\x04\0\0").unwrap();
     tool.import(&["archive"]).expect(1, &["archive: the file is neither text nor"]);
     tool.import(&["absent"]).expect(1, &["absent: No such file"]);
-    tool.import(&["input", "--workspace=absent"]).expect(1, &["/workspaces/absent/api/v1/import/status: 404"]);
+    Tool::new(&tool.url)
+        .import(&[tool.path("input").to_str().unwrap(), "--workspace=absent"])
+        .expect(1, &["/workspaces/absent/api/v1/import/status: 404"]);
 }
 
 fn exports_report_what_they_cannot_hold(tool: &Tool) {

@@ -1,7 +1,7 @@
 //! Input that is cut off, or that reaches the reader of another format.
 
 use super::*;
-use crate::single::Single;
+use crate::support::{Shared, compress, http, now_ms};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use prost::Message;
@@ -26,18 +26,18 @@ fn import(tool: &Tool, content: impl AsRef<[u8]>, args: &[&str]) -> Run {
 
 #[tokio::test]
 async fn cuts_and_other_formats_are_named() {
-    let node = Single::start(&[]);
-    let tool = Tool::new(&node.url);
+    let shared = Shared::node().await;
+    let tool = Tool::of(&shared);
     cut_files_store_no_wrong_sample(&tool);
     files_of_other_formats_are_named(&tool);
-    routes_name_other_formats(&node.url).await;
+    routes_name_other_formats(&shared.workspace_url()).await;
     assert_eq!(tool.stored("{__name__='wrong'}"), Content::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_sources_and_units_are_named() {
-    let node = Single::start(&[]);
-    let (tool, t) = (Tool::new(&node.url), midnight(2));
+    let shared = Shared::node().await;
+    let (tool, t) = (Tool::of(&shared), midnight(2));
     let run = import(&tool, format!("c 1 {}\nc 1 {}\n", t / 1000, t / 100_000), &[]).expect(3, &["timestamps may be cut off"]);
     assert!(!run.stderr.contains("--format"), "{run:#?}");
     import(&tool, format!("c 1 {t}\n"), &["--format=openmetrics"]).expect(3, &["use --format prometheus"]);
@@ -47,7 +47,7 @@ async fn wrong_sources_and_units_are_named() {
 
     let refuse =
         || async { (axum::http::StatusCode::BAD_REQUEST, r#"requestURI: /api/v1/read; unsupported path requested: "/api/v1/read""#) };
-    let url = serve(axum::Router::new().fallback(refuse)).await;
+    let url = http::serve(axum::Router::new().fallback(refuse)).await;
     tool.import(&[url.as_str()]).expect(1, &["looks like VictoriaMetrics"]);
     tool.import(&[url.trim_start_matches("http://")]).expect(1, &[&format!("write {url}")]);
     let block = write_block(&tool.path("blocks"), &[(Labels::from_pairs([("__name__", "b")]), floats([t]))]);
@@ -111,7 +111,7 @@ fn files_of_other_formats_are_named(tool: &Tool) {
 }
 
 async fn routes_name_other_formats(url: &str) {
-    let (t, snappy) = (now_ms(), |bytes: &[u8]| snap::raw::Encoder::new().compress_vec(bytes).unwrap());
+    let t = now_ms();
     let labels = vec![Label { name: "__name__".into(), value: "wrong".into() }];
     let series = TimeSeries { labels, samples: vec![proto::prometheus::Sample { value: 1.0, timestamp: t }], exemplars: vec![] };
     let write = WriteRequest { timeseries: vec![series], metadata: vec![] }.encode_to_vec();
@@ -127,9 +127,9 @@ async fn routes_name_other_formats(url: &str) {
         ("write", protobuf, otlp, 400, "OTLP in protobuf: post it to api/v1/otlp/v1/metrics"),
         ("write", "application/json", br#"{"resourceMetrics":[]}"#, 415, "OTLP in JSON"),
         ("write", protobuf, &write, 400, "an uncompressed remote write request"),
-        ("write", protobuf, &snappy(write_2), 400, "a remote write 2.0 request"),
-        ("write", version_2, &snappy(&write), 400, "a remote write 1.0 request"),
-        ("otlp/v1/metrics", protobuf, &snappy(&write), 400, "post it to api/v1/write"),
+        ("write", protobuf, &compress(write_2), 400, "a remote write 2.0 request"),
+        ("write", version_2, &compress(&write), 400, "a remote write 1.0 request"),
+        ("otlp/v1/metrics", protobuf, &compress(&write), 400, "post it to api/v1/write"),
         ("otlp/v1/metrics", protobuf, b"\x28\xb5\x2f\xfd\x24", 400, "send it with Content-Encoding: zstd"),
         ("otlp/v1/metrics", "text/plain", text, 415, "OpenMetrics text"),
         ("otlp/v1/metrics", "application/json", &json, 400, "post it to api/v1/import"),
@@ -141,7 +141,7 @@ async fn routes_name_other_formats(url: &str) {
         ("import/chunks", "", &json, 400, "JSON lines: post it to api/v1/import"),
     ];
     for (path, content_type, body, status, message) in cases {
-        let request = crate::http::client().post(format!("{url}/api/v1/{path}")).header("content-type", content_type);
+        let request = http::client().post(format!("{url}/api/v1/{path}")).header("content-type", content_type);
         let response = request.body(body.to_vec()).send().await.unwrap();
         let (found, text) = (response.status().as_u16(), response.text().await.unwrap());
         assert!(found == status && text.contains(message), "{path}, {message}: {found} {text}");

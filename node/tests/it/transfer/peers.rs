@@ -1,18 +1,15 @@
 //! Round trips with promtool, Prometheus and VictoriaMetrics.
 
 use super::*;
-use crate::cluster::eventually_async;
-use crate::local::free_ports;
-use crate::single::Single;
+use crate::support::{HOUR_MS, MINUTE_MS, Server, Shared, Single, compress, eventually_async, free_ports, http, now_ms};
 use model::sample::stale_nan;
 use prost::Message;
 use proto::remote_read::histogram::{Count, ZeroCount};
 use proto::remote_read::{BucketSpan, Histogram, Label, QueryResult, TimeSeries};
 use std::fmt::Write;
-use std::process::Child;
 
 fn program(name: &str, tool: &Tool) -> Command {
-    let mut command = Command::new(PathBuf::from(std::env::var("FLOTILLA_CLIENTS").unwrap()).with_file_name(name));
+    let mut command = Command::new(crate::support::peers::program(name));
     command.current_dir(&tool.dir).env_clear().stdin(Stdio::null());
     command
 }
@@ -31,31 +28,24 @@ fn dump(tool: &Tool, directory: &str) -> String {
 
 /// A server that is killed at the end of the test.
 struct Peer {
-    child: Child,
+    _server: Server,
     url: String,
 }
 
 impl Peer {
     async fn start(command: &mut Command, address_flag: &str) -> Self {
         let address = format!("127.0.0.1:{}", free_ports(1));
-        let peer = Self { child: command.arg(format!("{address_flag}={address}")).spawn().unwrap(), url: format!("http://{address}") };
-        let is_ready = || async { crate::http::client().get(format!("{}/-/ready", peer.url)).send().await.ok()?.error_for_status().ok() };
+        let peer = Self { _server: Server::spawn(command.arg(format!("{address_flag}={address}"))), url: format!("http://{address}") };
+        let is_ready = || async { http::client().get(format!("{}/-/ready", peer.url)).send().await.ok()?.error_for_status().ok() };
         eventually_async("the server is ready", is_ready).await;
         peer
     }
 
     async fn post(&self, path: &str, body: Vec<u8>) -> String {
-        let response = crate::http::client().post(format!("{}{path}", self.url)).body(body).send().await.unwrap();
+        let response = http::client().post(format!("{}{path}", self.url)).body(body).send().await.unwrap();
         let (status, text) = (response.status(), response.text().await.unwrap());
         assert!(status.is_success(), "{path}: {status} {text}");
         text
-    }
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -77,8 +67,8 @@ fn open_metrics() -> String {
 #[tokio::test]
 #[ignore = "needs FLOTILLA_CLIENTS"]
 async fn blocks_and_text_survive_round_trips_with_promtool_and_victoriametrics() {
-    let node = Single::start(&[]);
-    let tool = Tool::new(&node.url);
+    let shared = Shared::node().await;
+    let tool = Tool::of(&shared);
     fs::write(tool.path("in.om"), open_metrics()).unwrap();
     promtool(&tool, &["create-blocks-from", "openmetrics", "in.om", "in"]);
     assert_eq!(tool.import(&["in"]).expect(0, &["3 blocks"]).counts(), [2400, 0, 0]);
@@ -161,7 +151,7 @@ fn write_request(start_ms: i64) -> Vec<u8> {
     let floats = TimeSeries { samples: steps().map(sample).collect(), ..series("f") };
     let timeseries = vec![floats, histograms("counter", &counter), histograms("gauge", &gauge), histograms("custom", &custom)];
     // A `WriteRequest` has the same encoding.
-    snap::raw::Encoder::new().compress_vec(&QueryResult { timeseries }.encode_to_vec()).unwrap()
+    compress(&QueryResult { timeseries }.encode_to_vec())
 }
 
 #[tokio::test]

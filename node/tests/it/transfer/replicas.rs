@@ -2,9 +2,7 @@
 
 use super::completeness::{own_block, thanos};
 use super::*;
-use crate::cluster::{Caller, series};
-use crate::local::Up;
-use crate::single::Single;
+use crate::support::{Caller, MINUTE_MS, Shared, Up, now_ms, series};
 use serde_json::json;
 
 fn minutes(start_ms: i64, minutes: impl IntoIterator<Item = i64>) -> Vec<i64> {
@@ -39,8 +37,7 @@ async fn post(caller: &Caller, node: usize, (metric, replica): (&str, &str), tim
 #[tokio::test]
 async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() {
     let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &["--self-metrics.interval=0s"]);
-    up.wait_ready();
+    let mut up = Up::ready(3, &dir, &["--self-metrics.interval=0s"]);
     let (caller, t) = (Caller::new(&up), midnight(3));
     let tools: Vec<Tool> = caller.urls.iter().map(|url| Tool::new(url)).collect();
     // Both cross midnight, and the first is down for ten minutes.
@@ -111,12 +108,10 @@ async fn replicas_from_separate_commands_and_nodes_fill_only_each_others_gaps() 
     }
 }
 
-#[test]
-fn samples_without_a_replica_never_hide_those_of_a_named_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0s"]);
-    up.wait_ready();
-    let (tool, t) = (Tool::new(&up.urls()[0]), midnight(3));
+#[tokio::test]
+async fn samples_without_a_replica_never_hide_those_of_a_named_one() {
+    let shared = Shared::node().await;
+    let (tool, t) = (Tool::of(&shared), midnight(3));
     let all = minutes(t, 0..20);
 
     // The first half comes without a name, so the second may be of the same server or of another.
@@ -169,10 +164,10 @@ fn samples_without_a_replica_never_hide_those_of_a_named_one() {
     assert_eq!(import(&tool, &["before", "after"]), [40, 0, 0]);
 }
 
-#[test]
-fn copies_of_one_server_complete_each_other() {
-    let node = Single::start(&[]);
-    let (tool, all) = (Tool::new(&node.url), minutes(midnight(3), 0..120));
+#[tokio::test]
+async fn copies_of_one_server_complete_each_other() {
+    let shared = Shared::node().await;
+    let (tool, all) = (Tool::of(&shared), minutes(midnight(3), 0..120));
     // The first copy lacks every second sample for a while. The second has all samples, or only that stretch and a few more.
     let is_missed = |index: &usize| (40..80).contains(index) && index % 2 == 1;
     let pick = |is_picked: &dyn Fn(&usize) -> bool| (0..120).filter(is_picked).map(|index| all[index]).collect::<Vec<_>>();
@@ -201,10 +196,9 @@ fn copies_of_one_server_complete_each_other() {
 
 #[tokio::test]
 async fn posted_samples_that_yield_to_an_unknown_replica_are_an_error() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(1, &dir, &["--self-metrics.interval=0s"]);
-    up.wait_ready();
-    let (caller, t) = (Caller::new(&up), midnight(3));
+    let shared = Shared::node().await;
+    let caller = &shared.caller;
+    let t = midnight(3);
     for (query, from_ms, value, status) in [("", t, 1, 204), ("", t, 2, 204), ("?ha_replica_name=a", t + 30_000, 1, 400)] {
         let line = json!({"metric": {"__name__": "m"}, "values": vec![value; 10], "timestamps": minutes(from_ms, 0..10)});
         let response = caller.client.post(format!("{}/api/v1/import{query}", caller.urls[0])).body(line.to_string()).send().await.unwrap();

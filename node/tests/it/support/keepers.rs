@@ -75,6 +75,16 @@ impl Keeper {
         Self { url: format!("http://{}", address.recv().unwrap()), shared }
     }
 
+    /// Returns the flags with which a node uses it as AWS KMS.
+    pub(crate) fn kms_flags(&self) -> [String; 3] {
+        [format!("--kms.endpoint={}", self.url), format!("--kms.access-key={ACCESS_KEY}"), format!("--kms.secret-key={SECRET_KEY}")]
+    }
+
+    /// Returns the flags with which a node uses it as Vault.
+    pub(crate) fn vault_flags(&self) -> [String; 2] {
+        [format!("--vault.address={}", self.url), format!("--vault.token={VAULT_TOKEN}")]
+    }
+
     /// Answers 503 from now on, or serves again.
     pub(crate) fn set_up(&self, is_up: bool) {
         self.shared.is_up.store(is_up, Ordering::SeqCst);

@@ -1,7 +1,7 @@
-//! Starts one `flotilla serve` process for a test or a benchmark. `local::Up` starts a whole cluster through `flotilla up`.
+//! Starts one `flotilla serve` process for a test or a benchmark. `Up` starts a whole cluster through `flotilla up`.
 
-use crate::local::{PATIENCE, eventually};
-use crate::process::Server;
+use super::process::Server;
+use super::wait::{PATIENCE, eventually};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use std::fs;
 use std::io::{Read, Write};
@@ -88,12 +88,32 @@ impl Node {
     }
 }
 
-/// Returns the status and body of a request on a new connection; `None` if the node does not answer.
-pub(crate) fn get(port: u16, path: &str) -> Option<(u16, String)> {
+/// Returns the status and body of a request on a new connection, or `None` if the node does not answer. It needs no async runtime.
+pub(crate) fn request(port: u16, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
+    stream.write_all(format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;
     Some((answer.split(' ').nth(1)?.parse().ok()?, answer.split_once("\r\n\r\n")?.1.to_owned()))
+}
+
+pub(crate) fn get(port: u16, path: &str) -> Option<(u16, String)> {
+    request(port, "GET", path, "")
+}
+
+/// Returns the value of one series of `/metrics`, if it is a whole number.
+pub(crate) fn metric_at(port: u16, series: &str) -> Option<u64> {
+    value_of(&get(port, "/metrics")?.1, series)
+}
+
+/// Returns the value of a series in the text of `/metrics`.
+pub(crate) fn value_of<T: std::str::FromStr>(metrics: &str, series: &str) -> Option<T> {
+    metrics.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// Returns the sum of the series in the text of `/metrics` that start with `name` and contain all `parts`.
+pub(crate) fn sum_of(metrics: &str, name: &str, parts: &[&str]) -> f64 {
+    let lines = metrics.lines().filter(|line| line.starts_with(name) && parts.iter().all(|part| line.contains(part)));
+    lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
 }

@@ -1,4 +1,4 @@
-//! A `flotilla` server process that ends with its test, and fails the test if it has logged a panic.
+//! A server process that ends with its test, and fails the test if it has logged a panic.
 
 use std::io::{BufRead, BufReader, Write};
 use std::ops::{Deref, DerefMut};
@@ -12,7 +12,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Server {
     child: Child,
-    log: Arc<Mutex<String>>,
+    pub(super) log: Arc<Mutex<String>>,
     /// Disconnects at the end of standard error.
     closed: Mutex<Receiver<()>>,
 }
@@ -64,15 +64,12 @@ impl DerefMut for Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let log = self.end();
-        let panic = log.lines().find(|line| line.contains("panicked at"));
-        assert!(panic.is_none() || std::thread::panicking(), "a node logged a panic: {panic:?}");
+        assert_no_panic(&self.end());
     }
 }
 
-#[test]
-#[should_panic(expected = "a node logged a panic")]
-fn a_logged_panic_fails_the_test() {
-    let mut server = Server::spawn(Command::new("sh").args(["-c", "echo \"thread 'example' panicked at example.rs:1:1:\" >&2"]));
-    assert!(server.wait().unwrap().success());
+/// Fails the test if a log has a panic, unless the test is failing already.
+pub(super) fn assert_no_panic(log: &str) {
+    let panic = log.lines().find(|line| line.contains("panicked at"));
+    assert!(panic.is_none() || std::thread::panicking(), "a node logged a panic: {panic:?}");
 }

@@ -1,36 +1,68 @@
 //! A local cluster of real processes, ended with the test that started it.
 
-use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread;
-use std::time::Duration;
-
-use crate::process::Server;
+use super::{AUTH, PATIENCE, Server, eventually, flotilla, free_ports};
 use rustix::process::{Pid, Signal, kill_process};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::ops::{Deref, RangeInclusive};
+use std::path::PathBuf;
+use std::process::{ExitStatus, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, thread};
 use tempfile::TempDir;
 
-/// Time in which anything that has to happen on a loaded machine happens, also what is tried again only after twenty seconds.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
+/// Where the nodes of a local cluster are.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct Addresses {
+    /// The HTTP port of the first node. Its RPC port and the two ports of each further node follow.
+    pub(crate) port: u16,
+    pub(crate) nodes: u16,
+    pub(crate) data: PathBuf,
+}
+
+impl Addresses {
+    pub(crate) fn urls(&self) -> Vec<String> {
+        (0..self.nodes).map(|i| format!("http://127.0.0.1:{}", self.port + 2 * i)).collect()
+    }
+
+    /// Returns the process of a node. Their numbers begin at 1.
+    pub(crate) fn node_pid(&self, number: u16) -> Pid {
+        let text = fs::read_to_string(self.data.join(format!("node-{number}/pid"))).unwrap();
+        Pid::from_raw(text.trim().parse().unwrap()).unwrap()
+    }
+}
 
 /// A running `flotilla up`, killed at the end of the test.
 pub(crate) struct Up {
     child: Server,
     lines: Receiver<String>,
     seen: Vec<String>,
-    pub(crate) port: u16,
-    pub(crate) nodes: u16,
-    pub(crate) data: PathBuf,
+    addresses: Addresses,
+}
+
+impl Deref for Up {
+    type Target = Addresses;
+
+    fn deref(&self) -> &Addresses {
+        &self.addresses
+    }
 }
 
 impl Up {
+    /// Starts a cluster, and waits until it is ready.
+    pub(crate) fn ready(nodes: u16, dir: &TempDir, flags: &[&str]) -> Self {
+        let mut up = Self::start_with(nodes, dir, flags);
+        up.wait_ready();
+        up
+    }
+
+    /// Starts a cluster with access control, and waits until it is ready.
+    pub(crate) fn with_auth(nodes: u16, dir: &TempDir, flags: &[&str]) -> Self {
+        Self::ready(nodes, dir, &[&AUTH, flags].concat())
+    }
+
     pub(crate) fn start(nodes: u16, dir: &TempDir) -> Self {
         Self::start_with(nodes, dir, &[])
     }
@@ -45,7 +77,7 @@ impl Up {
         let port = free_ports(2 * nodes);
         let data = dir.path().join("data");
         let mut child = Server::spawn(
-            Command::new(env!("CARGO_BIN_EXE_flotilla"))
+            flotilla()
                 .args(["up", "--nodes", &nodes.to_string(), "--http-port", &port.to_string(), "--log.level=error", "--data"])
                 .arg(&data)
                 .args(flags)
@@ -57,7 +89,7 @@ impl Up {
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = channel();
         thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Up { child, lines, seen: Vec::new(), port, nodes, data }
+        Up { child, lines, seen: Vec::new(), addresses: Addresses { port, nodes, data } }
     }
 
     /// Waits for a line that begins with `prefix`, takes it and returns it. Lines before it stay to be taken.
@@ -87,17 +119,9 @@ impl Up {
         (0..self.nodes).map(|i| ask(self.port + 2 * i).unwrap_or_else(|e| e.to_string())).collect()
     }
 
-    pub(crate) fn urls(&self) -> Vec<String> {
-        (0..self.nodes).map(|i| format!("http://127.0.0.1:{}", self.port + 2 * i)).collect()
-    }
-
     pub(crate) fn wait_ready(&mut self) {
         let line = self.line("cluster ready");
         assert_eq!(line, format!("cluster ready: {}", self.urls().join(" ")));
-    }
-
-    pub(crate) fn node_pid(&self, number: u16) -> Pid {
-        node_pid(&self.data, number).unwrap()
     }
 
     pub(crate) fn node_pids(&self) -> Vec<Pid> {
@@ -139,14 +163,20 @@ impl Up {
         Pid::from_child(&self.child)
     }
 
+    /// Stops all nodes with SIGTERM, so that they write checkpoints.
+    pub(crate) fn stop(&mut self) -> ExitStatus {
+        kill_process(self.pid(), Signal::TERM).unwrap();
+        self.wait_exit()
+    }
+
+    /// Returns the growing log of all nodes.
+    pub(super) fn log(&self) -> &Arc<Mutex<String>> {
+        &self.child.log
+    }
+
     pub(crate) fn wait_exit(&mut self) -> ExitStatus {
         eventually("up exits", || self.child.try_wait().unwrap())
     }
-}
-
-fn node_pid(data: &Path, number: u16) -> Option<Pid> {
-    let text = fs::read_to_string(data.join(format!("node-{number}/pid"))).ok()?;
-    Pid::from_raw(text.trim().parse().unwrap())
 }
 
 pub(crate) fn is_alive(pid: Pid) -> bool {
@@ -155,44 +185,4 @@ pub(crate) fn is_alive(pid: Pid) -> bool {
     let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).into_iter().flatten().flatten();
     let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
     states.any(|stat| stat.rsplit(") ").next().is_some_and(|rest| !rest.starts_with(['Z', 'X'])))
-}
-
-pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..PATIENCE.as_millis() / POLL.as_millis() {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        thread::sleep(POLL);
-    }
-    panic!("within {PATIENCE:?}: {what}");
-}
-
-/// Ports of one test process, the one that it holds its block by included.
-const BLOCK: u16 = 1536;
-/// Blocks lie below the range from which the system gives out ports, so that no connection takes one between a look and a node's start.
-const BLOCKS: std::ops::Range<u16> = 0..8;
-const FIRST_BLOCK: u16 = 20_000;
-
-/// The first of `count` ports in a row that nothing listens on and no other test is given, of this process or of another: a node that
-/// is down for a moment must find its port again.
-pub(crate) fn free_ports(count: u16) -> u16 {
-    static HELD: OnceLock<(TcpListener, AtomicU16)> = OnceLock::new();
-    let (block, next) = HELD.get_or_init(hold_block);
-    let end = block.local_addr().unwrap().port() + BLOCK;
-    loop {
-        let first = next.fetch_add(count, Ordering::Relaxed);
-        assert!(first + count <= end, "a block has ports for all tests");
-        if (first..first + count).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return first;
-        }
-    }
-}
-
-/// Takes a block by listening on its first port as long as the process lives.
-fn hold_block() -> (TcpListener, AtomicU16) {
-    let own = u16::try_from(std::process::id() % u32::from(BLOCKS.end)).unwrap();
-    let blocks = BLOCKS.map(|n| FIRST_BLOCK + (own + n) % BLOCKS.end * BLOCK);
-    let held = blocks.into_iter().find_map(|start| TcpListener::bind(("127.0.0.1", start)).ok()).expect("a free block of ports");
-    let next = held.local_addr().unwrap().port() + 1;
-    (held, AtomicU16::new(next))
 }

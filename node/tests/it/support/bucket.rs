@@ -1,12 +1,12 @@
 //! An S3 bucket in memory whose listings can omit objects, and which can refuse or delay requests.
 
+use super::http;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
-use tokio_util::task::AbortOnDropHandle;
 
 #[derive(Default)]
 pub(crate) struct Contents {
@@ -25,16 +25,13 @@ pub(crate) struct Contents {
 pub(crate) struct Bucket {
     pub(crate) url: String,
     contents: Arc<Mutex<Contents>>,
-    _server: AbortOnDropHandle<std::io::Result<()>>,
 }
 
 impl Bucket {
     /// Needs a runtime with several threads.
     pub(crate) async fn start() -> Self {
-        let (listener, contents) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::default());
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let server = axum::serve(listener, axum::Router::new().fallback(answer).with_state(Arc::clone(&contents)));
-        Self { url, contents, _server: AbortOnDropHandle::new(tokio::spawn(server.into_future())) }
+        let contents = Arc::default();
+        Self { url: http::serve(axum::Router::new().fallback(answer).with_state(Arc::clone(&contents))).await, contents }
     }
 
     pub(crate) fn flags(&self, more: &[&str]) -> Vec<String> {
