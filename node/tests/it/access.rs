@@ -5,6 +5,7 @@ use crate::support::{
     AUTH, Joined, ROOT, Shared, Up, Who, World, eventually_async, free_ports, methods, now_ms, path_of, remote_write, series, write_request,
 };
 use api::routes::{self, Endpoint, PrometheusEndpoint, Route, WorkspaceSource};
+use futures::future::join_all;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -12,6 +13,34 @@ use serde_json::{Value, json};
 fn is_harmless(route: &Route, method: &Method) -> bool {
     use PrometheusEndpoint::{Labels, Query, QueryRange, Series};
     *method == Method::GET || matches!(route.endpoint, Endpoint::Prometheus(Query | QueryRange | Series | Labels))
+}
+
+impl Who {
+    fn may(&self, action: &str, is_own: bool) -> bool {
+        match self {
+            Self::Root => !["aps:RemoteWrite", "aps:WriteOtlp", "aps:ImportSamples"].contains(&action),
+            Self::Nobody | Self::WrongSecret | Self::UnknownToken => false,
+            Self::Token { .. } if action == "sts:GetCallerIdentity" => true,
+            Self::Token { actions, is_everywhere, .. } => {
+                (is_own || *is_everywhere)
+                    && actions.iter().any(|allowed| *allowed == action || allowed.strip_suffix('*').is_some_and(|p| action.starts_with(p)))
+            }
+        }
+    }
+}
+
+async fn check(world: &World, who: &Who, may: bool, method: &Method, path: &str) {
+    let (status, kind, body) = world.ask(who, method.clone(), path).await;
+    if may {
+        assert!(!matches!(status, StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED), "{method} {path}: {status} {body}");
+    } else {
+        let expected = match who {
+            Who::Nobody => "MissingAuthenticationTokenException",
+            Who::WrongSecret | Who::UnknownToken => "UnrecognizedClientException",
+            _ => "AccessDeniedException",
+        };
+        assert_eq!((status, kind.as_str()), (StatusCode::FORBIDDEN, expected), "{method} {path}: {body}");
+    }
 }
 
 #[tokio::test]
@@ -33,7 +62,7 @@ async fn every_route_is_closed_to_whoever_may_not_and_open_to_whoever_may() {
         world.user("operator", &["flotilla:ReadCluster", "flotilla:ChangeCluster"], json!("*")).await,
         world.user("anyone", &["aps:*"], json!("*")).await,
     ];
-    let (mut denied, mut allowed) = (0, 0);
+    let mut cases = Vec::new();
     for route in routes::all() {
         if route.endpoint == Endpoint::Sts || route.path == "/sso" {
             continue;
@@ -46,32 +75,25 @@ async fn every_route_is_closed_to_whoever_may_not_and_open_to_whoever_may() {
         let is_tag = route.path.starts_with("/tags/");
         for (workspace, is_own) in [(own.as_str(), true), (other.as_str(), false), ("ws-none", false)] {
             for method in methods(route) {
+                let path = path_of(route, workspace);
+                // Routes without a workspace in their path concern `default`, or none: nobody owns those.
+                let is_own = is_own && (route.workspace == WorkspaceSource::Path || is_tag);
                 for who in &everyone {
-                    let path = path_of(route, workspace);
-                    // Routes without a workspace in their path concern `default`, or none: nobody owns those.
-                    let is_own = is_own && (route.workspace == WorkspaceSource::Path || is_tag);
                     let may = who.may(action.as_str(), is_own);
-                    if may && !is_harmless(route, &method) {
-                        continue;
-                    }
-                    let (status, kind, body) = world.ask(who, method.clone(), &path).await;
-                    if may {
-                        allowed += 1;
-                        assert!(!matches!(status, StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED), "{method} {path}: {status} {body}");
-                    } else {
-                        denied += 1;
-                        let expected = match who {
-                            Who::Nobody => "MissingAuthenticationTokenException",
-                            Who::WrongSecret | Who::UnknownToken => "UnrecognizedClientException",
-                            _ => "AccessDeniedException",
-                        };
-                        assert_eq!((status, kind.as_str()), (StatusCode::FORBIDDEN, expected), "{method} {path}: {body}");
+                    if !may || is_harmless(route, &method) {
+                        cases.push((who, may, method.clone(), path.clone()));
                     }
                 }
             }
         }
     }
+    let allowed = cases.iter().filter(|(_, may, ..)| *may).count();
+    let denied = cases.len() - allowed;
     assert!(denied > 1500 && allowed > 200, "{denied} denied, {allowed} allowed");
+    // A node refreshes its metadata before most denials, and concurrent requests share one refresh.
+    for batch in cases.chunks(64) {
+        join_all(batch.iter().map(|(who, may, method, path)| check(&world, who, *may, method, path))).await;
+    }
 }
 
 #[tokio::test]
@@ -187,18 +209,4 @@ fn prometheus_signs_its_remote_writes_and_only_those_with_the_right_secret_are_s
     let up = Up::with_auth(3, &dir, &[]);
     let port = free_ports(1).to_string();
     run_script("prometheus_sigv4.py", &up, &[&ROOT_ENV[..], &[("PORT", &port)]].concat());
-}
-
-impl Who {
-    fn may(&self, action: &str, is_own: bool) -> bool {
-        match self {
-            Self::Root => !["aps:RemoteWrite", "aps:WriteOtlp", "aps:ImportSamples"].contains(&action),
-            Self::Nobody | Self::WrongSecret | Self::UnknownToken => false,
-            Self::Token { .. } if action == "sts:GetCallerIdentity" => true,
-            Self::Token { actions, is_everywhere, .. } => {
-                (is_own || *is_everywhere)
-                    && actions.iter().any(|allowed| *allowed == action || allowed.strip_suffix('*').is_some_and(|p| action.starts_with(p)))
-            }
-        }
-    }
 }

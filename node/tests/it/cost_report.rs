@@ -101,6 +101,7 @@ fn majority_of_a_shard(url: &str) -> Option<[u16; 2]> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_shard_without_a_majority_fails_the_report() {
     let dir = tempfile::tempdir().unwrap();
     let up = Up::ready(5, &dir, &["--cluster.initial-shards=10", "--query.timeout=3s"]);

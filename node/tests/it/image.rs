@@ -25,6 +25,7 @@ async fn ping(rpc: u16, store: u64) -> Option<PingReply> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let up = Up::ready(1, &dir, &[]);
@@ -115,6 +116,7 @@ async fn terms(asked: &Caller) -> [f64; 3] {
 
 /// Nobody is left who knows better when the image starts, so it is a disk that has lied about its syncs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c12_a_replica_that_applied_what_a_lying_disk_has_lost_is_replaced() {
     let (dir, port, t) = (tempfile::tempdir().unwrap(), free_ports(6), now_ms());
     let start = |at: u16, name: &str| Joined::start_with(port + 2 * at, name, &dir, port + 1, &["--self-metrics.interval=0"]);

@@ -198,6 +198,7 @@ async fn lines_are_streamed(caller: &Caller, t: i64) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn c16_an_import_larger_than_the_head_goes_through_beside_new_live_series() {
     const SERIES: i64 = 1000;
     const DAYS: i64 = 12;

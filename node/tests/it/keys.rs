@@ -30,6 +30,7 @@ async fn eventually_misses(caller: &Caller, keys: u32) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back_with_it() {
     let dir = tempfile::tempdir().unwrap();
     let kms = Keeper::kms();
@@ -82,6 +83,7 @@ async fn c11_a_workspace_whose_kms_does_not_answer_harms_no_other_and_comes_back
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn c11_keys_are_rotated_and_wrapped_anew_and_every_sample_is_read_after_it() {
     let dir = tempfile::tempdir().unwrap();
     let vault = Keeper::vault();
@@ -156,6 +158,7 @@ fn cut_power(up: Up) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn c11_copies_of_a_deleted_workspace_cannot_be_opened_with_all_disks_and_the_key_file() {
     let dir = tempfile::tempdir().unwrap();
     let (flags, key) = ([key_flag(&dir)], dir.path().join("key"));

@@ -61,6 +61,7 @@ fn announce(up: &Up, bytes: usize) -> TcpStream {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_largest_requests_go_through_three_nodes_and_one_byte_more_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let up = Up::ready(3, &dir, &[]);

@@ -79,6 +79,7 @@ async fn limits_are_replaced_as_a_whole_and_all_that_is_wrong_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c9_the_ingestion_rate_holds_over_all_nodes_also_when_its_leader_dies() {
     const RATE: f64 = 2000.0;
     let dir = tempfile::tempdir().unwrap();

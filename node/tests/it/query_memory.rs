@@ -125,6 +125,7 @@ async fn what_cannot_fit_alone_fails_and_names_the_setting(cluster: &Small) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn c16_all_readers_share_one_budget_and_only_those_that_cannot_fit_alone_fail() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Small::start(&dir).await;

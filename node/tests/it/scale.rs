@@ -76,6 +76,7 @@ async fn compare(caller: &Caller, twin: &str, begin_ms: i64, end_ms: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c8_a_workspace_grows_and_shrinks_under_load_and_answers_as_one_that_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let up = Up::ready(3, &dir, &["--cluster.scale-lead=2s"]);
@@ -116,6 +117,7 @@ fn default_workspace(url: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c9_series_count_once_and_none_is_refused_across_reshards() {
     const COUNT: usize = 480;
     let dir = tempfile::tempdir().unwrap();

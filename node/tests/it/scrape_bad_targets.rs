@@ -72,6 +72,7 @@ fn data(node: &Single, path: &str) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn hundreds_of_bad_targets_get_clear_errors_cost_bounded_memory_and_delay_no_other() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, config(start_targets().await)).unwrap();

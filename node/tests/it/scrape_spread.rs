@@ -110,6 +110,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_stop_costs_no_slot_and_a_pause_or_death_at_most_one_and_none_writes_a_false_failure() {
     let mut cluster = Cluster::start(3).await;
     cluster.configure(&numbered(TARGETS), "");

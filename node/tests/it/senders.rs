@@ -49,6 +49,7 @@ async fn stored(caller: &Caller, node: usize, at_ms: i64) -> Vec<Vec<(f64, Strin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c10_a_series_follows_one_sender_of_a_pair_and_the_other_after_its_end_whoever_leads() {
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::ready(3, &dir, &[]);

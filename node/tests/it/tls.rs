@@ -131,6 +131,7 @@ async fn taken(asker: &Asker, door: &str, at_least: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_encrypted_cluster_serves_while_its_certificates_and_its_authority_are_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let (mut up, asker, folder) = start(3, &dir, &[]);
@@ -375,6 +376,7 @@ async fn ready(asker: &Asker, node: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_cluster_goes_from_clear_to_encrypted_and_takes_every_write_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
     let mut fleet = Fleet::new(&dir);

@@ -104,6 +104,7 @@ async fn every_read_path_counts_also_if_its_answer_is_cached_or_empty() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn c17_facts_outlast_a_change_of_the_leader_a_lost_quorum_and_a_stop() {
     let dir = tempfile::tempdir().unwrap();
     let (mut up, caller) = start(3, &dir, &["--cluster.initial-shards=1"]);

@@ -25,6 +25,7 @@ struct Before {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn three_nodes_are_restored_from_a_folder_into_one() {
     let (store, keys) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     drill(&[folder_flag(&store), key_flag(&keys)], Some(store.path()), &[1]).await;

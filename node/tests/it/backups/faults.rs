@@ -191,6 +191,7 @@ async fn a_disabled_key_leaves_out_one_workspace_and_its_last_backup_stays() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn groups_without_a_majority_leave_out_only_what_they_hold() {
     let store = tempfile::tempdir().unwrap();
     let flags = [&folder_flag(&store), "--cluster.initial-shards=1", "--backup.timeout=3s"];

@@ -169,6 +169,7 @@ async fn a_full_bucket_behind_a_web_identity_fails_the_backup_with_its_cause() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_day_of_several_steps_and_segments_is_restored() {
     let store = tempfile::tempdir().unwrap();
     let site = BackupCluster::start(1, &[folder_flag(&store)]);

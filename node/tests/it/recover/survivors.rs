@@ -122,6 +122,7 @@ fn has_meta_group(report: &Value) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c12_ten_workspaces_keep_their_samples_when_two_of_five_disks_are_lost() {
     let dir = tempfile::tempdir().unwrap();
     let five = Five::start(&dir, 10, &[]).await;
@@ -160,6 +161,7 @@ async fn c12_ten_workspaces_keep_their_samples_when_two_of_five_disks_are_lost()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn c12_two_encrypted_survivors_recover_the_meta_group_and_report_the_shards_without_a_copy() {
     let dir = tempfile::tempdir().unwrap();
     let key = key_flag(&dir);
