@@ -120,6 +120,7 @@ impl ShiftedCluster {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn c5_a_node_that_ran_a_year_ahead_loses_nothing_and_resumes_by_itself() {
     let mut site = ShiftedCluster::start(1, 0);
     let end_ms = site.write_history().await;

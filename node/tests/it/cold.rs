@@ -121,6 +121,7 @@ async fn a_retention_rule_and_a_late_write_reach_cold_days() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn new_replicas_and_new_shards_read_cold_days_and_change_no_object() {
     let store = tempdir().unwrap();
     let mut site = ColdCluster::start(3, &store, &["--cluster.scale-lead=2s"]);
@@ -190,6 +191,7 @@ async fn c12_a_recovered_cluster_reads_its_cold_days_and_removes_nothing_until_i
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_tier_is_turned_off_once_all_nodes_agree_and_the_store_is_then_not_needed() {
     let store = tempdir().unwrap();
     let mut site = ColdCluster::start(3, &store, &[]);

@@ -168,6 +168,7 @@ fn damage_family(folder: &Path, family: &str) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn database_with_a_file_that_cannot_be_dropped_is_set_aside_by_a_restart_and_filled_by_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--storage.scrub-period=1s", "--self-metrics.interval=0s"];

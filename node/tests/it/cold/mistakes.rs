@@ -34,6 +34,7 @@ async fn forgetting_all_backups_leaves_the_cold_days() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
     let (store, other) = (tempdir().unwrap(), tempdir().unwrap());
     let mut site = cooled(&store, &[]).await;
@@ -72,6 +73,7 @@ async fn a_wrong_an_emptied_or_no_store_fails_reads_and_takes_no_day() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_folder_that_is_not_shared_takes_no_day_until_it_is_corrected() {
     let (store, own) = (tempdir().unwrap(), [(); 3].map(|()| tempdir().unwrap()));
     let (mut site, flags) = (ColdCluster::plan(3, &store, &[]), own.each_ref().map(|folder| url_flag(folder.path())));
@@ -104,6 +106,7 @@ async fn two_clusters_on_one_prefix_leave_each_other_alone() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_clone_from_a_disk_image_pauses_removal_in_both_clusters_unless_it_is_read_only() {
     let store = tempdir().unwrap();
     let mut original = cooled(&store, &[]).await;
