@@ -3,7 +3,6 @@
 use crate::support::{
     Caller, PATIENCE, Shared, Up, eventually, eventually_async, metric_at, now_ms, series, shards_with_share, wait_level,
 };
-
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};

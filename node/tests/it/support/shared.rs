@@ -9,7 +9,7 @@
 
 use super::local::is_alive;
 use super::process::assert_no_panic;
-use super::{AUTH, Addresses, Caller, PATIENCE, Up, eventually, get, wait_level};
+use super::{AUTH, Addresses, Caller, PATIENCE, Up, eventually, eventually_async, get};
 use rustix::process::{Pid, getpid, getppid};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
@@ -69,6 +69,10 @@ impl Shared {
         };
         let lease = Lease::take(&run, &Plan { nodes, has_auth, runner: runner.as_raw_nonzero().get() });
         let connect = if has_auth { Caller::root } else { Caller::unpooled };
+        for node in lease.addresses.urls().iter().map(|url| connect(url)) {
+            let is_raised = || async { (node.data("/cluster/status").await["level"] == meta::LEVEL).then_some(()) };
+            eventually_async("the feature level is raised", is_raised).await;
+        }
         let id = connect(&lease.addresses.urls()[0]).create_workspace().await;
         // A read of all shards succeeds once the node knows the workspace and each shard has a leader.
         for url in lease.addresses.urls() {
@@ -110,7 +114,7 @@ impl Lease {
         for port in (0..plan.nodes).map(|node| lease.addresses.port + 2 * node) {
             eventually("the shared node is ready", || get(port, "/-/ready").filter(|(status, _)| *status == 200));
         }
-        wait_level(&Caller::new(&lease.addresses));
+
         lease
     }
 
