@@ -142,17 +142,24 @@ pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), App
     })
 }
 
-/// Runs a node on another machine than this process's until the future is dropped, as power is cut; `ready` is told when it serves.
+/// Runs a node on a simulated machine. Calls `serving` once the node serves, and stops the node gracefully when that returns.
+///
+/// Dropping the future is a power loss. The node serves the metrics of `exposition`.
 ///
 /// # Errors
 /// See [`AppError`].
-pub async fn run_on<H: Host>(config: Config, host: &H, ready: impl FnOnce(Arc<ApiHandle>)) -> Result<(), AppError> {
+pub async fn run_on<H: Host>(
+    config: Config,
+    host: &H,
+    exposition: Option<Exposition>,
+    serving: impl AsyncFnOnce(Arc<ApiHandle>),
+) -> Result<(), AppError> {
     std::fs::create_dir_all(&config.node.data).map_err(|source| AppError::Io { what: "data directory", source })?;
     let tls = Tls::open(&config)?;
-    let Door { shared, http, http_stop: _open } = open_door(&config, host, &tls).await?;
-    let started = start(config, host, tls, &shared, None).await?;
-    ready(Arc::clone(&started.node));
-    let _ = http.await;
+    let Door { shared, http, http_stop } = open_door(&config, host, &tls).await?;
+    let started = start(config, host, tls, &shared, exposition).await?;
+    serving(Arc::clone(&started.node)).await;
+    stop(started, http_stop, http).await;
     Ok(())
 }
 

@@ -6,11 +6,17 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 
 const BUILD_INFO: &str = "prometheus_build_info";
 
+/// Builds a recorder without installing it.
+#[must_use]
+pub fn recorder() -> Option<Exposition> {
+    let seconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+    Some(Exposition::new(PrometheusBuilder::new().set_buckets(&seconds).ok()?.build_recorder()))
+}
+
 /// Installs the recorder of this process and describes every metric. Returns `None` if another recorder is installed already.
 #[must_use]
 pub fn install() -> Option<Exposition> {
-    let seconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
-    let exposition = Exposition::new(PrometheusBuilder::new().set_buckets(&seconds).ok()?.build_recorder());
+    let exposition = recorder()?;
     metrics::set_global_recorder(exposition.clone()).ok()?;
     raft::metrics::describe();
     tsdb::metrics::describe();

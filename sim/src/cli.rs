@@ -1,10 +1,9 @@
 //! The command line.
 
 use clap::{Args, Parser, Subcommand};
-use rustix::process::{Resource, Rlimit, setrlimit};
-use sim::many::{self, CPU_MAX, Many};
+use sim::many::{self, Many};
 use sim::plan::Plan;
-use sim::{groups, interposed, mutants, nodes, panics};
+use sim::{groups, mutants, nodes, process};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -177,18 +176,10 @@ fn mutants(options: &Mutants) -> io::Result<bool> {
 
 fn run(options: &Run) -> ExitCode {
     let mut out = io::stdout().lock();
-    if let Some(filter) = &options.log {
-        tracing_subscriber::fmt().with_env_filter(filter.as_str()).with_writer(io::stderr).with_ansi(false).init();
-    }
-    interposed::enter(options.seed);
-    if !interposed::is_effective() {
-        let _ = writeln!(out, "this binary lacks the overrides of libc");
+    if let Err(error) = process::enter(options.seed, options.log.as_deref()) {
+        let _ = writeln!(out, "{error}");
         return ExitCode::from(2);
     }
-    let limit = Rlimit { current: Some(CPU_MAX.as_secs()), maximum: Some(CPU_MAX.as_secs() + 1) };
-    let _ = setrlimit(Resource::Cpu, limit);
-    model::threads::run_inline();
-    panics::watch();
     let (scene, storm) = (&options.scene, Duration::from_secs(options.scene.storm));
     let mut plan = match (scene.nodes, scene.steps) {
         (true, true) => Plan::of_steps(options.seed),
@@ -201,8 +192,7 @@ fn run(options: &Run) -> ExitCode {
     plan.has_scrapes = scene.scrapes;
     let keep_trace = options.trace.is_some();
     let report = if scene.nodes { nodes::run(plan.clone(), keep_trace) } else { groups::run(plan.clone(), keep_trace) };
-    let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    let cpu = Duration::new(u64::try_from(cpu.tv_sec).unwrap_or(0), u32::try_from(cpu.tv_nsec).unwrap_or(0));
+    let cpu = process::cpu_time();
     if let Some(path) = &options.trace {
         let text = format!("{plan:?}\n{}\n", report.lines.join("\n"));
         if let Err(error) = std::fs::write(path, text) {

@@ -1,6 +1,6 @@
 //! The simulated clocks and the seeded source of randomness that stand in for libc's on the simulation's thread.
 //!
-//! The overrides themselves are in the binary (`interpose.rs`): they are linked into nothing else. One process runs one seed, so that
+//! The overrides themselves are in `interpose.rs`, which only the binary and its tests link. One process runs one seed, so that
 //! whatever is seeded once in a process (hash maps, tokio's fairness) is the same in every run of that seed.
 
 use std::cell::Cell;

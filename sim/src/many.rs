@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// Processor time that one seed may take: one that makes no progress any more is a failure, one on a busy machine is none.
-pub const CPU_MAX: Duration = Duration::from_secs(120);
+pub const CPU_MAX: Duration = Duration::from_secs(600);
 
 /// What to run.
 #[derive(Clone, Debug)]

@@ -13,6 +13,7 @@ pub mod oracle;
 mod requests;
 mod rest;
 pub mod samples;
+pub mod scenario;
 mod scrapes;
 mod steps;
 mod store;

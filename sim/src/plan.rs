@@ -175,4 +175,11 @@ impl Plan {
         let case = Case::of(seed);
         Self { stores: case.stores(), case: Some(case), faults: BTreeSet::new(), ..Self::new(seed, Duration::ZERO) }
     }
+
+    /// The plan of a scenario, which starts its own nodes and injects its own faults. Network and disks are fast.
+    #[must_use]
+    pub fn of_scenario(seed: u64) -> Self {
+        let latency_max = Duration::from_millis(3);
+        Self { stores: 0, faults: BTreeSet::new(), latency_max, sync_ms_max: 2, ..Self::new(seed, Duration::ZERO) }
+    }
 }

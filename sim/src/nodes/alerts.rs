@@ -51,7 +51,7 @@ impl Alerts {
             if let Content::Http(http) = &message.content {
                 http.requests.iter().for_each(|request| self.scenario.receive(&message.id, request.body.expose().as_bytes()));
             }
-            Ok(Default::default())
+            Box::pin(async { Ok(Default::default()) })
         });
     }
 

@@ -2,7 +2,7 @@
 
 use super::http::{self, Request};
 use super::samples::SampleId;
-use super::wire::{self, METRIC};
+use super::wire::{self, METRIC, Series};
 use crate::interposed::EPOCH;
 use crate::network::{HTTP_PORT, host_of};
 use model::StoreId;
@@ -27,6 +27,8 @@ pub(super) enum Ask {
     ColdAfter(u32),
     /// Any request that only its status matters of.
     Operate(&'static str, String, String),
+    /// A request of a scenario.
+    Raw(Request),
 }
 
 /// What came of it; 0 as status of what had no answer.
@@ -70,16 +72,8 @@ impl Clients {
 
 fn request(seed: u64, ask: &Ask) -> Request {
     match ask {
-        Ask::Write(samples) => Request {
-            method: "POST",
-            path: "/api/v1/write".to_owned(),
-            headers: vec![
-                ("content-type", "application/x-protobuf"),
-                ("content-encoding", "snappy"),
-                ("x-prometheus-remote-write-version", "0.1.0"),
-            ],
-            body: wire::write_body(seed, samples),
-        },
+        Ask::Raw(request) => request.clone(),
+        Ask::Write(samples) => remote_write("/api/v1/write", &wire::series_of(seed, samples)),
         Ask::Import(samples) => Request {
             method: "POST",
             path: "/api/v1/import/chunks".to_owned(),
@@ -101,6 +95,13 @@ fn request(seed: u64, ask: &Ask) -> Request {
             body: form.clone().into_bytes(),
         },
     }
+}
+
+/// Returns a remote write request.
+pub(super) fn remote_write(path: &str, series: &[Series]) -> Request {
+    let headers =
+        vec![("content-type", "application/x-protobuf"), ("content-encoding", "snappy"), ("x-prometheus-remote-write-version", "0.1.0")];
+    Request { method: "POST", path: path.to_owned(), headers, body: wire::write_body(series) }
 }
 
 /// A text as the value of a form's field.

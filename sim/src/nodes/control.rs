@@ -7,7 +7,7 @@ use super::requests::Requests;
 use super::rest;
 use super::scrapes::{self, Scrapes};
 use super::steps;
-use super::store::{Inside, Store};
+use super::store::{self, Inside, Store};
 use super::work;
 use crate::clock::SimClock;
 use crate::disk::LogDisk;
@@ -18,6 +18,7 @@ use crate::random::Random;
 use crate::report::Report;
 use crate::stage::{self, Scenario, Stage, Told};
 use crate::watch::{Event, Watch};
+use api::ApiHandle;
 use meta::MetaState;
 use model::StoreId;
 use raft::GroupStatus;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The name of the clients' host.
-const CLIENTS: &str = "clients";
+pub(super) const CLIENTS: &str = "clients";
 /// The name of the alerting workload's host.
 const ALERTS_CLIENT: &str = "alerts";
 /// The name of the scraping workload's host.
@@ -48,7 +49,8 @@ pub(super) struct Control {
 }
 
 impl Control {
-    fn new(plan: Plan, directory: &Path, keep_trace: bool) -> Result<Self, String> {
+    /// Starts the stores of the plan.
+    pub(super) fn new(plan: Plan, directory: &Path, keep_trace: bool) -> Result<Self, String> {
         let requests = Requests::new(&plan);
         let alerts = plan.has_alerts.then(|| Alerts::new(plan.stores));
         let scrapes = plan.has_scrapes.then(|| Scrapes::new(plan.stores, directory)).transpose()?;
@@ -57,13 +59,20 @@ impl Control {
         let mut control = Self { stage, stores: BTreeMap::new(), requests, cold, alerts, scrapes };
         for id in (1..=control.stage.plan.stores).map(StoreId) {
             let bucket = control.cold.as_ref().map(|cold| Arc::clone(&cold.bucket));
-            let store = Arc::new(Store::new(id, &control.stage.plan, control.stage.watch.clone(), directory, bucket)?);
+            let flags = store::flags(directory, &control.stage.plan);
+            let store = Arc::new(Store::new(id, &control.stage, directory, flags, bucket)?);
             control.stores.insert(id, Arc::clone(&store));
             let (alerts, scrapes) = (control.alerts.clone(), control.scrapes.clone());
-            control.stage.sim.host(host_of(id), move || Arc::clone(&store).run(alerts.clone(), scrapes.clone()));
+            let intercept = move |node: &ApiHandle| {
+                if let Some(alerts) = alerts {
+                    alerts.intercept(node);
+                }
+                if let Some(scrapes) = scrapes {
+                    scrapes.intercept(node, id);
+                }
+            };
+            control.stage.sim.host(host_of(id), move || Arc::clone(&store).run(None, intercept.clone()));
         }
-        let clients = control.requests.clients();
-        control.stage.sim.client(CLIENTS, async move { clients.run().await });
         Ok(control)
     }
 
@@ -96,12 +105,22 @@ impl Control {
     }
 
     /// Shows what the groups tell of themselves, where it agrees with their disks: what a node tells is a moment old.
-    fn look(&mut self) {
+    pub(super) fn look(&mut self) {
         for (boot, status) in self.stores.values().flat_map(|store| store.statuses()).collect::<Vec<_>>() {
             let vote = self.stage.watch.with(|watcher| watcher.world.replica(status.replica).and_then(|seen| seen.live.vote));
             if vote.is_some_and(|vote| vote.term == status.term) {
                 self.stage.watch.see(&Event::Status { boot, status: &status });
             }
+        }
+    }
+
+    /// Reports a panic of any task, and restarts the nodes that had a fatal error.
+    pub(super) fn supervise(&mut self) {
+        self.stage.take_panic();
+        let failed: Vec<StoreId> = self.stores.iter().filter(|(_, store)| store.is_fatal()).map(|(id, _)| *id).collect();
+        for store in failed {
+            self.crash(store);
+            self.start(store);
         }
     }
 
@@ -239,12 +258,7 @@ impl Scenario for Control {
         if let Some(cold) = &mut self.cold {
             cold.step(&self.stores, self.stage.is_time_to_look());
         }
-        self.stage.take_panic();
-        let failed: Vec<StoreId> = self.stores.iter().filter(|(_, store)| store.is_fatal()).map(|(id, _)| *id).collect();
-        for store in failed {
-            self.crash(store);
-            self.start(store);
-        }
+        self.supervise();
     }
 
     fn clients(&mut self) {
@@ -281,6 +295,7 @@ pub fn run(plan: Plan, keep_trace: bool) -> Report {
     let (seed, directory) = (plan.seed, directory(std::process::id(), plan.seed));
     let report = match Control::new(plan, &directory, keep_trace) {
         Ok(mut control) => {
+            control.stage.sim.client(CLIENTS, control.requests.clients().run());
             control.found();
             super::cold::prepare(&mut control);
             control.start_alerts();

@@ -1,19 +1,19 @@
 //! One store of whole nodes: what survives its process, its process, and work done inside it.
 
-use super::alerts::Alerts;
 use super::bucket::Bucket;
 use super::cold;
 use super::host::SimHost;
-use super::scrapes::{self, Scrapes};
+use super::scrapes;
 use crate::clock::SimClock;
 use crate::disk::LogDisk;
 use crate::network::{HTTP_PORT, RPC_PORT, host_of};
 use crate::plan::Plan;
 use crate::random::Random;
-use crate::watch::Watch;
+use crate::stage::Stage;
 use api::ApiHandle;
 use base::config::{Config, FileArgs, Flags};
 use clap::{Args as _, FromArgMatches as _};
+use cluster::exposition::Exposition;
 use model::{ReplicaId, ShardId, StoreId};
 use parking_lot::Mutex;
 use raft::GroupStatus;
@@ -21,7 +21,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use storage::shard::keeper;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 /// Work that may wait for a node.
 const INSIDE_WAITING_MAX: usize = 16;
@@ -38,6 +38,7 @@ struct Running {
     node: Arc<ApiHandle>,
     boot: u64,
     inside: mpsc::Sender<Inside>,
+    stop: Arc<Notify>,
 }
 
 /// See the module.
@@ -55,26 +56,33 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// One with empty disks; its database of chunks is below `directory`.
-    pub(super) fn new(id: StoreId, plan: &Plan, watch: Watch, directory: &Path, bucket: Option<Arc<Bucket>>) -> Result<Self, String> {
+    /// One with empty disks; its database of chunks is below `directory`. `flags` override those that all nodes have.
+    pub(super) fn new(
+        id: StoreId,
+        stage: &Stage,
+        directory: &Path,
+        flags: Vec<String>,
+        bucket: Option<Arc<Bucket>>,
+    ) -> Result<Self, String> {
+        let plan = &stage.plan;
         let pace = Random::new(plan.seed, &format!("disk {id}"));
         Ok(Self {
             clock: SimClock::default(),
-            log: Mutex::new(LogDisk::new(id, watch, pace, plan.sync_ms_max)),
+            log: Mutex::new(LogDisk::new(id, stage.watch.clone(), pace, plan.sync_ms_max)),
             running: Arc::default(),
             fatal: Arc::default(),
             boots: Mutex::default(),
             known_as: Arc::default(),
-            config: config(directory, id, plan)?,
+            config: config(directory, id, flags)?,
             bucket,
         })
     }
 
-    /// Starts the node from what the disks hold; runs until it is dropped.
+    /// Starts the node from what the disks hold; runs until it is dropped. Calls `on_start` once the node serves.
     ///
     /// # Errors
-    /// It cannot start, or ended by itself.
-    pub(super) async fn run(self: Arc<Self>, alerts: Option<Arc<Alerts>>, scrapes: Option<Arc<Scrapes>>) -> turmoil::Result {
+    /// It cannot start.
+    pub(super) async fn run(self: Arc<Self>, exposition: Option<Exposition>, on_start: impl FnOnce(&ApiHandle)) -> turmoil::Result {
         let boot = {
             let mut boots = self.boots.lock();
             *boots += 1;
@@ -83,17 +91,12 @@ impl Store {
         let host = SimHost { clock: self.clock.clone(), log: self.log(), fatal: Arc::clone(&self.fatal) };
         let (running, known_as) = (Arc::clone(&self.running), Arc::clone(&self.known_as));
         let (log, bucket) = (self.log(), self.bucket.clone());
-        let ready = move |node: Arc<ApiHandle>| {
+        let serving = async move |node: Arc<ApiHandle>| {
             if let Some(bucket) = bucket {
                 node.storage().cold().intercept(bucket.connect(log.store));
             }
             log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta().clone()));
-            if let Some(alerts) = alerts {
-                alerts.intercept(&node);
-            }
-            if let Some(scrapes) = scrapes {
-                scrapes.intercept(&node, log.store);
-            }
+            on_start(&node);
             *known_as.lock() = Some(node.store_id());
             let (inside, mut queue) = mpsc::channel(INSIDE_WAITING_MAX);
             let worker = Arc::clone(&node);
@@ -102,10 +105,21 @@ impl Store {
                     do_inside(&worker, work).await;
                 }
             });
-            *running.lock() = Some(Running { node, boot, inside });
+            let stop = Arc::<Notify>::default();
+            *running.lock() = Some(Running { node, boot, inside, stop: Arc::clone(&stop) });
+            stop.notified().await;
         };
-        Box::pin(node::app::run_on(self.config.clone(), &host, ready)).await?;
-        Ok(())
+        Box::pin(node::app::run_on(self.config.clone(), &host, exposition, serving)).await?;
+        self.forget_process();
+        // turmoil drops the remaining tasks, which keep the databases open, only if the host still runs when it crashes.
+        std::future::pending().await
+    }
+
+    /// Begins a graceful stop of the node. It has ended when [`Self::node`] returns `None`.
+    pub(super) fn begin_stop(&self) {
+        if let Some(running) = &*self.running.lock() {
+            running.stop.notify_one();
+        }
     }
 
     /// Its log's disk.
@@ -187,10 +201,29 @@ async fn do_inside(node: &ApiHandle, work: Inside) {
     }
 }
 
-fn config(directory: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> {
+/// Returns the flag that makes a node bootstrap a cluster with `stores`, or join theirs.
+pub(super) fn initial_nodes(stores: impl Iterator<Item = StoreId>) -> String {
+    let addresses: Vec<String> = stores.map(|store| format!("{}:{RPC_PORT}", host_of(store))).collect();
+    format!("--initial-nodes={}", addresses.join(","))
+}
+
+/// Returns the flags that a plan gives to every node.
+pub(super) fn flags(directory: &Path, plan: &Plan) -> Vec<String> {
+    let flags = [
+        initial_nodes((1..=plan.stores).map(StoreId)),
+        format!("--cluster.hibernate-after={}", if plan.hibernate_after.is_some() { "1s" } else { "0" }),
+        format!("--cluster.initial-shards={}", if plan.stores >= 3 && plan.case.is_none() { 3 } else { 1 }),
+        format!("--cluster.scale-lead={}ms", plan.scale_lead.as_millis()),
+        // The steps of a scripted case are those of a fixed set of groups.
+        format!("--query.usage-tracking={}", plan.case.is_none()),
+    ];
+    let scraping = plan.has_scrapes.then(|| format!("--scrape.config-file={}", scrapes::file(directory).display()));
+    flags.into_iter().chain(scraping).chain(plan.has_cold.then(cold::flags).into_iter().flatten()).collect()
+}
+
+fn config(directory: &Path, id: StoreId, flags: Vec<String>) -> Result<Config, String> {
     let data = directory.join(host_of(id));
-    let founders: Vec<String> = (1..=plan.stores).map(|store| format!("{}:{RPC_PORT}", host_of(StoreId(store)))).collect();
-    let arguments = [
+    let common = [
         "sim".to_owned(),
         format!("--data={}", data.display()),
         format!("--node-name={}", host_of(id)),
@@ -198,22 +231,15 @@ fn config(directory: &Path, id: StoreId, plan: &Plan) -> Result<Config, String> 
         "--auth=false".to_owned(),
         format!("--rpc.listen-address=0.0.0.0:{RPC_PORT}"),
         format!("--rpc.advertise-address={}:{RPC_PORT}", host_of(id)),
-        format!("--initial-nodes={}", founders.join(",")),
-        format!("--cluster.hibernate-after={}", if plan.hibernate_after.is_some() { "1s" } else { "0" }),
-        format!("--cluster.initial-shards={}", if plan.stores >= 3 && plan.case.is_none() { 3 } else { 1 }),
-        format!("--cluster.scale-lead={}ms", plan.scale_lead.as_millis()),
         "--storage.memory=64MiB".to_owned(),
         "--storage.min-free=0".to_owned(),
         "--storage.scrub-period=0".to_owned(),
         "--self-metrics.interval=0".to_owned(),
         "--query.max-concurrency=20".to_owned(),
-        // The steps of a scripted case are those of a fixed set of groups.
-        format!("--query.usage-tracking={}", plan.case.is_none()),
         "--web.enable-admin-api=true".to_owned(),
     ];
-    let scraping = plan.has_scrapes.then(|| format!("--scrape.config-file={}", scrapes::file(directory).display()));
-    let arguments = arguments.into_iter().chain(scraping).chain(plan.has_cold.then(cold::flags).into_iter().flatten());
-    let matches = Flags::augment_args(clap::Command::new("sim")).try_get_matches_from(arguments).map_err(|error| error.to_string())?;
+    let command = Flags::augment_args(clap::Command::new("sim")).args_override_self(true);
+    let matches = command.try_get_matches_from(common.into_iter().chain(flags)).map_err(|error| error.to_string())?;
     let flags = Flags::from_arg_matches(&matches).map_err(|error| error.to_string())?;
     Config::load(&flags, &FileArgs { path: None, check: false }).map(|(config, _)| config).map_err(|error| error.to_string())
 }

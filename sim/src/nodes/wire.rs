@@ -20,22 +20,45 @@ fn label(name: &str, value: &str, out: &mut Vec<u8>) {
     field(1, &inner, out);
 }
 
-/// The compressed body of a remote write of these samples.
-pub(super) fn write_body(seed: u64, samples: &[SampleId]) -> Vec<u8> {
-    let mut by_series: BTreeMap<u64, Vec<SampleId>> = BTreeMap::new();
-    for sample in samples {
-        by_series.entry(sample.series).or_default().push(*sample);
+/// One series of a remote write request.
+#[derive(Clone, Debug)]
+pub struct Series {
+    labels: Vec<(String, String)>,
+    samples: Vec<(i64, f64)>,
+}
+
+impl Series {
+    /// Creates a series. A sample is a timestamp in milliseconds and a value.
+    #[must_use]
+    pub fn new(name: &str, labels: &[(&str, &str)], samples: &[(i64, f64)]) -> Self {
+        let name = [("__name__", name)];
+        let labels = name.iter().chain(labels).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        Self { labels: labels.collect(), samples: samples.to_vec() }
     }
+}
+
+/// Groups the clients' samples by series.
+pub(super) fn series_of(seed: u64, samples: &[SampleId]) -> Vec<Series> {
+    let mut by_series: BTreeMap<u64, Vec<(i64, f64)>> = BTreeMap::new();
+    for sample in samples {
+        by_series.entry(sample.series).or_default().push((sample.timestamp_ms(), sample.value(seed)));
+    }
+    by_series.iter().map(|(series, samples)| Series::new(METRIC, &[("series", &series.to_string())], samples)).collect()
+}
+
+/// Returns the compressed body of a remote write request.
+pub(super) fn write_body(series: &[Series]) -> Vec<u8> {
     let mut request = Vec::new();
-    for (series, samples) in by_series {
+    for Series { labels, samples } in series {
         let mut one = Vec::new();
-        label("__name__", METRIC, &mut one);
-        label("series", &series.to_string(), &mut one);
-        for sample in samples {
+        for (name, value) in labels {
+            label(name, value, &mut one);
+        }
+        for (timestamp_ms, value) in samples {
             let mut inner = vec![1 << 3 | 1];
-            inner.extend_from_slice(&sample.value(seed).to_le_bytes());
+            inner.extend_from_slice(&value.to_le_bytes());
             inner.push(2 << 3);
-            varint::put(&mut inner, sample.timestamp_ms().cast_unsigned());
+            varint::put(&mut inner, timestamp_ms.cast_unsigned());
             field(2, &inner, &mut one);
         }
         field(1, &one, &mut request);

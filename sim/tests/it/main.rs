@@ -1,5 +1,17 @@
-//! Seeds, run as `sim many` runs them.
+//! Seeds, run as `sim many` runs them, and scenarios.
 #![allow(clippy::unwrap_used, reason = "clippy knows test functions, but not the helpers of a test binary")]
 
+mod alertmanager;
+mod availability;
+mod hibernate;
+#[path = "../../src/interpose.rs"]
+mod interpose;
+mod members;
+mod ruler;
+mod scenarios;
 mod seeds;
+mod series_memory;
 mod steps;
+mod succession;
+mod support;
+mod workspaces;

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// The time limit of an attempt, unless the integration sets one.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-type Interceptor = Box<dyn Fn(&str, &Message) -> Result<Sent, SendError> + Send + Sync>;
+type Interceptor = Box<dyn Fn(&str, &Message) -> BoxFuture<'static, Result<Sent, SendError>> + Send + Sync>;
 
 /// What a [`Notifier`] is built from.
 pub struct Parts {
@@ -77,7 +77,7 @@ impl Notifier {
 
     /// Passes every later message and its workspace to `deliver` instead of the network, as a simulation needs.
     /// Only the first call has an effect.
-    pub fn intercept(&self, deliver: impl Fn(&str, &Message) -> Result<Sent, SendError> + Send + Sync + 'static) {
+    pub fn intercept(&self, deliver: impl Fn(&str, &Message) -> BoxFuture<'static, Result<Sent, SendError>> + Send + Sync + 'static) {
         self.interceptor.get_or_init(|| Box::new(deliver));
     }
 
@@ -134,7 +134,7 @@ impl Notifier {
 
     async fn attempt(&self, pools: &Pools, workspace: &str, message: &Message) -> Result<Sent, SendError> {
         if let Some(deliver) = self.interceptor.get() {
-            return deliver(workspace, message);
+            return deliver(workspace, message).await;
         }
         let server = server(&message.content)?;
         let _slot = self.slots.acquire(workspace, &server).await;

@@ -236,7 +236,9 @@ async fn sns_is_signed_with_the_credentials_of_the_assumed_role() {
 #[tokio::test]
 async fn an_interceptor_replaces_the_network() {
     let (server, notifier) = (Server::http("127.0.0.1", None, ok).await, local_notifier());
-    notifier.intercept(|workspace, message| Ok(Sent { receiver_data: [(workspace.to_owned(), message.id.clone())].into() }));
+    notifier.intercept(|workspace, message| {
+        Box::pin(std::future::ready(Ok(Sent { receiver_data: [(workspace.to_owned(), message.id.clone())].into() })))
+    });
     let sent = notifier.send("w", &webhook(&server, "/", "")).await.unwrap();
     assert_eq!((sent.receiver_data["w"].as_str(), server.connections()), ("n1", 0));
 }

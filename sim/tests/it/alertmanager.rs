@@ -1,0 +1,117 @@
+//! Alertmanager while its leader changes.
+
+use crate::support::{THREE_SHARDS, TIMEOUT, call, control_leader};
+use alerting::receivers::Content;
+use api::ApiHandle;
+use futures::FutureExt;
+use model::time::format_time;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use sim::scenario::{self, Cluster, Node};
+use std::sync::Arc;
+
+const API: &str = "/alertmanager/api/v2";
+const HOUR_MS: i64 = 3_600_000;
+/// The URL is never dialed, because the notifiers are intercepted.
+const CONFIG: &str = "route: {receiver: hook, group_by: [alertname], group_wait: 0s, group_interval: 1s}
+receivers: [{name: hook, webhook_configs: [{url: 'http://webhook.invalid/'}]}]
+";
+
+/// One attempt to deliver a notification.
+#[derive(Clone, Debug)]
+struct Attempt {
+    id: String,
+    body: Value,
+}
+
+/// A webhook receiver. It does not answer the first attempt for the alert `Stalled`.
+#[derive(Clone, Default)]
+struct Receiver(Arc<Mutex<Vec<Attempt>>>);
+
+impl Receiver {
+    fn intercept(&self, node: &ApiHandle) {
+        let receiver = self.clone();
+        node.rules().notifier().intercept(move |_, message| {
+            let Content::Http(http) = &message.content else { panic!("the only integration is a webhook") };
+            let body: Value = serde_json::from_str(http.requests[0].body.expose()).unwrap();
+            let stalls = body["groupLabels"]["alertname"] == "Stalled" && receiver.attempts("Stalled").is_empty();
+            receiver.0.lock().push(Attempt { id: message.id.clone(), body });
+            if stalls { std::future::pending().boxed() } else { async { Ok(Default::default()) }.boxed() }
+        });
+    }
+
+    fn attempts(&self, alertname: &str) -> Vec<Attempt> {
+        self.0.lock().iter().filter(|attempt| attempt.body["groupLabels"]["alertname"] == alertname).cloned().collect()
+    }
+
+    /// Waits for as many attempts as `statuses` has, and checks their statuses.
+    async fn wait(&self, cluster: &Cluster, alertname: &str, statuses: &[&str]) -> Vec<Attempt> {
+        let arrived = async || Some(self.attempts(alertname)).filter(|attempts| attempts.len() >= statuses.len());
+        let attempts = cluster.eventually(&format!("{alertname} is sent as {statuses:?}"), TIMEOUT, arrived).await;
+        assert_eq!(attempts.iter().map(|attempt| &attempt.body["status"]).collect::<Vec<_>>(), statuses);
+        attempts
+    }
+}
+
+async fn get(node: Node<'_>, path: &str) -> Value {
+    call(node, "GET", &format!("{API}/{path}"), "").await.assert_status(200).json()
+}
+
+async fn post(node: Node<'_>, path: &str, body: Value) -> Value {
+    call(node, "POST", &format!("{API}/{path}"), &body.to_string()).await.assert_status(200).json()
+}
+
+/// Sends an alert, which is resolved if `ends_in_ms` is negative.
+async fn send_alert(node: Node<'_>, alertname: &str, ends_in_ms: i64) {
+    let [starts, ends] = [-60_000, ends_in_ms].map(|offset_ms| format_time(node.cluster.now_ms() + offset_ms));
+    post(node, "alerts", json!([{"labels": {"alertname": alertname}, "startsAt": starts, "endsAt": ends}])).await;
+}
+
+/// Creates a silence and returns its ID.
+async fn silence(node: Node<'_>, alertname: &str) -> String {
+    let [starts, ends] = [0, HOUR_MS].map(|offset_ms| format_time(node.cluster.now_ms() + offset_ms));
+    let matcher = json!({"name": "alertname", "value": alertname, "isRegex": false});
+    let silence = json!({"matchers": [matcher], "startsAt": starts, "endsAt": ends, "createdBy": "test", "comment": "maintenance"});
+    post(node, "silences", silence).await["silenceID"].as_str().unwrap().to_owned()
+}
+
+/// Waits until the history has `count` deliveries for an alert.
+async fn wait_recorded(node: Node<'_>, alertname: &str, count: usize) {
+    let path = format!("history?filter=alertname={alertname}&kind=delivered");
+    node.cluster.eventually(&path, TIMEOUT, async || get(node, &path).await["events"].get(count - 1).map(drop)).await;
+}
+
+#[test]
+fn killing_nodes_loses_no_silence_and_repeats_only_the_unrecorded_notification() {
+    scenario::run(async |cluster| {
+        let receiver = Receiver::default();
+        let intercepting = receiver.clone();
+        cluster.on_start(move |node| intercepting.intercept(node));
+        let nodes @ [one, two, three] = cluster.start(&[THREE_SHARDS]).await;
+        call(one, "POST", "/mimir/api/v1/alerts", &alerting::alertmanager::definition::wrap(CONFIG, &[])).await.assert_status(201);
+        send_alert(two, "Recorded", HOUR_MS).await;
+        wait_recorded(three, "Recorded", 1).await;
+        let id = silence(one, "Quiet").await;
+        send_alert(two, "Quiet", HOUR_MS).await;
+        send_alert(three, "Stalled", HOUR_MS).await;
+        receiver.wait(cluster, "Stalled", &["firing"]).await;
+        send_alert(one, "Stalled", -1000).await;
+
+        control_leader(one).await.restart().await;
+        let stalled = receiver.wait(cluster, "Stalled", &["firing", "firing", "resolved"]).await;
+        assert!(stalled[0].id == stalled[1].id && stalled[1].id != stalled[2].id, "{stalled:?}");
+        wait_recorded(one, "Stalled", 2).await;
+
+        futures::future::join_all(nodes.map(Node::restart)).await;
+        for node in nodes {
+            assert_eq!(get(node, &format!("silence/{id}")).await["status"]["state"], "active");
+            let alerts = get(node, "alerts").await;
+            let mut names: Vec<_> = alerts.as_array().unwrap().iter().filter_map(|alert| alert["labels"]["alertname"].as_str()).collect();
+            names.sort_unstable();
+            assert_eq!(names, ["Quiet", "Recorded"]);
+        }
+        send_alert(two, "Recorded", -1000).await;
+        receiver.wait(cluster, "Recorded", &["firing", "resolved"]).await;
+        assert_eq!((receiver.attempts("Stalled").len(), receiver.attempts("Quiet").len()), (3, 0));
+    });
+}
