@@ -1,6 +1,8 @@
-//! What holds for every seed holds for these.
+//! What holds for every seed holds for these. The determinism tests are also the quick runs of their modes.
 
 use sim::many::{Many, report};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -35,24 +37,38 @@ pub(crate) fn hold(first: u64, seeds: u64, arguments: &[&str]) {
     std::fs::remove_dir_all(traces).unwrap();
 }
 
+/// Runs each seed twice. Checks that it passes, that its runs are the same, and that the seeds differ.
+fn repeats(seeds: RangeInclusive<u64>, arguments: &[&str]) {
+    let mut traces = BTreeSet::new();
+    for seed in seeds {
+        let first = line(arguments, seed);
+        assert!(first.ends_with(": ok"), "{first}");
+        assert_eq!(first, line(arguments, seed));
+        assert!(traces.insert(first.split_once(" trace ").unwrap().1.to_owned()), "{first}");
+    }
+}
+
 #[test]
 fn one_seed_always_gives_the_same_trace_and_another_gives_another() {
-    let of = |seed| line(&["--storm", "10"], seed);
-    let mut traces = std::collections::BTreeSet::new();
-    for seed in 1..=6 {
-        let trace = of(seed);
-        assert_eq!(trace, of(seed));
-        traces.insert(trace.split_once(" trace ").unwrap().1.to_owned());
-    }
-    assert_eq!(traces.len(), 6);
+    repeats(1..=2, &["--storm", "3"]);
 }
 
 #[test]
 fn one_seed_of_whole_nodes_always_gives_the_same_trace() {
-    for seed in 1..=3 {
-        let of = || line(&["--storm", "5", "--nodes"], seed);
-        assert_eq!(of(), of());
-    }
+    repeats(1..=1, &["--storm", "5", "--nodes"]);
+}
+
+#[test]
+fn one_seed_with_a_cold_store_always_gives_the_same_trace() {
+    repeats(1..=1, &["--storm", "5", "--nodes", "--cold"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn several_seeds_always_give_the_same_traces() {
+    repeats(1..=6, &["--storm", "10"]);
+    repeats(2..=3, &["--storm", "5", "--nodes"]);
+    repeats(1..=1, &["--storm", "10", "--nodes", "--cold"]);
 }
 
 #[test]
@@ -79,32 +95,41 @@ fn a_journal_holds_each_seed_and_those_that_were_well_are_not_run_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_keep_their_promises_in_every_seed() {
     hold(1, 50, &["--storm", "10", "--nodes"]);
 }
 
 #[test]
+fn rules_and_notifications_survive_faults_in_one_seed() {
+    hold(1, 1, &["--storm", "5", "--nodes", "--alerts"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn rules_and_notifications_survive_faults_in_every_seed() {
     hold(1, 12, &["--storm", "20", "--nodes", "--alerts"]);
 }
 
 #[test]
+fn scrapes_survive_faults_in_one_seed() {
+    hold(1, 1, &["--storm", "5", "--nodes", "--scrapes"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn scrapes_survive_faults_in_every_seed() {
     hold(1, 12, &["--storm", "20", "--nodes", "--scrapes"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn cold_days_survive_faults_in_every_seed() {
     hold(1, 8, &["--storm", "30", "--nodes", "--cold"]);
 }
 
 #[test]
-fn one_seed_with_a_cold_store_always_gives_the_same_trace() {
-    let of = || line(&["--storm", "10", "--nodes", "--cold"], 1);
-    assert_eq!(of(), of());
-}
-
-#[test]
+#[ignore = "slow"]
 fn groups_keep_their_promises_in_every_seed() {
     hold(1, 150, &["--storm", "20"]);
 }
