@@ -1,8 +1,8 @@
 //! Nodes join, leave and die, and replicas move.
 
 use crate::support::{
-    THREE_SHARDS, TIMEOUT, call, create_workspace, drain, list, listed, numbered, remove, status, value, wait_metric, wait_placed_on,
-    wait_placement, write, write_and_count,
+    NO_USAGE_TRACKING, THREE_SHARDS, TIMEOUT, call, create_workspace, drain, list, listed, numbered, remove, status, value, wait_metric,
+    wait_placed_on, wait_placement, write, write_and_count,
 };
 use serde_json::json;
 use sim::scenario::{self, Node, Response, Series};
@@ -84,6 +84,8 @@ async fn replace_nodes(one: Node<'_>, load: &Load<'_>) {
     let groups = wait_placement(one, "the dead node is replaced", |groups| !groups.concat().contains(&three.id())).await;
     assert!(groups.iter().all(|stores| *stores == [one.id(), four.id(), five.id()]), "{groups:?}");
     load.check(&[one, four, five]).await;
+    let is_overdue = async || listed(one, three).await?["silentSinceMs"].as_i64().filter(|since_ms| cluster.now_ms() > since_ms + 4000);
+    cluster.eventually("the node has been unreachable for --cluster.replace-after", TIMEOUT, is_overdue).await;
     let refused = request_move(one, four.id(), three).await.assert_status(400);
     assert!(refused.text.contains("unreachable since"), "{refused:?}");
 
@@ -123,7 +125,7 @@ async fn settle(nodes: [Node<'_>; 4]) -> (Vec<Vec<u64>>, Vec<Node<'_>>, Node<'_>
 #[test]
 fn a_move_that_hangs_is_cancelled_and_can_be_requested_again() {
     scenario::run(async |cluster| {
-        let (before, holders, target) = settle(cluster.start(&[THREE_SHARDS]).await).await;
+        let (before, holders, target) = settle(cluster.start(&[THREE_SHARDS, NO_USAGE_TRACKING]).await).await;
         let (asked, from) = (holders[0], holders[0].id());
         write_and_count(asked, asked, 1).await;
 
@@ -135,6 +137,8 @@ fn a_move_that_hangs_is_cancelled_and_can_be_requested_again() {
         let steps = r#"flotilla_cluster_change_steps_total{step="add_learner",outcome="taken"}"#;
         let is_added = async || futures::future::join_all(holders.iter().map(|node| node.metric(steps))).await.into_iter().flatten().next();
         cluster.eventually("the learner is added", TIMEOUT, is_added).await;
+        cluster.sleep(Duration::from_secs(2)).await;
+        assert_eq!(list(asked, "/cluster/operators").await.len(), 1, "the move hangs");
         call(holders[1], "POST", &format!("/cluster/operators/{SHARD}/cancel"), "").await.assert_status(200);
         wait_placement(asked, "the placement is as before", |groups| groups == before).await;
         assert!(list(asked, "/cluster/operators").await.is_empty());
