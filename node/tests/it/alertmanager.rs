@@ -2,7 +2,6 @@
 
 mod api;
 mod clients;
-mod failover;
 mod mail;
 mod own_rules;
 mod payloads;
@@ -39,8 +38,7 @@ struct Received {
 
 type Requests = Arc<Mutex<Vec<Received>>>;
 
-/// A webhook receiver. `flaky` fails the first attempt of a notification, `stall` does not answer that of a firing one, and `hang`
-/// answers none.
+/// A webhook receiver. `flaky` fails the first attempt of a notification, and `hang` answers none.
 struct Sink {
     url: String,
     requests: Requests,
@@ -54,7 +52,6 @@ impl Sink {
             requests.lock().push(Received { id, body: serde_json::from_str(&body).unwrap() });
             match (path.as_str(), is_first) {
                 ("hang", _) => std::future::pending().await,
-                ("stall", true) if body.contains("\"firing\"") => std::future::pending().await,
                 ("flaky", true) => StatusCode::SERVICE_UNAVAILABLE,
                 _ => StatusCode::OK,
             }

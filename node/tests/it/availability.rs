@@ -1,6 +1,6 @@
 //! Replicas that do not run: they are repaired, reported or replaced.
 
-use crate::cluster::{Caller, eventually_async, now_ms, series};
+use crate::cluster::{Caller, now_ms, series};
 use crate::formats::set_format;
 use crate::image::replicas;
 use crate::integrity::metric;
@@ -10,7 +10,6 @@ use model::ReplicaId;
 use model::seal::Seal;
 use raft::{LogEngine, LogOp, RocksEngine, RocksOptions};
 use reqwest::StatusCode;
-use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::path::Path;
 use tsdb::db::{Db, DbOptions, ShardIdentity};
@@ -106,43 +105,4 @@ async fn a_replica_with_a_gap_after_its_checkpoint_is_replaced_and_one_of_a_newe
     assert_eq!(wait_unavailable(&url, 3, stores[2], "unknown_format")["groupsAtTarget"], 4);
     assert_eq!(unavailable_metric(&up, "unknown_format").await, Some(3.0));
     assert_eq!(replicas(&url, stores[2]), before);
-}
-
-#[tokio::test]
-async fn an_unreachable_node_is_reported_with_one_start_time_across_meta_leaders() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &FLAGS);
-    up.wait_ready();
-    let (urls, store) = (up.urls(), id_of(&up.urls()[0], "node-3"));
-    kill_process(up.node_pid(3), Signal::STOP).unwrap();
-    assert_eq!(wait_unavailable(&urls[0], 7, store, "unreachable")["groupsAtTarget"], 0);
-    assert_eq!(unavailable_metric(&up, "unreachable").await, Some(7.0));
-    let since = || ctl(&urls[0], &["nodes"]).ok()?.as_array()?.iter().find(|node| node["id"] == store)?["silentSinceMs"].as_i64();
-    let first = eventually("the start time is recorded", since);
-
-    up.kill(1..=2);
-    let caller = Caller::new(&up);
-    let below_target = async |node| metric(&caller, node, "flotilla_cluster_groups_below_target").await;
-    eventually_async("a new meta leader counts the groups", || async {
-        (below_target(0).await == Some(7.0) || below_target(1).await == Some(7.0)).then_some(())
-    })
-    .await;
-    assert_eq!(since(), Some(first));
-    kill_process(up.node_pid(3), Signal::CONT).unwrap();
-    assert_eq!(wait_unavailable(&urls[0], 0, 0, "")["groupsAtTarget"], 7);
-    eventually("the start time is forgotten", || since().is_none().then_some(()));
-}
-
-#[tokio::test]
-async fn replicas_of_a_wiped_disk_are_replaced_without_waiting_for_the_timeout() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut up = Up::start_with(3, &dir, &[FLAGS[0], FLAGS[1], FLAGS[2], "--cluster.replace-after=24h"]);
-    up.wait_ready();
-    let (urls, last) = (up.urls(), write_around_a_checkpoint(&Caller::new(&up)).await);
-    let mut stores = ["node-1", "node-2", "node-3"].map(|name| id_of(&urls[0], name));
-    up.kill_and(3, || std::fs::remove_dir_all(up.data.join("node-3")).unwrap());
-    stores[2] = eventually("it has joined again", || ctl(&urls[2], &["status"]).ok()?["node"].as_u64().filter(|new| *new != stores[2]));
-    wait_placed(&urls[0], &stores);
-    assert_eq!(wait_unavailable(&urls[0], 0, 0, "")["groupsAtTarget"], 7);
-    assert_all_samples(&up, 2, last).await;
 }

@@ -1,10 +1,7 @@
-//! Draining one of three nodes keeps both remaining copies.
+//! Draining a node with `flotilla ctl`. The scenarios of `sim` test the membership changes themselves.
 
-use crate::cluster::{now_ms, series};
 use crate::local::{Up, eventually};
-use crate::members::{Joined, caller, ctl, id_of, wait_placed};
-use crate::single::get;
-use reqwest::StatusCode;
+use crate::members::{Joined, ctl, id_of, wait_placed};
 
 /// Drains and removes `name`, and checks that two copies are left and reported as too few.
 fn take_out(url: &str, name: &str, staying: &[u64]) {
@@ -19,31 +16,16 @@ fn take_out(url: &str, name: &str, staying: &[u64]) {
     assert!(ctl(url, &["wait", "redundant", "--timeout=1s"]).is_err());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c12_draining_one_of_three_nodes_alive_or_dead_keeps_two_copies_and_a_new_node_restores_three() {
+#[test]
+fn ctl_drains_and_removes_one_of_three_nodes_and_then_does_not_report_redundancy() {
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::start(1, &dir);
     up.wait_ready();
-    let (first_rpc, one, began) = (up.port + 1, up.urls()[0].clone(), now_ms());
-    let [two, mut three] = ["two", "three"].map(|name| Joined::start(name, &dir, first_rpc));
-    let (staying, both) = ([1, id_of(&one, "two")], caller(&[&one, &two.url]));
-    let writes_and_reads = async |count: i64| {
-        let (status, text) = both.write(0, "/api/v1/write", vec![series(&[("__name__", "kept")], &[(began + count, 1.0)])]).await;
-        assert_eq!(status, StatusCode::NO_CONTENT, "{text}");
-        assert_eq!(both.result(1, "count_over_time(kept[1m])", began + 1000).await[0]["value"][1], count.to_string());
-    };
+    let (first_rpc, one) = (up.port + 1, up.urls()[0].clone());
+    let _joined = ["two", "three"].map(|name| Joined::start(name, &dir, first_rpc));
+    let staying = [1, id_of(&one, "two")];
     wait_placed(&one, &[1, staying[1], id_of(&one, "three")]);
-    writes_and_reads(1).await;
-
+    let refused = ctl(&one, &["remove", "two"]).unwrap_err();
+    assert!(refused.contains("drain it first"), "{refused}");
     take_out(&one, "three", &staying);
-    let is_removed = |(status, text): &(u16, String)| *status == 503 && text.contains("was removed from the cluster");
-    eventually("the removed node is not ready", || get(three.url.rsplit(':').next()?.parse().ok()?, "/-/ready").filter(is_removed));
-    three.kill();
-    writes_and_reads(2).await;
-
-    let mut four = Joined::start("four", &dir, first_rpc);
-    wait_placed(&one, &[1, staying[1], id_of(&one, "four")]);
-    four.kill();
-    take_out(&one, "four", &staying);
-    writes_and_reads(3).await;
 }

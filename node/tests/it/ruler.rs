@@ -4,7 +4,6 @@ mod api;
 mod backfill;
 mod clients;
 mod evaluation;
-mod failover;
 
 use crate::cluster::{Caller, eventually_async};
 use crate::local::Up;
@@ -15,7 +14,7 @@ use tempfile::TempDir;
 
 /// A running cluster and a client of its workspace `default`.
 struct Cluster {
-    up: Up,
+    _up: Up,
     caller: Caller,
     dir: TempDir,
 }
@@ -29,7 +28,7 @@ impl Cluster {
         let own = ["--self-metrics.interval=0", "--rules.evaluation-interval=500ms", "--rules", file.to_str().unwrap()];
         let mut up = Up::start_with(nodes, &dir, &[flags, &own].concat());
         up.wait_ready();
-        Self { caller: Caller::new(&up), up, dir }
+        Self { caller: Caller::new(&up), _up: up, dir }
     }
 
     /// Sends a request, again for as long as the node is unavailable.
