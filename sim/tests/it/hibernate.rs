@@ -58,7 +58,7 @@ fn c17_shards_hibernate_although_their_usage_is_recorded_every_second() {
         let is_recorded = async || {
             let query = r#"flotilla_workspace_ingested_samples_total{workspace="default"}"#;
             let found = nodes[1].query("system", query, cluster.now_ms()).await.json();
-            (found["data"]["result"][0]["value"][1] == SERIES.to_string()).then_some(())
+            (found["data"]["result"][0]["value"][1] == "30").then_some(())
         };
         cluster.eventually("the usage is recorded", TIMEOUT, is_recorded).await;
     });
