@@ -3,7 +3,7 @@
 use crate::support::peers::run_script;
 use crate::support::{Caller, ROOT, Up, wait_level};
 
-const FLOTILLA: (&str, &str) = ("FLOTILLA", env!("CARGO_BIN_EXE_flotilla"));
+const FLOTILLA: (&str, &str) = ("FLOTILLA", crate::support::FLOTILLA);
 
 #[test]
 #[ignore = "needs FLOTILLA_CLIENTS"]

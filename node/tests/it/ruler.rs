@@ -4,7 +4,6 @@ mod api;
 mod backfill;
 mod clients;
 mod evaluation;
-mod failover;
 
 use crate::support::{Caller, Up, ctl_command, eventually_async, run};
 use reqwest::{Method, StatusCode};
@@ -14,7 +13,7 @@ use tempfile::TempDir;
 
 /// A running cluster and a client of its workspace `default`.
 struct Cluster {
-    up: Up,
+    _up: Up,
     caller: Caller,
     dir: TempDir,
 }

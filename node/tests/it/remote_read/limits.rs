@@ -76,7 +76,12 @@ async fn check_status(client: &Client, base: &str, data_dir: &str) {
     assert_eq!([&get("targets").await["activeTargets"], &get("targets/metadata").await], [&json!([]); 2]);
     assert_eq!(get("scrape_pools").await, json!({"scrapePools": []}));
     let build = get("status/buildinfo").await;
-    assert_eq!([&build["revision"], &build["buildDate"]], [env!("SOURCE_REVISION"), env!("SOURCE_BUILD_DATE")]);
+    let source = ["revision", "buildDate"].map(|field| build[field].as_str().unwrap());
+    if option_env!("FLOTILLA_BINARY").is_some() && source != ["", ""] {
+        assert_eq!(source.map(str::len), [40, "20260101-00:00:00".len()], "{build}");
+    } else {
+        assert_eq!(source, [env!("SOURCE_REVISION"), env!("SOURCE_BUILD_DATE")]);
+    }
     let document: Value = client.get(format!("{base}/api/v1/openapi.json")).send().await.unwrap().json().await.unwrap();
     assert_eq!(document["paths"]["/api/v1/read"]["post"]["x-action"], "aps:QueryMetrics");
 }

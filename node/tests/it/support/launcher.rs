@@ -9,7 +9,11 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
-pub(crate) const FLOTILLA: &str = env!("CARGO_BIN_EXE_flotilla");
+/// The binary under test. `make test FLOTILLA_BINARY=PATH` replaces the one of this build.
+pub(crate) const FLOTILLA: &str = match option_env!("FLOTILLA_BINARY") {
+    Some(path) => path,
+    None => env!("CARGO_BIN_EXE_flotilla"),
+};
 
 /// A running node, killed when it is dropped.
 pub(crate) struct Node {
