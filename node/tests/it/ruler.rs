@@ -34,7 +34,7 @@ impl Cluster {
         std::fs::write(&file, rules).unwrap();
         let own = ["--self-metrics.interval=0", "--rules.evaluation-interval=500ms", "--rules", file.to_str().unwrap()];
         let up = Up::ready(nodes, &dir, &[flags, &own].concat());
-        Self { caller: Caller::new(&up), up, dir }
+        Self { caller: Caller::new(&up), _up: up, dir }
     }
 
     async fn put(&self, namespace: &str, rules: &str) {
