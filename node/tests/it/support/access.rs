@@ -59,7 +59,7 @@ impl World {
     }
 
     pub(crate) fn shared(shared: &Shared) -> Self {
-        Self { suffix: format!("-{}", shared.id), ..Self::new(shared) }
+        Self { suffix: format!("-{}", shared.id.rsplit('-').next().unwrap()), ..Self::new(shared) }
     }
 
     /// Returns the name under which the cluster knows a user.

@@ -1,7 +1,7 @@
 //! Round trips with promtool, Prometheus and VictoriaMetrics.
 
 use super::*;
-use crate::support::{HOUR_MS, MINUTE_MS, Server, Shared, Single, compress, eventually_async, free_ports, http, now_ms, series};
+use crate::support::{HOUR_MS, MINUTE_MS, Server, Shared, Single, compress, eventually_async, free_ports, http, now_ms};
 use model::sample::stale_nan;
 use prost::Message;
 use proto::remote_read::histogram::{Count, ZeroCount};
