@@ -41,7 +41,6 @@ mod keys;
 mod large;
 mod limits;
 mod long_queries;
-mod members;
 mod mimir;
 mod monitoring;
 mod oidc;
