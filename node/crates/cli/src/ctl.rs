@@ -217,6 +217,9 @@ pub(crate) fn read(answer: &Response<Bytes>) -> Result<Value, CtlError> {
     let text = String::from_utf8_lossy(answer.body());
     let mut body: Value = serde_json::from_str(&text).unwrap_or(Value::Null);
     if status.is_success() {
+        if answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) {
+            return Err(CtlError::Response("it is a web page, such as the login page of a proxy; check --url".to_owned()));
+        }
         for warning in body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             writeln!(std::io::stderr().lock(), "warning: {}", alerts::show::escaped(warning))?;
         }
@@ -284,6 +287,13 @@ mod tests {
     use crate::args::{Cli, Command};
     use clap::Parser;
     use std::ffi::OsString;
+
+    #[test]
+    fn a_web_page_is_no_success() {
+        let page = Response::builder().header(CONTENT_TYPE, "text/html; charset=utf-8").body(Bytes::from("<p>Sign in</p>")).unwrap();
+        assert!(read(&page).unwrap_err().to_string().contains("check --url"));
+        assert_eq!(read(&Response::new(Bytes::new())).unwrap(), Value::Null);
+    }
 
     #[test]
     fn requests_go_to_their_routes() {

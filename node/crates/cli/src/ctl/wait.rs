@@ -45,6 +45,7 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
         // An answer that cannot be read ends the command: it does not show that the node has stopped serving.
         let status = match status {
             Ok(data) => Ok(decode::<Status>(&data)?),
+            Err(error @ CtlError::Response(_)) => return Err(error),
             Err(error) => Err(error),
         };
         let obstacle = match status {
