@@ -1,6 +1,6 @@
 //! Replicas that do not run: they are repaired, reported or replaced.
 
-use crate::support::{Caller, Up, ctl, eventually, eventually_async, id_of, metric, now_ms, replicas, series, set_format, wait_placed};
+use crate::support::{Caller, Up, ctl, eventually, id_of, metric, now_ms, replicas, series, set_format, wait_placed};
 use model::ReplicaId;
 use model::seal::Seal;
 use raft::{LogEngine, LogOp, RocksEngine, RocksOptions};

@@ -1,7 +1,6 @@
 //! Draining a node with `flotilla ctl`. The scenarios of `sim` test the membership changes themselves.
 
-use crate::support::{Joined, Up, caller, ctl, eventually, get, id_of, now_ms, series, wait_placed};
-use reqwest::StatusCode;
+use crate::support::{Joined, Up, ctl, eventually, id_of, wait_placed};
 
 /// Drains and removes `name`, and checks that two copies are left and reported as too few.
 fn take_out(url: &str, name: &str, staying: &[u64]) {

@@ -15,7 +15,7 @@ pub(crate) fn wait_level(caller: &Caller) {
 }
 
 /// Stores that hold a voting replica of each group, or none while changes are under way.
-pub(crate) fn placed(url: &str) -> Option<Vec<Vec<u64>>> {
+fn placed(url: &str) -> Option<Vec<Vec<u64>>> {
     let shards = ctl(url, &["shards"]).ok()?;
     let settled = |shard: &&Value| shard["change"].is_null() && shard["replicas"].as_array().unwrap().iter().all(|r| r["role"] == "voter");
     let stores = |shard: &Value| {
