@@ -76,9 +76,10 @@ build: install ## Build the optimized flotilla binary, to install or to measure
 tools: install ## Build optimized: flotilla, the test harnesses jepsen and sim and the load generator tsload
 	cargo build --release --locked --workspace --examples --bins
 
-install:
+install: ## Install the build's dependencies, and point cargo at them
 	@scripts/install
 
+# Clippy's outputs have the same names in every checkout. The argument with this checkout's path makes it check them again.
 lint: install ## Check format, lints and documentation; changes nothing
 	cargo fmt --all --check
 	scripts/check-features
@@ -86,7 +87,7 @@ lint: install ## Check format, lints and documentation; changes nothing
 	scripts/lint-python
 	scripts/lint-release
 	scripts/npm-ui run lint
-	cargo clippy --locked --workspace --all-targets -- -D warnings
+	cargo clippy --locked --workspace --all-targets -- -D warnings --remap-path-prefix="$(CURDIR)=."
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --lib --bin flotilla --examples
 
 fmt: ## Format all code
@@ -94,13 +95,15 @@ fmt: ## Format all code
 	scripts/npm-ui run format
 
 # The compiled RocksDB uses less memory than the prebuilt one: docs/benchmarks.md.
-dist image: export ROCKSDB_COMPILE := 1
+BUILD_SHIPPED := $(MAKE) build ROCKSDB_COMPILE=1
 
-dist: build ## Write a tarball and a Debian package to ./dist
+dist: ## Write a tarball and a Debian package to ./dist
+	$(BUILD_SHIPPED)
 	@command -v dpkg-shlibdeps >/dev/null || scripts/packages dpkg-dev
 	scripts/dist "$(RELEASE)/flotilla" dist
 
-image: build ## Build the container image from the built binary; IMAGE= names it
+image: ## Build the container image; IMAGE= names it
+	$(BUILD_SHIPPED)
 	scripts/image "$(RELEASE)/flotilla" $(IMAGE)
 
 tsload: install ## Build the load generator
