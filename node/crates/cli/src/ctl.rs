@@ -163,10 +163,18 @@ async fn ask(args: &CtlArgs, confirmed: &versioned::Tag) -> Result<Value, CtlErr
         return retention::ask(&caller, rules, confirmed).await;
     }
     if let CtlCommand::Usage { workspace } = &args.command {
-        return caller.ask(Method::GET, &format!("workspaces/{}/usage", escape(workspace)), &[]).await;
+        let url = format!("{}/workspaces/{}/usage", caller.url, escape(workspace));
+        return read_confirmed(&caller.client.ask(Method::GET, &url, &[], &caller.credentials).await?);
     }
     let (method, path, query) = request(&args.command);
-    caller.ask(method, &format!("cluster/{path}"), &query).await
+    read_confirmed(&caller.client.ask(method, &format!("{}/cluster/{path}", caller.url), &query, &caller.credentials).await?)
+}
+
+/// As [`read`], for routes whose body reports success. Another server's status 200 must not count as one.
+fn read_confirmed(answer: &Response<Bytes>) -> Result<Value, CtlError> {
+    let data = read(answer)?;
+    let is_confirmed = serde_json::from_slice::<Value>(answer.body()).is_ok_and(|body| body["status"] == "success");
+    if is_confirmed { Ok(data) } else { Err(CtlError::Response("it does not report success; check --url".to_owned())) }
 }
 
 /// Whom to ask, and as whom.
@@ -293,6 +301,13 @@ mod tests {
         let page = Response::builder().header(CONTENT_TYPE, "text/html; charset=utf-8").body(Bytes::from("<p>Sign in</p>")).unwrap();
         assert!(read(&page).unwrap_err().to_string().contains("check --url"));
         assert_eq!(read(&Response::new(Bytes::new())).unwrap(), Value::Null);
+    }
+
+    #[test]
+    fn a_change_needs_a_body_that_reports_success() {
+        let confirmed = |body: &'static str| read_confirmed(&Response::new(Bytes::from(body)));
+        assert!(["", "{}", "OK"].into_iter().all(|body| confirmed(body).is_err()));
+        assert_eq!(confirmed(r#"{"status":"success","data":null}"#).unwrap(), Value::Null);
     }
 
     #[test]
