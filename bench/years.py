@@ -208,6 +208,13 @@ class Site:
         self.query("count(live)")
         return time.monotonic() - started
 
+    def sizes(self) -> str:
+        """Describes the current use of disk and memory, which shows whether it levels off between the measurements."""
+        data = self.server.directory / "data"
+        folders = disk_usage(data, lambda path: path.relative_to(data).parts[0])
+        sizes = {name: folders[name] / 2**20 for name in ("chunkdb", "raftdb")} | {"memory": self.server.memory_mib("VmRSS")}
+        return ", ".join(f"{name} {size:.1f} MiB" for name, size in sizes.items())
+
     def measure(self) -> Figures:
         started = time.monotonic()
         self.check_workload()
@@ -242,9 +249,9 @@ def run(args: argparse.Namespace, folder: Path, webhook_url: str) -> dict[int, F
         site = Site(server, folder, webhook_url, args)
         site.configure_alertmanager("default")
         for month in range(1, args.months + 1):
-            print(f"month {month}", file=sys.stderr, flush=True)
             for _ in range(MONTH_DAYS // STEP_DAYS):
                 site.advance()
+            print(f"month {month}: {site.sizes()}", file=sys.stderr, flush=True)
             if month in (BASE_MONTH, args.months):
                 results[month] = site.measure()
     return results
