@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 const DAYS: i64 = 3;
 const DAY_SAMPLES: i64 = 480;
-/// Series of floats. Those of one day fill two blocks.
+/// Series of floats. Those of one day fill several blocks.
 const SERIES: i64 = 90;
 const METRIC: &str = "quixotic_metric";
 

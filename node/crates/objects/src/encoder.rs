@@ -16,6 +16,8 @@ use tsdb::{ReadError, ReadView, Shard, TimeRange};
 const STEP_SERIES: usize = 1024;
 /// Finished blocks at which a step ends.
 const STEP_BLOCKS: usize = 8;
+/// The same for the smaller blocks of the cold tier.
+const COLD_STEP_BLOCKS: usize = 64;
 /// Bytes of metric names that are sorted at once.
 const SORT_BYTES: usize = 16 << 20;
 
@@ -26,6 +28,7 @@ pub struct DayEncoder {
     range: TimeRange,
     /// Whether the series of a metric stay together, so that a query of one metric reads few blocks.
     keeps_order: bool,
+    step_blocks: usize,
     /// The series that are left, by metric name, with the next one last. `None` before the first step.
     ids: Option<Vec<u32>>,
     writer: DayWriter,
@@ -36,13 +39,18 @@ impl DayEncoder {
     #[must_use]
     pub fn new(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
         let range = TimeRange { after_ms: day.first_ms() - 1, to_ms: day.last_ms() };
-        Self { shard, range, keeps_order: false, ids: None, writer: DayWriter::new(keys, stem) }
+        Self { shard, range, keeps_order: false, step_blocks: STEP_BLOCKS, ids: None, writer: DayWriter::new(keys, stem) }
     }
 
     /// As [`DayEncoder::new`], for the cold tier. See [`DayWriter::for_cold`].
     #[must_use]
     pub fn for_cold(shard: Arc<Shard>, day: Day, keys: Keys, stem: String) -> Self {
-        Self { keeps_order: true, writer: DayWriter::for_cold(keys.clone(), stem.clone()), ..Self::new(shard, day, keys, stem) }
+        Self {
+            keeps_order: true,
+            step_blocks: COLD_STEP_BLOCKS,
+            writer: DayWriter::for_cold(keys.clone(), stem.clone()),
+            ..Self::new(shard, day, keys, stem)
+        }
     }
 
     /// Whether all series have been encoded.
@@ -62,7 +70,7 @@ impl DayEncoder {
             Some(ids) => ids,
             None => view.sorted_ids(&[Vec::new()], self.range, SORT_BYTES, name_of)?.into_iter().flatten().rev().collect(),
         };
-        let (end, blocks_max) = (ids.len().saturating_sub(STEP_SERIES), self.writer.blocks() + STEP_BLOCKS);
+        let (end, blocks_max) = (ids.len().saturating_sub(STEP_SERIES), self.writer.blocks() + self.step_blocks);
         while ids.len() > end && self.writer.blocks() < blocks_max {
             // A view visits series in the order of their IDs, so it keeps only the order of an ascending run.
             let run_start = ids[end..].windows(2).rposition(|pair| pair[0] < pair[1]).map_or(end, |at| end + at + 1);

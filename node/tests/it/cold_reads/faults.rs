@@ -54,7 +54,7 @@ async fn a_query_fetches_only_its_blocks_and_only_once_and_reports_them() {
     site.bucket.lock().reads.retain(|name| names.insert(name.clone()));
     assert_eq!(site.take_reads(), (0, 3));
     let total = |field: &str| answers.iter().filter_map(|(_, body)| body["data"]["stats"]["cold"][field].as_u64()).sum::<u64>();
-    assert!(total("requests") == 3 && total("bytes") <= 3 * 270_000, "{answers:?}");
+    assert!(total("requests") == 3 && total("bytes") <= 3 * 40_000, "{answers:?}");
     assert_eq!(metric_at(site.up.port, "flotilla_cold_read_requests_total{result=\"ok\"}"), Some(6));
     let log = site.up.data.join("node-1/query-logs/cold.jsonl");
     eventually("the requests are logged", || std::fs::read_to_string(&log).ok()?.contains("coldRequests").then_some(()));

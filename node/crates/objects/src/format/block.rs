@@ -28,6 +28,10 @@ pub(super) const PAGE_SAMPLES: usize = 960;
 const BLOCK_BYTES: usize = 1 << 20;
 /// The same in the cold tier, where a query fetches whole blocks.
 const COLD_BLOCK_BYTES: usize = 256 << 10;
+/// Bytes of samples from which a cold block ends with its series, unless that repeats too many time columns.
+const SMALL_BLOCK_BYTES: usize = 32 << 10;
+/// At most one in this many bytes of a small block is a repeated column.
+const REPEATED_SHARE: usize = 32;
 /// [`Run::weight`] at which a block ends. It bounds the memory of a decoded block.
 const BLOCK_WEIGHT: usize = 1 << 20;
 
@@ -36,6 +40,8 @@ struct OpenBlock {
     labels: Vec<u8>,
     numbers: HashMap<Vec<u8>, u64>,
     columns: Vec<u8>,
+    /// The bytes of those columns that recent blocks have too.
+    repeated_bytes: usize,
     body: Vec<u8>,
     weight: usize,
     entry: Option<BlockEntry>,
@@ -49,6 +55,8 @@ pub(crate) struct BlockWriter {
     is_cold: bool,
     coder: PageCoder,
     open: OpenBlock,
+    /// The time columns of the last [`COLD_BLOCK_BYTES`], each with the bytes written since its block.
+    recent: HashMap<Vec<u8>, usize>,
     /// Payloads with their entries, which still lack an offset and a size.
     pub(crate) finished: Vec<(Vec<u8>, BlockEntry)>,
 }
@@ -68,6 +76,10 @@ impl BlockWriter {
         }
         Run::Records(histograms).for_each_page(|page, weight| self.page(sid, labels, page, weight));
         self.end_series();
+        let OpenBlock { columns, body, repeated_bytes, .. } = &self.open;
+        if self.is_cold && columns.len() + body.len() >= SMALL_BLOCK_BYTES.max(repeated_bytes * REPEATED_SHARE) {
+            self.end_block();
+        }
     }
 
     fn page(&mut self, sid: u32, labels: &Labels, page: PageInput<'_>, weight: usize) {
@@ -98,6 +110,7 @@ impl BlockWriter {
         let next = open.numbers.len() as u64 + 1;
         let number = *open.numbers.entry(column).or_insert_with_key(|column| {
             open.columns.extend_from_slice(column);
+            open.repeated_bytes += if self.recent.contains_key(column) { column.len() } else { 0 };
             next
         });
         encoded.clear();
@@ -122,6 +135,13 @@ impl BlockWriter {
         put_varint(&mut out, numbers.len() as u64);
         out.extend_from_slice(&columns);
         out.extend_from_slice(&body);
+        if self.is_cold {
+            self.recent.retain(|_, age_bytes| {
+                *age_bytes += out.len();
+                *age_bytes < COLD_BLOCK_BYTES
+            });
+            self.recent.extend(numbers.into_keys().map(|column| (column, 0)));
+        }
         self.finished.push((out, entry));
     }
 }

@@ -119,7 +119,7 @@ fn the_extracts_of_a_block_have_each_page_once_with_its_time_span() {
     (0..40).rev().for_each(|sid| writer.add(sid, &Labels::from_sorted([("__name__", "a")]), &samples(sid)));
     let (segments, directory) = writer.finish();
     let ((name, segment), mut found, mut coder) = (&segments[0], vec![Samples::default(); 40], PageCoder::default());
-    assert_eq!(directory.segments[0].len(), 2);
+    assert_eq!(directory.segments[0].len(), 8);
     for block in &directory.segments[0] {
         let sealed = &segment[block.offset as usize..][..block.bytes as usize];
         assert!(extract::of_block(&keys(1), name, block.offset, sealed, &block.series[1..]).unwrap_err().is_damage());
@@ -138,6 +138,22 @@ fn the_extracts_of_a_block_have_each_page_once_with_its_time_span() {
         let expected = if sid == 5 { Samples::default() } else { samples(sid) };
         assert_eq!((found.ts, found.values), (expected.ts, expected.values));
     }
+}
+
+#[test]
+fn cold_blocks_are_small_unless_that_repeats_their_time_columns() {
+    let noise = |seed: i64| (0..2).fold(seed.cast_unsigned(), |bits, _| (bits ^ (bits >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15)) >> 56;
+    let largest_kib = |targets: u32| {
+        let mut writer = DayWriter::for_cold(keys(0), "stem".into());
+        for sid in 0..400 {
+            let ts: Vec<i64> = (0..960).map(|n| n * 30_000 + noise(n + 960 * i64::from(sid % targets)).cast_signed()).collect();
+            let samples = Samples { values: ts.iter().map(|t| noise(t + i64::from(sid)) as f64).collect(), ts, records: Vec::new() };
+            writer.add(sid, &Labels::from_sorted([("__name__", "a")]), &samples);
+        }
+        writer.finish().1.segments[0].iter().map(|block| block.bytes >> 10).max().unwrap()
+    };
+    let sizes = [1, 400, 40].map(largest_kib);
+    assert!(matches!(sizes, [32..40, 32..40, 240..260]), "{sizes:?}");
 }
 
 #[test]

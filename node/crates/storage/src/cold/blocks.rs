@@ -11,7 +11,13 @@ use objects::format::day::DayDirectory;
 use roaring::RoaringBitmap;
 use std::sync::Arc;
 use tsdb::cold::{ColdDay, ColdDeletes, ColdObject};
+use tsdb::import::Run;
 use tsdb::shard::DayVersion;
+
+/// [`Run::weight`] from which a step takes no further block.
+const STEP_WEIGHT: usize = 1 << 18;
+/// What the labels of a series add to that.
+const SERIES_WEIGHT: usize = 256;
 
 /// A paced read of one object.
 #[derive(Debug)]
@@ -58,9 +64,17 @@ impl<'a> Blocks<'a> {
         self.reader.as_ref().map(|reader| series_of(reader.directory())).unwrap_or_default()
     }
 
+    /// Returns the series of the next blocks. Small blocks come together, because a job pauses after each step.
     pub(super) async fn next(&mut self) -> Result<Option<BlockSeries>, ColdError> {
         let Some(reader) = &mut self.reader else { return Ok(None) };
-        let block = Box::pin(reader.next_block()).await?;
+        let (mut block, mut weight) = (None::<BlockSeries>, 0);
+        while weight < STEP_WEIGHT
+            && let Some(series) = Box::pin(reader.next_block()).await?
+        {
+            let weights = series.iter().map(|(.., samples)| SERIES_WEIGHT + samples.ts.len() + Run::Records(&samples.records).weight());
+            weight += weights.sum::<usize>();
+            block.get_or_insert_default().extend(series);
+        }
         let bytes = reader.bytes_read() - self.paced_bytes;
         self.paced_bytes += bytes;
         store::pace(self.node, bytes).await;

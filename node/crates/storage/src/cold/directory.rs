@@ -10,6 +10,11 @@ use objects::format::day::DayDirectory;
 use roaring::RoaringBitmap;
 use std::ops::Range;
 
+/// Blocks that begin in the same or in adjacent stripes of a segment share a request, which costs more than the bytes between them.
+const STRIPE_BYTES: u64 = 256 << 10;
+/// Bytes from which a chunk ends with its segment.
+const CHUNK_BYTES: u64 = 2 << 20;
+
 /// Finds the blocks of series. Blocks are numbered through all segments.
 #[derive(Debug)]
 pub(super) struct Directory(Vec<u32>);
@@ -27,10 +32,21 @@ impl Block {
         self.range.end - self.range.start
     }
 
-    /// Whether one request can read this block and `next` without reading anything else.
+    /// Whether one request reads this block and the later block `next`.
     pub(super) fn precedes(&self, next: &Self) -> bool {
-        (self.segment, self.range.end) == (next.segment, next.range.start)
+        let is_near = next.range.start / STRIPE_BYTES <= self.range.start / STRIPE_BYTES + 1;
+        self.segment == next.segment && (is_near || self.range.end == next.range.start)
     }
+}
+
+/// Divides ordered blocks into those that are fetched together. If the cache has no room, they are in memory together.
+pub(super) fn chunks(blocks: &[Block]) -> impl Iterator<Item = &[Block]> {
+    let mut bytes = 0;
+    blocks.chunk_by(move |block, next| {
+        let goes_on = block.segment == next.segment || bytes + block.bytes() < CHUNK_BYTES;
+        bytes = if goes_on { bytes + block.bytes() } else { 0 };
+        goes_on
+    })
 }
 
 impl Directory {
@@ -94,6 +110,18 @@ impl Directory {
 mod tests {
     use super::*;
     use objects::format::day::BlockEntry;
+
+    #[test]
+    fn nearby_blocks_share_a_request_that_is_charged_with_the_bytes_between_them() {
+        let cost_kib = |stride: usize| {
+            let block = |n: u64| Block { number: n as u32, segment: n as usize / 256, range: (n % 256) << 15..(n % 256 + 1) << 15 };
+            let blocks: Vec<Block> = (0..512).step_by(stride).map(block).collect();
+            chunks(&blocks).map(crate::cold::fetch::cost_of).map(|cost| (cost.requests, cost.bytes >> 10)).collect::<Vec<_>>()
+        };
+        assert_eq!(cost_kib(1), [(1, 8192), (1, 8192)]);
+        assert_eq!(cost_kib(8), [(2, 2 * (8192 - 7 * 32))]);
+        assert_eq!(cost_kib(16), [(32, 32 * 32)]);
+    }
 
     #[test]
     fn a_series_is_found_in_each_of_its_blocks() {

@@ -30,7 +30,7 @@ impl<'a> DayReader<'a> {
         })
     }
 
-    /// Returns the series of the next block, or `None` after the last one.
+    /// Returns the series of the next blocks, or `None` after the last one.
     ///
     /// # Errors
     /// The store failed, or the object is damaged.

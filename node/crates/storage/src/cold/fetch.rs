@@ -125,7 +125,7 @@ impl Fetcher {
         task::evaluating(store).await.map_err(ColdError::unavailable)?
     }
 
-    /// Returns these blocks, which must be in order. Those that are not cached are fetched concurrently, adjacent ones in one request.
+    /// Returns these blocks, which must be in order. Those that are not cached are fetched concurrently, nearby ones in one request.
     pub(super) async fn blocks(&self, object: &ColdObject, directory: &Directory, blocks: &[Block]) -> Result<Vec<Held>, FetchError> {
         let (mut found, mut loads, mut missing) = (HashMap::new(), Vec::new(), Vec::new());
         {
@@ -153,7 +153,7 @@ impl Fetcher {
         blocks.iter().map(held).collect()
     }
 
-    /// Reads adjacent blocks, each with the IDs of its series.
+    /// Reads nearby blocks, each with the IDs of its series.
     async fn load_run(self, object: ColdObject, run: Vec<(Block, Vec<u32>)>) -> Loaded {
         let Some(((first, _), (last, _))) = run.first().zip(run.last()) else { return Ok(Vec::new()) };
         let (cache, name) = (self.cache.clone(), names::segment(&object.stem, first.segment));
@@ -173,7 +173,8 @@ impl Fetcher {
 
 /// What it takes to fetch these blocks of one object, which must be in order.
 pub(super) fn cost_of(blocks: &[Block]) -> Downloaded {
-    Downloaded { requests: blocks.chunk_by(Block::precedes).count() as u64, bytes: blocks.iter().map(Block::bytes).sum() }
+    let of_run = |run: &[Block]| Downloaded { requests: 1, bytes: run[run.len() - 1].range.end - run[0].range.start };
+    blocks.chunk_by(Block::precedes).map(of_run).fold(Downloaded::default(), Downloaded::plus)
 }
 
 pub(super) fn unreadable_cache() -> ColdError {

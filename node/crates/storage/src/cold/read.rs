@@ -1,10 +1,10 @@
 //! Gives one read of a shard its cold days: plans what it needs from the local index, and fetches that before the read opens its view.
 
 use super::cache::{Held, Owner, space_of};
-use super::directory::Block;
+use super::directory::{Block, chunks};
 use super::failure::Failure;
 use super::fetch::{FetchError, Fetcher, cost_of};
-use super::source::{CHUNK_BLOCKS, Online, Source};
+use super::source::{Online, Source};
 use super::{ColdError, keys_for, store};
 use crate::StorageHandle;
 use crate::read::downloads::{Downloaded, Downloads};
@@ -192,7 +192,7 @@ async fn locate(fetcher: &Fetcher, plan: ColdNeeds) -> Result<Vec<Chunk>, Failur
                 blocks: blocks.to_vec(),
                 missing: blocks.iter().filter(is_missing).cloned().collect(),
             };
-            Ok(blocks.chunks(CHUNK_BLOCKS).map(chunk).collect::<Vec<_>>())
+            Ok(chunks(&blocks).map(chunk).collect::<Vec<_>>())
         }
         .boxed()
     };

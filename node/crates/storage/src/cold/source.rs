@@ -2,7 +2,7 @@
 
 use super::ColdError;
 use super::cache::{BlockCache, DIRECTORY, Held, Owner, Reservation};
-use super::directory::{Block, Directory};
+use super::directory::{Block, Directory, chunks};
 use super::failure::Failure;
 use super::fetch::{FetchError, Fetcher, unreadable_cache};
 use crate::StorageHandle;
@@ -21,8 +21,6 @@ use tokio::time::Instant;
 use tsdb::cold::{ColdDay, ColdMiss, ColdSource};
 use tsdb::store::StoredPage;
 
-/// Blocks that are fetched together. If the cache has no room, they are in memory together.
-pub(super) const CHUNK_BLOCKS: usize = 32;
 /// A miss also fetches the same series of at most this many following days.
 const READ_AHEAD_DAYS_MAX: u64 = 16;
 /// They may take this fraction of the cache.
@@ -84,7 +82,7 @@ impl Source {
         let directory = self.directory(day)?;
         let key = |block: &Block| (day.object.hash, block.number);
         let fetch = |blocks: &[Block]| self.online()?.fetch(day, &directory, blocks, sids);
-        for chunk in directory.blocks_of(sids).chunks(CHUNK_BLOCKS) {
+        for chunk in chunks(&directory.blocks_of(sids)) {
             let cached: Option<Vec<Held>> = chunk.iter().map(|block| self.cache.get(key(block))).collect();
             for (block, held) in chunk.iter().zip(cached.map_or_else(|| fetch(chunk), Ok)?) {
                 let mut read = |held: &Held| {

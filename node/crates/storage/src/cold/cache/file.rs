@@ -12,12 +12,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Files count in multiples of this size, which covers the file system's overhead and bounds the number of entries.
+/// A file counts as at least this size, which bounds the number of entries.
 pub(super) const UNIT_BYTES: u64 = 16 << 10;
+/// File systems allocate multiples of this size.
+const PAGE_BYTES: u64 = 4 << 10;
 
 /// The space that a file of this length takes.
 pub(in crate::cold) fn space_of(length: u64) -> u64 {
-    length.next_multiple_of(UNIT_BYTES)
+    length.next_multiple_of(PAGE_BYTES).max(UNIT_BYTES)
 }
 
 /// Whose key seals an entry.
