@@ -253,6 +253,7 @@ pub enum SourceError {
 ///
 /// Of such a run of floats the first and the last are enough, and between them the extremes that are asked for, at any time; the series'
 /// `places` count the others. Series with histograms or start times come whole. Nobody has to make use of it.
+/// Of a run that lies in no window, the first sample is enough, with any value but a stale marker.
 #[derive(Clone, Copy)]
 pub struct Thin<'t> {
     /// What is asked.

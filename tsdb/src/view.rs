@@ -296,7 +296,7 @@ impl ReadView {
     /// As [`ReadView::select`], for a reader that asks only what `thinning` says of samples that no window parts: a few may stand for many,
     /// which [`SelectedSeries::places`] counts. The first and the last come as they are, between them the extremes that are asked for, at any
     /// time. Pages of parts are then not decoded. Series that have more than plain floats come whole, and so do those of which `may_thin`
-    /// says no.
+    /// says no. Of samples that lie in no window, the first may stand for all, with any value but a stale marker.
     ///
     /// # Errors
     /// As [`ReadView::select`].

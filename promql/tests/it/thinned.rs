@@ -2,7 +2,7 @@
 
 use crate::harness::{evaluate, fingerprint, over_the_wire};
 use crate::promqltest::{SCRIPTS, script};
-use model::{Generation, Gist, Labels, ShardId};
+use model::{Generation, Gist, Labels, ShardId, WindowRow};
 use promql::ast::ValueType;
 use promql::functions::FUNCTIONS;
 use promql::parse::{Options, parse_with};
@@ -39,6 +39,13 @@ fn gist_of(values: &[f64], asked: Gist) -> Option<Vec<f64>> {
     is_told.then(|| [ends[0], extremes[0], extremes[1], ends[1]].into_iter().flatten().collect())
 }
 
+/// Whether one of the windows overlaps `first_ms..=last_ms`.
+fn meets(row: &WindowRow, first_ms: i64, last_ms: i64) -> bool {
+    (0..row.steps as i64)
+        .map(|step| row.first_end_ms + step * row.step_ms)
+        .any(|end_ms| first_ms <= end_ms && last_ms > end_ms - row.range_ms)
+}
+
 impl Paged<'_> {
     /// A series without what `thin` gives leave to leave out.
     fn thinned(&self, series: SeriesView<'_>, thin: Option<Thin<'_>>) -> RawSeries {
@@ -56,6 +63,11 @@ impl Paged<'_> {
                     left.timestamps.extend(times[..kept - 1].iter().chain([&last_ms]));
                     left.values.extend(gist);
                     left.places.extend((place..place + kept as u32 - 1).chain([place + count as u32 - 1]));
+                }
+                None if !thinning.windows.iter().any(|row| meets(row, first_ms, last_ms)) => {
+                    left.timestamps.push(first_ms);
+                    left.values.push(-7.0);
+                    left.places.push(place);
                 }
                 None => {
                     left.timestamps.extend(times);
@@ -202,7 +214,7 @@ fn samples_between_the_edges_are_left_out() {
     assert_eq!(left_out("sum(max_over_time(m[3h])) / 2", instant), 2 * 8 * 97);
     assert_eq!(left_out("absent_over_time(m[3h])", instant), 2 * 8 * 98);
     assert_eq!(left_out("rate(m[2h])", hours), 2 * 6 * 98);
-    assert_eq!(left_out("changes(m[3h])", instant), 0, "every sample is a change");
+    assert_eq!(left_out("changes(m[3h])", instant), 2 * 2 * 99, "every sample is a change, but two pages lie before the window");
     assert_eq!(left_out("sum_over_time(m[3h])", instant), 0);
     assert_eq!(left_out("m[3h]", instant), 0);
     assert_eq!(left_out("increase(m[3h] anchored)", instant), 0);

@@ -1,5 +1,6 @@
 //! One series from all its pages and chunks, of the head and of parts.
 
+mod sparse;
 mod thin;
 
 use super::{Gathered, ReadError, SelectedSeries, TimeRange};
@@ -16,6 +17,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Decoded times that are kept for the series to come; what is beyond is decoded for each series again.
 const SHARED_TIMES_MAX: usize = 1 << 20;
+/// A column of times this short has equal intervals. Decoding it again is cheaper than keeping it.
+const LINE_BYTES_MAX: usize = 10;
 
 /// Pages of a batch of series, copied from parts; times that series share are there once.
 #[derive(Debug, Default)]
@@ -30,7 +33,7 @@ pub(super) struct StoredPages {
     /// Number of that group.
     group: Option<u32>,
     times: Vec<Timestamp>,
-    /// Times of a page that `times` has no room for.
+    /// Times of a page that are not kept in `times`.
     beyond: Vec<Timestamp>,
     coder: PageCoder,
     /// What is asked of runs of samples that no window parts, and the range that is read.
@@ -40,7 +43,11 @@ pub(super) struct StoredPages {
     /// Whether values may be left behind if others stand for them.
     may_leave: bool,
     /// What stands for pages whose values were left behind.
-    left: Vec<thin::Kept>,
+    left: Vec<f64>,
+    /// The samples that are kept of each column.
+    picks: Vec<sparse::Pick>,
+    /// The values of the page from which samples are being picked.
+    unpicked: Vec<f64>,
 }
 
 #[derive(Debug)]
@@ -49,8 +56,8 @@ struct Page {
     log_index: u64,
     column: u32,
     values: Range<usize>,
-    /// Number of what stands for the values, if they were left behind.
-    left: Option<u32>,
+    /// What stands for the values in `left`, if they were left behind.
+    left: Option<Range<usize>>,
 }
 
 /// A column of times.
@@ -61,6 +68,8 @@ struct Column {
     last_ms: Timestamp,
     /// Whether a few samples may stand for all, as far as their times tell.
     is_together: bool,
+    /// Its part of `picks`. Empty unless windows contain only a few of its samples.
+    picks: Range<usize>,
     hash: u64,
     bytes: Range<usize>,
     /// Where it is in `times`, once it was decoded.
@@ -82,6 +91,7 @@ impl StoredPages {
         self.of_group.clear();
         self.times.clear();
         self.left.clear();
+        self.picks.clear();
         self.group = None;
     }
 
@@ -121,7 +131,8 @@ impl StoredPages {
         let bytes = self.copy(page.times);
         let StoredPage { count, first_ms, last_ms, .. } = *page;
         let is_together = self.keeps_together(page);
-        self.columns.push(Column { count, first_ms, last_ms, is_together, hash, bytes, decoded: None });
+        let picks = if is_together { 0..0 } else { self.pick(page) };
+        self.columns.push(Column { count, first_ms, last_ms, is_together, picks, hash, bytes, decoded: None });
         let columns = &self.columns;
         self.by_content.insert_unique(hash, number, |number| columns[*number as usize].hash);
         number
@@ -145,6 +156,11 @@ impl StoredPages {
         from..from + count
     }
 
+    /// The number of samples in these pages.
+    fn samples(&self, pages: Range<usize>) -> usize {
+        self.pages[pages].iter().map(|page| self.columns[page.column as usize].count).sum()
+    }
+
     /// Appends the samples of a page.
     fn decode(&mut self, page: usize, out: &mut Samples) -> Result<(), Corruption> {
         let Self { bytes, pages, columns, times, beyond, coder, .. } = self;
@@ -152,7 +168,7 @@ impl StoredPages {
         let column = &mut columns[column as usize];
         let times = match &column.decoded {
             Some(range) => &times[range.clone()],
-            None if times.len() + column.count <= SHARED_TIMES_MAX => {
+            None if column.bytes.len() > LINE_BYTES_MAX && times.len() + column.count <= SHARED_TIMES_MAX => {
                 let from = times.len();
                 coder.decode_times(&bytes[column.bytes.clone()], column.count, times).inspect_err(|_| times.truncate(from))?;
                 column.decoded = Some(from..times.len());
@@ -219,6 +235,9 @@ impl Merger {
         let corrupt = |source| ReadError::Chunk { sid, source };
         if !deleted.is_empty() || !self.add_values(stored, pages.clone()).map_err(corrupt)? {
             self.clear();
+            let count = stored.samples(pages.clone()) + head.chunks().map(|(chunk, _)| chunk.len()).sum::<usize>();
+            self.runs.samples.ts.reserve(count);
+            self.runs.samples.values.reserve(count);
             self.add_pages(stored, pages, deleted).map_err(corrupt)?;
         }
         self.finish(head, deleted, range)
@@ -267,8 +286,7 @@ impl Merger {
         if pages.is_empty() || pages.len() != self.columns.len() || !same {
             return Ok(false);
         }
-        let count = pages.clone().map(|page| stored.columns[stored.pages[page].column as usize].count).sum();
-        self.runs.clear_values(count);
+        self.runs.clear_values(stored.samples(pages.clone()));
         for page in pages {
             let log_index = stored.pages[page].log_index;
             if !self.runs.add_values(log_index, |values| stored.decode_values(page, values))? {

@@ -159,6 +159,36 @@ fn pages_of_a_day_that_is_over_are_read_again_where_they_are_needed_after_all() 
     assert_eq!(missing(&replica), (2 * 4 - 1) * EACH);
 }
 
+#[test]
+fn samples_between_short_windows_are_left_out_and_no_stale_marker_stands_for_them() {
+    let mut replica = Replica::new();
+    replica.apply(limits(1, 20 * HOUR, 20 * HOUR));
+    let from = (T0.div_euclid(24 * HOUR) + 1) * 24 * HOUR;
+    let value = |n: u32, i: i64| if n == 1 && i % 2 == 1 { stale_nan() } else { (i * 7919 % 100) as f64 };
+    let rows: Vec<_> = (0..4 * 960).flat_map(|i| (0..2).map(move |n| (series(n), from + i * 15_000, value(n, i)))).collect();
+    assert_eq!(replica.write(from + 16 * HOUR, 1, &rows).accepted, 2 * 4 * 960);
+    let hourly = WindowRow { first_end_ms: from + HOUR / 2, step_ms: HOUR, steps: 16, range_ms: 300_000 };
+    let overlapping = WindowRow { first_end_ms: hourly.first_end_ms + 30_000, ..hourly };
+    let check = |replica: &Replica, pages: usize| {
+        let view = replica.shard.read_view();
+        // Each window is followed by a gap, and each page begins with one.
+        let missing = |in_window: usize| [2 * (4 * 960 - 16 * (in_window + 1) - pages); 6];
+        assert_eq!(assert_thinned(&view, TimeRange::ALL, &[hourly]), missing(20));
+        assert_eq!(assert_thinned(&view, TimeRange::ALL, &[overlapping, hourly]), missing(22));
+        let thinning = Thinning { gist: Gist::default(), windows: vec![hourly] };
+        let read = view.select_thinned(&[], TimeRange::ALL, &thinning, &|_| true, |series| {
+            assert!(series.values.iter().zip(series.places.windows(2)).all(|(value, pair)| !value.is_nan() || pair[1] == pair[0] + 1));
+            ControlFlow::Continue(())
+        });
+        read.unwrap();
+    };
+    replica.apply(entry::evict_idle(from + 46 * HOUR));
+    replica.shard.checkpoint().unwrap();
+    check(&replica, 8);
+    while replica.shard.rewrite_due(false, &RUNNING).unwrap().is_some() {}
+    check(&replica, 4);
+}
+
 /// What happens to a shard with a few series.
 #[derive(Clone, Debug)]
 enum Event {
@@ -250,6 +280,8 @@ proptest! {
             .collect();
         for row in &rows {
             assert_thinned(&view, TimeRange::ALL, &[*row]);
+            let short = WindowRow { step_ms: row.step_ms / 10, steps: 10 * row.steps, range_ms: 1 + row.range_ms / 500, ..*row };
+            assert_thinned(&view, TimeRange::ALL, &[short]);
             // What a query reads: from the first window's start to the last one's end.
             let last_end_ms = row.first_end_ms + (row.steps as i64 - 1) * row.step_ms;
             assert_thinned(&view, TimeRange { after_ms: row.first_end_ms - row.range_ms, to_ms: last_end_ms }, &[*row]);

@@ -1,16 +1,17 @@
 //! Series of which a few samples stand for a whole page, where that answers the question as well: see [`model::thinning`].
 //!
 //! A window of a month holds hundreds of pages of each series. Of days that are over they are not even copied, as long as nothing speaks
-//! for decoding them; if something does after all, the series is read again.
+//! for decoding them; if something does after all, the series is read again. Of a page that lies mostly between windows,
+//! the samples that [`sparse`] picks stand for all.
 
-use super::{Column, Merger, Page, StoredPages};
+use super::{Column, Merger, Page, StoredPages, sparse};
 use crate::chunk::{gist, is_plain};
 use crate::error::Corruption;
 use crate::head::HeadChunk;
 use crate::state::Deleted;
 use crate::store::StoredPage;
 use crate::view::{Gathered, ReadError, TimeRange};
-use model::{Labels, Timestamp};
+use model::{Labels, Thinning, Timestamp};
 use std::ops::Range;
 
 /// The first and the last time of a page or a chunk, and which page it is.
@@ -18,9 +19,6 @@ pub(super) type Span = (Timestamp, Timestamp, Option<usize>);
 
 /// Samples that stand for a page, at most. Shorter pages are decoded.
 const KEPT_MAX: usize = 4;
-
-/// The values that stand for a page.
-pub(super) type Kept = [Option<f64>; KEPT_MAX];
 
 impl StoredPages {
     /// Begins with another batch of series; `may_thin` tells by their labels of which a few samples are enough.
@@ -33,14 +31,25 @@ impl StoredPages {
         }
     }
 
-    /// Notes what stands for a page, if its values need not be copied; gives the number of that.
-    pub(super) fn leave(&mut self, page: &StoredPage<'_>, column: u32) -> Option<u32> {
-        let may_leave = self.may_leave && page.is_final && self.columns[column as usize].is_together && self.thinned.contains(page.sid.0);
-        let (thinning, _) = self.thinning.as_ref().filter(|_| may_leave && is_plain(page.values))?;
+    /// Notes what stands for a page, if its values need not be copied.
+    pub(super) fn leave(&mut self, page: &StoredPage<'_>, column: u32) -> Option<Range<usize>> {
+        let may_leave = self.may_leave && page.is_final && self.thinned.contains(page.sid.0) && is_plain(page.values);
         // Whoever decodes the page tells of damage.
-        let kept = gist(page.values, thinning.gist).ok().flatten()?;
-        self.left.push(kept);
-        Some(self.left.len() as u32 - 1)
+        if may_leave { self.reduce(page.values, column).ok().flatten() } else { None }
+    }
+
+    /// Appends the values that stand for a page of plain floats to `left`. Returns `None` if all its samples are needed.
+    fn reduce(&mut self, values: &[u8], column: u32) -> Result<Option<Range<usize>>, Corruption> {
+        let (column, from) = (&self.columns[column as usize], self.left.len());
+        if let Some((thinning, _)) = self.thinning.as_ref().filter(|_| column.is_together) {
+            self.left.extend(gist(values, thinning.gist)?.unwrap_or_default().into_iter().flatten());
+        } else if !column.picks.is_empty() {
+            self.unpicked.clear();
+            if self.coder.decode_plain(values, column.count, &mut self.unpicked)? {
+                self.left.extend(self.picks[column.picks.clone()].iter().map(|pick| pick.value(&self.unpicked)));
+            }
+        }
+        Ok(Some(from..self.left.len()).filter(|kept| !kept.is_empty()))
     }
 
     /// Copies what was left behind of a series; `read` hands over all its pages as before.
@@ -60,29 +69,45 @@ impl StoredPages {
 
     /// Copies the values of a page if they were left behind; does nothing and says no if another page was read under this number.
     fn bring(&mut self, number: usize, page: &StoredPage<'_>) -> bool {
-        let Page { log_index, column, left, .. } = self.pages[number];
+        let Page { log_index, column, .. } = self.pages[number];
         let Column { count, first_ms, last_ms, .. } = self.columns[column as usize];
         if (log_index, count, first_ms, last_ms) != (page.log_index, page.count, page.first_ms, page.last_ms) {
             return false;
         }
-        if left.is_some() {
+        if self.pages[number].left.take().is_some() {
             self.pages[number].values = self.copy(page.values);
-            self.pages[number].left = None;
         }
         true
     }
 
-    /// Whether nothing parts the samples of a page, neither an edge of a window nor the end of what is read.
-    pub(super) fn keeps_together(&self, page: &StoredPage<'_>) -> bool {
-        let StoredPage { count, first_ms, last_ms, .. } = *page;
-        self.thinning.as_ref().is_some_and(|(thinning, range)| {
-            let is_inside = first_ms > range.after_ms && last_ms <= range.to_ms;
-            count > KEPT_MAX && is_inside && thinning.keeps_together(first_ms, last_ms)
-        })
+    /// Returns what is asked of a page, unless it is short or reaches beyond what is read.
+    fn thinning_of(&self, page: &StoredPage<'_>) -> Option<&Thinning> {
+        let (thinning, range) = self.thinning.as_ref()?;
+        (page.count > KEPT_MAX && page.first_ms > range.after_ms && page.last_ms <= range.to_ms).then_some(thinning)
     }
 
-    fn is_together(&self, page: usize) -> bool {
-        self.columns[self.pages[page].column as usize].is_together
+    /// Whether nothing parts the samples of a page, neither an edge of a window nor the end of what is read.
+    pub(super) fn keeps_together(&self, page: &StoredPage<'_>) -> bool {
+        self.thinning_of(page).is_some_and(|thinning| thinning.keeps_together(page.first_ms, page.last_ms))
+    }
+
+    /// Appends the samples to keep of a page's column to `picks`, if they are few.
+    pub(super) fn pick(&mut self, page: &StoredPage<'_>) -> Range<usize> {
+        let from = self.picks.len();
+        self.beyond.clear();
+        if self.thinning_of(page).is_some_and(|thinning| sparse::are_sparse(&thinning.windows))
+            && self.coder.decode_times(page.times, page.count, &mut self.beyond).is_ok()
+            && let Some((thinning, _)) = &self.thinning
+        {
+            sparse::pick(&thinning.windows, &self.beyond, &mut self.picks);
+        }
+        from..self.picks.len()
+    }
+
+    /// Whether a few samples may stand for a page, as far as its times tell.
+    fn is_reducible(&self, page: usize) -> bool {
+        let column = &self.columns[self.pages[page].column as usize];
+        column.is_together || !column.picks.is_empty()
     }
 
     fn span(&self, page: usize) -> (Timestamp, Timestamp) {
@@ -94,25 +119,28 @@ impl StoredPages {
         &self.bytes[self.pages[page].values.clone()]
     }
 
-    /// The values that stand for a page; none if it has to be decoded.
-    fn gist(&self, page: usize) -> Result<Option<Kept>, Corruption> {
-        match (self.pages[page].left, &self.thinning) {
-            (Some(number), _) => Ok(Some(self.left[number as usize])),
-            (None, Some((thinning, _))) => gist(self.values(page), thinning.gist),
-            (None, None) => Ok(None),
+    /// Where `left` has the values that stand for a page. Returns `None` if all its samples are needed.
+    fn reduced(&mut self, page: usize) -> Result<Option<Range<usize>>, Corruption> {
+        let Page { column, values, left, .. } = &self.pages[page];
+        if left.is_some() {
+            return Ok(left.clone());
         }
+        let (column, values, bytes) = (*column, values.clone(), std::mem::take(&mut self.bytes));
+        let kept = self.reduce(&bytes[values], column);
+        self.bytes = bytes;
+        kept
     }
 }
 
 impl Merger {
-    /// Whether a few samples may stand for pages of a series, which needs one that no window parts, and nothing but plain floats; finds the
+    /// Whether a few samples may stand for pages of a series, which needs one that is reducible, and nothing but plain floats; finds the
     /// pages that share their time with nothing else then.
     pub(in crate::view) fn may_thin(&mut self, stored: &StoredPages, head: &Gathered) -> bool {
         if !stored.thinned.contains(head.sid) {
             return false;
         }
         let pages = stored.of(head.sid);
-        let may_thin = pages.clone().any(|page| stored.is_together(page)) && pages.clone().all(|page| is_plain(stored.values(page)));
+        let may_thin = pages.clone().any(|page| stored.is_reducible(page)) && pages.clone().all(|page| is_plain(stored.values(page)));
         if may_thin {
             self.find_alone(stored, pages, head);
         }
@@ -172,20 +200,25 @@ impl Merger {
     fn add_gist(&mut self, stored: &mut StoredPages, (at, page): (usize, usize), deleted: &Deleted) -> Result<(), Corruption> {
         let Page { log_index, column, .. } = stored.pages[page];
         let span = stored.span(page);
-        let may_thin = self.is_alone[at] && stored.is_together(page) && deleted.spares(log_index, span);
-        let Some(values) = (if may_thin { stored.gist(page)? } else { None }) else {
+        let may_thin = self.is_alone[at] && stored.is_reducible(page) && deleted.spares(log_index, span);
+        let Some(values) = (if may_thin { stored.reduced(page)? } else { None }) else {
             if deleted.is_empty() {
                 return self.runs.add_page(log_index, |samples| stored.decode(page, samples));
             }
             return self.runs.add(log_index, deleted, |samples| stored.decode(page, samples)).map(drop);
         };
-        let ((first_ms, last_ms), values) = (span, values.into_iter().flatten());
-        let kept = values.clone().count();
-        self.missing.push((first_ms, (stored.columns[column as usize].count - kept) as u32));
+        let Column { count, first_ms, last_ms, ref picks, .. } = stored.columns[column as usize];
+        let (picks, values) = (&stored.picks[picks.clone()], &stored.left[values]);
         self.runs.add_page(log_index, |samples| {
-            // When an extreme was reached is not known, and nobody asks.
-            samples.ts.extend((first_ms..).take(kept - 1).chain([last_ms]));
-            samples.values.extend(values);
+            if picks.is_empty() {
+                self.missing.push((first_ms, (count - values.len()) as u32));
+                // When an extreme was reached is not known, and nobody asks.
+                samples.ts.extend((first_ms..).take(values.len() - 1).chain([last_ms]));
+            } else {
+                self.missing.extend(picks.iter().filter(|pick| pick.missing > 0).map(|pick| (pick.time_ms, pick.missing)));
+                samples.ts.extend(picks.iter().map(|pick| pick.time_ms));
+            }
+            samples.values.extend_from_slice(values);
             Ok(())
         })
     }
@@ -222,7 +255,7 @@ impl Gathered {
 mod tests {
     use super::*;
     use crate::chunk::{PageCoder, PageValues};
-    use model::{Gist, SeriesId, Thinning, WindowRow};
+    use model::{Gist, SeriesId, WindowRow};
 
     const COUNT: i32 = 960;
     const LAST_MS: Timestamp = 959 * 15_000;
