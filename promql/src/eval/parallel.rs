@@ -25,6 +25,10 @@ const INTERVAL_MS: u64 = 15_000;
 pub(crate) const SERIES_COST: usize = 64;
 /// Each task opens its own iterators in storage, so more tasks would only add overhead.
 const TASKS_PER_CORE_MAX: usize = 32;
+/// Long series that share a task if every core still gets one. Storage reads neighbors together, and they reuse buffers and timestamps.
+const NEIGHBORS_MAX: usize = 16;
+/// Such a task costs at most as much as this many ordinary ones.
+const NEIGHBOR_TASKS_MAX: usize = 128;
 /// Results that wait for the next operator take about this much memory, and at most a sixteenth of the query's.
 const ROUND_BYTES: usize = 32 << 20;
 /// Tasks for each core in one round, so that the threads finish at about the same time.
@@ -105,7 +109,9 @@ impl<'p> Evaluator<'p> {
         let samples = if select.newest_only { 1 } else { select.end_ms.abs_diff(select.start_ms) / INTERVAL_MS };
         let steps = id.map_or(0, |id| self.node(id).grid.steps);
         let cost = usize::try_from(samples).unwrap_or(usize::MAX).saturating_add(steps).saturating_add(SERIES_COST);
-        workers.items_per_task(cost).max(series / (workers.cores() * TASKS_PER_CORE_MAX))
+        let neighbors = workers.items_per_task(cost.div_ceil(NEIGHBOR_TASKS_MAX)).min(NEIGHBORS_MAX);
+        let tasks = series.div_ceil(neighbors).max(1).next_multiple_of(workers.cores());
+        workers.items_per_task(cost).max(series.div_ceil(tasks)).max(series / (workers.cores() * TASKS_PER_CORE_MAX))
     }
 
     /// Returns a function that creates the evaluator for a part on any thread.

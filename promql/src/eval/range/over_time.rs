@@ -4,12 +4,14 @@ use super::RangeFunction;
 use super::window::{Samples, Windows};
 use crate::eval::aggregate::quantile::quantile;
 use crate::eval::block::RowMut;
-use crate::eval::function::compensated::{Compensated, mean, variance};
+use crate::eval::function::compensated::{Compensated, LANES, mean, variance};
 
 /// Windows that overlap less are looked at one by one: a scan looks at several values at a time.
 const SCANS_MAX: u64 = 16;
 /// Windows that overlap more are worth sums of all samples before each.
 const PREFIXES_MIN: u64 = 4;
+/// Shorter windows are summed one at a time.
+const LANE_SAMPLES_MIN: usize = 16;
 
 /// Computes `function` for one series.
 pub(crate) fn compute(function: RangeFunction, samples: Samples<'_>, windows: &Windows, params: &[Vec<f64>], row: &mut RowMut<'_>) {
@@ -47,13 +49,31 @@ fn sums(is_mean: bool, samples: Samples<'_>, windows: &Windows, row: &mut RowMut
     let values = samples.values;
     let overlap = windows.layout_of(samples).overlap();
     let Some(before) = (overlap > PREFIXES_MIN).then(|| exact_prefixes(values)).flatten() else {
-        let of = |values: &[f64]| if is_mean { mean(values) } else { Compensated::of(values).total() };
-        return windows.slide_again(|step, window| row.set(step, of(&values[window])));
+        return compensated_sums(is_mean, values, windows, row);
     };
     windows.slide_again(|step, window| {
         let sum = before[window.end] - before[window.start];
         row.set(step, if is_mean { sum / window.len() as f64 } else { sum });
     });
+}
+
+/// As [`sums`], adding the values of each window in order.
+fn compensated_sums(is_mean: bool, values: &[f64], windows: &Windows, row: &mut RowMut<'_>) {
+    let alone = |values: &[f64]| if is_mean { mean(values) } else { Compensated::of(values).total() };
+    let (mut steps, mut slices, mut waiting) = ([0; LANES], [&values[..0]; LANES], 0);
+    windows.slide_again(|step, window| {
+        if window.len() < LANE_SAMPLES_MIN {
+            return row.set(step, alone(&values[window]));
+        }
+        (steps[waiting], slices[waiting]) = (step, &values[window]);
+        waiting = (waiting + 1) % LANES;
+        if waiting == 0 {
+            for ((step, values), sum) in steps.into_iter().zip(slices).zip(Compensated::of_each(slices)) {
+                row.set(step, sum.map_or_else(|| alone(values), |sum| if is_mean { sum.mean(values.len()) } else { sum.total() }));
+            }
+        }
+    });
+    steps.into_iter().zip(slices).take(waiting).for_each(|(step, values)| row.set(step, alone(values)));
 }
 
 /// The sums of the values before each, and of all, if they are whole numbers so small that no sum of some of them is rounded: then

@@ -8,6 +8,9 @@ use crate::stats::Seen;
 use std::cell::{RefCell, RefMut};
 use std::ops::Range;
 
+/// Timestamps that can be compared in the time that it takes to find one window.
+const COMPARED_PER_STEP_MAX: usize = 512;
+
 /// Samples of one series, times ascending.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Samples<'a> {
@@ -82,7 +85,10 @@ pub(crate) struct Windows {
 /// this is found once for all of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layout {
+    /// Empty if laying the windows out again is cheaper than comparing the times.
     times: Vec<i64>,
+    /// The number of samples, without those that are missing.
+    length: usize,
     places: Vec<u32>,
     /// The first step whose window may hold samples.
     pub(crate) from_step: usize,
@@ -111,7 +117,7 @@ impl Layout {
 
     /// In how many windows a sample is, about.
     pub(crate) fn overlap(&self) -> u64 {
-        self.samples / (self.times.len() as u64).max(1)
+        self.samples / (self.length as u64).max(1)
     }
 }
 
@@ -256,7 +262,7 @@ impl Windows {
     /// Where the windows lie among samples with these times.
     pub(crate) fn layout_of(&self, samples: Samples<'_>) -> RefMut<'_, Layout> {
         let mut layout = self.layout.borrow_mut();
-        if layout.times != samples.times || layout.places != samples.places {
+        if layout.length != samples.times.len() || layout.times != samples.times || layout.places != samples.places {
             self.lay_out(samples, &mut layout);
         }
         layout
@@ -266,7 +272,10 @@ impl Windows {
         self.count_layout(layout);
         let times = samples.times;
         layout.times.clear();
-        layout.times.extend_from_slice(times);
+        layout.length = times.len();
+        if times.len() / self.grid.steps.max(1) <= COMPARED_PER_STEP_MAX {
+            layout.times.extend_from_slice(times);
+        }
         layout.places.clear();
         layout.places.extend_from_slice(samples.places);
         (layout.samples, layout.spans) = (0, None);
