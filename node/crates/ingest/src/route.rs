@@ -1,9 +1,11 @@
-//! Brings each part of a write to the leader of its shard and stays with it until its outcome is final or the budget is spent.
+//! Sends each part of a write to the leader of its shard, and retries until it has a result or the deadline passes.
 
 mod ids;
+mod outcome;
 mod remote;
 
 pub(crate) use ids::SeriesIds;
+pub use outcome::{PartOutcome, RouteError};
 pub use remote::serve;
 
 use super::split::Part;
@@ -20,64 +22,11 @@ use std::time::Duration;
 use storage::shard::runner::{Outcome, Part as ShardPart};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
-use tsdb::verdict::{FirstError, PartVerdict, Refusal};
+use tsdb::verdict::PartVerdict;
 
-/// How long a request may look for leaders before its sender is told to come back.
+/// How long the parts of a request are retried before it fails with 503.
 pub const BUDGET: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(500));
-
-/// The outcome of a part when the budget ended.
-#[derive(Clone, Debug, PartialEq)]
-pub enum PartOutcome {
-    /// The shard's verdict.
-    Final(PartVerdict),
-    /// Nothing was appended: the shard does not know a series whose labels the rows lack.
-    NeedsLabels,
-    /// The shard's map puts some rows elsewhere, and nothing was said of those: the request must be split by a newer map.
-    StaleMap(PartVerdict),
-    /// No final verdict: the sender must retry.
-    Unfinished {
-        /// What the last attempt met.
-        reason: String,
-    },
-}
-
-impl PartOutcome {
-    /// Samples that are stored because of the part, as far as it is known.
-    #[must_use]
-    pub fn accepted(&self) -> u64 {
-        match self {
-            Self::Final(verdict) | Self::StaleMap(verdict) => u64::from(verdict.accepted),
-            Self::NeedsLabels | Self::Unfinished { .. } => 0,
-        }
-    }
-
-    /// Removes the names of the metric and label that grew, which may be outside the label scope of the sender.
-    pub(crate) fn hide_growth(&mut self) {
-        if let Self::Final(PartVerdict { excess: Some(excess), .. }) = self {
-            excess.growth.clear();
-        }
-    }
-
-    /// Counts the samples that met another value at their timestamp as stored before, for a writer whose first sample of a slot stands.
-    pub(crate) fn accept_duplicates(&mut self) {
-        let Self::Final(verdict) = self else { return };
-        verdict.unchanged += std::mem::take(&mut verdict.rejected[Refusal::Duplicate as usize]);
-        let Some(duplicate) = verdict.first_error.take_if(|error| error.kind == Refusal::Duplicate) else { return };
-        // The shard has named only the first series that it refused.
-        let other = Refusal::ALL.into_iter().find(|kind| verdict.rejected[*kind as usize] > 0);
-        verdict.first_error = other.map(|kind| FirstError { kind, labels: "of this scrape".to_owned(), ..duplicate });
-    }
-
-    /// Samples passed over, because the shard follows another sender of the same series.
-    #[must_use]
-    pub fn deduplicated(&self) -> u64 {
-        match self {
-            Self::Final(verdict) | Self::StaleMap(verdict) => u64::from(verdict.deduplicated),
-            Self::NeedsLabels | Self::Unfinished { .. } => 0,
-        }
-    }
-}
 
 /// What the rows of a part are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +44,7 @@ impl Kind {
     }
 }
 
+/// A part that has no result yet.
 struct Open {
     index: usize,
     shard: ShardId,
@@ -102,10 +52,9 @@ struct Open {
     generation: u64,
     rows: Bytes,
     kind: Kind,
-    /// What the last attempt met, in a word and in words.
-    met: &'static str,
     twin: Option<Arc<Twin>>,
-    reason: String,
+    /// Why the last attempt failed.
+    error: RouteError,
 }
 
 /// Writes the parts of one request, until `deadline`; `outcomes[i]` belongs to `parts[i]`.
@@ -151,9 +100,8 @@ async fn send(
         generation: part.generation,
         rows: part.rows.clone(),
         kind,
-        met: "not_sent",
         twin: part.twin.clone(),
-        reason: "not sent".to_owned(),
+        error: RouteError::NotSent,
     };
     let mut open: Vec<Open> = parts.iter().enumerate().map(open_part).collect();
     let mut backoff = BACKOFF.first();
@@ -161,34 +109,17 @@ async fn send(
         let left = deadline.saturating_duration_since(Instant::now());
         let mut still_open = Vec::new();
         for (mut part, outcome) in round(node, workspace, open, attempt, left).await {
-            match outcome {
-                Outcome::NeedsLabels => {
-                    outcomes[part.index] = Some(PartOutcome::NeedsLabels);
-                    continue;
-                }
-                Outcome::Applied(verdict) if verdict.is_final() || !verdict.unresolved && planted::is(Bug::StaleMapAsDone) => {
-                    outcomes[part.index] = Some(PartOutcome::Final(verdict));
-                    continue;
-                }
-                Outcome::Applied(verdict) if !verdict.unresolved => {
-                    outcomes[part.index] = Some(PartOutcome::StaleMap(verdict));
-                    continue;
-                }
-                Outcome::Applied(PartVerdict { cold_day: Some(day), .. }) => {
-                    let reason = format!("shard {} is bringing {} back from the cold store", part.shard, storage::cold::date(day));
-                    (part.met, part.reason) = ("unavailable", reason);
-                }
-                // Nothing of it was applied.
-                Outcome::Applied(_) => (part.met, part.reason) = ("unresolved", format!("shard {} did not know a series", part.shard)),
-                Outcome::NotLeader(leader) => {
-                    node.leaders().note(part.shard, leader);
-                    (part.met, part.reason) = ("no_leader", format!("shard {} has no known leader", part.shard));
-                }
-                Outcome::Unavailable(reason) => (part.met, part.reason) = ("unavailable", reason),
-                Outcome::Overloaded => (part.met, part.reason) = ("overloaded", format!("the write queue of shard {} is full", part.shard)),
-                Outcome::Unknown => (part.met, part.reason) = ("no_answer", format!("shard {} did not respond", part.shard)),
+            if let Outcome::NotLeader(leader) = outcome {
+                node.leaders().note(part.shard, leader);
             }
-            // A follower that sleeps would believe in a leader that is gone.
+            part.error = match classify(part.shard, outcome) {
+                Ok(outcome) => {
+                    outcomes[part.index] = Some(outcome);
+                    continue;
+                }
+                Err(error) => error,
+            };
+            // A hibernating follower does not notice that its leader is gone.
             if let Some(local) = node.shards().get(part.shard) {
                 local.group.stir();
             }
@@ -208,11 +139,28 @@ async fn send(
     finish(outcomes, open)
 }
 
-/// Gives the parts whose shard no longer exists their reason, and returns whether there are any.
+/// Returns the result of a part, or why it must be sent again.
+fn classify(shard: ShardId, outcome: Outcome) -> Result<PartOutcome, RouteError> {
+    match outcome {
+        Outcome::NeedsLabels => Ok(PartOutcome::NeedsLabels),
+        Outcome::Applied(verdict) if verdict.is_final() || !verdict.unresolved && planted::is(Bug::StaleMapAsDone) => {
+            Ok(PartOutcome::Final(verdict))
+        }
+        Outcome::Applied(verdict) if !verdict.unresolved => Ok(PartOutcome::StaleMap(verdict)),
+        Outcome::Applied(PartVerdict { cold_day: Some(day), .. }) => Err(RouteError::ColdDay { shard, day }),
+        Outcome::Applied(_) => Err(RouteError::UnknownSeries(shard)),
+        Outcome::NotLeader(_) => Err(RouteError::NoLeader(shard)),
+        Outcome::Unavailable(reason) => Err(RouteError::Unavailable(reason)),
+        Outcome::Overloaded => Err(RouteError::QueueFull(shard)),
+        Outcome::Unknown => Err(RouteError::NoResponse(shard)),
+    }
+}
+
+/// Sets the error of the parts whose shard no longer exists, and returns whether there are any.
 fn note_deleted_shards(meta: &meta::MetaState, open: &mut [Open]) -> bool {
     let mut is_any = false;
     for part in open.iter_mut().filter(|part| meta.record(part.shard).is_none()) {
-        part.reason = format!("shard {} no longer exists: its workspace was deleted, or all its samples have expired", part.shard);
+        part.error = RouteError::Deleted(part.shard);
         is_any = true;
     }
     is_any
@@ -225,10 +173,10 @@ fn finish(mut outcomes: Vec<Option<PartOutcome>>, open: Vec<Open>) -> Vec<PartOu
         return outcomes.into_iter().map(|o| o.unwrap_or_else(|| done.clone())).collect();
     }
     for part in open {
-        metrics::count_unfinished_part(part.met);
-        outcomes[part.index] = Some(PartOutcome::Unfinished { reason: part.reason });
+        metrics::count_unfinished_part(part.error.label());
+        outcomes[part.index] = Some(PartOutcome::Unfinished(part.error));
     }
-    outcomes.into_iter().map(|o| o.unwrap_or_else(|| PartOutcome::Unfinished { reason: "not sent".to_owned() })).collect()
+    outcomes.into_iter().map(|o| o.unwrap_or(PartOutcome::Unfinished(RouteError::NotSent))).collect()
 }
 
 /// One attempt at every open part: local parts by call, others by one request to each leader's node.

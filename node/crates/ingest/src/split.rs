@@ -1,4 +1,4 @@
-//! One decoded request into one buffer of rows for each shard.
+//! Splits a request into one buffer of rows for each shard.
 
 mod exemplars;
 mod expected;
@@ -67,7 +67,7 @@ impl Splitters {
 }
 
 impl Splitter {
-    /// Decodes, judges and splits the body of one request. The whole body is walked, so an error leaves nothing behind.
+    /// Decodes, validates and splits the body of one request. Nothing is written before the whole body has been read.
     ///
     /// # Errors
     /// The body as a whole is refused; series that are refused by themselves are in [`SplitRequest::rejected`].
@@ -117,7 +117,7 @@ fn split_decoded(scratch: &mut Scratch, version: Version, decoded: &[u8], rules:
         }
         ordinal = ordinal.saturating_add(1);
     }
-    // Those of version 1 tell of no series, so that nobody knows whose they are.
+    // Metadata of version 1 belongs to no series, so a label scope cannot be checked for it.
     for metadata in reader.metadata().iter().filter(|_| rules.required.is_empty()) {
         splitting.family(metadata.family, metadata.says);
     }
@@ -126,11 +126,11 @@ fn split_decoded(scratch: &mut Scratch, version: Version, decoded: &[u8], rules:
     Ok(request)
 }
 
-/// A request on its way into parts.
+/// The state of one request while it is split.
 struct Splitting<'g, 'b> {
     parts: OpenParts<'g>,
     request: SplitRequest,
-    /// What the request says last about each family.
+    /// The last metadata of each metric family.
     families: BTreeMap<Cow<'b, str>, SeriesMetadata<'b>>,
     rules: &'g SplitRules<'g>,
     lookup: Option<Lookup<'g>>,
@@ -138,9 +138,9 @@ struct Splitting<'g, 'b> {
     symbols: Arc<[&'b [u8]]>,
     exemplar_labels: Vec<LabelBytes<'b>>,
     exemplar_region: Vec<u8>,
-    /// The metric's name and what was said of it by the last series that was recognised.
+    /// The metric name and the metadata of the last cached series.
     said: (u64, &'b [u8]),
-    /// The sender of the last series that was recognised: its numbers among those of the list of known series and of the request.
+    /// The HA replica of the last cached series: its number in the series cache, and in this request.
     twin: (u32, u32),
 }
 
@@ -161,14 +161,14 @@ impl<'g, 'b> Splitting<'g, 'b> {
         }
     }
 
-    /// Looks a series up among those known, and takes over what it says about its metric.
+    /// Looks a series up in the series cache, and records its metadata.
     fn find(&mut self, raw: &RawSeries<'b>, hashes: &mut SymbolHashes) -> Option<(Entry, Samples<'b>)> {
         let lookup = self.lookup.as_mut()?;
         if self.version == Version::V1 {
             return lookup.find(raw);
         }
         let (known, series, metric) = lookup.find_referring(raw, hashes)?;
-        // Series of one metric mostly stand together and say the same.
+        // The series of a metric are usually adjacent and have the same metadata.
         let says = (metric, series.metadata_bytes());
         if says != self.said && !known.is_dropped() {
             let metadata = series.metadata(&self.symbols)?;
@@ -181,7 +181,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
         Some((known, series.samples))
     }
 
-    /// Adds a series that was recognised; gives the first refusal and how many samples were refused.
+    /// Adds a cached series. Returns the first error and the number of rejected samples.
     fn known(&mut self, ordinal: u32, known: Entry, samples: Samples<'_>) -> Option<(Refusal, u32)> {
         self.request.series += 1;
         let twin = if known.twin == self.twin.0 { self.twin.1 } else { self.twin_of_known(known.twin) };
@@ -191,7 +191,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
         adding.refused
     }
 
-    /// The number in this request of a sender that the list of known series has under another.
+    /// Converts the number of an HA replica in the series cache to its number in this request.
     fn twin_of_known(&mut self, number: u32) -> u32 {
         let twin = self.lookup.as_ref().and_then(|lookup| lookup.twin(number));
         let own = twin.and_then(|twin| self.request.twins.adopt(twin)).unwrap_or(0);
@@ -239,7 +239,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
                 let mut after = bytes_of(&edited.labels());
                 let count = after.len();
                 if self.version == Version::V2 && metric_name(&after) != metric_name(labels) {
-                    // What it says of its metric belongs to the new name, which an entry does not hold.
+                    // The metadata belongs to the new name, which a cache entry does not hold.
                     self.lookup.iter_mut().for_each(Lookup::forget_missed);
                 }
                 if self.labelled(scratch, ordinal, (&mut after, count), &body, metadata.is_some())?
@@ -253,7 +253,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
         Ok(())
     }
 
-    /// Adds a series under the labels that rules left it; tells whether it was admitted.
+    /// Adds a series after relabeling. Returns whether it was admitted.
     fn labelled(
         &mut self,
         scratch: &mut Scratch,
@@ -319,11 +319,11 @@ impl<'g, 'b> Splitting<'g, 'b> {
         self.request.learned.extend(missed.map(|entry| Learned { ordinal, entry }));
     }
 
-    /// The number of a series' sender, 0 if it has no twins; takes the label that tells it from them.
+    /// Removes the HA replica label, and returns the number of the replica, or 0 if there is none.
     fn twin_of(&mut self, labels: &mut Vec<LabelBytes<'_>>) -> u32 {
         let Some((cluster, replica)) = self.rules.follows_twins.then(|| twins::take_from(labels)).flatten() else { return 0 };
         self.request.twins.number(cluster, replica).unwrap_or_else(|| {
-            // Too many: like clusters beyond what a shard follows, it is taken from all senders, but not for ever.
+            // With too many HA replicas, the series is accepted without deduplication, and is not cached.
             self.lookup.iter_mut().for_each(Lookup::forget_missed);
             0
         })

@@ -1,4 +1,4 @@
-//! The one way in for samples: memory admission, splitting, the ingestion rate, routing, retries on a stale shard map, and metering.
+//! The entry point for live samples: memory admission, splitting, the ingestion rate, routing, retries on a stale shard map, and metering.
 
 mod error;
 mod internal;
@@ -41,7 +41,7 @@ use tokio::time::Instant;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a newer shard map is waited for before the shards are asked again.
-const MAP_PATIENCE: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
+const MAP_BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
 /// Bodies that decode to at most this are split on the reactor's thread: it takes about a millisecond, two if all series are new.
 const INLINE_BYTES: usize = 1 << 20;
 
@@ -132,7 +132,7 @@ async fn store(
         }
         other => other,
     };
-    // A sender drops what is refused, so only a time that a majority has reached expires anything (`invariants.md` C5); the shard judges the rest.
+    // Senders drop rejected samples, so retention is checked here only by a time that a majority has confirmed (`invariants.md` C5).
     let retention_ms = workspace.record.limits.retention_ms;
     // Just after the clocks have gone back, that time is still ahead.
     let oldest_ms = node.meta().confirmed_ms().map_or(i64::MIN, |ms| ms.min(node.clock().now_ms()).saturating_sub(retention_ms));
@@ -143,20 +143,20 @@ async fn store(
     if !scope.is_all() {
         outcomes.iter_mut().for_each(PartOutcome::hide_growth);
     }
-    split.unlearn(&not_begun(&outcomes));
+    split.unlearn(&rejected_by_limits(&outcomes));
     node.known().learn(&split.learned, &split.twins);
     if node.config().legacy.series_memory_503 && matches!(source, Source::RemoteWrite { .. } | Source::Otlp(_)) {
         outcomes.extend(result::lack_of_memory(&outcomes));
     }
-    let (mut written, told) = conclude(id, split.rejected, &outcomes);
+    let (mut written, result) = conclude(id, split.rejected, &outcomes);
     if matches!(source, Source::Otlp(_)) {
         written.rejected = written.rejected.min(split.points.into());
     }
     if !source.is_metered() {
-        return Ok((written, told, split.findings));
+        return Ok((written, result, split.findings));
     }
-    if matches!(told, Err(WriteError::Unavailable { .. })) {
-        // All of it comes again.
+    if matches!(result, Err(WriteError::Unavailable { .. })) {
+        // The sender will repeat the whole request.
         node.leases().put_back(Metered::Samples, id, u64::from(split.samples));
     } else {
         node.leases().put_back(Metered::Samples, id, outcomes.iter().map(PartOutcome::deduplicated).sum());
@@ -166,11 +166,11 @@ async fn store(
             metrics::count_exemplars_dropped(id, u64::from(split.exemplars_dropped));
         }
     }
-    Ok((written, told, split.findings))
+    Ok((written, result, split.findings))
 }
 
-/// Splits the request by the newest shard map and writes its parts; again as long as a shard has a newer map. What was stored already is
-/// met again unchanged, so that the last round's verdicts tell of the whole request, and of each sample once (`invariants.md` C8).
+/// Splits the request and writes its parts, and repeats that while a shard has a newer map. Samples of earlier rounds count as unchanged,
+/// so the results of the last round cover each sample of the request once (`invariants.md` C8).
 async fn write_by_newest_map(
     node: &IngestHandle,
     workspace: &Arc<Workspace>,
@@ -179,27 +179,27 @@ async fn write_by_newest_map(
     deadline: Instant,
 ) -> Result<(SplitRequest, Vec<PartOutcome>), WriteError> {
     let mut workspace = Arc::clone(workspace);
-    let mut patience = MAP_PATIENCE.first();
+    let mut wait = MAP_BACKOFF.first();
     let mut is_charged = !source.is_metered();
     loop {
         let split = split(node, &workspace, (source, scope), admit, Some(node.known())).await?;
         if !std::mem::replace(&mut is_charged, true) {
             charge(node, &workspace, &split).await?;
-            // The leader of the meta group may have been asked since the last lull.
+            // Charging may have waited for the meta group, and other workspaces may have become busy meanwhile.
             node.precedence().give_way(&workspace.record.id).await;
         }
         let outcomes = write_parts(node, &workspace, (source, scope), admit, &split, deadline).await?;
-        if !outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::StaleMap(_))) || Instant::now() + patience >= deadline {
+        if !outcomes.iter().any(|outcome| matches!(outcome, PartOutcome::StaleMap(_))) || Instant::now() + wait >= deadline {
             return Ok((split, outcomes));
         }
         metrics::count_ingested(&workspace.record.id, outcomes.iter().map(PartOutcome::accepted).sum());
-        // While a generation is pending there is none to be had: then the shards are asked again.
-        workspace = node.meta().newer_map(&workspace.record, Instant::now() + patience).await.unwrap_or(workspace);
-        patience = MAP_PATIENCE.after(patience);
+        // While a generation is pending, there is no newer map. The shards are then asked again.
+        workspace = node.meta().newer_map(&workspace.record, Instant::now() + wait).await.unwrap_or(workspace);
+        wait = MAP_BACKOFF.after(wait);
     }
 }
 
-/// Takes what a request brings from the workspace's ingestion rate.
+/// Charges the samples of a request to the workspace's ingestion rate.
 async fn charge(node: &IngestHandle, workspace: &Workspace, split: &SplitRequest) -> Result<(), WriteError> {
     let SplitRequest { samples, metadata, .. } = *split;
     let Err(retry_after) = leases::take(node, &workspace.record, Metered::Samples, samples).await else { return Ok(()) };
@@ -209,11 +209,11 @@ async fn charge(node: &IngestHandle, workspace: &Workspace, split: &SplitRequest
     Err(WriteError::RateLimited { limit, samples, metadata, retry_after })
 }
 
-/// Places in the request of series that shards did not begin because of a limit.
-fn not_begun(outcomes: &[PartOutcome]) -> BTreeSet<u32> {
+/// Returns the positions in the request of the new series that a limit has rejected.
+fn rejected_by_limits(outcomes: &[PartOutcome]) -> BTreeSet<u32> {
     let excess = |outcome: &PartOutcome| match outcome {
         PartOutcome::Final(verdict) | PartOutcome::StaleMap(verdict) => verdict.excess.as_ref().map(|excess| excess.ordinals.clone()),
-        PartOutcome::NeedsLabels | PartOutcome::Unfinished { .. } => None,
+        PartOutcome::NeedsLabels | PartOutcome::Unfinished(_) => None,
     };
     outcomes.iter().filter_map(excess).flatten().collect()
 }
@@ -259,21 +259,19 @@ async fn send(node: &IngestHandle, workspace: &str, source: &Source, parts: &[Pa
     turns.finish()
 }
 
-/// All parts of the shards that did not know a series go once more, with labels; what was stored already is met again unchanged.
-///
-/// What goes out a second time, and what stands of the first.
+/// The second attempt after some shards did not know a series. All parts of those shards are sent again, with labels.
 #[derive(Debug)]
 struct Again {
-    /// With labels.
+    /// The parts to send.
     parts: Vec<Part>,
-    /// Of the shards that nothing goes to again.
+    /// The results of the other shards.
     outcomes: Vec<PartOutcome>,
-    /// Samples that were accepted where parts go again: there they will be unchanged.
+    /// Samples that the first attempt has stored, and that the second will report as unchanged.
     accepted: u64,
 }
 
 impl Again {
-    /// Parts are told by their shard and not by their place: rows with labels are longer, so more parts may be needed.
+    /// Matches parts by shard and not by position, because rows with labels are longer and may need more parts.
     fn of(sent: &[Part], mut whole: Vec<Part>, outcomes: Vec<PartOutcome>) -> Self {
         let lacking = sent.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == PartOutcome::NeedsLabels);
         let lacking: BTreeSet<ShardId> = lacking.map(|(part, _)| part.shard).collect();
@@ -343,7 +341,7 @@ async fn split_with(
     let scope = scope.clone();
     let inline = is_small && workspace.relabel.is_ready();
     let (workspace, splitters, known) = (Arc::clone(workspace), Arc::clone(node.splitters()), known.cloned());
-    // Older binaries would write what twins send twice.
+    // Older binaries would store the samples of both HA replicas.
     let is_understood = node.meta().get().level >= LEVEL_QUOTAS;
     let work = move || {
         let generations = workspace.generations.as_ref().map_err(|e| unavailable(e.to_string()))?;

@@ -34,7 +34,7 @@ pub async fn write_extras(node: &IngestHandle, workspace: &Arc<Workspace>, extra
     for outcome in route::write(node, &workspace.record.id, &parts, Instant::now() + route::BUDGET).await {
         match outcome {
             PartOutcome::Final(_) => {}
-            PartOutcome::Unfinished { reason } => return Err(ImportError::Unavailable { reason }),
+            PartOutcome::Unfinished(error) => return Err(ImportError::Unavailable { reason: error.to_string() }),
             PartOutcome::StaleMap(_) | PartOutcome::NeedsLabels => return Err(ImportError::unavailable("the shard map is being updated")),
         }
     }

@@ -66,7 +66,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
         let reason = match route::import(node, id, (batch_id, is_restore), &part, deadline.min(Instant::now() + route::BUDGET)).await {
             PartOutcome::Final(verdict) => return Ok(Some(verdict)),
             PartOutcome::StaleMap(_) => return Ok(None),
-            PartOutcome::Unfinished { reason } => reason,
+            PartOutcome::Unfinished(error) => error.to_string(),
             PartOutcome::NeedsLabels => format!("shard {shard} took the batch for a write"),
         };
         if Instant::now() + 5 * RETRY_PAUSE >= deadline || node.is_shutting_down() {

@@ -1,6 +1,6 @@
 //! Sends the parts of a large request in turns, so that the samples of a series reach their shard in the order of the request.
 
-use crate::route::PartOutcome;
+use crate::route::{PartOutcome, RouteError};
 use crate::split::Part;
 use model::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,14 +41,13 @@ impl<'a> Turns<'a> {
 
     /// Returns the outcomes of all parts. One that was not sent is unfinished, as is an earlier one of its shard.
     pub(super) fn finish(self) -> Vec<PartOutcome> {
-        let mut reasons: BTreeMap<ShardId, String> = BTreeMap::new();
+        let mut errors: BTreeMap<ShardId, RouteError> = BTreeMap::new();
         let conclude = |(part, outcome): (&Part, Option<PartOutcome>)| {
-            if let Some(PartOutcome::Unfinished { reason }) = &outcome {
-                reasons.insert(part.shard, reason.clone());
+            if let Some(PartOutcome::Unfinished(error)) = &outcome {
+                errors.insert(part.shard, error.clone());
             }
-            let reason =
-                || reasons.get(&part.shard).cloned().unwrap_or_else(|| format!("shard {} has not applied earlier samples", part.shard));
-            outcome.unwrap_or_else(|| PartOutcome::Unfinished { reason: reason() })
+            let error = || errors.get(&part.shard).cloned().unwrap_or(RouteError::EarlierPart(part.shard));
+            outcome.unwrap_or_else(|| PartOutcome::Unfinished(error()))
         };
         self.parts.iter().zip(self.outcomes).map(conclude).collect()
     }
@@ -66,7 +65,7 @@ mod tests {
             Part { shard: ShardId(shard), generation: 1, follows, rows, row_count: number, sample_count: 0, twin: None }
         };
         let parts: Vec<Part> = (0..).zip([(7, false), (8, false), (7, true), (8, true), (7, false), (7, true)]).map(part).collect();
-        let (done, failed) = (PartOutcome::Final(PartVerdict::default()), PartOutcome::Unfinished { reason: "full".to_owned() });
+        let (done, failed) = (PartOutcome::Final(PartVerdict::default()), PartOutcome::Unfinished(RouteError::QueueFull(ShardId(8))));
         let (mut turns, mut sent) = (Turns::new(&parts), Vec::new());
         while let Some(next) = turns.next_parts() {
             sent.push(next.iter().map(|part| part.row_count).collect::<Vec<_>>());

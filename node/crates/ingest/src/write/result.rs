@@ -2,7 +2,7 @@
 
 use super::{RETRY_AFTER, WriteError};
 use crate::metrics;
-use crate::route::PartOutcome;
+use crate::route::{PartOutcome, RouteError};
 use crate::split::Contents;
 use crate::verdict::Rejections;
 use tsdb::verdict::{PartVerdict, SeriesLimit};
@@ -16,8 +16,8 @@ pub enum Accepted {
     Deduplicated,
 }
 
-/// Floats, histograms and exemplars that version 2 tells its sender are stored. Those that rules drop and those of a sender that is not
-/// followed count as well: Prometheus takes a success without them for a failure.
+/// The counts for the response headers of remote write 2.0. They include what relabel rules drop and what HA deduplication ignores,
+/// because Prometheus treats a success without any counts as a failure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
     /// Float samples.
@@ -66,13 +66,13 @@ pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[Pa
                     rejected.push(error.ordinal, verdict.rejected_total(), || error.message());
                 }
             }
-            PartOutcome::Unfinished { reason } => unfinished = Some(reason.as_str()),
-            PartOutcome::NeedsLabels => unfinished = Some("a shard did not accept the labels of a series"),
-            PartOutcome::StaleMap(_) => unfinished = Some("the shard map is being updated"),
+            PartOutcome::Unfinished(error) => unfinished = Some(error.to_string()),
+            PartOutcome::NeedsLabels => unfinished = Some("a shard did not accept the labels of a series".to_owned()),
+            PartOutcome::StaleMap(_) => unfinished = Some("the shard map is being updated".to_owned()),
         }
     }
-    if let Some(reason) = unfinished {
-        return (Written::default(), Err(WriteError::Unavailable { text: reason.to_owned(), retry_after: RETRY_AFTER }));
+    if let Some(text) = unfinished {
+        return (Written::default(), Err(WriteError::Unavailable { text, retry_after: RETRY_AFTER }));
     }
     if deduplicated > 0 {
         metrics::count_deduplicated(workspace, deduplicated);
@@ -89,13 +89,13 @@ pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[Pa
 pub(super) fn lack_of_memory(outcomes: &[PartOutcome]) -> Option<PartOutcome> {
     outcomes.iter().find_map(|outcome| match outcome {
         PartOutcome::Final(PartVerdict { excess: Some(excess), .. }) if excess.kind == SeriesLimit::Memory => {
-            Some(PartOutcome::Unfinished { reason: excess.message() })
+            Some(PartOutcome::Unfinished(RouteError::Unavailable(excess.message())))
         }
         _ => None,
     })
 }
 
-/// Counts what a shard refused for good, of a request that does not come again.
+/// Counts the samples that a shard rejected, in a request that will not be retried.
 fn count_refused(workspace: &str, outcome: &PartOutcome) {
     let PartOutcome::Final(verdict) = outcome else { return };
     if verdict.exemplars_dropped > 0 {
