@@ -78,6 +78,17 @@ pub async fn evaluating<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
     run_on(spawn_evaluation, work).await
 }
 
+/// As [`evaluating`], for work that delivers its results itself.
+pub fn start_evaluating(work: impl FnOnce() + Send + 'static) {
+    if model::threads::are_inline() {
+        return work();
+    }
+    spawn_evaluation(Box::new(move || {
+        work();
+        Box::new(())
+    }));
+}
+
 fn spawn_evaluation(job: Job) -> JoinHandle<Outcome> {
     /// Beside a thread of the usual niceness, 0, one gets a quarter of a core.
     const NICENESS: i32 = 5;

@@ -1,7 +1,7 @@
 //! Asks the shards of a query for their shares, each at its own replica here or at another node, and tries again elsewhere.
 
 use crate::QueryHandle;
-use base::task;
+use crate::local_queue::LocalQueue;
 use cluster::peers::{header, request};
 use futures::TryFutureExt;
 use futures::future::{BoxFuture, Either};
@@ -68,6 +68,8 @@ pub struct Question {
     pub memory: Claim,
     /// Set once the asker has gone.
     pub cancelled: Arc<AtomicBool>,
+    /// The threads for the shards on this node.
+    pub threads: LocalQueue,
 }
 
 impl Question {
@@ -120,10 +122,10 @@ impl Question {
         };
         let budget = self.budget.clone();
         // It has the query's place; the budget ends it by the deadline.
-        let work = task::evaluating(move || answer_of(execution, Unfinished::new(shard, store), &budget).map(then));
+        let work = self.threads.run(move || answer_of(execution, Unfinished::new(shard, store), &budget).map(then));
         match tokio::time::timeout_at(deadline, work).await {
-            Ok(Ok(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
-            Ok(Err(_)) => Err(unavailable("the evaluation was aborted")),
+            Ok(Some(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
+            Ok(None) => Err(unavailable("the evaluation was aborted")),
             Err(_) => Err(unavailable("the evaluation did not end in time")),
         }
     }

@@ -4,6 +4,7 @@ use super::admit::TooManyQueries;
 use super::ask::{Question, ShardAnswer, ShardStats};
 use super::federation::{Federation, Member};
 use crate::QueryHandle;
+use crate::local_queue::LocalQueue;
 use crate::metric_types::Lookup;
 use futures::StreamExt;
 use futures::future::try_join_all;
@@ -32,6 +33,8 @@ use tokio::time::Instant;
 
 /// Slices of time into which a query that needs too much memory is cut, at most.
 const SLICES_MAX: usize = 64;
+/// Answers of shards are merged together up to this size, because each merge wakes another thread.
+const UNMERGED_BYTES_MAX: u64 = 64 << 10;
 /// Shards whose missing cold days a partial result names.
 const COLD_WARNINGS_MAX: usize = 4;
 /// How long a shard may stay silent before a query that takes partial results goes on without it.
@@ -262,7 +265,7 @@ impl Run<'_> {
     async fn steps(&mut self, plan: Plan) -> Result<Steps, QueryError> {
         let distributed = Arc::new(self.cut(plan));
         let mut gather = Gather::new(&distributed, &self.job.budget);
-        let mut last = None;
+        let (mut unmerged, mut unmerged_bytes) = (Vec::new(), 0);
         if let Some(range) = distributed.fragment().time_range() {
             let questions = self.questions(&distributed, range)?;
             let here = self.steps_here(&distributed, &questions).await?;
@@ -282,10 +285,14 @@ impl Run<'_> {
             while let Some((shard, answer)) = answers.next().await {
                 match answer {
                     Ok(answer) => {
-                        // The answer before is merged while other shards still compute; merging is work too, so not on the reactor's threads.
-                        if let Some(earlier) = last.replace(self.noted(answer)) {
+                        // Large answers are merged while other shards still compute.
+                        if unmerged_bytes >= UNMERGED_BYTES_MAX {
+                            let earlier = std::mem::take(&mut unmerged);
                             gather = compute(node, move || add(&mut gather, earlier).map(|()| gather)).await??;
+                            unmerged_bytes = 0;
                         }
+                        unmerged_bytes += answer.frames.iter().map(Frame::heap_bytes).sum::<u64>();
+                        unmerged.push(self.noted(answer));
                     }
                     Err(ReadError::Unavailable { .. }) if self.job.partial_response => {
                         self.missing.insert(shard);
@@ -298,7 +305,7 @@ impl Run<'_> {
             drop(answers);
             self.shards.sort_by_key(|stats| stats.shard);
         }
-        let finish = move || last.map_or(Ok(()), |last| add(&mut gather, last)).and_then(|()| gather.finish_steps(&distributed));
+        let finish = move || add(&mut gather, unmerged).and_then(|()| gather.finish_steps(&distributed));
         Ok(compute(self.node, finish).await??)
     }
 
@@ -327,7 +334,7 @@ impl Run<'_> {
         let (mut gather, distributed) = (Gather::new(distributed, &self.job.budget), Arc::clone(distributed));
         let answer = question.ask_here(self.node, local, move |answer| {
             let ShardAnswer { frames, held, stats } = answer;
-            let steps = add(&mut gather, (frames, held)).and_then(|()| gather.finish_steps(&distributed));
+            let steps = add(&mut gather, vec![(frames, held)]).and_then(|()| gather.finish_steps(&distributed));
             (stats, steps)
         });
         match answer.await {
@@ -400,6 +407,8 @@ impl Run<'_> {
             budget: self.job.budget.clone(),
             memory: self.job.memory.clone(),
             cancelled: Arc::clone(&self.job.cancelled),
+            // A fragment that downloads blocks its thread without using a core.
+            threads: LocalQueue::new(if self.job.memory.downloads().is_allowed() { usize::MAX } else { base::compute::cores() }),
         })
     }
 
@@ -475,10 +484,12 @@ enum Here {
     Elsewhere,
 }
 
-fn add(gather: &mut Gather, (frames, held): Frames) -> Result<(), EvalError> {
-    // From here on what is kept of the frames has room of its own.
-    drop(held);
-    gather.add(frames)
+fn add(gather: &mut Gather, answers: Vec<Frames>) -> Result<(), EvalError> {
+    answers.into_iter().try_for_each(|(frames, held)| {
+        // The merged result reserves its own memory.
+        drop(held);
+        gather.add(frames)
+    })
 }
 
 async fn compute<T: Send + 'static>(node: &QueryHandle, work: impl FnOnce() -> T + Send + 'static) -> Result<T, QueryError> {

@@ -22,6 +22,7 @@ pub mod federation;
 pub mod frontend;
 pub mod gaps;
 mod handle;
+pub mod local_queue;
 pub mod log;
 mod metric_types;
 pub mod metrics;
