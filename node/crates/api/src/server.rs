@@ -7,6 +7,7 @@
 //! | [`router`] | the router built from the [table of routes](crate::routes), and what every request passes through |
 //! | `cors` | what pages of other origins may do |
 //! | `host` | the host names that browsers may use without access control |
+//! | `write_alignment` | the common start of the writes of many senders |
 //! | `dispatch` | the handler of each endpoint |
 //! | `data_plane` | the workspaces of a request that reads or writes series, rules or alerts |
 
@@ -18,3 +19,4 @@ mod host;
 mod request_target;
 pub mod router;
 pub mod serve;
+mod write_alignment;

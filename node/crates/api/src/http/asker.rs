@@ -4,10 +4,15 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::request::Parts;
 use query::log::Agent;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 /// The address of the peer of a connection; part of each of its requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerAddress(pub SocketAddr);
+
+/// How long the connection of a request had no other request before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pause(pub Duration);
 
 /// Marks the requests of an encrypted connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! The router, built from the table of routes: admits a request, dispatches it, counts, compresses.
 
 use super::dispatch::dispatch;
+use super::write_alignment::WriteAlignment;
 use super::{cors, host};
 use crate::access::{self, Refusal, Trail};
-use crate::http::asker::OverTls;
+use crate::http::asker::{OverTls, Pause};
 use crate::http::error::plain;
 use crate::http::{alias, encoding};
 use crate::routes::{self, Endpoint, Route};
@@ -29,13 +30,20 @@ pub struct Shared {
     waiting: Arc<Mutex<String>>,
     origins: Arc<CorsOrigin>,
     changes: Option<Changes>,
+    alignment: Arc<WriteAlignment>,
 }
 
 impl Shared {
     /// Starts without a node; `origins` may read answers in browsers.
     #[must_use]
     pub fn new(origins: CorsOrigin) -> Self {
-        Self { node: Arc::default(), waiting: Arc::new(Mutex::new("starting".to_owned())), origins: Arc::new(origins), changes: None }
+        Self {
+            node: Arc::default(),
+            waiting: Arc::new(Mutex::new("starting".to_owned())),
+            origins: Arc::new(origins),
+            changes: None,
+            alignment: Arc::default(),
+        }
     }
 
     /// Refuses all requests but reads and `changes`, if that is given.
@@ -133,13 +141,20 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let route = if is_check { &routes::ROOT_BASE } else { route };
     let began = Instant::now();
     let headers = request.headers().clone();
+    let is_write = matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
+    let pause = request.extensions().get::<Pause>().copied().filter(|_| is_write);
+    if let (Some(Pause(pause)), Some(node)) = (pause, shared.node.get())
+        && let Some(delay) = shared.alignment.delay(pause, node.clock().now_ms())
+    {
+        tokio::time::sleep(delay).await;
+    }
     let mut response = match (shared.node.get(), shared.changes.and_then(|changes| missing_flag(changes, route, request.method()))) {
         (_, Some(flag)) => Refusal::Denied(format!("`flotilla prometheus` accepts this request only with {flag}")).into_response(),
         (Some(node), None) => Box::pin(admit(node, route, &path, request)).await,
         (None, None) if route.endpoint == Endpoint::Healthy => health::healthy(),
         (None, None) => health::service_unavailable(false, &shared.waiting.lock()),
     };
-    if !matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_)) {
+    if !is_write {
         response = encoding::compress(&headers, response);
     }
     cors::apply(&shared.origins, cors::is_read_api(route.endpoint), headers.get(ORIGIN), response.headers_mut());

@@ -3,7 +3,7 @@
 use super::drain::drain_on_drop;
 use super::request_target::EscapedQueries;
 use crate::http::alias;
-use crate::http::asker::{OverTls, PeerAddress};
+use crate::http::asker::{OverTls, Pause, PeerAddress};
 use crate::http::extract::holding;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Request, Response};
@@ -207,6 +207,9 @@ where
         request.extensions_mut().insert(self.peer);
         if self.is_tls {
             request.extensions_mut().insert(OverTls);
+        }
+        if let Some(pause) = self.activity.as_ref().and_then(|activity| activity.pause()) {
+            request.extensions_mut().insert(Pause(pause));
         }
         // A request is in progress until its response body has been sent.
         let in_progress = self.activity.as_ref().map(Activity::begin_request);

@@ -23,6 +23,7 @@ pub struct Activity(Mutex<State>);
 struct State {
     requests: usize,
     last_active: Instant,
+    last_response: Option<Instant>,
     has_received: bool,
     /// The next read or write that would block fails instead. Any activity before that cancels the eviction.
     is_evicted: bool,
@@ -38,7 +39,21 @@ impl State {
 
 impl Activity {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(State { requests: 0, last_active: Instant::now(), has_received: false, is_evicted: false, waker: None }))
+        Self(Mutex::new(State {
+            requests: 0,
+            last_active: Instant::now(),
+            last_response: None,
+            has_received: false,
+            is_evicted: false,
+            waker: None,
+        }))
+    }
+
+    /// Returns the time since the last request ended, or `None` if there was none or another is in progress.
+    #[must_use]
+    pub fn pause(&self) -> Option<Duration> {
+        let state = self.0.lock();
+        state.last_response.filter(|_| state.requests == 0).map(|ended| ended.elapsed())
     }
 
     /// Protects the connection from eviction until the guard is dropped.
@@ -76,6 +91,7 @@ impl Drop for RequestGuard {
         let mut state = self.0.0.lock();
         state.requests -= 1;
         state.touch();
+        state.last_response = Some(state.last_active);
     }
 }
 
