@@ -33,6 +33,7 @@ use crate::types::{Raft, TypeConfig};
 use futures::future::BoxFuture;
 use model::planted::{self, Bug};
 use model::{LogPoint, ReplicaId, ShardId, StoreId};
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::{RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
@@ -118,6 +119,12 @@ impl Group {
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.role() == Role::Leader
+    }
+
+    /// Returns the leader that this replica knows now. Much cheaper than [`Group::status`].
+    #[must_use]
+    pub fn leader(&self) -> Option<Leader> {
+        status::leader(&self.inner.raft.metrics().borrow_watched())
     }
 
     /// Why this replica has stopped alone, if it has.

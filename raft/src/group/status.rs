@@ -76,7 +76,6 @@ impl GroupStatus {
     pub(super) fn from_metrics(shard: ShardId, metrics: &Metrics) -> Self {
         let membership = metrics.membership_config.membership();
         let voter_ids: Vec<u64> = membership.voter_ids().collect();
-        let store_of = |id: &u64| membership.get_node(id).map(|node| StoreId(node.store_id));
         let (mut voters, mut learners) = (BTreeMap::new(), BTreeMap::new());
         for (id, node) in membership.nodes() {
             let side = if voter_ids.contains(id) { &mut voters } else { &mut learners };
@@ -90,7 +89,7 @@ impl GroupStatus {
             role,
             is_leader: role == Role::Leader,
             term: metrics.current_term,
-            leader: metrics.current_leader.and_then(|id| Some((ReplicaId(id), store_of(&id)?))),
+            leader: leader(metrics),
             last_log_index: metrics.last_log_index,
             commit_index: metrics.local_committed.map(|id| id.index),
             applied_index: metrics.last_applied.map(|id| id.index),
@@ -103,6 +102,11 @@ impl GroupStatus {
             matched,
         }
     }
+}
+
+pub(super) fn leader(metrics: &Metrics) -> Option<Leader> {
+    let id = metrics.current_leader?;
+    Some((ReplicaId(id), StoreId(metrics.membership_config.membership().get_node(&id)?.store_id)))
 }
 
 /// The role right now. Unlike [`current`], it allocates nothing.

@@ -84,7 +84,7 @@ impl Question {
             let outcome = match node.answering(shard) {
                 // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
                 Some(local) if attempt % 2 == 0 => self.ask_here(node, local, |answer| answer).await,
-                _ => self.ask_remote(node, shard, &mut route, deadline).await.inspect_err(|error| self.memory.note_error(error)),
+                _ => Box::pin(self.ask_remote(node, shard, &mut route, deadline)).await.inspect_err(|error| self.memory.note_error(error)),
             };
             match outcome {
                 Ok(mut answer) => {

@@ -18,7 +18,7 @@ impl LeaderHints {
         let group = node.shards().get(shard).map(|local| local.group.clone());
         let control_group =
             || meta.shards.get(&shard.0).filter(|record| record.is_control_group()).and_then(|_| node.groups().group(shard));
-        if let Some((_, store)) = group.or_else(control_group).filter(|_| !node.is_impaired()).and_then(|group| group.status().leader) {
+        if let Some((_, store)) = group.or_else(control_group).filter(|_| !node.is_impaired()).and_then(|group| group.leader()) {
             return Some(store);
         }
         if attempt == 0

@@ -114,7 +114,7 @@ impl Execution {
         let (ready_since, range) = (Instant::now(), TimeRange { after_ms: range.0.saturating_sub(1), to_ms: range.1 });
         let needs = || Needs::Selections(spec.fragment.selects().iter().map(selection_of).collect());
         let cold = ColdRead::prepare(node, Request { local: &local, range, downloads, deadline, cancelled: &cancelled }, needs).await?;
-        let is_leader = local.group.status().leader.is_some_and(|(_, store)| store == node.store_id());
+        let is_leader = local.group.leader().is_some_and(|(_, store)| store == node.store_id());
         let ends = node.clock().monotonic() + deadline.saturating_duration_since(Instant::now());
         let budget = Budget::with_deadline(
             spec.samples_max,

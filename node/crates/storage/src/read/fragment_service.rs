@@ -113,7 +113,7 @@ impl KnownMap {
 pub async fn ready(node: &StorageHandle, local: &LocalShard, known: KnownMap, deadline: Instant) -> Result<u64, ReadError> {
     let shard = local.id;
     let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-    let leader = local.group.status().leader.map(|(_, store)| store);
+    let leader = local.group.leader().map(|(_, store)| store);
     let leader: StoreId = leader.ok_or_else(|| unavailable("its leader is not known".to_owned()))?;
     if planted::is(Bug::ReadWithoutBarrier) {
         return Ok(0);

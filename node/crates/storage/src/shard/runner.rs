@@ -374,10 +374,7 @@ impl Runner {
 
     /// Proposes what is due next: settings, first budgets, then map, other budgets, and the time. The future tells whether that was applied.
     fn propose_due(&mut self) -> Option<BoxFuture<'static, bool>> {
-        let status = self.local.group.status();
-        if !status.is_leader {
-            return None;
-        }
+        let status = self.local.group.is_leader().then(|| self.local.group.status()).filter(|status| status.is_leader)?;
         let workspace = self.meta.workspace(self.local.workspace.as_str())?;
         let is_full = self.disk.is_full();
         let due = if is_full { self.due_on_full_disk(&workspace, status.term) } else { self.due(&workspace, status.term) };
