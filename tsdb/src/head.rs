@@ -17,6 +17,7 @@ mod out_of_order;
 mod page;
 mod recent;
 mod series;
+mod stored_range;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ pub(crate) use out_of_order::OutOfOrder;
 pub(crate) use page::EncodedPage;
 pub(crate) use series::{Series, SeriesTable};
 
+use crate::postings::Pairs;
 use cow::PAGE;
 use ended::{Ended, EndedSeries};
 use lines::Lines;
@@ -46,7 +48,7 @@ use std::hint::black_box;
 pub(crate) const NO_SERIES: u32 = u32::MAX;
 
 /// Bytes of a slot with its share of the look-up tables, without label text and samples.
-const SLOT_BYTES: u64 = (SERIES_BYTES + size_of::<Line>() + 28) as u64;
+const SLOT_BYTES: u64 = (SERIES_BYTES + size_of::<Line>() + 20) as u64;
 
 /// The slots of a shard and the ways to find them.
 #[derive(Debug, Default)]
@@ -62,7 +64,7 @@ pub(crate) struct Head {
     /// Pages of free slots that take no memory.
     pages_given_up: u64,
     live: u64,
-    pair_count: u64,
+    pair_bytes: u64,
     /// Bytes of open, sealed and out-of-order samples.
     pub(crate) sample_bytes: u64,
     /// The part of `sample_bytes` in sealed chunks.
@@ -72,8 +74,26 @@ pub(crate) struct Head {
 impl Head {
     /// Puts a series that is not in the head into a slot.
     pub(crate) fn insert(&mut self, series: Series<'_>, line: Line) -> u32 {
+        let slot = self.restore(series, line);
+        if self.by_fp.is_full() {
+            // Growing by itself, the table would read the slots in random order.
+            self.list_hashes();
+        } else {
+            self.by_fp.insert(series.fp128, slot, |slot| self.series.hash(slot));
+        }
+        slot
+    }
+
+    /// Builds the table of identity hashes from the slots, with room for an eighth more.
+    pub(crate) fn list_hashes(&mut self) {
+        self.by_fp = FpTable::with_capacity((self.live + self.live / 8) as usize);
+        self.series.hashes().for_each(|(slot, fp128)| self.by_fp.insert(fp128, slot, |slot| self.series.hash(slot)));
+    }
+
+    /// As [`Head::insert`], but the series is found by its hash only after [`Head::list_hashes`].
+    pub(crate) fn restore(&mut self, series: Series<'_>, line: Line) -> u32 {
         self.live += 1;
-        self.pair_count += series.pairs.len() as u64;
+        self.pair_bytes += series.pairs.0.len() as u64;
         self.sample_bytes += line.bytes();
         self.sealed_bytes += line.sealed_bytes();
         let newest_ms = line.newest_ms();
@@ -86,7 +106,6 @@ impl Head {
             self.lines.len() - 1
         };
         self.series.set(slot, series);
-        self.by_fp.insert(series.fp128, slot);
         self.by_sid.insert(series.sid, slot);
         self.recent.set(slot, newest_ms);
         slot
@@ -95,7 +114,7 @@ impl Head {
     /// Takes a series out of its slot, and returns its ID and identity hash.
     pub(crate) fn remove(&mut self, slot: u32) -> Option<(u32, u128)> {
         let Series { sid, fp128, pairs, .. } = self.series.get(slot)?;
-        self.pair_count -= pairs.len() as u64;
+        self.pair_bytes -= pairs.0.len() as u64;
         self.series.set(slot, Series::VACANT);
         self.change(slot, |line| *line = Line::default());
         self.by_fp.remove(fp128, slot);
@@ -109,10 +128,10 @@ impl Head {
     /// Moves the series in `slot`, if there is one, into the lowest free slot.
     pub(crate) fn move_to_lowest_slot(&mut self, slot: u32) {
         let Some(Series { sid, metric, fp128, placement, pairs }) = self.series.get(slot) else { return };
-        let pairs = pairs.to_vec();
+        let pairs = pairs.0.to_vec();
         let line = self.change(slot, std::mem::take);
         self.remove(slot);
-        self.insert(Series { sid, metric, fp128, placement, pairs: &pairs }, line);
+        self.insert(Series { sid, metric, fp128, placement, pairs: Pairs(&pairs) }, line);
     }
 
     /// Takes a series that ended out of its slot, and keeps in mind what its labels do not tell.
@@ -146,10 +165,10 @@ impl Head {
     /// Makes a series unknown by its labels and inactive, as if it had left. Its chunks stay for read views.
     pub(crate) fn detach(&mut self, sid: u32) {
         let Some((slot, series)) = self.slot_of_sid(sid).and_then(|slot| Some((slot, self.series.get(slot)?))) else { return };
-        let (Series { metric, fp128, placement, .. }, pairs) = (series, series.pairs.to_vec());
+        let (Series { metric, fp128, placement, .. }, pairs) = (series, series.pairs.0.to_vec());
         self.by_fp.remove(fp128, slot);
-        // The leader also finds series by comparing the hash in a slot.
-        self.series.set(slot, Series { sid, metric, fp128: !fp128, placement, pairs: &pairs });
+        // The leader also finds series by comparing the hash in a slot, and the table is rebuilt from these. A second call changes nothing.
+        self.series.set(slot, Series { sid, metric, fp128: fp128 | u128::MAX << 64, placement, pairs: Pairs(&pairs) });
         self.change(slot, Line::forget_newest);
         self.recent.set(slot, None);
     }
@@ -168,7 +187,7 @@ impl Head {
     }
 
     pub(crate) fn slot_of_fp(&self, fp128: u128) -> Option<u32> {
-        self.by_fp.get(fp128, |slot| self.series(slot).is_some_and(|series| series.fp128 == fp128))
+        self.by_fp.get(fp128, |slot| self.series.hash(slot) == Some(fp128))
     }
 
     pub(crate) fn slot_of_sid(&self, sid: u32) -> Option<u32> {
@@ -195,7 +214,7 @@ impl Head {
     /// As [`Head::fetch`], for a read of these series. It loads an open chunk only if `needs_chunk` says so of its line.
     pub(crate) fn fetch_for_read(&self, sids: &[u32], needs_chunk: impl Fn(&Line) -> bool) {
         let slots = || sids.iter().filter_map(|sid| self.slot_of_sid(*sid));
-        black_box(slots().filter_map(|slot| self.series(slot)?.pairs.first()).fold(0, |all, pair| all ^ pair));
+        black_box(slots().filter_map(|slot| self.series(slot)?.pairs.0.first()).fold(0, |all, pair| all ^ pair));
         black_box(slots().filter_map(|slot| self.line(slot)).filter(|line| needs_chunk(line)).fold(0, |all, line| all ^ line.touch()));
     }
 
@@ -246,7 +265,7 @@ impl Head {
     /// Bytes the head takes, roughly; label text is the index's.
     pub(crate) fn bytes(&self) -> u64 {
         let slots = u64::from(self.lines.len()) - self.pages_given_up * PAGE as u64;
-        slots * SLOT_BYTES + self.pair_count * 4 + self.sample_bytes + self.ended.bytes()
+        slots * SLOT_BYTES + self.pair_bytes + self.sample_bytes + self.ended.bytes()
     }
 
     /// Returns the series as they are now, and keeps their lines readable by [`Head::next_frozen`] until [`Head::thaw`].
@@ -262,7 +281,7 @@ impl Head {
             free: _,
             pages_given_up: _,
             live: _,
-            pair_count: _,
+            pair_bytes: _,
             sample_bytes: _,
             sealed_bytes: _,
         } = self;

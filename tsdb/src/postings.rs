@@ -3,10 +3,13 @@
 //! A pair is interned once; a series holds pair numbers. A pair goes with its last series, so churn leaves nothing behind.
 
 mod cardinality;
+mod pairs;
 mod posting;
 mod select;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use pairs::Pairs;
 
 use crate::head::CowVec;
 use posting::Posting;
@@ -33,10 +36,12 @@ pub(crate) struct Index {
 const PAIR_BYTES: u64 = 96;
 
 impl Index {
-    /// Adds a series under its labels, which come sorted by name; gives the pair numbers in the same order.
-    pub(crate) fn insert<'a>(&mut self, sid: u32, labels: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u32> {
-        let pairs: Vec<u32> = labels.map(|(name, value)| self.intern(name, value)).collect();
-        for &pair in &pairs {
+    /// Adds a series under its labels, which come sorted by name; returns the bytes of its [`Pairs`].
+    pub(crate) fn insert<'a>(&mut self, sid: u32, labels: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
+        let mut pairs = Vec::with_capacity(32);
+        for (name, value) in labels {
+            let pair = self.intern(name, value);
+            model::varint::put(&mut pairs, pair.into());
             self.postings[pair as usize].insert(sid);
         }
         self.all.insert(sid);
@@ -44,8 +49,8 @@ impl Index {
     }
 
     /// Adds a series under pairs that [`Index::restore_pair`] made known.
-    pub(crate) fn restore_series(&mut self, sid: u32, pairs: &[u32]) {
-        for &pair in pairs {
+    pub(crate) fn restore_series(&mut self, sid: u32, pairs: Pairs<'_>) {
+        for pair in pairs.iter() {
             if let Some(posting) = self.postings.get_mut(pair as usize) {
                 posting.insert(sid);
             }
@@ -66,9 +71,9 @@ impl Index {
     }
 
     /// Removes a series.
-    pub(crate) fn remove(&mut self, sid: u32, pairs: &[u32]) {
+    pub(crate) fn remove(&mut self, sid: u32, pairs: Pairs<'_>) {
         self.all.remove(sid);
-        for &number in pairs {
+        for number in pairs.iter() {
             let posting = &mut self.postings[number as usize];
             posting.remove(sid);
             if !posting.is_empty() {

@@ -463,7 +463,7 @@ impl ReadView {
     ) -> Option<Gathered> {
         let TimeRange { after_ms, to_ms } = wanted.range;
         let (series, line) = (head.series(slot)?, head.line(slot)?);
-        let mut labels = || labels.labels(index, series.pairs.iter().copied());
+        let mut labels = || labels.labels(index, series.pairs.iter());
         if let Some(newest) = wanted.known_sample(line) {
             return Some(Gathered::new(series.sid, series.metric, labels(), Some(newest)));
         }

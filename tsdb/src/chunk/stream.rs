@@ -83,13 +83,13 @@ pub struct FloatStream {
     is_previous_live: bool,
 }
 
-/// Encoded columns with the samples that they decode to.
+/// Encoded columns with the times and the last value that they decode to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Columns<'a> {
     pub(crate) encoded_times: &'a [u8],
     pub(crate) encoded_values: &'a [u8],
     pub(crate) times: &'a [Timestamp],
-    pub(crate) values: &'a [f64],
+    pub(crate) last_value: f64,
 }
 
 /// Rounds up to a size class of the allocator.
@@ -107,7 +107,7 @@ impl FloatStream {
     }
 
     fn ending_with(timestamp_ms: Timestamp, value: f64, columns: &[&[u8]]) -> Self {
-        let capacity = capacity_for(columns.iter().map(|column| column.len()).sum::<usize>() + WORD_BYTES);
+        let capacity = capacity_for(columns.iter().map(|column| column.len()).sum::<usize>() + 1);
         let mut bytes = Vec::with_capacity(capacity);
         columns.iter().for_each(|column| bytes.extend_from_slice(column));
         bytes.resize(capacity, 0);
@@ -133,7 +133,8 @@ impl FloatStream {
     /// Encodes samples that were read from a checkpoint.
     pub(crate) fn from_samples(times: &[Timestamp], values: &[f64]) -> Result<Self, Corruption> {
         let mut samples = times.iter().zip(values);
-        let (Some(_), Some((t, value)), true) = (extent(times, values), samples.next(), times.is_sorted_by(|a, b| a < b)) else {
+        let is_valid = times.len() == values.len() && times.is_sorted_by(|a, b| a < b);
+        let (Some(_), Some((t, value)), true) = (extent(times), samples.next(), is_valid) else {
             return Err(Corruption::new("open chunk contradicts itself"));
         };
         let mut stream = Self::new(*t, *value);
@@ -143,11 +144,9 @@ impl FloatStream {
     }
 
     /// Continues the columns of a checkpoint without encoding their samples again.
-    pub(crate) fn from_columns(Columns { encoded_times, encoded_values, times, values }: Columns<'_>) -> Result<Self, Corruption> {
+    pub(crate) fn from_columns(Columns { encoded_times, encoded_values, times, last_value }: Columns<'_>) -> Result<Self, Corruption> {
         let sizes = u16::try_from(encoded_times.len()).ok().zip(u16::try_from(encoded_values.len()).ok());
-        let (Some((len, span_ms)), Some((times_bytes, values_bytes)), Some((t, value))) =
-            (extent(times, values), sizes, times.last().zip(values.last()))
-        else {
+        let (Some((len, span_ms)), Some((times_bytes, values_bytes)), Some(t)) = (extent(times), sizes, times.last()) else {
             return Err(Corruption::new("open chunk contradicts itself"));
         };
         let delta_ms = last_delta(times) as u32;
@@ -158,7 +157,7 @@ impl FloatStream {
             values_bytes,
             columns_len: len,
             len,
-            ..Self::ending_with(*t, *value, &[encoded_times, encoded_values])
+            ..Self::ending_with(*t, last_value, &[encoded_times, encoded_values])
         })
     }
 
@@ -270,12 +269,18 @@ impl FloatStream {
     /// Writes 1 to 56 bits.
     #[inline]
     fn put(&mut self, bits: u64, width: u32) {
-        let at = self.write_position();
-        if self.bytes.len() < at + WORD_BYTES {
-            self.resize(capacity_for(at + WORD_BYTES));
+        let mut at = self.write_position();
+        let mut end_bit = u32::from(self.bit_len % 8) + width;
+        let needed = at + end_bit.div_ceil(8) as usize;
+        if self.bytes.len() < needed.max(WORD_BYTES) {
+            self.resize(capacity_for(needed));
         }
+        // Near the end, the word starts earlier, so that the last bytes are used too.
+        let back = (at + WORD_BYTES).saturating_sub(self.bytes.len());
+        at -= back;
+        end_bit += 8 * back as u32;
         if let Some(word) = self.bytes.get_mut(at..).and_then(|rest| rest.first_chunk_mut::<WORD_BYTES>()) {
-            *word = (u64::from_be_bytes(*word) | bits << (64 - u32::from(self.bit_len % 8) - width)).to_be_bytes();
+            *word = (u64::from_be_bytes(*word) | bits << (64 - end_bit)).to_be_bytes();
         }
         self.bit_len += width as u16;
     }
@@ -389,7 +394,7 @@ fn last_delta(times: &[Timestamp]) -> i64 {
 }
 
 /// The number and time span of samples, if a stream can hold them.
-fn extent(times: &[Timestamp], values: &[f64]) -> Option<(u8, u32)> {
+fn extent(times: &[Timestamp]) -> Option<(u8, u32)> {
     let span_ms = u32::try_from(times.last()?.checked_sub(*times.first()?)?).ok()?;
-    u8::try_from(times.len()).ok().filter(|_| times.len() == values.len()).map(|len| (len, span_ms))
+    u8::try_from(times.len()).ok().map(|len| (len, span_ms))
 }

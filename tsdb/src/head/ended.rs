@@ -61,7 +61,8 @@ impl EndedSeries {
 
     /// Keeps a series that leaves, in the place of the one that left first if there is no room.
     pub(super) fn keep(&mut self, ended: Ended) {
-        self.by_fp.insert(ended.fp128, self.first.wrapping_add(self.series.len() as u32));
+        let hash_of = |number: u32| self.series.get(number.wrapping_sub(self.first) as usize).map(|ended| ended.fp128);
+        self.by_fp.insert(ended.fp128, self.first.wrapping_add(self.series.len() as u32), hash_of);
         self.series.push_back(ended);
         self.trim();
     }

@@ -3,6 +3,7 @@
 use super::chunk::HeadChunk;
 use super::out_of_order::OutOfOrder;
 use super::page::EncodedPage;
+use super::stored_range::StoredRange;
 use crate::chunk::{FloatStream, RecordChunk, Samples};
 use crate::error::Corruption;
 use crate::record::{Content, Record, Value};
@@ -72,17 +73,10 @@ pub(crate) struct Line {
     open_index: u64,
     /// `None` if it would be empty.
     extra: Option<Box<Extra>>,
-    /// Number of the first sealed chunk; chunks are counted since the series came into the head.
-    first_sealed: u32,
-    /// Sealed chunks numbered below this also lie in a listed part, and go as soon as no reader needs them.
-    listed: u32,
-    /// First and last timestamp of what lies in listed parts, or [`NOTHING_STORED`].
-    stored: (Timestamp, Timestamp),
+    stored: StoredRange,
 }
 
-const _: () = assert!(size_of::<Line>() <= 96, "a page of lines fills a size class of the allocator");
-
-const NOTHING_STORED: (Timestamp, Timestamp) = (Timestamp::MAX, Timestamp::MIN);
+const _: () = assert!(size_of::<Line>() <= 80, "a page of lines fills a size class of the allocator");
 
 /// The fields of a line that are empty while it has only an open chunk of floats.
 #[derive(Clone, Debug, Default)]
@@ -91,6 +85,10 @@ struct Extra {
     newest: Option<NewestSample>,
     /// Oldest first.
     sealed: Vec<Arc<SealedChunk>>,
+    /// Number of the first sealed chunk. Counting may restart when there is none, because checkpoints refer only to chunks that are here.
+    first_sealed: u32,
+    /// Sealed chunks numbered below this also lie in a listed part, and go as soon as no reader needs them.
+    listed: u32,
     out_of_order: Option<Box<OutOfOrder>>,
 }
 
@@ -107,7 +105,7 @@ pub(crate) struct SavedLine<'a> {
 
 impl Default for Line {
     fn default() -> Self {
-        Self { open: None, open_index: 0, extra: None, first_sealed: 0, listed: 0, stored: NOTHING_STORED }
+        Self { open: None, open_index: 0, extra: None, stored: StoredRange::EMPTY }
     }
 }
 
@@ -170,7 +168,7 @@ impl Line {
         stored: Option<(Timestamp, Timestamp)>,
     ) -> Self {
         let (open, open_index) = open.map_or((None, 0), |(chunk, log_index)| (Some(chunk), log_index));
-        let mut line = Self { open, open_index, stored: stored.unwrap_or(NOTHING_STORED), ..Self::default() };
+        let mut line = Self { open, open_index, stored: stored.map_or(StoredRange::EMPTY, StoredRange::covering), ..Self::default() };
         if line.newest_sample() != newest {
             if line.open_floats().is_some() {
                 line.seal_open();
@@ -185,9 +183,9 @@ impl Line {
 
     pub(crate) fn saved(&self) -> SavedLine<'_> {
         // Whoever adds a field decides here how a checkpoint holds it. Chunks are numbered again after a restart: none is sealed then.
-        let Self { open: _, open_index: _, extra, first_sealed: _, listed: _, stored: _ } = self;
+        let Self { open: _, open_index: _, extra, stored: _ } = self;
         let (sealed, out_of_order) = match extra.as_deref() {
-            Some(Extra { newest: _, sealed, out_of_order }) => (sealed.as_slice(), out_of_order.as_deref()),
+            Some(Extra { newest: _, sealed, first_sealed: _, listed: _, out_of_order }) => (sealed.as_slice(), out_of_order.as_deref()),
             None => Default::default(),
         };
         let stored = sealed.iter().fold(self.stored(), |range, s| Some(join(range, s.chunk.first_ms(), s.chunk.last_ms())));
@@ -213,9 +211,9 @@ impl Line {
         self.extra.as_ref()?.out_of_order.as_deref()
     }
 
-    /// First and last timestamp of what lies in listed parts.
+    /// A range that covers what lies in listed parts.
     pub(crate) fn stored(&self) -> Option<(Timestamp, Timestamp)> {
-        Some(self.stored).filter(|stored| *stored != NOTHING_STORED)
+        self.stored.get()
     }
 
     /// `None` never reaches a reader: a series is created with its first sample.
@@ -324,6 +322,8 @@ impl Line {
         let sealed = Arc::new(SealedChunk::new(chunk, self.open_index));
         let extra = self.extra();
         extra.newest = newest;
+        // Most lines have one sealed chunk until the next checkpoint.
+        extra.sealed.reserve_exact(usize::from(extra.sealed.is_empty()));
         extra.sealed.push(sealed);
     }
 
@@ -432,34 +432,36 @@ impl Line {
 
     /// The number that the next sealed chunk gets.
     pub(crate) fn next_sealed(&self) -> u32 {
-        self.first_sealed + self.sealed().len() as u32
+        self.extra.as_ref().map_or(0, |extra| extra.first_sealed + extra.sealed.len() as u32)
     }
 
     /// Takes note that the chunks numbered below `end` lie in listed parts now.
     pub(crate) fn mark_listed(&mut self, end: u32) {
         assert!(end <= self.next_sealed(), "chunk {end} listed of {}", self.next_sealed());
-        let newly = self.listed.max(self.first_sealed)..end;
-        for number in newly {
-            let chunk = &self.sealed()[(number - self.first_sealed) as usize].chunk;
-            self.stored = join(self.stored(), chunk.first_ms(), chunk.last_ms());
+        let Some(extra) = &mut self.extra else { return };
+        for number in extra.listed.max(extra.first_sealed)..end {
+            let chunk = &extra.sealed[(number - extra.first_sealed) as usize].chunk;
+            self.stored = StoredRange::covering(join(self.stored.get(), chunk.first_ms(), chunk.last_ms()));
         }
-        self.listed = self.listed.max(end);
+        extra.listed = extra.listed.max(end);
     }
 
     /// Lets go of the chunks numbered below `end`, which listed parts hold.
     pub(crate) fn drop_listed(&mut self, end: u32) {
-        assert!(end <= self.listed, "chunk {end} dropped, but only those below {} are listed", self.listed);
-        if let Some(extra) = &mut self.extra {
-            extra.sealed.drain(..end.saturating_sub(self.first_sealed) as usize);
-            extra.sealed.shrink_to_fit();
-        }
+        let extra = self.extra();
+        assert!(end <= extra.listed, "chunk {end} dropped, but only those below {} are listed", extra.listed);
+        extra.sealed.drain(..end.saturating_sub(extra.first_sealed) as usize);
+        extra.sealed.shrink_to_fit();
+        extra.first_sealed = extra.first_sealed.max(end);
         self.drop_empty_extra();
-        self.first_sealed = self.first_sealed.max(end);
     }
 
     /// Sealed chunks that no listed part holds.
     pub(crate) fn unlisted(&self) -> &[Arc<SealedChunk>] {
-        self.sealed().get(self.listed.saturating_sub(self.first_sealed) as usize..).unwrap_or_default()
+        self.extra
+            .as_ref()
+            .and_then(|extra| extra.sealed.get(extra.listed.saturating_sub(extra.first_sealed) as usize..))
+            .unwrap_or_default()
     }
 
     /// Whether every sample lies in a listed part, and no reader needs the head's copy.

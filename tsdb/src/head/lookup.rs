@@ -2,40 +2,34 @@
 
 use hashbrown::HashTable;
 
-/// Slots by identity hash. An entry holds a part of the hash alone: the whole stands in the slot, which is looked at next anyway.
+/// Slots by identity hash. The hash itself is only in the slot, which is looked at next anyway. It is keyed, so it is not hashed again.
 #[derive(Debug, Default)]
 pub(super) struct FpTable {
-    slots: HashTable<Entry>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Entry {
-    /// The low bits of the identity hash, which is keyed: its own hash.
-    tag: u32,
-    slot: u32,
-}
-
-impl Entry {
-    /// Spreads the tag over the bits that the table looks at, those at the top too.
-    fn hash(tag: u32) -> u64 {
-        u64::from(tag).wrapping_mul(0x9e37_79b9_7f4a_7c15)
-    }
+    slots: HashTable<u32>,
 }
 
 impl FpTable {
-    /// The slot of a series; `is_of` tells whether a slot holds the one with this hash.
-    pub(super) fn get(&self, fp128: u128, is_of: impl Fn(u32) -> bool) -> Option<u32> {
-        let tag = fp128 as u32;
-        self.slots.find(Entry::hash(tag), |entry| entry.tag == tag && is_of(entry.slot)).map(|entry| entry.slot)
+    pub(super) fn with_capacity(count: usize) -> Self {
+        Self { slots: HashTable::with_capacity(count) }
     }
 
-    pub(super) fn insert(&mut self, fp128: u128, slot: u32) {
-        let tag = fp128 as u32;
-        self.slots.insert_unique(Entry::hash(tag), Entry { tag, slot }, |entry| Entry::hash(entry.tag));
+    /// Whether the next insert may have to move all entries.
+    pub(super) fn is_full(&self) -> bool {
+        self.slots.len() == self.slots.capacity()
+    }
+
+    /// The slot of a series; `is_of` tells whether a slot holds the one with this hash.
+    pub(super) fn get(&self, fp128: u128, is_of: impl Fn(u32) -> bool) -> Option<u32> {
+        self.slots.find(fp128 as u64, |slot| is_of(*slot)).copied()
+    }
+
+    /// Adds a slot. `hash_of` returns the hash of any that was added before.
+    pub(super) fn insert(&mut self, fp128: u128, slot: u32, hash_of: impl Fn(u32) -> Option<u128>) {
+        self.slots.insert_unique(fp128 as u64, slot, |slot| hash_of(*slot).unwrap_or(0) as u64);
     }
 
     pub(super) fn remove(&mut self, fp128: u128, slot: u32) {
-        if let Ok(found) = self.slots.find_entry(Entry::hash(fp128 as u32), |entry| entry.slot == slot) {
+        if let Ok(found) = self.slots.find_entry(fp128 as u64, |listed| *listed == slot) {
             found.remove();
         }
     }
@@ -106,7 +100,7 @@ mod tests {
         let mut table = FpTable::default();
         let same_low = [(1u128 << 64) | 7, (2u128 << 64) | 7, 7];
         for (slot, fp) in same_low.into_iter().enumerate() {
-            table.insert(fp, slot as u32);
+            table.insert(fp, slot as u32, |slot| same_low.get(slot as usize).copied());
         }
         table.remove(same_low[1], 1);
         let found = same_low.map(|fp| table.get(fp, |slot| same_low[slot as usize] == fp));

@@ -2,6 +2,7 @@
 
 use super::NO_SERIES;
 use super::cow::PAGE;
+use crate::postings::Pairs;
 use std::sync::Arc;
 
 /// What does not change while a series lies in its slot.
@@ -12,13 +13,12 @@ pub(crate) struct Series<'a> {
     pub(crate) metric: u32,
     pub(crate) fp128: u128,
     pub(crate) placement: u64,
-    /// Numbers of the label pairs in [`crate::postings::Index`], in name order.
-    pub(crate) pairs: &'a [u32],
+    pub(crate) pairs: Pairs<'a>,
 }
 
 impl Series<'_> {
     /// The content of a free slot.
-    pub(super) const VACANT: Self = Self { sid: NO_SERIES, metric: 0, fp128: 0, placement: 0, pairs: &[] };
+    pub(super) const VACANT: Self = Self { sid: NO_SERIES, metric: 0, fp128: 0, placement: 0, pairs: Pairs(&[]) };
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ struct Page {
     identities: [Identity; PAGE],
     /// The pairs of slot `i` are `pairs[starts[i]..starts[i + 1]]`.
     starts: [u32; PAGE + 1],
-    pairs: Vec<u32>,
+    pairs: Vec<u8>,
 }
 
 impl Default for Page {
@@ -64,7 +64,19 @@ impl SeriesTable {
         let (page, at) = (self.page(slot)?, slot as usize % PAGE);
         let Identity { fp128, placement, sid, metric } = page.identities[at];
         let pairs = page.pairs.get(page.starts[at] as usize..page.starts[at + 1] as usize).unwrap_or_default();
-        (sid != NO_SERIES).then_some(Series { sid, metric, fp128, placement, pairs })
+        (sid != NO_SERIES).then_some(Series { sid, metric, fp128, placement, pairs: Pairs(pairs) })
+    }
+
+    #[inline]
+    pub(super) fn hash(&self, slot: u32) -> Option<u128> {
+        self.get(slot).map(|series| series.fp128)
+    }
+
+    /// Each slot in use with its identity hash.
+    pub(super) fn hashes(&self) -> impl Iterator<Item = (u32, u128)> {
+        let pages = self.pages.iter().enumerate().filter_map(|(number, page)| Some(((number * PAGE) as u32, page.as_deref()?)));
+        let slots = pages.flat_map(|(first, page)| (first..).zip(&page.identities));
+        slots.filter(|(_, identity)| identity.sid != NO_SERIES).map(|(slot, identity)| (slot, identity.fp128))
     }
 
     #[inline]
@@ -72,7 +84,7 @@ impl SeriesTable {
         self.pages.get(slot as usize / PAGE)?.as_deref()
     }
 
-    pub(super) fn set(&mut self, slot: u32, Series { sid, metric, fp128, placement, pairs }: Series<'_>) {
+    pub(super) fn set(&mut self, slot: u32, Series { sid, metric, fp128, placement, pairs: Pairs(pairs) }: Series<'_>) {
         let (number, at) = (slot as usize / PAGE, slot as usize % PAGE);
         if self.pages.len() <= number {
             self.pages.resize(number + 1, None);
@@ -106,14 +118,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn slots_keep_their_pairs_when_their_neighbours_change(steps in vec((0u32..140, prop::option::of(vec(any::<u32>(), 0..9))), 0..400)) {
+        fn slots_keep_their_pairs_when_their_neighbours_change(steps in vec((0u32..140, prop::option::of(vec(any::<u8>(), 0..9))), 0..400)) {
             let (mut table, mut model) = (SeriesTable::default(), BTreeMap::new());
             for (slot, pairs) in steps {
-                table.set(slot, pairs.as_ref().map_or(Series::VACANT, |pairs| Series { sid: slot, pairs, ..Series::VACANT }));
+                table.set(slot, pairs.as_ref().map_or(Series::VACANT, |pairs| Series { sid: slot, pairs: Pairs(pairs), ..Series::VACANT }));
                 model.insert(slot, pairs);
             }
             for slot in 0..200 {
-                prop_assert_eq!(table.get(slot).map(|series| series.pairs.to_vec()), model.get(&slot).cloned().flatten());
+                prop_assert_eq!(table.get(slot).map(|series| series.pairs.0.to_vec()), model.get(&slot).cloned().flatten());
             }
         }
     }

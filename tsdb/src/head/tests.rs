@@ -116,7 +116,7 @@ fn c3_chunks_listed_by_two_checkpoints_go_one_after_the_other() {
 #[test]
 fn slots_are_used_again_and_tables_follow() {
     let mut head = Head::default();
-    let series = |sid: u32| Series { sid, metric: 0, fp128: u128::from(sid) << 70 | 5, placement: 1, pairs: &[1, 2] };
+    let series = |sid: u32| Series { sid, metric: 0, fp128: u128::from(sid) << 70 | 5, placement: 1, pairs: Pairs(&[1, 2]) };
     for sid in 0..200 {
         assert_eq!(head.insert(series(sid), Line::default()), sid);
     }
@@ -132,7 +132,7 @@ fn slots_are_used_again_and_tables_follow() {
 #[test]
 fn free_slots_are_taken_in_order_and_whole_pages_of_them_take_no_memory() {
     let mut head = Head::default();
-    let series = |sid: u32| Series { sid, metric: 0, fp128: u128::from(sid) << 70 | 5, placement: 1, pairs: &[1, 2] };
+    let series = |sid: u32| Series { sid, metric: 0, fp128: u128::from(sid) << 70 | 5, placement: 1, pairs: Pairs(&[1, 2]) };
     for sid in 0..300 {
         head.insert(series(sid), Line::default());
     }
@@ -140,7 +140,7 @@ fn free_slots_are_taken_in_order_and_whole_pages_of_them_take_no_memory() {
     for slot in 70..290 {
         assert_eq!(head.remove(slot).unwrap().0, slot);
     }
-    let without_pairs = full - 220 * 2 * 4;
+    let without_pairs = full - 220 * 2;
     assert_eq!(head.bytes(), without_pairs);
     // The second time there is nothing more to give up.
     for _ in 0..2 {
@@ -151,7 +151,7 @@ fn free_slots_are_taken_in_order_and_whole_pages_of_them_take_no_memory() {
     // As the leader expects the series of a request: one behind the other.
     let taken: Vec<u32> = (900..1100).map(|sid| head.insert(series(sid), Line::default())).collect();
     assert_eq!(taken, (70..270).collect::<Vec<_>>());
-    assert_eq!(head.bytes(), full - 20 * 2 * 4);
+    assert_eq!(head.bytes(), full - 20 * 2);
     assert_eq!(head.series(130).map(|series| series.sid), Some(960));
     assert_eq!((0..400).filter_map(|slot| frozen.get(slot)).map(|series| series.sid).collect::<Vec<_>>(), (0..300).collect::<Vec<_>>());
 }
@@ -170,7 +170,7 @@ fn c16_lines_that_are_copied_beside_a_checkpoint_take_what_was_accounted_for_the
             (5..8).for_each(|n| line.append_record(&with_start(n * 1000), 1));
             line.insert_record(with_start(2), 1);
         }
-        head.insert(Series { sid, metric: 0, fp128: u128::from(sid), placement: 1, pairs: &[1] }, line);
+        head.insert(Series { sid, metric: 0, fp128: u128::from(sid), placement: 1, pairs: Pairs(&[1]) }, line);
     }
     let held = |head: &Head| (0..head.slot_count()).filter_map(|slot| head.line(slot)).map(Line::bytes).sum::<u64>();
     assert_eq!(head.sample_bytes, held(&head));
@@ -199,5 +199,18 @@ fn a_chunk_is_decoded_anew_when_it_has_grown_or_another_has_its_times() {
     line.seal_out_of_order();
     for (t, since, value) in [(1, 2, 2f64), (2, 0, 1.0), (4, 2, 2.0)] {
         assert_eq!(line.find(t, since, &mut scratch).unwrap(), float(value.to_bits()));
+    }
+}
+
+#[test]
+fn a_detached_series_stays_unknown_when_the_table_of_hashes_grows() {
+    let mut head = Head::default();
+    let series = |sid: u32| Series { sid, metric: 0, fp128: sid.into(), placement: 1, pairs: Pairs(&[1]) };
+    for sid in 0..100 {
+        head.insert(series(sid), Line::default());
+        (0..sid % 3).for_each(|_| head.detach(sid));
+    }
+    for sid in 0..100u32 {
+        assert_eq!(head.slot_of_fp(sid.into()), sid.is_multiple_of(3).then_some(sid));
     }
 }

@@ -1,7 +1,7 @@
 //! The head's postings behind the evaluator of matchers.
 
-use super::Index;
 use super::posting::Posting;
+use super::{Index, Pairs};
 use crate::select::{Merged, Postings, Source, Values, Visit};
 use model::Matcher;
 use model::matcher::MatchOp;
@@ -82,8 +82,8 @@ impl Index {
     }
 
     /// The number of the pair with `name` among those of a series.
-    pub(crate) fn pair_of(&self, pairs: &[u32], name: &str) -> Option<u32> {
-        pairs.iter().copied().find(|pair| self.pair(*pair).is_some_and(|(known, _)| known == name))
+    pub(crate) fn pair_of(&self, pairs: Pairs<'_>, name: &str) -> Option<u32> {
+        pairs.iter().find(|pair| self.pair(*pair).is_some_and(|(known, _)| known == name))
     }
 
     pub(super) fn posting(&self, name: &str, value: &str) -> Option<&Posting> {

@@ -19,11 +19,11 @@ proptest! {
         pattern in 0usize..11,
     ) {
         let mut index = Index::default();
-        let mut live: BTreeMap<u32, (Labels, Vec<u32>)> = BTreeMap::new();
+        let mut live: BTreeMap<u32, (Labels, Vec<u8>)> = BTreeMap::new();
         for (sid, x, y, remove) in steps {
             if remove {
                 if let Some((_, pairs)) = live.remove(&sid) {
-                    index.remove(sid, &pairs);
+                    index.remove(sid, Pairs(&pairs));
                 }
             } else if let std::collections::btree_map::Entry::Vacant(place) = live.entry(sid) {
                 let labels = labels(x, y);
@@ -37,7 +37,7 @@ proptest! {
         let expected: Vec<u32> = live.iter().filter(|(_, (l, _))| matcher.matches_labels(l)).map(|(sid, _)| *sid).collect();
         prop_assert_eq!(found, expected);
         for (labels, pairs) in live.values() {
-            let read: Vec<_> = pairs.iter().map(|pair| index.pair(*pair).unwrap()).collect();
+            let read: Vec<_> = Pairs(pairs).iter().map(|pair| index.pair(pair).unwrap()).collect();
             prop_assert_eq!(read, labels.iter().collect::<Vec<_>>());
         }
         let labels: Vec<&Labels> = live.values().map(|(labels, _)| labels).collect();
@@ -50,7 +50,7 @@ proptest! {
             prop_assert_eq!(index.series_of(name, value), series as u64);
         }
         for (sid, (_, pairs)) in &live {
-            index.remove(*sid, pairs);
+            index.remove(*sid, Pairs(pairs));
         }
         prop_assert_eq!(index.names.len(), 0);
         prop_assert_eq!(index.text_bytes, 0);

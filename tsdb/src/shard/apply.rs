@@ -384,6 +384,6 @@ impl Shard {
     /// The labels of a series that is in the head.
     pub(super) fn labels_of_series(&self, series: Series<'_>) -> Labels {
         let index = self.index.read();
-        Labels::from_sorted(series.pairs.iter().filter_map(|pair| index.pair(*pair)))
+        Labels::from_sorted(series.pairs.iter().filter_map(|pair| index.pair(pair)))
     }
 }

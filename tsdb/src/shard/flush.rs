@@ -129,7 +129,7 @@ fn key_of(series: Series<'_>) -> PartSeries {
 
 /// Appends the labels of a series; gives their identity hash.
 fn put_labels(state: &ShardState, series: Series<'_>, out: &mut Vec<u8>) -> u128 {
-    let labels = series.pairs.iter().filter_map(|pair| state.pairs.get(*pair as usize)?.as_ref());
+    let labels = series.pairs.iter().filter_map(|pair| state.pairs.get(pair as usize)?.as_ref());
     labels.for_each(|(name, value)| push_label(out, name.as_bytes(), value.as_bytes()));
     series.fp128
 }

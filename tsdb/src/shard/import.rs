@@ -19,6 +19,7 @@ use crate::chunk::{PageCoder, Samples};
 use crate::entry::{Budget, Created, PartKey, RulesVersion};
 use crate::head::{EncodedPage, Line, Series, content_at, join};
 use crate::import::{Batch, BatchPage, BatchSeries, Run};
+use crate::postings::Pairs;
 use crate::record::{Content, Record, Value};
 use crate::rows::labels_of;
 use crate::state::{Deleted, Replicated, is_on};
@@ -281,7 +282,7 @@ impl<'a> Importer<'a> {
                 let (bytes, sid) = (line.bytes(), state.take_sid());
                 let mut head = self.shard.head.write();
                 let pairs = self.shard.index.write().insert(sid, labels.iter());
-                head.insert(Series { sid, metric, fp128: series.fp128, placement: series.placement, pairs: &pairs }, line);
+                head.insert(Series { sid, metric, fp128: series.fp128, placement: series.placement, pairs: Pairs(&pairs) }, line);
                 self.count_new(state, metric, labels, is_active);
                 self.pending.add_series(series.labels);
                 bytes

@@ -10,6 +10,7 @@ use super::write::metric_number;
 use crate::entry::{Created, Part};
 use crate::error::StoreError;
 use crate::head::{Head, Line, NewestSample, Series};
+use crate::postings::Pairs;
 use crate::record::Content;
 use crate::rows::labels_of;
 use crate::state::Replicated;
@@ -124,7 +125,7 @@ impl Shard {
         }
         let Identity { fp128, placement } = identity;
         let pairs = self.index.write().insert(sid, labels.iter());
-        head.insert(Series { sid, metric, fp128, placement, pairs: &pairs }, line);
+        head.insert(Series { sid, metric, fp128, placement, pairs: Pairs(&pairs) }, line);
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn restore(store: &ShardStore) -> Result<(Replicated, Head, Index), S
             read_page(page, &mut state).and_then(|()| state.insert_decoded(Decoders::is_full)).map_err(corrupt(Family::Head, &[]))
         })?;
         state.insert_decoded(|_| true).map_err(corrupt(Family::Head, &[]))?;
+        state.head.list_hashes();
         let forgotten = &*state.replicated.forgotten & state.index.all();
         remove_from_head(&mut state.head, &mut state.index, forgotten.iter());
         Ok((state.replicated, state.head, state.index))
@@ -52,7 +53,7 @@ impl<'scope, 'env> State<'scope, 'env> {
         {
             page.for_each(|series, line| {
                 self.index.restore_series(series.sid, series.pairs);
-                self.head.insert(series, line);
+                self.head.restore(series, line);
             });
         }
         Ok(())

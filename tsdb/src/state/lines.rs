@@ -17,7 +17,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
-use crate::chunk::{Columns, FloatStream, PageCoder, PageValues};
+use crate::chunk::{Columns, FloatStream, PageCoder, PageValues, is_plain, summary};
 use crate::error::{Corruption, UnknownFormat, Unreadable};
 use crate::head::{FrozenLine, HeadChunk, Line, NewestSample, OutOfOrder, SEAL_SAMPLES, SavedLine, Series};
 use crate::record::{Content, Item};
@@ -62,10 +62,8 @@ impl LineWriter {
     pub(super) fn write(&mut self, series: Series<'_>, frozen: &FrozenLine, out: &mut Vec<u8>) -> Result<Option<FloatStream>, Corruption> {
         let (Series { sid, pairs, metric: _, fp128: _, placement: _ }, FrozenLine { line, open_len }) = (series, frozen);
         put_varint(out, u64::from(sid));
-        put_varint(out, pairs.len() as u64);
-        for pair in pairs {
-            put_varint(out, u64::from(*pair));
-        }
+        put_varint(out, pairs.iter().count() as u64);
+        out.extend_from_slice(pairs.0);
         let SavedLine { newest, open, out_of_order, stored } = line.saved();
         // Then nothing of the newest sample is written, so samples that were appended since the freeze never reach the record.
         let is_newest_open = matches!(open, Some((HeadChunk::Floats(_), _)));
@@ -133,7 +131,7 @@ impl LineWriter {
         self.coder.encode_values(PageValues::Floats(&self.values), &[], &mut self.column);
         put_bytes(out, &self.column);
         let Self { times, encoded_times, values, column: encoded_values, .. } = &*self;
-        Ok(chunk.in_columns(Columns { encoded_times, encoded_values, times, values }))
+        Ok(values.last().and_then(|&last_value| chunk.in_columns(Columns { encoded_times, encoded_values, times, last_value })))
     }
 }
 
@@ -149,10 +147,10 @@ pub(crate) struct LineReader {
 
 impl LineReader {
     /// Takes a record off the front of `r`. Appends the series' pairs to `pairs`, and returns its ID and its line.
-    pub(crate) fn read(&mut self, r: &mut Reader<'_>, pairs: &mut Vec<u32>) -> Result<(u32, Line), Unreadable> {
+    pub(crate) fn read(&mut self, r: &mut Reader<'_>, pairs: &mut Vec<u8>) -> Result<(u32, Line), Unreadable> {
         let sid = r.varint_u32()?;
         for _ in 0..r.count(1)? {
-            pairs.push(r.varint_u32()?);
+            put_varint(pairs, r.varint_u32()?.into());
         }
         let flags = r.u8()?;
         let (is_deleted, is_plain) = (flags & NEWEST_IS_DELETED != 0, flags & NEWEST_IS_PLAIN != 0);
@@ -197,9 +195,15 @@ impl LineReader {
         }
         let Self { coder, times, encoded_times, values, .. } = self;
         let encoded_values = r.bytes()?;
-        values.clear();
-        coder.decode_plain(encoded_values, times.len(), values)?;
-        Ok(HeadChunk::Floats(FloatStream::from_columns(Columns { encoded_times, encoded_values, times, values })?))
+        // The page has a checksum, so a column is decoded only if it does not state its last value.
+        let last_value = if let Some(summary) = summary(encoded_values)?.filter(|_| is_plain(encoded_values)) {
+            summary.last
+        } else {
+            values.clear();
+            coder.decode_plain(encoded_values, times.len(), values)?;
+            *values.last().ok_or(Corruption::new("open chunk without floats"))?
+        };
+        Ok(HeadChunk::Floats(FloatStream::from_columns(Columns { encoded_times, encoded_values, times, last_value })?))
     }
 }
 
@@ -238,6 +242,7 @@ mod tests {
     use super::*;
     use crate::chunk::{OpenChunk, Samples};
     use crate::head::join;
+    use crate::postings::Pairs;
     use model::Sample;
     use proptest::collection::vec;
     use proptest::prelude::*;
@@ -264,7 +269,7 @@ mod tests {
         let (mut writer, mut out) = (LineWriter::default(), Vec::new());
         writer.begin_page();
         for (sid, line) in (0..).zip(lines) {
-            writer.write(Series { sid, metric: 0, fp128: 0, placement: 0, pairs: &[1, sid] }, &line, &mut out).unwrap();
+            writer.write(Series { sid, metric: 0, fp128: 0, placement: 0, pairs: Pairs(&[1, sid as u8]) }, &line, &mut out).unwrap();
         }
         out
     }
@@ -312,11 +317,11 @@ mod tests {
             for (sid, line) in (0..).zip(&lines) {
                 let mut pairs = Vec::new();
                 let (of, back) = reader.read(&mut r, &mut pairs).unwrap();
-                prop_assert_eq!((of, &pairs[..]), (sid, &[1, sid][..]));
+                prop_assert_eq!((of, &pairs[..]), (sid, &[1, sid as u8][..]));
                 prop_assert_eq!(back.newest_sample(), line.newest_sample());
                 prop_assert_eq!(open_samples(&back), open_samples(line));
                 let sealed = line.sealed().iter().fold(line.stored(), |range, s| Some(join(range, s.chunk.first_ms(), s.chunk.last_ms())));
-                prop_assert_eq!(back.stored(), sealed);
+                prop_assert_eq!(back.stored(), sealed.map(|(first, last)| (first - first % 3_600_000, last)));
             }
             prop_assert!(r.rest().is_empty());
             let i = at.index(bytes.len());

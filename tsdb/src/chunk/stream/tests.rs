@@ -22,7 +22,12 @@ fn restored(times: &[i64], values: &[f64]) -> Result<FloatStream, Corruption> {
     let (mut coder, mut encoded_times, mut encoded_values) = (PageCoder::default(), Vec::new(), Vec::new());
     coder.encode_times(times, &mut encoded_times);
     coder.encode_values(PageValues::Floats(values), &[], &mut encoded_values);
-    FloatStream::from_columns(Columns { encoded_times: &encoded_times, encoded_values: &encoded_values, times, values })
+    FloatStream::from_columns(Columns {
+        encoded_times: &encoded_times,
+        encoded_values: &encoded_values,
+        times,
+        last_value: *values.last().unwrap(),
+    })
 }
 
 /// Runs of constants, counters and gauges of any magnitude and number of decimals, special values and arbitrary bits.

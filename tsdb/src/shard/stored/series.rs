@@ -2,7 +2,7 @@
 
 use crate::error::{Corruption, Unreadable};
 use crate::head::{CowVec, Line, Series};
-use crate::postings::Pair;
+use crate::postings::{Pair, Pairs};
 use crate::shard::write::metric_number;
 use crate::state::{LineReader, PAGE_BYTES};
 use crate::wire::Reader;
@@ -28,7 +28,7 @@ pub(super) struct LabelSource {
 pub(super) struct DecodedPage {
     /// Each series without its pairs, the end of these in `pairs`, and its line.
     series: Vec<(Series<'static>, usize, Line)>,
-    pairs: Vec<u32>,
+    pairs: Vec<u8>,
 }
 
 impl DecodedPage {
@@ -40,8 +40,8 @@ impl DecodedPage {
             let start = page.pairs.len();
             let (sid, line) = lines.read(&mut reader, &mut page.pairs)?;
             labels.clear();
-            for number in &page.pairs[start..] {
-                let pair = source.pairs.get(*number as usize).and_then(Option::as_ref);
+            for number in Pairs(&page.pairs[start..]).iter() {
+                let pair = source.pairs.get(number as usize).and_then(Option::as_ref);
                 labels.push(pair.map(|(name, value)| (&**name, &**value)).ok_or(Corruption::new("label pair of a series"))?);
             }
             let name = labels.iter().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| *value);
@@ -49,7 +49,7 @@ impl DecodedPage {
                 metric = (name, metric_number(name, source.hash_key));
             }
             let Identity { fp128, placement } = identifier.identify(labels.iter().copied());
-            page.series.push((Series { sid, metric: metric.1, fp128, placement, pairs: &[] }, page.pairs.len(), line));
+            page.series.push((Series { sid, metric: metric.1, fp128, placement, pairs: Pairs(&[]) }, page.pairs.len(), line));
         }
         Ok(page)
     }
@@ -57,7 +57,7 @@ impl DecodedPage {
     pub(super) fn for_each(self, mut visit: impl FnMut(Series<'_>, Line)) {
         let mut start = 0;
         for (series, end, line) in self.series {
-            visit(Series { pairs: &self.pairs[start..end], ..series }, line);
+            visit(Series { pairs: Pairs(&self.pairs[start..end]), ..series }, line);
             start = end;
         }
     }

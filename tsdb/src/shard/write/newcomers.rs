@@ -3,6 +3,7 @@
 use super::{Writer, as_stored, metric_number};
 use crate::entry::{Created, EntryError, RulesVersion, WriteRow, WriteRows};
 use crate::head::{Head, Line, Series};
+use crate::postings::Pairs;
 use crate::record::{Item, Record, Value};
 use crate::rows;
 use crate::shard::Shard;
@@ -165,6 +166,6 @@ impl Shard {
         if let Some(meter) = &mut state.meter {
             meter.add(metric, || labels);
         }
-        head.insert(Series { sid, metric, fp128, placement, pairs: &pairs }, line)
+        head.insert(Series { sid, metric, fp128, placement, pairs: Pairs(&pairs) }, line)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Among;
 use crate::head::Head;
-use crate::postings::Index;
+use crate::postings::{Index, Pairs};
 use crate::select::{Merged, Postings, Source, is_cheaper, names_into, values_into};
 use crate::view::{ReadError, ReadView, TimeRange};
 use roaring::RoaringBitmap;
@@ -151,7 +151,7 @@ impl ReadView {
     pub(super) fn names_of(&self, sids: &RoaringBitmap) -> Result<Vec<String>, ReadError> {
         let (mut names, mut absent) = (BTreeSet::new(), Vec::new());
         self.each_in_head(sids, &mut absent, |index, pairs| {
-            for (name, _) in pairs.iter().filter_map(|pair| index.pair(*pair)) {
+            for (name, _) in pairs.iter().filter_map(|pair| index.pair(pair)) {
                 if !names.contains(name) {
                     names.insert(name.to_owned());
                 }
@@ -177,7 +177,7 @@ impl ReadView {
     }
 
     /// Hands over the pairs of the series that are in the head; the others are added to `absent`.
-    fn each_in_head(&self, sids: &RoaringBitmap, absent: &mut Vec<u32>, mut visit: impl FnMut(&Index, &[u32])) -> Result<(), ReadError> {
+    fn each_in_head(&self, sids: &RoaringBitmap, absent: &mut Vec<u32>, mut visit: impl FnMut(&Index, Pairs<'_>)) -> Result<(), ReadError> {
         if sids.is_empty() {
             return Ok(());
         }
