@@ -90,6 +90,36 @@ async fn c12_a_moved_cluster_works_and_removes_backups_once_it_is_confirmed() {
     assert!(ctl(&renamed[0].url, &["backup", "create"]).unwrap_err().contains("may be a copy"));
 }
 
+#[test]
+fn a_copy_with_unchanged_addresses_and_its_original_remove_no_backup_once_the_other_has_made_one() {
+    let store = tempfile::tempdir().unwrap();
+    let (url, prod) = (format!("--backup.url=file://{}", store.path().display()), Machines::new("prod", 1));
+    let create = |node: &Node| backup_job(&node.url, "create")["id"].as_str().unwrap().to_owned();
+    let forget = |node: &Node, id: &str| ctl(&node.url, &["backup", "forget", id, "--wait"]);
+    let common = create(&prod.start(&[&url])[0]);
+    // The two take turns on the same ports, which stands in for isolated networks.
+    let mut isolated = prod.image("prod", &[]);
+    isolated.ports.clone_from(&prod.ports);
+    let original = prod.start(&[&url]);
+    let of_original = create(&original[0]);
+    assert_eq!(status(&original[0])["warnings"], json!([]), "a crash is no sign of a copy");
+    drop(original);
+
+    let (before, copy) = (files(store.path()), isolated.start(&[&url]));
+    assert!(forget(&copy[0], &common).unwrap_err().contains(&format!("has made backup {of_original}")));
+    assert_eq!(files(store.path()), before);
+    let of_copy = create(&copy[0]);
+    drop(copy);
+
+    let original = prod.start(&[&url]);
+    backup_job(&original[0].url, "verify");
+    assert!(status(&original[0])["warnings"].to_string().contains(&format!("has made backup {of_copy}")));
+    assert!(forget(&original[0], &common).unwrap_err().contains("confirm-original"));
+    assert_eq!(ctl_text(&original[0].url, &["confirm-original"]).unwrap().trim(), "confirmed");
+    forget(&original[0], &of_copy).unwrap();
+    assert_eq!(status(&original[0])["warnings"], json!([]));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_copy_with_the_backup_flags_leaves_the_backups_of_its_original() {
     let store = tempfile::tempdir().unwrap();

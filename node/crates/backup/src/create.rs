@@ -2,13 +2,13 @@
 
 mod shards;
 
-use crate::archive::key_purpose;
+use crate::archive::{self, key_purpose};
 use crate::error::{BackupError, Result};
 use crate::format::documents::{Identities, Listing, Manifest, Settings, WorkspaceEntry};
 use crate::format::names;
 use crate::jobs::{Attempt, ROUND};
 use crate::store::Store;
-use crate::{documents, gaps, silences};
+use crate::{copies, documents, gaps, silences};
 use alerting::alertmanager::silence::Silence;
 use cluster::meta_client::propose;
 use meta::audit::{Entry, Filter, PAGE_MAX};
@@ -52,9 +52,10 @@ pub fn pending_shards<'a>(meta: &'a MetaState, job: &Job) -> Vec<(u64, &'a Works
 pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: bool) -> Result<()> {
     let (node, store) = (&attempt.node, attempt.own_folder()?);
     if is_scheduled {
-        crate::copies::check_sole_writer(attempt, &store).await?;
+        copies::check_sole_writer(attempt, &store).await?;
     }
     let (meta, job) = shards::wait(attempt).await?;
+    look_for_copies(attempt, &store).await;
     if let Some(id) = only.filter(|id| !meta.workspaces.contains_key(*id)) {
         return Err(BackupError::NotFound { what: format!("workspace {id}") });
     }
@@ -107,6 +108,14 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
     workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(node, &mut progress, record));
     attempt.advance(&progress).await?;
     publish(attempt, &store, manifest).await
+}
+
+/// A failure does not fail the backup, because every removal repeats the search.
+async fn look_for_copies(attempt: &Attempt, store: &Store) {
+    let search = async { copies::note_foreign(attempt, store, &archive::ids(store).await?).await };
+    if let Err(error) = search.await {
+        tracing::warn!(job = attempt.job.id, %error, "cannot look for the backups of other clusters");
+    }
 }
 
 /// Writes the manifest and adds it to the catalog. An incomplete backup is stored too, but its job fails.

@@ -5,13 +5,13 @@
 
 mod references;
 
-use crate::archive;
 use crate::error::{BackupError, Result};
 use crate::expiry::Policy;
 use crate::format::names;
 use crate::inventory::Inventory;
 use crate::jobs::{Attempt, ROUND, lacked_space};
 use crate::store::Store;
+use crate::{archive, copies};
 use meta::backup::Progress;
 use references::References;
 use std::collections::BTreeMap;
@@ -25,11 +25,14 @@ pub(crate) const EXPIRED_AT_ONCE_MAX: usize = 2;
 type Folders = BTreeMap<String, Vec<(String, u64)>>;
 
 pub(crate) async fn run(attempt: &Attempt, backup: Option<&str>) -> Result<()> {
-    // The image of a disk can hold a running job.
-    crate::copies::check_removal(&attempt.node)?;
     let (store, meta) = (&attempt.own_folder()?, attempt.node.meta().get());
     let folders = folders(store).await?;
-    let ids = archive::ids(store).await?.into_iter().chain(folders.keys().cloned()).chain(backup.map(str::to_owned)).collect();
+    let mut ids = archive::ids(store).await?;
+    ids.extend(folders.keys().cloned());
+    copies::note_foreign(attempt, store, &ids).await?;
+    // This also stops a job that was running when the disks were copied.
+    copies::check_removal(&attempt.node)?;
+    ids.extend(backup.map(str::to_owned));
     let mut inventory = Inventory::read(store, ids, &meta.backup.catalog.backups).await;
     inventory.vanished.retain(|id| Some(id.as_str()) != backup);
     let (unwanted, mut references) = loop {

@@ -32,12 +32,17 @@ pub fn start(node: &ClusterHandle, task: Task) -> BoxFuture<'_, Result<String>> 
         if matches!(task, Task::Forget { .. }) {
             copies::check_removal(node)?;
         }
-        let now_ms = node.time().now().map_err(BackupError::unavailable)?;
-        // IDs order the backups, so one from a wrong time would stay the newest.
-        let id = names::job_id(node.meta().clock().map_or(now_ms, |clock| clock.safe_at(now_ms)));
+        let id = new_id(node)?;
         change(node, &id, BackupCommand::Start { task }).await?;
         Ok(id)
     })
+}
+
+/// The ID for a job that starts now.
+pub(crate) fn new_id(node: &ClusterHandle) -> Result<String> {
+    let now_ms = node.time().now().map_err(BackupError::unavailable)?;
+    // IDs order the backups, so one from a wrong time would stay the newest.
+    Ok(names::job_id(node.meta().clock().map_or(now_ms, |clock| clock.safe_at(now_ms))))
 }
 
 /// Changes a job, and waits until this node sees the change.

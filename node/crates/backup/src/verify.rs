@@ -67,7 +67,10 @@ async fn verify(attempt: &Attempt, backup: &str, damage: &mut Damage) -> Result<
 async fn record(attempt: &Attempt, backup: &str, damage: &Damage, is_intact: bool) -> Result<()> {
     let (store, meta) = (attempt.own_folder()?, attempt.node.meta().get());
     // If the listing fails, the catalog still names the backups.
-    let ids = archive::ids(&store).await.unwrap_or_default().into_iter().chain([backup.to_owned()]).collect();
+    let mut ids = archive::ids(&store).await.unwrap_or_default();
+    // Whatever enters the catalog counts as this cluster's own.
+    crate::copies::note_foreign(attempt, &store, &ids).await?;
+    ids.insert(backup.to_owned());
     let mut inventory = Inventory::read(&store, ids, &meta.backup.catalog.backups).await;
     if let Some(found) = inventory.backups.get_mut(backup) {
         if is_intact {

@@ -3,8 +3,10 @@
 //! Nothing here is written before the cluster's level is [`LEVEL_BACKUP`](super::LEVEL_BACKUP).
 
 mod catalog;
+mod origin;
 
 pub use catalog::{CATALOG_MAX, Catalog, CatalogChange, Failures, Omissions, StoredBackup, Verification};
+pub use origin::Origin;
 
 use crate::gap::Gap;
 use crate::service::Definition;
@@ -47,6 +49,13 @@ pub struct BackupState {
     /// [`LEVEL_RETENTION_GRACE`](super::LEVEL_RETENTION_GRACE).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lowered_retentions: BTreeMap<String, Vec<i64>>,
+    /// A backup in this cluster's folder that a copy of it, or its original, has made. Nothing is removed until an operator confirms the
+    /// cluster. Not written before the level [`LEVEL_CLONES`](super::LEVEL_CLONES).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub foreign: Option<String>,
+    /// The job ID up to which all backups count as this cluster's own; from the same level on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own_until: Option<String>,
 }
 
 /// The session keys of the cluster that was restored. They are removed once none of its sessions can be in use.
@@ -281,6 +290,13 @@ pub enum BackupCommand {
         /// The change.
         change: CatalogChange,
     },
+    /// Records a backup that another cluster has made in this one's folder. Needs [`LEVEL_CLONES`](super::LEVEL_CLONES).
+    Foreign {
+        /// The backup's ID.
+        backup: String,
+    },
+    /// Takes all backups up to the command's job ID, which names no job, for this cluster's own. Needs the same level.
+    Adopt,
     /// Replaces the progress.
     Advance {
         /// The new progress.

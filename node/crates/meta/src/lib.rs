@@ -77,7 +77,8 @@ pub const LEVEL_RECOVERY: u32 = 9;
 /// as lost. A recovery that needs this raises the cluster to this level.
 pub const LEVEL_OUTDATED_COPIES: u32 = 10;
 
-/// The level from which the meta group of a clone takes the ID that `ctl clone create` has given its nodes.
+/// The level from which the meta group of a clone takes the ID that `ctl clone create` has given its nodes, and from which it records
+/// backups that a copy has made.
 pub const LEVEL_CLONES: u32 = 10;
 
 /// From this level on, deletes and relabel rules may hold regular expressions of more than 4 KiB, and relabel rules may exceed 64 KiB.

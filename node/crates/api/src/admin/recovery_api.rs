@@ -19,9 +19,11 @@ use serde_json::json;
 pub async fn answer(node: &ApiHandle, endpoint: RecoveryEndpoint, request: Request<Body>) -> Result<Response, ApiError> {
     match endpoint {
         RecoveryEndpoint::ConfirmOriginal => {
-            return lift(node, &[Restriction::Moved, Restriction::Renamed, Restriction::SharedColdFolder]).await;
+            let has_adopted = backup::copies::confirm_original(node).await?;
+            let has_lifted = lift(node, &[Restriction::Moved, Restriction::Renamed, Restriction::SharedColdFolder]).await?;
+            return Ok(changed(has_adopted || has_lifted));
         }
-        RecoveryEndpoint::ResumeClone => return lift(node, &[Restriction::Paused]).await,
+        RecoveryEndpoint::ResumeClone => return lift(node, &[Restriction::Paused]).await.map(changed),
         RecoveryEndpoint::PlanRecovery | RecoveryEndpoint::Recover => {}
     }
     let params = Params::new(request.uri().query().unwrap_or(""), None)?;
@@ -34,9 +36,12 @@ pub async fn answer(node: &ApiHandle, endpoint: RecoveryEndpoint, request: Reque
     Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
 }
 
-async fn lift(node: &ApiHandle, restrictions: &[Restriction]) -> Result<Response, ApiError> {
-    let is_changed = copies::lift(node.cluster(), restrictions).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
-    Ok(respond::json(json!({"status": "success", "data": {"isChanged": is_changed}}).to_string().into_bytes()))
+async fn lift(node: &ApiHandle, restrictions: &[Restriction]) -> Result<bool, ApiError> {
+    copies::lift(node.cluster(), restrictions).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
+}
+
+fn changed(is_changed: bool) -> Response {
+    respond::json(json!({"status": "success", "data": {"isChanged": is_changed}}).to_string().into_bytes())
 }
 
 fn api_error(error: RecoveryError) -> ApiError {

@@ -1,9 +1,9 @@
 //! Applies the commands of backup and restore jobs.
 
-use crate::LEVEL_BACKUP_CATALOG;
 use crate::backup::{BackupCommand, DAMAGED_MAX, JOBS_MAX, Job, JobState, Omissions, Progress, Task};
 use crate::command::MetaResponse;
 use crate::state::MetaState;
+use crate::{LEVEL_BACKUP_CATALOG, LEVEL_CLONES};
 use std::collections::BTreeSet;
 
 /// The error is the reason for a conflict.
@@ -19,6 +19,10 @@ impl MetaState {
             BackupCommand::Start { task } => self.start_job(&id, task, now_ms),
             BackupCommand::Cancel => self.cancel_job(&id, now_ms),
             BackupCommand::Resume { skips_damaged } => self.resume_job(&id, skips_damaged, now_ms),
+            BackupCommand::Adopt => {
+                self.backup.adopt(&id);
+                Ok(())
+            }
             command => match self.backup.jobs.pop_if(|job| job.id == id && job.state == JobState::Running) {
                 Some(mut job) => {
                     let applied = self.advance_job(&mut job, command, now_ms);
@@ -60,7 +64,10 @@ impl MetaState {
         }
         if self.backup.jobs.len() >= JOBS_MAX {
             let oldest = self.backup.jobs.iter().position(|job| !is_resumable(job)).unwrap_or(0);
-            self.backup.jobs.remove(oldest);
+            let dropped = self.backup.jobs.remove(oldest);
+            if self.level >= LEVEL_CLONES {
+                self.backup.note_dropped(dropped);
+            }
         }
         self.backup.jobs.push(Job {
             id: id.to_owned(),
@@ -116,6 +123,7 @@ impl MetaState {
             }
             BackupCommand::LeaveOut { left_out } => job.omissions.add_workspace(left_out),
             BackupCommand::Catalog { change } => self.backup.change_catalog(job, change, now_ms),
+            BackupCommand::Foreign { backup } => self.backup.foreign = self.backup.foreign.take().max(Some(backup)),
             // A leader that was replaced may still report an earlier position.
             BackupCommand::Advance { progress, .. } if progress.cursor < job.progress.cursor => {}
             BackupCommand::Advance { progress, missing } => {
@@ -135,7 +143,7 @@ impl MetaState {
             BackupCommand::AddGap { workspace, gap } => self.restore_gap(&workspace, gap),
             BackupCommand::PutIdentities { directory } => self.restore_identities(*directory, now_ms),
             BackupCommand::Finish { error } => self.finish_job(job, error),
-            BackupCommand::Start { .. } | BackupCommand::Cancel | BackupCommand::Resume { .. } => {}
+            BackupCommand::Start { .. } | BackupCommand::Cancel | BackupCommand::Resume { .. } | BackupCommand::Adopt => {}
         }
         job.updated_ms = job.updated_ms.max(now_ms);
         job.error = job.error.take().filter(|_| job.state == JobState::Failed);
