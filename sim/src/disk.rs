@@ -31,6 +31,7 @@ pub struct LogDisk {
     pub(crate) watch: Watch,
     engine: Arc<MemoryEngine>,
     pace: Arc<Mutex<Pace>>,
+    loss: Option<LogLoss>,
 }
 
 impl LogDisk {
@@ -38,7 +39,7 @@ impl LogDisk {
     #[must_use]
     pub fn new(store: StoreId, watch: Watch, random: Random, usual_ms: u64) -> Arc<Self> {
         let pace = Pace { random, usual_ms, slow_ms: None, floor: Duration::ZERO, stalled_until: Duration::ZERO };
-        Arc::new(Self { store, watch, engine: MemoryEngine::new(), pace: Arc::new(Mutex::new(pace)) })
+        Arc::new(Self { store, watch, engine: MemoryEngine::new(), pace: Arc::new(Mutex::new(pace)), loss: None })
     }
 
     /// Cuts the power: a random number of the batches that were not synced survive. Returns what the next start finds.
@@ -56,14 +57,33 @@ impl LogDisk {
             watcher.world.crashed(self.store, kept);
             watcher.see(&Event::Crashed(self.store));
         });
-        Arc::new(Self { store: self.store, watch: self.watch.clone(), engine, pace: Arc::clone(&self.pace) })
+        Arc::new(Self { store: self.store, watch: self.watch.clone(), engine, pace: Arc::clone(&self.pace), loss: self.loss.clone() })
     }
 
     /// Another disk in its place, with nothing on it.
     #[must_use]
     pub fn replaced(&self) -> Arc<Self> {
         self.watch.with(|watcher| watcher.world.emptied(self.store));
-        Arc::new(Self { store: self.store, watch: self.watch.clone(), engine: MemoryEngine::new(), pace: Arc::clone(&self.pace) })
+        Arc::new(Self {
+            store: self.store,
+            watch: self.watch.clone(),
+            engine: MemoryEngine::new(),
+            pace: Arc::clone(&self.pace),
+            loss: None,
+        })
+    }
+
+    /// A copy of what is synced. No invariant is checked on it.
+    #[must_use]
+    pub fn image(&self) -> Self {
+        let pace = Arc::new(Mutex::new(self.pace.lock().clone()));
+        Self { store: self.store, watch: Watch::unchecked(), engine: self.engine.image(), pace, loss: self.loss.clone() }
+    }
+
+    /// This disk after it has lost all that was synced since the image `earlier`. Its ledger shows the loss.
+    pub(crate) fn cut_back_to(&self, earlier: Self) -> io::Result<Self> {
+        let loss = LogLoss { latest: earlier.synced(), ledger: self.synced(), replicas: earlier.replicas()?.into_iter().collect() };
+        Ok(Self { loss: Some(loss), ..earlier })
     }
 
     /// Makes syncs take up to `slow_ms`; `None` makes them usual again.
@@ -138,11 +158,11 @@ impl LogEngine for LogDisk {
     }
 
     fn loss(&self) -> Option<&LogLoss> {
-        self.engine.loss()
+        self.loss.as_ref()
     }
 
     fn synced(&self) -> u64 {
-        self.engine.synced()
+        self.engine.synced() + self.loss.as_ref().map_or(0, |loss| loss.ledger - loss.latest)
     }
 
     fn stored_bytes(&self) -> u64 {

@@ -103,6 +103,14 @@ impl Watch {
         Self(Arc::new(Mutex::new(watcher)))
     }
 
+    /// One without invariants, for a disk whose history has forked from that of the cluster.
+    #[must_use]
+    pub fn unchecked() -> Self {
+        let watch = Self::new(false);
+        watch.with(|watcher| watcher.invariants.clear());
+        watch
+    }
+
     /// Looks at it, or changes it.
     pub fn with<T>(&self, look: impl FnOnce(&mut Watcher) -> T) -> T {
         look(&mut self.0.lock())

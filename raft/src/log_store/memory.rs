@@ -93,6 +93,14 @@ impl MemoryEngine {
         Arc::new(Self { state: Mutex::new(State { live, durable, ..State::default() }), loss })
     }
 
+    /// Returns a copy of what is synced. This engine goes on.
+    #[must_use]
+    pub fn image(&self) -> Arc<Self> {
+        let state = self.state.lock();
+        let state = State { live: state.durable.clone(), durable: state.durable.clone(), syncs: state.syncs, ..State::default() };
+        Arc::new(Self { state: Mutex::new(state), loss: self.loss.clone() })
+    }
+
     /// Batches written but not synced.
     #[must_use]
     pub fn unsynced_count(&self) -> usize {

@@ -44,6 +44,15 @@ enum Fate {
 
 const FAILURES: [Fate; 5] = [Fate::Refused, Fate::Refused, Fate::Dropped, Fate::AnswerLost, Fate::Late];
 
+/// What happens to every read of one object.
+#[derive(Clone, Copy, Debug)]
+pub enum ObjectFault {
+    /// It fails as S3 does for an object in Glacier.
+    Archived,
+    /// It gets no answer.
+    Hanging,
+}
+
 #[derive(Debug)]
 struct Outage {
     until: Duration,
@@ -68,6 +77,7 @@ struct State {
     failing_percent: u64,
     outages: Vec<Outage>,
     under_way: Vec<Change>,
+    faulty: Option<(Path, ObjectFault)>,
 }
 
 /// The store that all nodes share.
@@ -82,7 +92,7 @@ impl Bucket {
     pub(super) fn new(seed: u64, watch: Watch) -> Arc<Self> {
         let mut random = Random::new(seed, "bucket");
         let latency_ms_max = random.within(5..=80);
-        let state = State { random, latency_ms_max, failing_percent: 0, outages: Vec::new(), under_way: Vec::new() };
+        let state = State { random, latency_ms_max, failing_percent: 0, outages: Vec::new(), under_way: Vec::new(), faulty: None };
         Arc::new(Self { objects: InMemory::new(), state: Mutex::new(state), watch })
     }
 
@@ -106,6 +116,11 @@ impl Bucket {
         state.outages.retain(|outage| now < outage.until);
         state.outages.push(Outage { until: now + random.millis(200, 4000), node, fate });
         true
+    }
+
+    /// Makes one object faulty, or none.
+    pub(super) fn set_faulty(&self, faulty: Option<(&str, ObjectFault)>) {
+        self.state.lock().faulty = faulty.map(|(name, fault)| (Path::from(name), fault));
     }
 
     /// Carries out the changes that have arrived. Returns whether there were any.
@@ -206,7 +221,12 @@ impl ObjectStore for Connection {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.read(self.bucket.objects.get_opts(location, options)).await
+        let fault = self.bucket.state.lock().faulty.as_ref().filter(|(path, _)| path == location).map(|(_, fault)| *fault);
+        match fault {
+            Some(ObjectFault::Archived) => self.read(async { Err(failure("403 InvalidObjectState")) }).await,
+            Some(ObjectFault::Hanging) => std::future::pending().await,
+            None => self.read(self.bucket.objects.get_opts(location, options)).await,
+        }
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {

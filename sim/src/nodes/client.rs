@@ -74,12 +74,7 @@ fn request(seed: u64, ask: &Ask) -> Request {
     match ask {
         Ask::Raw(request) => request.clone(),
         Ask::Write(samples) => remote_write("/api/v1/write", &wire::series_of(seed, samples)),
-        Ask::Import(samples) => Request {
-            method: "POST",
-            path: "/api/v1/import/chunks".to_owned(),
-            headers: Vec::new(),
-            body: wire::import_body(seed, samples),
-        },
+        Ask::Import(samples) => import(&wire::series_of(seed, samples)),
         Ask::Points => query(&format!("{METRIC}[4d]")),
         Ask::Count => query(&format!("sum(count_over_time({METRIC}[4d]))")),
         Ask::ColdAfter(days) => Request {
@@ -102,6 +97,11 @@ pub(super) fn remote_write(path: &str, series: &[Series]) -> Request {
     let headers =
         vec![("content-type", "application/x-protobuf"), ("content-encoding", "snappy"), ("x-prometheus-remote-write-version", "0.1.0")];
     Request { method: "POST", path: path.to_owned(), headers, body: wire::write_body(series) }
+}
+
+/// Returns an import into the default workspace.
+pub(super) fn import(series: &[Series]) -> Request {
+    Request { method: "POST", path: "/api/v1/import/chunks".to_owned(), headers: Vec::new(), body: wire::import_body(series) }
 }
 
 /// A text as the value of a form's field.

@@ -106,10 +106,13 @@ impl Control {
 
     /// Shows what the groups tell of themselves, where it agrees with their disks: what a node tells is a moment old.
     pub(super) fn look(&mut self) {
-        for (boot, status) in self.stores.values().flat_map(|store| store.statuses()).collect::<Vec<_>>() {
-            let vote = self.stage.watch.with(|watcher| watcher.world.replica(status.replica).and_then(|seen| seen.live.vote));
-            if vote.is_some_and(|vote| vote.term == status.term) {
-                self.stage.watch.see(&Event::Status { boot, status: &status });
+        for store in self.stores.values() {
+            let watch = store.log().watch.clone();
+            for (boot, status) in store.statuses() {
+                let vote = watch.with(|watcher| watcher.world.replica(status.replica).and_then(|seen| seen.live.vote));
+                if vote.is_some_and(|vote| vote.term == status.term) {
+                    watch.see(&Event::Status { boot, status: &status });
+                }
             }
         }
     }

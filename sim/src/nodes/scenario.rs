@@ -4,11 +4,14 @@
 //! use the combinators of `futures`, but not tokio's timers or `spawn`.
 
 mod cluster;
+mod image;
 mod node;
 mod recorders;
 
 pub use self::cluster::Cluster;
+pub use self::image::Image;
 pub use self::node::{Node, Response};
+pub use super::bucket::ObjectFault;
 pub use super::filter::Filter;
 pub use super::wire::Series;
 

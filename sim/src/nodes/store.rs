@@ -165,6 +165,18 @@ impl Store {
         std::fs::remove_dir_all(&self.config.node.data)
     }
 
+    /// Puts `log` in place of its log's disk, while it has no power.
+    pub(super) fn replace_log(&self, mut log: LogDisk) {
+        let mut own = self.log.lock();
+        log.store = own.store;
+        *own = Arc::new(log);
+    }
+
+    /// Its data directory, which holds everything but the log.
+    pub(super) fn data(&self) -> &Path {
+        &self.config.node.data
+    }
+
     /// Which start of the store that is, and what its groups tell of themselves.
     pub(super) fn statuses(&self) -> Vec<(u64, GroupStatus)> {
         let running = self.running.lock();

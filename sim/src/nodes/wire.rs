@@ -66,13 +66,16 @@ pub(super) fn write_body(series: &[Series]) -> Vec<u8> {
     snap::raw::Encoder::new().compress_vec(&request).unwrap_or_default()
 }
 
-/// The body of an import of these samples, with a frame for each.
-pub(super) fn import_body(seed: u64, samples: &[SampleId]) -> Vec<u8> {
+/// The body of an import, with a frame for each sample.
+pub(super) fn import_body(series: &[Series]) -> Vec<u8> {
     let mut body = Vec::new();
-    for sample in samples {
-        let (mut chunks, series) = (exchange::chunk::Encoder::default(), sample.series.to_string());
-        chunks.push_float(sample.timestamp_ms(), sample.value(seed));
-        exchange::frame::write_series(&mut body, 0, [("__name__", METRIC), ("series", series.as_str())], &chunks.finish());
+    for Series { labels, samples } in series {
+        for (timestamp_ms, value) in samples {
+            let mut chunks = exchange::chunk::Encoder::default();
+            chunks.push_float(*timestamp_ms, *value);
+            let labels = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            exchange::frame::write_series(&mut body, 0, labels, &chunks.finish());
+        }
     }
     body
 }

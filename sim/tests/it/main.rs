@@ -3,6 +3,8 @@
 
 mod alertmanager;
 mod availability;
+mod cold;
+mod copies;
 mod cost_plans;
 mod forward;
 mod hibernate;
@@ -10,6 +12,7 @@ mod impaired;
 #[path = "../../src/interpose.rs"]
 mod interpose;
 mod members;
+mod recovery;
 mod reshard;
 mod ruler;
 mod scenarios;

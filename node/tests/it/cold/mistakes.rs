@@ -141,29 +141,6 @@ async fn a_clone_from_a_disk_image_pauses_removal_in_both_clusters_unless_it_is_
 }
 
 #[tokio::test]
-async fn a_writable_copy_of_a_stopped_cluster_removes_no_object_until_it_is_confirmed() {
-    let store = tempdir().unwrap();
-    let mut original = cooled(&store, &["--cluster.initial-shards=1"]).await;
-    let (before, mut clone) = (objects(&store), original.image(&store));
-    original.nodes[0].kill();
-    let owner = files(store.path()).into_iter().find(|path| path.ends_with("owner")).unwrap();
-    let token = fs::read(&owner).unwrap();
-    clone.launch(&[&["--cluster.name=test"]]);
-    clone.configure(json!({"coldAfterDays": 0})).await;
-    clone.await_status(json!({"coldDays": 0})).await;
-    clone.await_warning("confirm-original").await;
-    // Without new tokens no removal becomes due, and the original finds no sign of another cluster.
-    assert_eq!((objects(&store), fs::read(&owner).unwrap()), (before, token));
-    assert_eq!(clone.status().await["mayBeCopy"], true);
-    assert!(clone.ctl("cold resume").unwrap_err().contains("may be a copy"));
-
-    assert_eq!(clone.ctl("confirm-original").unwrap()["isChanged"], true);
-    clone.await_cold(0).await;
-    assert!(objects(&store).is_empty());
-    clone.check().await;
-}
-
-#[tokio::test]
 async fn a_recovered_copy_neither_removes_nor_writes_objects_until_it_is_confirmed() {
     let store = tempdir().unwrap();
     let mut original = cooled(&store, &["--cluster.initial-shards=1"]).await;

@@ -1,15 +1,17 @@
 //! The cluster of a scenario: its nodes, its network and its time.
 
+use super::image::Image;
 use super::node::{Node, Response};
 use super::recorders;
 use crate::clock::SimClock;
 use crate::interposed;
 use crate::network::host_of;
+use crate::nodes::bucket::{Bucket, ObjectFault};
 use crate::nodes::client::{Ask, Clients, Job};
 use crate::nodes::control::{CLIENTS, Control, directory};
-use crate::nodes::filter;
 use crate::nodes::http::Request;
 use crate::nodes::store::{Store, initial_nodes};
+use crate::nodes::{cold, filter};
 use crate::plan::Plan;
 use api::ApiHandle;
 use model::{Clock, StoreId};
@@ -39,6 +41,7 @@ pub struct Cluster {
     /// The flags of the initial nodes, which later nodes inherit.
     flags: RefCell<Vec<String>>,
     on_start: Rc<OnceCell<StartHook>>,
+    bucket: OnceCell<Arc<Bucket>>,
     clients: Arc<Clients>,
     jobs: mpsc::Sender<Job>,
     requests_count: Cell<u64>,
@@ -58,13 +61,25 @@ impl Cluster {
         let clients = Arc::new(Clients { seed, jobs: Mutex::new(Some(queue)), answers: Mutex::default() });
         control.stage.sim.client(CLIENTS, Arc::clone(&clients).run());
         let control = RefCell::new(control);
-        Ok(Self { control, directory, flags: RefCell::default(), on_start: Rc::default(), clients, jobs, requests_count: Cell::new(0) })
+        Ok(Self {
+            control,
+            directory,
+            flags: RefCell::default(),
+            on_start: Rc::default(),
+            bucket: OnceCell::new(),
+            clients,
+            jobs,
+            requests_count: Cell::new(0),
+        })
     }
 
     /// Advances the simulation by one tick. Returns the violation, if there is one.
     pub(super) fn step(&self) -> Result<(), String> {
         let mut control = self.control.borrow_mut();
         control.stage.tick();
+        if let Some(bucket) = self.bucket.get() {
+            bucket.deliver();
+        }
         if control.stage.elapsed().as_millis().is_multiple_of(LOOK_INTERVAL_MS) {
             control.look();
         }
@@ -100,11 +115,43 @@ impl Cluster {
         node
     }
 
+    /// As [`Self::start`], with a cold store. Days cool when they are a day old, and unused objects are removed after 6 s.
+    pub async fn start_with_cold_store<const N: usize>(&self, flags: &[&str]) -> [Node<'_>; N] {
+        self.bucket.get_or_init(|| Bucket::new(self.clients.seed, self.control.borrow().stage.watch.clone()));
+        let cold = cold::flags();
+        let flags: Vec<&str> = cold.iter().map(String::as_str).chain(flags.iter().copied()).collect();
+        self.start(&flags).await
+    }
+
+    /// Returns the sorted names of the objects in the cold store.
+    pub fn objects(&self) -> Vec<String> {
+        self.bucket.get().into_iter().flat_map(|bucket| bucket.sizes().into_keys()).collect()
+    }
+
+    /// Makes one object of the cold store faulty, or none.
+    pub fn set_faulty_object(&self, faulty: Option<(&str, ObjectFault)>) {
+        if let Some(bucket) = self.bucket.get() {
+            bucket.set_faulty(faulty);
+        }
+    }
+
+    /// Starts a node from `image`, with a new address and name. Does not wait until it is ready.
+    ///
+    /// # Panics
+    /// Its data directory cannot be written.
+    pub fn add_copy(&self, image: &Image) -> Node<'_> {
+        let node = self.launch(&[&initial_nodes(self.nodes().iter().map(|node| node.host))]);
+        // The node opens its disks at the next tick.
+        image.write_to(&node.store()).expect("the data directory can be written");
+        node
+    }
+
     fn launch(&self, flags: &[&str]) -> Node<'_> {
         let mut control = self.control.borrow_mut();
         let host = StoreId(control.stores.len() as u64 + 1);
         let flags = self.flags.borrow().iter().cloned().chain(flags.iter().map(|flag| (*flag).to_owned())).collect();
-        let store = Arc::new(Store::new(host, &control.stage, &self.directory, flags, None).expect("the flags are valid"));
+        let store =
+            Arc::new(Store::new(host, &control.stage, &self.directory, flags, self.bucket.get().cloned()).expect("the flags are valid"));
         control.stores.insert(host, Arc::clone(&store));
         let on_start = Rc::clone(&self.on_start);
         control.stage.sim.host(host_of(host), move || {

@@ -1,10 +1,11 @@
 //! One node of a scenario: its lifecycle, its links and its HTTP API.
 
 use super::cluster::{Cluster, every_tick};
+use super::image::Image;
 use crate::disk::LogDisk;
 use crate::faults::Cluster as _;
 use crate::network::host_of;
-use crate::nodes::client::{encoded, remote_write};
+use crate::nodes::client::{encoded, import, remote_write};
 use crate::nodes::filter::{self, Filter};
 use crate::nodes::http::Request;
 use crate::nodes::store::Store;
@@ -60,7 +61,7 @@ impl PartialEq for Node<'_> {
 }
 
 impl Node<'_> {
-    fn store(self) -> Arc<Store> {
+    pub(super) fn store(self) -> Arc<Store> {
         Arc::clone(&self.cluster.control.borrow().stores[&self.host])
     }
 
@@ -110,6 +111,34 @@ impl Node<'_> {
     pub fn wipe(self) {
         self.kill();
         self.store().replace_disks().expect("the data directory can be removed");
+    }
+
+    /// Kills it and copies its disks.
+    ///
+    /// # Panics
+    /// Its data directory cannot be read.
+    #[must_use]
+    pub fn image(self) -> Image {
+        self.kill();
+        Image::of(&self.store()).expect("the data directory can be read")
+    }
+
+    /// Kills it and overwrites its disks with `image`.
+    ///
+    /// # Panics
+    /// Its data directory cannot be written.
+    pub fn install(self, image: &Image) {
+        self.kill();
+        image.write_to(&self.store()).expect("the data directory can be written");
+    }
+
+    /// Kills it, and makes its log lose all that was synced since [`LogDisk::image`] returned `earlier`, as a faulty write cache does.
+    ///
+    /// # Panics
+    /// The image cannot be read.
+    pub fn lose_log_since(self, earlier: LogDisk) {
+        self.kill();
+        self.store().replace_log(self.disk().cut_back_to(earlier).expect("the image can be read"));
     }
 
     /// Starts it unless it runs. Does not wait until it is ready.
@@ -166,6 +195,11 @@ impl Node<'_> {
     /// Sends one remote write request.
     pub async fn write(self, workspace: &str, series: &[Series]) -> Response {
         self.cluster.exchange(self.host, remote_write(&format!("/workspaces/{workspace}/api/v1/remote_write"), series)).await
+    }
+
+    /// Sends one import into the default workspace.
+    pub async fn import(self, series: &[Series]) -> Response {
+        self.cluster.exchange(self.host, import(series)).await
     }
 
     /// Sends one instant query.
