@@ -53,7 +53,7 @@ mod print;
 mod tests;
 
 pub use condition::{Condition, Key, Operator, Quantifier, Test};
-pub use context::{Caller, Environment, Tags, WebIdentity};
+pub use context::{Caller, Environment, Tags, UnclearGroups, WebIdentity};
 pub use error::{Place, PolicyError, PolicyFact};
 pub use evaluate::{Decision, Denial, StatementName};
 pub use glob::Glob;

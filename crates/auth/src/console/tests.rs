@@ -295,10 +295,59 @@ fn an_unknown_claim_passes_no_deny_and_meets_no_allow() {
         (json!({"sub": sub, "groups": [{"name": "guests"}]}), false),
         (json!({"sub": sub, "_claim_names": {"groups": "elsewhere"}}), false),
     ] {
-        person.identity.groups = Some(Vec::new());
+        (person.identity.groups, person.identity.unclear_groups) = (Some(Vec::new()), None);
         person.identity.add_user_info(&info, "groups");
         assert_eq!(person.identity.groups, is_known.then(Vec::new), "{info}");
     }
+}
+
+/// Returns the roles of a person with these claims in the ID token, and these groups at UserInfo.
+fn roles_with(world: &World, token: &Value, user_info: &Value) -> Vec<String> {
+    let mut person = person("groups", token).unwrap();
+    let response = json!({"sub": person.identity.subject, "groups": user_info});
+    person.identity.add_user_info(&response, "groups");
+    let person = world.with(|view| view.redeem(&view.ticket_for(&person, [1; 28]).unwrap(), NOW_MS)).unwrap();
+    world.with(|view| view.roles_for(&person, &Environment::at(NOW_MS, None, true)))
+}
+
+#[test]
+fn joined_groups_pass_no_deny_and_a_distinguished_name_meets_its_allow() {
+    let (mut world, name) = (World::new(), "cn=sre,dc=example");
+    let test = |operator: &str, value: &str| json!({operator: {"id.example:groups": value}});
+    for command in [
+        create_role("deny", 3, &json!({"StringLike": {"id.example:sub": "*"}}), Some(in_group("guests"))),
+        create_role("exact", 4, &in_group(name), Some(in_group("cn=guests,dc=example"))),
+        create_role("negated", 5, &test("StringNotEquals", "guests"), None),
+        create_role("only", 6, &test("ForAllValues:StringLike", "sre*"), None),
+        create_role("pattern", 7, &test("StringLike", "cn=sre,*"), None),
+    ] {
+        world.directory.apply(command).unwrap();
+    }
+    for (groups, roles) in [
+        (json!("sre,guests"), &[][..]),
+        (json!("[sre, guests]"), &[]),
+        (json!(name), &["exact", "pattern"]),
+        (json!("cn=sre,dc=example,cn=guests,dc=example"), &["pattern"]),
+        (json!([name]), &["deny", "exact", "negated", "pattern"]),
+    ] {
+        for user_info in [Value::Null, json!([]), json!(["dev"])] {
+            assert_eq!(roles_with(&world, &json!({"groups": groups}), &user_info), roles, "{groups} and {user_info}");
+        }
+        assert_eq!(roles_with(&world, &json!({}), &groups), roles, "{groups} at UserInfo");
+    }
+}
+
+#[test]
+fn an_empty_list_from_user_info_does_not_replace_overflowed_groups() {
+    let mut world = World::new();
+    world.directory.apply(create_role("deny", 3, &json!({"StringLike": {"id.example:sub": "*"}}), Some(in_group("guests")))).unwrap();
+    for token in [json!({"_claim_names": {"groups": "src1"}}), json!({"hasgroups": true}), json!({"groups": [{"name": "guests"}]})] {
+        for user_info in [json!([]), json!(""), json!([""]), Value::Null, json!(["guests"])] {
+            assert!(roles_with(&world, &token, &user_info).is_empty(), "{token} and {user_info}");
+        }
+        assert_eq!(roles_with(&world, &token, &json!(["dev"])), ["deny"]);
+    }
+    assert_eq!(roles_with(&world, &json!({}), &json!([])), ["deny"]);
 }
 
 #[test]

@@ -350,6 +350,12 @@ impl Condition {
         }
     }
 
+    /// Whether it asks for one matching group, and the whole text of joined groups matches. Further groups cannot fail such a test.
+    pub(super) fn holds_for_joined(&self, context: &Context<'_>) -> bool {
+        let needs_one = !self.operator.test.is_negated() && self.operator.quantifier != Some(Quantifier::All);
+        needs_one && context.joined_groups(&self.key).is_some_and(|text| self.passes(&Found::Text(text)))
+    }
+
     /// Whether one value of the context passes.
     fn passes(&self, found: &Found<'_>) -> bool {
         let fits = match (&self.values, found) {

@@ -19,10 +19,23 @@ pub struct WebIdentity {
     pub subject: String,
     /// For whom it was issued.
     pub audiences: Vec<String>,
-    /// Its groups. `None` if they are unknown: the claim is missing, has overflowed, or is not a list of texts.
+    /// Its groups. `None` if they are unknown: the claim is missing or unclear.
     pub groups: Option<Vec<String>>,
+    /// Why the groups are unknown although the issuer has a claim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unclear_groups: Option<UnclearGroups>,
     /// Its email address, if the issuer has verified it.
     pub email: Option<String>,
+}
+
+/// A claim that shows that there are groups, but not which.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnclearGroups {
+    /// One text with commas: several groups, or one such as an LDAP distinguished name.
+    Joined(String),
+    /// The claim has overflowed, or is not a list of texts.
+    Unreadable,
 }
 
 /// Who asks, as policies see it.
@@ -93,6 +106,15 @@ impl Context<'_> {
             Key::Email(issuer) => *issuer == identity.issuer && identity.email.is_none(),
             _ => false,
         })
+    }
+
+    /// Returns the text with commas that the issuer has sent for the key.
+    pub(super) fn joined_groups(&self, key: &Key) -> Option<&str> {
+        let identity = self.web_identity?;
+        match (key, &identity.unclear_groups) {
+            (Key::Groups(issuer), Some(UnclearGroups::Joined(text))) if *issuer == identity.issuer => Some(text),
+            _ => None,
+        }
     }
 
     /// What a key holds; none if it is absent.

@@ -190,8 +190,13 @@ impl Statement {
         }
         let found = self.principals.as_ref().map_or(Some(Match::Direct), |principals| principals.find(context))?;
         // An unknown claim could have any value, so it gains nothing: its condition holds in a `Deny` and fails in an `Allow`.
-        let holds =
-            |condition: &Condition| if context.is_unknown(&condition.key) { self.effect == Effect::Deny } else { condition.holds(context) };
+        let holds = |condition: &Condition| {
+            if context.is_unknown(&condition.key) {
+                self.effect == Effect::Deny || condition.holds_for_joined(context)
+            } else {
+                condition.holds(context)
+            }
+        };
         self.conditions.iter().all(|condition| !counts(&condition.key) || holds(condition)).then_some(found)
     }
 
@@ -226,6 +231,12 @@ pub(crate) enum Trust {
 /// Asks a trust policy.
 pub(crate) fn evaluate_trust(policy: &Policy, context: &Context<'_>) -> Trust {
     let statements = |effect: Effect| policy.statements.iter().filter(move |statement| statement.effect == effect);
+    // A text with commas is known to be one group if an `Allow` spells it out.
+    let single = statements(Effect::Allow).flat_map(|statement| &statement.conditions).find_map(|condition| {
+        let group = context.joined_groups(&condition.key).filter(|group| condition.texts.iter().any(|text| text == group))?;
+        Some(super::WebIdentity { groups: Some(vec![group.to_owned()]), unclear_groups: None, ..context.web_identity?.clone() })
+    });
+    let context = &Context { web_identity: single.as_ref().or(context.web_identity), ..*context };
     let is_trusted = |issuer: &str| {
         let mut principals = statements(Effect::Allow).filter_map(|statement| statement.principals.as_ref());
         principals.any(|principals| principals.issuers().any(|trusted| trusted == issuer))

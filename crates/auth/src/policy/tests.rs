@@ -318,6 +318,7 @@ fn roles_trust_whom_they_name() {
         subject: "system:serviceaccount:ns:sa".into(),
         audiences: vec!["sts.amazonaws.com".into(), "other".into()],
         groups: None,
+        unclear_groups: None,
         email: None,
     };
     let web = |policy: &Policy| {

@@ -1,7 +1,7 @@
 //! Tokens of web identities: JSON Web Tokens (RFC 7519) of issuers that are configured, and of no other.
 
 use super::keys::{Algorithm, PublicKeys};
-use crate::policy::WebIdentity;
+use crate::policy::{UnclearGroups, WebIdentity};
 use crate::text;
 use model::Timestamp;
 use serde::Deserialize;
@@ -238,8 +238,8 @@ impl Claims {
         }
         let url = issuer.url.as_str();
         let name = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url).to_owned();
-        let (groups, email) = (groups(all, &issuer.groups_claim), email(all));
-        Ok(WebIdentity { issuer: name, subject: self.sub, audiences: self.aud.into_vec(), groups, email })
+        let (groups, unclear_groups) = split(groups(all, &issuer.groups_claim));
+        Ok(WebIdentity { issuer: name, subject: self.sub, audiences: self.aud.into_vec(), groups, unclear_groups, email: email(all) })
     }
 }
 
@@ -254,12 +254,16 @@ impl WebIdentity {
     /// Core 5.3.2 requires. `claims` is null if the request has failed.
     pub fn add_user_info(&mut self, claims: &Value, groups_claim: &str) {
         let own = Some(claims).filter(|claims| claims["sub"].as_str() == Some(self.subject.as_str()));
-        // The token's empty list stands only if the response is valid and says nothing about groups.
-        let is_silent = own.is_some_and(|claims| claim(claims, groups_claim).is_some_and(Value::is_null));
-        if !is_silent && self.groups.as_ref().is_none_or(Vec::is_empty) {
-            // One text with commas may be one group or several.
-            let is_joined = |claims: &&Value| claim(claims, groups_claim).and_then(Value::as_str).is_some_and(|text| text.contains(','));
-            self.groups = own.filter(|claims| !is_joined(claims)).and_then(|claims| groups(claims, groups_claim));
+        let told = own.map(|claims| groups(claims, groups_claim));
+        let is_replaced = match (&self.unclear_groups, &told) {
+            (Some(UnclearGroups::Joined(_)), _) | (_, Some(Ok(None))) | (Some(_), None) => false,
+            // The token shows that there are groups, so an empty list is incomplete.
+            (Some(UnclearGroups::Unreadable), Some(Ok(Some(groups)))) => !groups.is_empty(),
+            // The token's empty list stands only if the response is valid and says nothing about groups.
+            _ => self.groups.as_ref().is_none_or(Vec::is_empty),
+        };
+        if is_replaced {
+            (self.groups, self.unclear_groups) = told.map(split).unwrap_or_default();
         }
         self.email = self.email.take().or_else(|| email(own?));
     }
@@ -271,15 +275,23 @@ fn email(claims: &Value) -> Option<String> {
     claims["email"].as_str().filter(|email| is_verified && !email.is_empty()).map(str::to_owned)
 }
 
-/// Returns null for a missing claim, and `None` for one that is elsewhere. Entra ID replaces a long list with a reference in `_claim_names`.
-fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
-    let value = claims.as_object()?.get(name).unwrap_or_else(|| name.split('.').fold(claims, |parent, part| &parent[part]));
-    claims["_claim_names"].get(name).is_none().then_some(value)
+/// Reads the groups of a token or a UserInfo response. Returns `None` if the claim is missing.
+fn groups(claims: &Value, name: &str) -> Result<Option<Vec<String>>, UnclearGroups> {
+    // Entra ID replaces a long list with a reference in `_claim_names`, or with `hasgroups`.
+    let is_elsewhere = name.split('.').take(1).chain([name]).any(|name| claims["_claim_names"].get(name).is_some());
+    if is_elsewhere || (name == DEFAULT_GROUPS_CLAIM && claims["hasgroups"] == true) {
+        return Err(UnclearGroups::Unreadable);
+    }
+    let list = match claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |parent, part| &parent[part])) {
+        Value::Null => return Ok(None),
+        Value::String(text) if text.contains(',') => return Err(UnclearGroups::Joined(text.clone())),
+        Value::Array(list) => list.as_slice(),
+        one => std::slice::from_ref(one),
+    };
+    let texts: Option<Vec<String>> = list.iter().filter(|group| *group != "").map(|group| group.as_str().map(str::to_owned)).collect();
+    texts.map(Some).ok_or(UnclearGroups::Unreadable)
 }
 
-/// Returns `None` if the groups are unknown.
-fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
-    let value = claim(claims, name)?;
-    let list = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    list.iter().filter(|group| *group != "").map(|group| group.as_str().map(str::to_owned)).collect()
+fn split(groups: Result<Option<Vec<String>>, UnclearGroups>) -> (Option<Vec<String>>, Option<UnclearGroups>) {
+    groups.map_or_else(|unclear| (None, Some(unclear)), |groups| (groups, None))
 }

@@ -13,6 +13,7 @@ use crate::access::{Trail, body};
 use crate::http::extract::ReadLimits;
 use auth::audit::Who;
 use auth::console::{BeginError, Person};
+use auth::policy::UnclearGroups;
 use auth::sts::TokenError;
 use auth::{Action, Resource};
 use axum::body::Body;
@@ -123,6 +124,9 @@ async fn identify(node: &ApiHandle, provider: &Provider, authorization: &Authori
 
 fn groups_of(person: &Person) -> String {
     match person.identity.groups.as_deref() {
+        None if matches!(person.identity.unclear_groups, Some(UnclearGroups::Joined(_))) => {
+            "its groups are one text with commas; configure the provider to send a list".to_owned()
+        }
         None => "neither the ID token nor UserInfo lists its groups".to_owned(),
         Some([]) => "no groups".to_owned(),
         Some(groups) if groups.len() > GROUPS_SHOWN_MAX => format!("{} groups", groups.len()),
