@@ -409,6 +409,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("loads", loads::run(Arc::clone(node.control())));
     tasks.spawn("health monitor", api::admin::health::run(Arc::clone(node)));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
+    tasks.spawn("identity sync", access::freshness::run(Arc::clone(node)));
     tasks.spawn("issuers", access::issuers::run(Arc::clone(node)));
     tasks.spawn("query log", query_log::run(Arc::clone(node.query())));
     tasks.spawn("limits of series", series::run(Arc::clone(node.limits())));

@@ -14,6 +14,7 @@ mod interpose;
 mod members;
 mod recovery;
 mod reshard;
+mod revocation;
 mod ruler;
 mod scenarios;
 mod seeds;

@@ -3,6 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | [`gate`] | reads credentials, asks the directory, decides |
+//! | [`freshness`] | how old the node's copy of the directory may be |
 //! | `body` | bodies that are read before the decision |
 //! | [`subject`] | what a request does to what |
 //! | `classify`, `decide` | what each route does to series, and the decision that follows from it |
@@ -26,7 +27,7 @@ mod classify;
 pub(crate) mod condition;
 pub(crate) mod decide;
 pub(crate) mod first_write;
-mod freshness;
+pub mod freshness;
 pub mod gate;
 pub(crate) mod grants;
 pub mod issuers;

@@ -151,6 +151,8 @@ pub struct AuthConfig {
     pub sso: Option<SsoConfig>,
     /// How long a session of the web UI lasts at most.
     pub session_duration: Duration,
+    /// How long a node that is cut off accepts credentials other than root's. `None` is without a limit.
+    pub max_staleness: Option<Duration>,
 }
 
 /// The audit log.

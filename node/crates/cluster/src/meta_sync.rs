@@ -4,11 +4,13 @@ use crate::ClusterHandle;
 use crate::peers::{header, request};
 use base::task;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meta::command::DecodeError;
 use meta::state::{Delta, Version};
 use meta::{LEVEL_SMALL_STATE, MetaState};
+use model::{ShardId, StoreId};
 use proto::node::{FetchMetaReply, FetchMetaRequest, MetaPiece};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -78,6 +80,31 @@ pub async fn pieces(node: &ClusterHandle) -> Result<Vec<MetaPiece>, Status> {
     let state = node.meta().get();
     let encoded = task::blocking(move || state.encode()).await.map_err(|error| Status::unavailable(error.to_string()))?;
     Ok(encoded.chunks(PIECE_BYTES).map(|piece| MetaPiece { data: encoded.slice_ref(piece) }).collect())
+}
+
+/// Fetches the state from a majority of the meta group's voters, or else of all voting stores. Returns whether one has answered.
+///
+/// This needs no leader. A change of access is committed by the first kind of majority, and gets its cluster time from the second, whose
+/// nodes then fetch it. A node that reaches either kind therefore learns of it.
+pub fn fetch_from_majority(node: &ClusterHandle) -> BoxFuture<'_, bool> {
+    Box::pin(async move {
+        let meta = node.meta().get();
+        let members: BTreeSet<StoreId> = meta.record(ShardId::META).map(|record| record.voting_stores().collect()).unwrap_or_default();
+        let voters = meta.voting_stores();
+        // A lost store may have had the address of another, which has a higher ID and must not count twice.
+        let mut addresses = BTreeSet::from([node.config().rpc.advertise_address.to_string()]);
+        let mut peers: Vec<_> = node.others().into_iter().rev().collect();
+        peers.retain(|(store, address)| addresses.insert(address.clone()) && voters.contains(store));
+        peers.sort_by_cached_key(|(store, _)| (node.is_silent(store.0), !members.contains(store)));
+        let (mut peers, mut answered) = (peers.into_iter(), BTreeSet::from([node.store_id()]));
+        while [&members, &voters].iter().all(|all| all.intersection(&answered).count() * 2 <= all.len()) {
+            let Some((store, address)) = peers.next() else { return false };
+            if matches!(fetch(node, &address).await, Some(Ok(()))) {
+                answered.insert(store);
+            }
+        }
+        true
+    })
 }
 
 /// Brings this node's view up to that of the node at `address`. Returns `None` if that node does not answer.

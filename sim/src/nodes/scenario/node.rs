@@ -187,6 +187,12 @@ impl Node<'_> {
         self.cluster.exchange(self.host, Request { method, path: path.to_owned(), headers: Vec::new(), body: body.into() }).await
     }
 
+    /// Sends one HTTP request with an `Authorization` header.
+    pub async fn send_as(self, authorization: &'static str, method: &'static str, path: &str, body: &str) -> Response {
+        let headers = vec![("authorization", authorization)];
+        self.cluster.exchange(self.host, Request { method, path: path.to_owned(), headers, body: body.into() }).await
+    }
+
     /// Sends one GET request.
     pub async fn get(self, path: &str) -> Response {
         self.send("GET", path, "").await

@@ -116,7 +116,7 @@ pub struct Gate {
     verifier: Verifier,
     sessions: Mutex<Sessions>,
     refusals: Refusals,
-    freshness: Freshness,
+    pub(super) freshness: Freshness,
     policies: Mutex<HashMap<String, Read>>,
     /// Held while a write creates its workspace.
     pub(super) creating: tokio::sync::Mutex<()>,

@@ -263,7 +263,8 @@ fn read_auth(reader: &mut Reader<'_>) -> AuthConfig {
         reader.needs(&s::AUTH_SSO_ISSUER, "access control");
     }
     let session_duration = reader.read(&s::AUTH_SESSION_DURATION, value::positive_duration);
-    AuthConfig { is_on, root, may_root_write, issuers, sso, session_duration }
+    let max_staleness = reader.read(&s::AUTH_MAX_STALENESS, value::interval);
+    AuthConfig { is_on, root, may_root_write, issuers, sso, session_duration, max_staleness }
 }
 
 /// Without a word about access a node serves its own machine only.

@@ -109,6 +109,7 @@ settings! {
     AUTH_SSO_CLIENT_AUTH = "auth.sso_client_auth", "auth.sso-client-auth", "METHOD", "auto", "How the client secret is sent: client_secret_basic, client_secret_post, or auto for the first of these that the provider offers.";
     AUTH_SSO_SCOPES = "auth.sso_scopes", "auth.sso-scopes", "A,B,C", "email,profile", "Comma-separated scopes that single sign-on requests in addition to openid.";
     AUTH_SESSION_DURATION = "auth.session_duration", "auth.session-duration", "DURATION", "12h", "How long a session of the web UI lasts. The maximum session duration of a role also applies.";
+    AUTH_MAX_STALENESS = "auth.max_staleness", "auth.max-staleness", "DURATION", "1m", "How long a node that cannot learn of revocations still serves users other than root. 0 removes the limit.";
     AWS_REGION = "aws.region", "aws.region", "REGION", "us-east-1", "Region in ARNs. Must be the same on all nodes.";
     AWS_ACCOUNT_ID = "aws.account_id", "aws.account-id", "DIGITS", "000000000000", "Twelve-digit account ID in ARNs. Must be the same on all nodes.";
     AWS_CREDENTIALS = "aws.credentials", "aws.credentials", "SOURCE", "", "Source of the node's own credentials for S3, KMS, SNS and EC2 discovery: keys, profile, web-identity, pod-identity or instance-role. No other source is tried. Default: none.";

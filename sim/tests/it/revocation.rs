@@ -1,0 +1,81 @@
+//! Revocations take effect on nodes that are cut off, and an outage of the meta group locks nobody out.
+
+use crate::support::{NO_USAGE_TRACKING, THREE_SHARDS, TIMEOUT};
+use model::{ShardId, StoreId};
+use serde_json::{Value, json};
+use sim::scenario::{self, Node};
+use std::time::Duration;
+
+const FLAGS: [&str; 5] =
+    ["--root-access-key=root-key", "--root-secret-key=root-secret", "--auth.max-staleness=10s", THREE_SHARDS, NO_USAGE_TRACKING];
+const ROOT: &str = "Basic cm9vdC1rZXk6cm9vdC1zZWNyZXQ=";
+const LIMIT: Duration = Duration::from_secs(10);
+
+async fn access(node: Node<'_>, command: &str, fields: Value) -> Value {
+    let (path, body) = (format!("/access/{command}"), fields.to_string());
+    let send = async || Some(node.send_as(ROOT, "POST", &path, &body).await).filter(|response| !matches!(response.status, 0 | 503));
+    node.cluster.eventually(command, TIMEOUT, send).await.assert_status(200).json()
+}
+
+/// Creates a user who may query, and returns its `Authorization` header.
+async fn user(node: Node<'_>, name: &str) -> &'static str {
+    access(node, "create-user", json!({"name": name})).await;
+    access(node, "attach-policy", json!({"holder": {"kind": "user", "name": name}, "policy": "AmazonPrometheusQueryAccess"})).await;
+    format!("Bearer {}", access(node, "create-token", json!({"user": name})).await["data"]["token"].as_str().unwrap()).leak()
+}
+
+/// Returns the status of a query that needs no shard.
+async fn query(node: Node<'_>, who: &'static str) -> u16 {
+    node.send_as(who, "GET", "/api/v1/query?query=1", "").await.status
+}
+
+#[test]
+fn a_node_that_is_cut_off_serves_only_root_after_the_limit() {
+    scenario::run(async |cluster| {
+        let [one, _, three] = cluster.start(&FLAGS).await;
+        let (deleted, kept) = (user(one, "deleted").await, user(one, "kept").await);
+        assert_eq!(query(three, deleted).await, 200);
+        three.isolate();
+        assert_eq!(query(three, kept).await, 200);
+        access(one, "delete-user", json!({"name": "deleted"})).await;
+        cluster.sleep(LIMIT).await;
+        assert_eq!([query(three, deleted).await, query(one, kept).await], [503, 200]);
+        three.send_as(ROOT, "GET", "/cluster/status", "").await.assert_status(200);
+        three.get("/metrics").await.assert_status(200);
+
+        three.stop().await;
+        three.start();
+        let has_started = async || (three.send_as(ROOT, "GET", "/access", "").await.status == 200).then_some(());
+        cluster.eventually("the node serves root", TIMEOUT, has_started).await;
+        let refusal = three.send_as(deleted, "GET", "/access", "").await.assert_status(503);
+        assert!(refusal.text.contains("cut off"), "a restart must not renew the limit: {}", refusal.text);
+
+        cluster.heal();
+        let decision = async || Some(query(three, deleted).await).filter(|status| *status != 503);
+        assert_eq!(cluster.eventually("the node decides", TIMEOUT, decision).await, 403);
+        assert_eq!(query(three, kept).await, 200);
+    });
+}
+
+#[test]
+fn a_majority_of_nodes_serves_users_without_the_meta_group() {
+    scenario::run(async |cluster| {
+        let nodes: [Node<'_>; 5] = cluster.start(&FLAGS).await;
+        let kept = user(nodes[0], "kept").await;
+        let members = async || {
+            let meta = nodes[0].inspect(|node| node.meta().get())?;
+            let members: Vec<StoreId> = meta.record(ShardId::META)?.voting_stores().collect();
+            (members.len() == 3 && meta.voting_stores().len() == 5).then_some(members)
+        };
+        let members = cluster.eventually("three of five voting nodes form the meta group", TIMEOUT, members).await;
+        for node in nodes {
+            assert_eq!(query(node, kept).await, 200);
+        }
+        let (lost, left): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| members[..2].contains(&StoreId(node.id())));
+        lost.into_iter().for_each(Node::kill);
+        cluster.sleep(2 * LIMIT).await;
+        for node in left {
+            assert_eq!(query(node, kept).await, 200);
+        }
+    });
+}
