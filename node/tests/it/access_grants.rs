@@ -1,7 +1,9 @@
 //! Access that could outlast its permission: reused workspace IDs, rules that read other workspaces, scrapers, and restored credentials.
 
 use crate::support::scrape::scraper;
-use crate::support::{AS_ROOT, Caller, Machines, ROOT_KEY, Secured, Up, World, audit, backup_job, ctl_command, ctl_text, eventually_async};
+use crate::support::{
+    AS_ROOT, Caller, Machines, ROOT_KEY, Secured, Up, Who, World, audit, backup_job, ctl_command, ctl_text, eventually_async,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -44,6 +46,44 @@ async fn choosing_an_id_names_the_policies_that_match_it() {
     let (names, warning) = ("user/a/own, user/b/own, user/c/own", String::from_utf8(output.stderr).unwrap());
     assert_eq!(warning, format!("warning: existing policies apply to workspace team: {names}\n"));
     assert_eq!(audit(&node.world, "action=flotilla:ChangeCluster").await[0]["target"]["matchingPolicies"], names);
+}
+
+#[tokio::test]
+async fn creating_or_deleting_a_user_or_role_names_the_policies_that_allow_its_name() {
+    let node = Secured::start(&[]).await;
+    let send = async |method: Method, path: &str, body: Value| {
+        let request = node.world.client.request(method, format!("{}/{path}", node.world.url)).json(&body);
+        Who::Root.sign(request).send().await.unwrap().error_for_status().unwrap().json::<Value>().await.unwrap()
+    };
+    let user = |name: &str| format!("arn:aws:iam::000000000000:user/{name}");
+    let policy = |statements: Value| json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+    let about = |effect: &str, principal: &str| {
+        let mut statement = statement(effect, "aps:QueryMetrics", "arn:aws:aps:us-east-1:000000000000:workspace/default");
+        statement["Principal"] = json!({"AWS": principal});
+        statement
+    };
+    let mut by_pattern = about("Allow", "*");
+    by_pattern["Condition"] = json!({"StringLike": {"aws:PrincipalArn": user("ci-*")}});
+    let session = about("Allow", "arn:aws:sts::000000000000:assumed-role/ops/night");
+    let document = policy(json!([about("Allow", &user("agent")), about("Deny", &user("denied")), by_pattern, session]));
+    send(Method::PUT, "workspaces/default/policy", json!({"policyDocument": document})).await;
+    let trust = policy(json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": user("agent")}}));
+    let (one, both) = (json!(["workspace/default"]), json!(["workspace/default", "role/ops"]));
+    for (command, fields, expected) in [
+        ("create-user", json!({"name": "agent"}), &one),
+        ("create-role", json!({"name": "ops", "trust": trust}), &one),
+        ("delete-user", json!({"name": "agent"}), &both),
+        ("create-user", json!({"name": "agent"}), &both),
+        ("create-user", json!({"name": "ci-1"}), &one),
+        ("create-user", json!({"name": "denied"}), &Value::Null),
+        ("create-user", json!({"name": "ops"}), &Value::Null),
+        ("delete-role", json!({"name": "ops"}), &one),
+    ] {
+        let answer = send(Method::POST, &format!("access/{command}"), fields.clone()).await;
+        assert_eq!((&answer["matchingPolicies"], answer["warnings"].is_null()), (expected, expected.is_null()), "{command} {fields}");
+    }
+    let records = audit(&node.world, "action=flotilla:ChangeIdentities").await;
+    assert_eq!(records.iter().filter(|record| record["target"]["matchingPolicies"] == "workspace/default, role/ops").count(), 2);
 }
 
 #[tokio::test]

@@ -357,7 +357,7 @@ impl Condition {
     }
 
     /// Whether one value of the context passes.
-    fn passes(&self, found: &Found<'_>) -> bool {
+    pub(super) fn passes(&self, found: &Found<'_>) -> bool {
         let fits = match (&self.values, found) {
             (Values::Texts(values), Found::Text(text)) => values.iter().any(|value| value == text),
             (Values::Globs(values), Found::Text(text)) => values.iter().any(|value| value.matches(text)),

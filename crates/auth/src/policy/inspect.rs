@@ -3,13 +3,13 @@
 //! Each answer depends either on the statements that deny or on those that allow, never on both. A caller that only restricts a
 //! decision with them therefore never allows more because of a further `Deny`.
 
-use super::context::Context;
+use super::context::{Context, Found};
 use super::evaluate::{Decision, Denial, NamedPolicy, PolicySet};
 use super::labels::{LabelScope, MatcherSet};
 use super::principal::Match;
 use super::{Effect, Key, Policy, PolicyKind, Statement};
 use crate::action::{Action, ResourceType};
-use crate::arn::Home;
+use crate::arn::{Arn, Home};
 
 /// Which policies allow an action by its full name, as opposed to a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,6 +51,21 @@ impl Policy {
         self.statements.iter().filter_map(|statement| statement.resources.as_ref()).any(|list| {
             own.iter().zip(&others).any(|(own, other)| list.contain(own) != list.contain(other))
                 || list.globs.iter().any(|glob| glob.as_str().contains(&namespaces))
+        })
+    }
+
+    /// Whether an `Allow` names a user, a role or a session of that role: as its principal, or by a condition that others fail.
+    #[must_use]
+    pub fn allows_by_name(&self, home: &Home, principal: &Arn) -> bool {
+        let own = principal.to_string();
+        let sessions = home.role_of(principal).map(|role| home.assumed_role(role, "").to_string());
+        // No user or role can have this name.
+        let other = if sessions.is_some() { home.role("~") } else { home.user("~") }.to_string();
+        let is_named = |text: &str| text == own || sessions.as_ref().is_some_and(|prefix| text.starts_with(prefix));
+        self.statements.iter().filter(|statement| statement.effect == Effect::Allow).any(|statement| {
+            let mut conditions = statement.conditions.iter().filter(|condition| condition.key == Key::PrincipalArn);
+            statement.principals.iter().flat_map(|principals| principals.texts().0).any(is_named)
+                || conditions.any(|condition| condition.passes(&Found::Text(&own)) && !condition.passes(&Found::Text(&other)))
         })
     }
 

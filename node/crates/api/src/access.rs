@@ -10,6 +10,7 @@
 //! | `condition` | changes that depend on the version that their author has read |
 //! | [`refusal`] | how a refusal is answered |
 //! | `grants` | what rules and scrapers do with the permission of their authors |
+//! | `namesakes` | the policies that a new user or role gets by its name |
 //! | `first_write` | writes that create their workspace |
 //! | `retry` | which refused writes get 503 |
 //! | [`admin`] | users, groups, roles, policies, keys and tokens over HTTP |
@@ -32,6 +33,7 @@ pub mod gate;
 pub(crate) mod grants;
 pub mod issuers;
 mod journal;
+mod namesakes;
 pub mod recorder;
 pub mod refusal;
 pub(crate) mod retry;

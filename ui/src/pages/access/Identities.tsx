@@ -1,4 +1,6 @@
-import { NativeSelect, TextInput } from "@mantine/core";
+import { Alert, NativeSelect, TextInput } from "@mantine/core";
+import { useState } from "react";
+import { fetchJson } from "../../api/client";
 import type { Write } from "../../api/editing";
 import { useSession } from "../../app/session";
 import { ActionDialog, type Fields } from "../../components/ActionDialog";
@@ -35,10 +37,15 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
     Action: "sts:AssumeRole",
     Principal: { AWS: `arn:aws:iam::${principal?.split(":")[4] ?? "000000000000"}:user/NAME` },
   });
-  const create = (field: Fields) => command(`create-${kind}`, { name: field("name") });
+  const [warning, setWarning] = useState<string>();
+  const run = async (verb: "create" | "delete", json: object) => {
+    const { warnings } = await fetchJson<{ warnings?: string[] }>(`access/${verb}-${kind}`, { json });
+    setWarning(warnings?.join("; "));
+  };
+  const create = (field: Fields) => run("create", { name: field("name") });
   const creation =
     kind === "role" ? (
-      <CreatePolicy kind="role" example={trust} write={({ name, text }) => command("create-role", { name, trust: text })} />
+      <CreatePolicy kind="role" example={trust} write={({ name, text }) => run("create", { name, trust: text })} />
     ) : (
       <ActionDialog isPrimary label={`Create ${kind}`} title={`Create a ${kind}`} confirm="Create" action={create}>
         <TextInput data-autofocus name="name" label="Name" required />
@@ -46,6 +53,11 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
     );
   return (
     <Section title={title} actions={may(CHANGE) && creation}>
+      {warning && (
+        <Alert color="yellow" mb="xs">
+          Warning: {warning}
+        </Alert>
+      )}
       <DataTable
         rows={rows}
         rowKey={({ name }) => name}
@@ -60,14 +72,21 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
             ),
           },
           rows.some(({ groups }) => groups?.length) && { title: "Groups", cell: ({ groups }) => groups?.join(", ") },
-          may(CHANGE) && { title: "", isNumeric: true, cell: (row) => <Actions kind={kind} policies={policies} {...row} /> },
+          may(CHANGE) && { title: "", isNumeric: true, cell: (row) => <Actions kind={kind} policies={policies} remove={() => run("delete", { name: row.name })} {...row} /> },
         ]}
       />
     </Section>
   );
 }
 
-function Actions({ kind, name, attached, trust, policies }: Holder & { kind: Kind; name: string; policies: string[] }) {
+interface ActionsProps extends Holder {
+  kind: Kind;
+  name: string;
+  policies: string[];
+  remove: () => Promise<void>;
+}
+
+function Actions({ kind, name, attached, trust, policies, remove }: ActionsProps) {
   const change = (verb: string) => (field: Fields) => command(`${verb}-policy`, { holder: { kind, name }, policy: field("policy") });
   const updateTrust: Write<string> = (text, headers) => command("update-trust", { role: name, trust: text }, headers);
   return (
@@ -81,7 +100,7 @@ function Actions({ kind, name, attached, trust, policies }: Holder & { kind: Kin
       <ActionDialog label="Attach" title={`Attach a policy to ${name}`} action={change("attach")}>
         <NativeSelect name="policy" label="Policy" required data={policies.filter((policy) => !attached.policies.includes(policy))} />
       </ActionDialog>
-      <ActionDialog label="Delete" title={`Delete ${name}?`} isDangerous action={() => command(`delete-${kind}`, { name })}>
+      <ActionDialog label="Delete" title={`Delete ${name}?`} isDangerous action={remove}>
         Clients lose the access that they have through this {kind}.
       </ActionDialog>
     </>

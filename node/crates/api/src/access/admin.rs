@@ -1,7 +1,7 @@
 //! Users, groups, roles, policies, keys and tokens over HTTP: `POST /access/{command}` with the fields of a
 //! [`Command`] as JSON, `GET /access` for everything but secrets. A secret is shown once, in the answer to the command that made it.
 
-use super::{Granted, condition};
+use super::{Granted, condition, namesakes};
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
@@ -101,6 +101,7 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
     }
     let precondition = etag::precondition(&head.headers);
     let expectation = if precondition.is_none() { None } else { condition::expect(node, granted, precondition, part_of(&command)?) };
+    let matching = namesakes::matching(node, &command).await?;
     let answer = condition::propose(node, expectation, MetaCommand::Access { command }).await.map_err(|e| unavailable(e.to_string()))?;
     match answer {
         MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
@@ -108,6 +109,10 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
             let mut body = json!({"status": "success", "changed": outcome == Outcome::Changed});
             if outcome == Outcome::Changed {
                 body["data"] = shown;
+            }
+            if let Some(matching) = matching {
+                body["matchingPolicies"] = json!(matching.policies);
+                body["warnings"] = json!([matching.warning]);
             }
             Ok(respond::json(body.to_string().into_bytes()))
         }

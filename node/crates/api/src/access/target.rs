@@ -158,13 +158,12 @@ pub(super) async fn add_response(details: &mut Details, endpoint: Endpoint, resp
     let (kind, pointer) = match endpoint {
         _ if !response.status().is_success() => return response,
         Endpoint::Control(Operation::CreateWorkspace) => ("workspace", "/workspaceId"),
-        Endpoint::CreateChosenWorkspace => ("matchingPolicies", "/matchingPolicies"),
+        Endpoint::CreateChosenWorkspace | Endpoint::ChangeAccess => ("matchingPolicies", "/matchingPolicies"),
         Endpoint::Control(Operation::CreateRuleGroupsNamespace) => ("namespace", "/name"),
         Endpoint::Control(Operation::CreateScraper) => ("scraper", "/scraperId"),
         Endpoint::Alertmanager(AlertmanagerEndpoint::PostSilence) => ("silence", "/silenceID"),
         Endpoint::Backup(BackupEndpoint::ResumeRules | BackupEndpoint::AcceptGaps) => return response,
         Endpoint::Backup(_) => ("job", "/data/id"),
-        Endpoint::ChangeAccess => ("key", "/data/accessKeyId"),
         _ => return response,
     };
     let (head, body) = response.into_parts();
@@ -173,8 +172,9 @@ pub(super) async fn add_response(details: &mut Details, endpoint: Endpoint, resp
     let json: Value = serde_json::from_slice(&bytes).unwrap_or_default();
     let text = |pointer: &str| json.pointer(pointer).and_then(Value::as_str);
     if endpoint == Endpoint::ChangeAccess {
-        details.issued_key_id = text(pointer).or_else(|| text("/data/id")).and_then(Id::parse);
-    } else if let Some(names) = json.pointer(pointer).and_then(Value::as_array) {
+        details.issued_key_id = text("/data/accessKeyId").or_else(|| text("/data/id")).and_then(Id::parse);
+    }
+    if let Some(names) = json.pointer(pointer).and_then(Value::as_array) {
         details.add_target(kind, &names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", "));
     } else {
         details.add_target(kind, text(pointer).unwrap_or(""));
