@@ -2,7 +2,9 @@
 
 use crate::support::peers::program;
 use crate::support::scrape::{Peer, flag, json_of, reload, write};
-use crate::support::{FLOTILLA, Node, Single, Up, Who, World, audit, eventually, flotilla, free_ports, get, is_alive, metric_at, request};
+use crate::support::{
+    FLOTILLA, Node, Single, Up, Who, World, audit, ctl_command, eventually, flotilla, free_ports, get, is_alive, metric_at, request,
+};
 use reqwest::{Method, StatusCode};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -137,6 +139,40 @@ alerting:
     assert_eq!(json_of(port, "/config/v1/rule-settings")["data"]["global"], global);
 }
 
+/// Runs `flotilla ctl`. Returns whether it has failed, which it may only because its change is reverted.
+fn is_reverted(port: u16, args: &[&str]) -> bool {
+    let output = ctl_command(&format!("http://127.0.0.1:{port}"), args).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() || (error.contains("does not last") && output.stdout.is_empty()), "{args:?}: {error}");
+    !output.status.success()
+}
+
+#[test]
+fn ctl_fails_if_the_file_reverts_its_change() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir, "a.rules", RULES);
+    let config = "{global: {evaluation_interval: 1m, external_labels: {site: eu}}, rule_files: [a.rules], otlp: {delta: store}}";
+    let node = Single::start(&[&flag(&write(&dir, "prometheus.yml", config))]);
+    for (command, input, expected) in [
+        ("rules delete a.rules", "", true),
+        ("rules delete a.rules g", "", true),
+        ("rules load --namespace a.rules FILE", "groups: []", true),
+        ("rules load --namespace a.rules FILE", RULES, false),
+        ("rules load --namespace own FILE", RULES, false),
+        ("rules delete own", "", false),
+        ("rules settings --set FILE", "global: {external_labels: {site: us}}", true),
+        ("rules settings --set FILE", "", true),
+        ("rules settings --set FILE", "global: {evaluation_interval: 60s, rule_query_offset: 1s}", false),
+        ("otlp default --set FILE", "delta: reject", true),
+        ("otlp default --set FILE", "delta: store", false),
+    ] {
+        eventually("the file's rules are stored", || get(node.port, "/config/v1/rules/a.rules")?.1.contains("Answered").then_some(()));
+        let file = write(&dir, "input.yml", input);
+        let args: Vec<&str> = command.split(' ').map(|arg| if arg == "FILE" { file.to_str().unwrap() } else { arg }).collect();
+        assert_eq!(is_reverted(node.port, &args), expected, "{command} with {input}");
+    }
+}
+
 #[test]
 fn a_missing_workspace_is_created_and_external_labels_can_be_stored() {
     let (dir, peer) = (tempfile::tempdir().unwrap(), Peer::start());
@@ -159,6 +195,7 @@ fn a_leader_without_the_setting_keeps_the_rules_and_says_so() {
     eventually("the leader reports it", || node.log().contains("its rules and settings stay").then_some(()));
     assert_eq!(names(&namespaces(port)), ["a.rules"]);
     assert_eq!(request(port, "POST", "/-/reload", "").unwrap().0, 404);
+    assert!(!is_reverted(port, &["rules", "delete", "a.rules"]));
 
     // Without a file to reload, the signal has its default effect.
     let pid = fs::read_to_string(data.join("pid")).unwrap().trim().parse().unwrap();

@@ -92,6 +92,9 @@ pub enum CtlError {
     /// A concurrent change came between reading and replacing a resource.
     #[error("somebody else has changed it meanwhile, and their change was kept; run the command again")]
     Changed,
+    /// The change was stored, and the cluster will undo it.
+    #[error("the change does not last, because a file or a Kubernetes object overrides it; make the change there")]
+    Reverted,
     /// A step of the Helm chart failed.
     #[error(transparent)]
     Kubernetes(#[from] KubernetesError),
@@ -254,7 +257,7 @@ pub(crate) fn read(answer: &Response<Bytes>) -> Result<Value, CtlError> {
         for warning in body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             writeln!(std::io::stderr().lock(), "warning: {}", alerts::show::escaped(warning))?;
         }
-        return Ok(body["data"].take());
+        return if body["reverted"] == true { Err(CtlError::Reverted) } else { Ok(body["data"].take()) };
     }
     let error = body["error"].as_str().or(body["message"].as_str()).unwrap_or(text.trim());
     Err(CtlError::Refused(if error.is_empty() { status.to_string() } else { error.to_owned() }))

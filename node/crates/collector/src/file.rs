@@ -32,12 +32,13 @@ pub use reload::{ReloadError, answer, reload_cluster};
 pub use sections::{Section, override_warning};
 
 use crate::definitions::Problem;
-use crate::owned_rules::is_owned;
 use crate::{CollectorHandle, metrics};
 use base::config::Config;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use inputs::Inputs;
-use meta::service::Definition;
+use meta::service::ServiceCommand;
 use meta::state::Limits;
 use parking_lot::Mutex;
 use read::Loaded;
@@ -51,7 +52,7 @@ use tokio::sync::watch;
 use watched::Watched;
 
 /// The value of the tags on what the file has set.
-const OWNER: &str = "prometheus.yml";
+pub(crate) const OWNER: &str = "prometheus.yml";
 /// How often the files are checked for changes.
 const POLL: Duration = Duration::from_secs(1);
 
@@ -146,10 +147,21 @@ pub fn destinations(node: &CollectorHandle, workspace: &str) -> Option<Arc<[Dest
     node.files().state.borrow().config.as_ref().filter(|_| node.config().scrape.workspace == workspace)?.remote_write.clone()
 }
 
-/// Returns a warning for a user who edits a namespace that follows a rule file.
+/// Returns this node's file, if it is that of `workspace`.
+fn loaded(node: &CollectorHandle, workspace: &str) -> Option<Arc<Loaded>> {
+    node.files().state().config.filter(|_| node.config().scrape.workspace == workspace)
+}
+
+/// Whether this node's file has a rule file for the namespace `name` that differs from `data`, which is in base64.
+pub(crate) fn reverts_namespace(node: &CollectorHandle, workspace: &str, name: &str, data: Option<&str>) -> bool {
+    let differs = |bytes: &Vec<u8>| STANDARD.encode(bytes) != data.unwrap_or_default();
+    loaded(node, workspace).is_some_and(|config| config.rule_files.get(name).is_some_and(differs))
+}
+
+/// Whether this node's file will undo settings that a user asks for.
 #[must_use]
-pub fn namespace_override_warning(namespace: &Definition) -> Option<String> {
-    is_owned(namespace, OWNER).then(|| format!("the namespace follows a rule file of the operator's {OWNER}, which overrides this change"))
+pub fn reverts_settings(node: &CollectorHandle, workspace: &str, command: &ServiceCommand) -> bool {
+    loaded(node, workspace).is_some_and(|config| config.sections.reverts(command))
 }
 
 /// The workspaces for which this node knows the configuration file, or knows that another node has had one.

@@ -28,7 +28,7 @@ use std::time::Duration;
 use tokio::task::JoinError;
 
 /// The owner of the rule namespaces of PrometheusRule objects. It shares its tag with the owners that users give to `ctl apply`.
-const RULES_OWNER: &str = "PrometheusRule";
+pub(crate) const RULES_OWNER: &str = "PrometheusRule";
 /// The pause before rules that could not be stored are tried again.
 const RULES_RETRY: Duration = Duration::from_secs(10);
 /// The interval at which rule namespaces that were changed through the API are restored.

@@ -1,7 +1,7 @@
 //! Rule namespaces that follow files or Kubernetes objects.
 
-use crate::CollectorHandle;
 use crate::definitions::Problem;
+use crate::{CollectorHandle, file, monitors};
 use alerting::rules::RuleFile;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -78,6 +78,33 @@ pub async fn sync(
         }
     }
     problems
+}
+
+/// What a user is told about a change that was stored.
+#[derive(Debug, Default)]
+pub struct Notes {
+    /// The warnings.
+    pub warnings: Vec<String>,
+    /// Whether a file or an object will undo the change.
+    pub is_reverted: bool,
+}
+
+impl Notes {
+    /// Adds what follows from replacing the namespace `name` with `data` in base64, or from deleting it.
+    pub fn add_edit(&mut self, node: &CollectorHandle, workspace: &WorkspaceRecord, name: &str, data: Option<&str>) {
+        let Some(stored) = workspace.service.rules.get(name) else { return };
+        // The tag stays when the operator stops using the file or the objects.
+        let origin = if is_owned(stored, file::OWNER) {
+            self.is_reverted |= file::reverts_namespace(node, &workspace.id, name, data);
+            format!("a rule file of the operator's {}", file::OWNER)
+        } else if is_owned(stored, monitors::RULES_OWNER) && monitors::workspaces(node).contains(&workspace.id) {
+            self.is_reverted = true;
+            format!("a {} object", monitors::RULES_OWNER)
+        } else {
+            return;
+        };
+        self.warnings.push(format!("the namespace follows {origin}, which overrides this change"));
+    }
 }
 
 /// What one namespace needs. Data is in base64.

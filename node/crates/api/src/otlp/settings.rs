@@ -11,7 +11,8 @@ use axum::http::{Method, Request};
 use axum::response::Response;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;
-use collector::file::{Section, override_warning};
+use collector::file::{Section, override_warning, reverts_settings};
+use collector::owned_rules::Notes;
 use meta::otlp::OtlpSettings;
 use meta::service::ServiceCommand;
 use meta::{MetaCommand, MetaResponse};
@@ -33,7 +34,7 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if head.method != Method::PUT {
         let meta = newest(node).await.map_err(unavailable)?;
-        return Ok(success(&meta.workspaces.get(id).ok_or_else(missing)?.service.otlp, &[]));
+        return Ok(success(&meta.workspaces.get(id).ok_or_else(missing)?.service.otlp, &Notes::default()));
     }
     let body =
         read_body(&head.headers, body, ReadLimits { bytes: BODY_BYTES_MAX, ..ReadLimits::FORM }).await.map_err(ApiError::bad_data)?;
@@ -41,12 +42,13 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
     let (settings, warning) = node.compute(move || parse(&body, is_json)).await.map_err(unavailable)??;
     ensure_level(node, settings.level())?;
     let (command, now_ms) = (ServiceCommand::PutOtlp { settings }, node.time().now().map_err(unavailable)?);
+    let is_reverted = reverts_settings(node.collector(), id, &command);
     match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
         MetaResponse::Workspace { workspace } => {
             propagation::wait(node).await;
             let wrong_rates = workspace.service.otlp.warning(node.config().query.features.use_start_timestamps).map(str::to_owned);
             let warnings: Vec<String> = override_warning(&workspace, &[Section::Otlp]).or(warning).into_iter().chain(wrong_rates).collect();
-            Ok(success(&workspace.service.otlp, &warnings))
+            Ok(success(&workspace.service.otlp, &Notes { warnings, is_reverted }))
         }
         MetaResponse::NotFound { .. } => Err(missing()),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
@@ -54,10 +56,13 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
     }
 }
 
-fn success(settings: &OtlpSettings, warnings: &[String]) -> Response {
+fn success(settings: &OtlpSettings, Notes { warnings, is_reverted }: &Notes) -> Response {
     let mut body = json!({"status": "success", "data": settings});
     if !warnings.is_empty() {
         body["warnings"] = json!(warnings);
+    }
+    if *is_reverted {
+        body["reverted"] = json!(true);
     }
     respond::json(body.to_string().into_bytes())
 }

@@ -22,6 +22,7 @@ use axum::response::Response;
 use cluster::identity::random_hex;
 use cluster::meta_client::newest;
 use cluster::view::Workspace;
+use collector::owned_rules::Notes;
 use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_RULER, MetaCommand, MetaResponse};
@@ -135,10 +136,13 @@ pub(super) fn success_with(data: impl Serialize, warnings: &[&str]) -> Vec<u8> {
     serde_json::to_vec(&Envelope { status: "success", data, warnings }).unwrap_or_default()
 }
 
-fn accepted(warnings: &[String]) -> Response {
+fn accepted(Notes { warnings, is_reverted }: &Notes) -> Response {
     let mut body = json!({"status": "success", "data": null, "errorType": "", "error": ""});
     if !warnings.is_empty() {
         body["warnings"] = json!(warnings);
+    }
+    if *is_reverted {
+        body["reverted"] = json!(true);
     }
     respond::json_with(StatusCode::ACCEPTED, body.to_string().into_bytes())
 }

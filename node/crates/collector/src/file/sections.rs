@@ -8,7 +8,7 @@ use super::inputs::FileError;
 use meta::otlp::OtlpSettings;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use model::time::format_duration;
+use model::time::{format_duration, parse_duration};
 use rules::evaluator::settings::{self, Settings};
 use scrape::config::Config;
 use serde::Deserialize;
@@ -118,6 +118,23 @@ impl Sections {
         commands.extend(otlp.filter(|otlp| *otlp != workspace.service.otlp).map(|settings| ServiceCommand::PutOtlp { settings }));
         commands.extend((!keys.is_empty()).then_some(ServiceCommand::Untag { namespace: None, keys }));
         Ok(commands)
+    }
+
+    /// Whether the sections contradict a command. Rule settings may leave a section out, unless they are meant to remove everything.
+    pub(super) fn reverts(&self, command: &ServiceCommand) -> bool {
+        match command {
+            ServiceCommand::PutOtlp { settings } => self.otlp.as_ref().is_some_and(|own| own != settings),
+            ServiceCommand::PutRuleSettings { text } => {
+                let [asked, empty] = [text.as_deref().unwrap_or_default(), ""].map(|text| settings::text_to_json(text).unwrap_or_default());
+                let duration = |value: &Value| parse_duration(value.as_str()?).ok();
+                self.rule_settings.iter().any(|(section, own)| {
+                    let value = &asked["global"][section.name()];
+                    let is_same = value == own || duration(own).is_some_and(|ms| duration(value) == Some(ms));
+                    asked == empty || (!is_same && *value != empty["global"][section.name()])
+                })
+            }
+            _ => false,
+        }
     }
 
     fn rule_settings_command(&self, workspace: &WorkspaceRecord, followed: &[Section]) -> Result<Option<ServiceCommand>, yaml::Error> {

@@ -15,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cluster::contents::{self, ContentUnavailable, Fetched};
 use cluster::propagation;
+use collector::owned_rules::Notes;
 use meta::precondition::{Precondition, Version};
 use meta::service::{Definition, DefinitionVersion, ServiceCommand};
 use promql::Options;
@@ -194,9 +195,9 @@ async fn edit(
 ) -> Result<Response, ApiError> {
     let (apply, began) = (Arc::new(apply), Instant::now());
     loop {
-        let stored = newest_workspace(node, id).await?.record.service.rules.get(name).cloned();
+        let workspace = newest_workspace(node, id).await?;
+        let stored = workspace.record.service.rules.get(name).cloned();
         let (expected, apply) = (stored.as_ref().map(DefinitionVersion::from), Arc::clone(&apply));
-        let warning = stored.as_ref().and_then(collector::file::namespace_override_warning);
         let holds = precondition.holds(stored.as_ref().map(Definition::tag));
         let stored = contents::fetch_optional(node, stored.as_ref()).await;
         let current = stored.iter().flatten().find(|_| !holds).map(|stored| stored.data.clone());
@@ -204,7 +205,7 @@ async fn edit(
         if !holds {
             let failed = ApiError::new(ErrorType::PreconditionFailed, precondition.failure(format_args!("the namespace {name:?}")));
             // A repeated request finds its own result.
-            return if data.is_some() && data == current { Ok(accepted(&[])) } else { Err(failed) };
+            return if data.is_some() && data == current { Ok(accepted(&Notes::default())) } else { Err(failed) };
         }
         let file = match &data {
             Some(data) => check(node, id, name, data).await.map_err(control_error)?,
@@ -219,11 +220,13 @@ async fn edit(
                 &Editor::new(node, granted, &file.groups)
             }
         };
+        let mut notes = Notes { warnings: file.warnings, is_reverted: false };
+        notes.add_edit(node.collector(), &workspace.record, name, data.as_deref());
         let swap = ServiceCommand::SwapNamespace { name: name.to_owned(), expected, data };
         let command = editor.sign(node, swap, name, vec![(name.to_owned(), sources::of(&file.groups))]);
         if change(node, id, command, None).await? {
             propagation::wait(node).await;
-            return Ok(accepted(&[file.warnings, warning.into_iter().collect()].concat()));
+            return Ok(accepted(&notes));
         }
         pause(began, name).await?;
     }

@@ -15,6 +15,7 @@ use auth::Action;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use cluster::{contents, propagation};
+use collector::owned_rules::Notes;
 use meta::LEVEL_CONDITIONAL;
 use meta::precondition::Precondition;
 use meta::service::{DefinitionVersion, ServiceCommand};
@@ -90,22 +91,16 @@ pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked:
     let editor = Editor::new(node, granted, std::slice::from_ref(&*group));
     let (asked, began) = (Arc::new(asked), Instant::now());
     loop {
-        if let Some(warnings) = attempt(node, id, &editor, Arc::clone(&asked), Arc::clone(&group)).await? {
+        if let Some(notes) = attempt(node, id, &editor, Arc::clone(&asked), Arc::clone(&group)).await? {
             propagation::wait(node).await;
-            return Ok(accepted(&warnings));
+            return Ok(accepted(&notes));
         }
         pause(began, &asked.source).await?;
     }
 }
 
-/// Returns the warnings, or `None` if a concurrent edit has won.
-async fn attempt(
-    node: &ApiHandle,
-    id: &str,
-    editor: &Editor,
-    asked: Arc<Move>,
-    group: Arc<RuleGroup>,
-) -> Result<Option<Vec<String>>, ApiError> {
+/// Returns `None` if a concurrent edit has won.
+async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, group: Arc<RuleGroup>) -> Result<Option<Notes>, ApiError> {
     let (workspace, options) = (newest_workspace(node, id).await?, node.config().query.parser_options());
     let (definitions, mut stored) = (&workspace.record.service.rules, Vec::new());
     for name in BTreeSet::from([asked.source.clone(), asked.target.clone()]) {
@@ -122,15 +117,15 @@ async fn attempt(
         let read: Vec<_> = namespaces.iter().map(|(name, groups)| (name.clone(), sources::of(groups))).collect();
         Ok(is_due.then(|| (namespaces.into_iter().map(|(name, groups)| (name, to_data(&groups))).collect::<BTreeMap<_, _>>(), read)))
     };
-    let Some((files, read)) = node.compute(edit).await.map_err(unavailable)?? else { return Ok(Some(Vec::new())) };
-    let mut warnings = check_together(node, id, &files).await.map_err(control_error)?;
+    let Some((files, read)) = node.compute(edit).await.map_err(unavailable)?? else { return Ok(Some(Notes::default())) };
+    let mut notes = Notes { warnings: check_together(node, id, &files).await.map_err(control_error)?, is_reverted: false };
     let mut commands = Vec::new();
     for (name, data) in files {
         let known = definitions.get(&name);
-        warnings.extend(known.and_then(collector::file::namespace_override_warning));
+        notes.add_edit(node.collector(), &workspace.record, &name, data.as_deref());
         commands.push(ServiceCommand::SwapNamespace { name, expected: known.map(DefinitionVersion::from), data });
     }
     let command = if commands.len() == 1 { commands.remove(0) } else { ServiceCommand::Batch { commands } };
     let command = editor.sign(node, command, &target, read);
-    Ok(change(node, id, command, None).await?.then_some(warnings))
+    Ok(change(node, id, command, None).await?.then_some(notes))
 }

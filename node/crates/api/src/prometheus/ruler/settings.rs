@@ -10,7 +10,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use cluster::meta_client::newest;
 use cluster::propagation;
-use collector::file::{Section, dropped_alertmanagers, override_warning};
+use collector::file::{Section, dropped_alertmanagers, override_warning, reverts_settings};
+use collector::owned_rules::Notes;
 use meta::LEVEL_RULE_DEFAULTS;
 use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
@@ -55,8 +56,10 @@ pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes, expectation: Op
     if has_rule_defaults {
         ensure_level(node, LEVEL_RULE_DEFAULTS)?;
     }
-    change(node, id, ServiceCommand::PutRuleSettings { text }, expectation).await?;
+    let command = ServiceCommand::PutRuleSettings { text };
+    let is_reverted = reverts_settings(node.collector(), id, &command);
+    change(node, id, command, expectation).await?;
     propagation::wait(node).await;
     let warning = node.meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
-    Ok(accepted(warning.as_slice()))
+    Ok(accepted(&Notes { warnings: Vec::from_iter(warning), is_reverted }))
 }
