@@ -174,6 +174,22 @@ fn ctl_fails_if_the_file_reverts_its_change() {
 }
 
 #[test]
+fn ctl_fails_to_delete_the_namespace_of_a_rule_object() {
+    // The API server never answers, so the node does not remove the namespace itself.
+    let (dir, server) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let port = server.local_addr().unwrap().port();
+    let kubernetes = json!({"api_server": format!("http://127.0.0.1:{port}"), "monitors": [{"workspace": "default"}]});
+    let sources = json!({"sources": [{"name": "lab", "networks": ["127.0.0.1/32"], "ports": [port], "kubernetes": kubernetes}]});
+    let node = Single::start(&[&format!("--scrape.sources-file={}", write(&dir, "sources.yml", &sources.to_string()).display())]);
+    for (owner, expected) in [("PrometheusRule", true), ("helm", false)] {
+        assert_eq!(request(node.port, "PUT", "/config/v1/rules/n", RULES).unwrap().0, 202);
+        let path = format!("/tags/{}", base::client::escape(namespaces(node.port)[0]["arn"].as_str().unwrap()));
+        assert_eq!(request(node.port, "POST", &path, &json!({"tags": {"flotilla:applied-by": owner}}).to_string()).unwrap().0, 200);
+        assert_eq!(is_reverted(node.port, &["rules", "delete", "n"]), expected);
+    }
+}
+
+#[test]
 fn a_missing_workspace_is_created_and_external_labels_can_be_stored() {
     let (dir, peer) = (tempfile::tempdir().unwrap(), Peer::start());
     let config = write(&dir, "prometheus.yml", &(peer.jobs(&["a"]) + "global: {external_labels: {site: eu}}"));
