@@ -66,7 +66,7 @@ fn c9_series_beyond_a_limit_are_a_400_and_the_others_are_stored() {
     let excess = tsdb::verdict::Excess { samples, ordinals: vec![1, 4], kind, limit: 30, share: 10, labels, growth: String::new() };
     let verdict = PartVerdict { accepted: 3, excess: Some(Box::new(excess)), ..PartVerdict::default() };
     let outcomes = [PartOutcome::Final(verdict), rejected_by_shard(2)];
-    assert_eq!(not_begun(&outcomes), BTreeSet::from([1, 4]));
+    assert_eq!(rejected_by_limits(&outcomes), BTreeSet::from([1, 4]));
     let (written, result) = conclude("w", Rejections::default(), &outcomes);
     let Err(WriteError::Rejected { text }) = result else { panic!("{result:?}") };
     assert!(text.starts_with("per-user series limit of 30 exceeded, "), "{text}");
