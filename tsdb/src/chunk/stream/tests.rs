@@ -71,6 +71,11 @@ proptest! {
         prop_assert_eq!(stream.heap_bytes(), stream.bytes());
         assert_holds(&stream, times, &values);
 
+        let mut adopting = FloatStream::from_samples(&times[..split], &values[..split]).unwrap();
+        adopting.adopt(restored(&times[..split], &values[..split]).unwrap());
+        times.iter().zip(&values).skip(split).for_each(|(t, value)| adopting.append(*t, *value));
+        assert_holds(&adopting, times, &values);
+
         let mut stream = restored(&times[..split], &values[..split]).unwrap();
         assert_holds(&stream, &times[..split], &values[..split]);
         times.iter().zip(&values).skip(split).for_each(|(t, value)| stream.append(*t, *value));
