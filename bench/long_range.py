@@ -15,6 +15,7 @@ import contextlib
 import hashlib
 import itertools
 import json
+import os
 import random
 import shutil
 import signal
@@ -25,8 +26,8 @@ from pathlib import Path
 from typing import Any
 
 from aged import DAY_S, call
-from cold import allocated_bytes, await_condition, progress
-from launcher import BenchmarkError, Server, prepared, run_main, running
+from cold import allocated_bytes, progress
+from launcher import BenchmarkError, Server, prepared, run_main, running, wait_for
 from sidebyside import HERE, select_servers
 
 INTERVAL_S = 30
@@ -35,6 +36,7 @@ STEP_S = 12 * 3600
 # The history ends this many days ago, so that all of it can become cold.
 AGE_DAYS = 2
 RESTART_DAYS = 7
+TIMEOUT_S = 1800
 IDLE_S = 15
 IDLE_CPU_SHARE = 0.02
 QUERIES = ("avg(avg_over_time(g[12h]))", "sum(rate(c[5m]))", "max(g)")
@@ -63,10 +65,19 @@ def restart(server: Server) -> None:
     server.start()
 
 
-def is_idle(server: Server) -> bool:
-    before = server.cpu_seconds()
-    time.sleep(IDLE_S)
-    return server.cpu_seconds() - before < IDLE_S * IDLE_CPU_SHARE
+def await_idle(server: Server) -> None:
+    """Waits until compaction has ended: the server creates no files and uses little CPU."""
+
+    def files() -> set[tuple[str, str]]:
+        return {(folder, name) for folder, _, names in os.walk(server.directory) for name in names}
+
+    def is_idle() -> bool:
+        cpu_before, files_before = server.cpu_seconds(), files()
+        time.sleep(IDLE_S)
+        return server.cpu_seconds() - cpu_before < IDLE_S * IDLE_CPU_SHARE and files() == files_before
+
+    if not wait_for(is_idle, TIMEOUT_S):
+        raise BenchmarkError(f"the server is still busy after {TIMEOUT_S} s")
 
 
 def query(server: Server, text: str, days: range) -> Any:
@@ -90,7 +101,7 @@ def load(name: str, server: Server, series: int, days: range) -> None:
             end = json.dumps(times, separators=(",", ":")).encode() + b"}\n"
             call(f"{server.spec['api']}/import", end.join(one[day % RESTART_DAYS] for one in prefixes) + end)
         restart(server)
-        await_condition("compaction has ended", lambda: is_idle(server))
+        await_idle(server)
         marker.touch()
     for metric in "gc":
         counts = query(server, f"sum(count_over_time({metric}[{STEP_S}s]))", days)["result"][0]["values"]
@@ -127,12 +138,13 @@ def measure_cold(name: str, local: Server, days: range) -> Iterator[tuple[str, s
             status = json.loads(call(server.spec["api"].removesuffix("/api/v1") + "/cluster/cold"))["data"]
             return any(one["id"] == "default" and one["coldDays"] == len(days) for one in status["workspaces"])
 
-        await_condition("all days are cold", is_cold)
+        if not wait_for(is_cold, TIMEOUT_S):
+            raise BenchmarkError(f"the days are not cold after {TIMEOUT_S} s")
         yield "cold store, MB", f"{allocated_bytes(server.directory / 'store') / 1e6:.1f}"
         for title, text in COLD_QUERIES.items():
             # This empties the cache.
             restart(server)
-            await_condition("the local days are released", lambda: is_idle(server))
+            await_idle(server)
             before = server.cpu_seconds()
             data = query(server, text, days)
             if data["result"] != expected[text]:
