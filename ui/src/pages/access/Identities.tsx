@@ -72,7 +72,11 @@ function Holders({ title, kind, holders, policies }: { title: string; kind: Kind
             ),
           },
           rows.some(({ groups }) => groups?.length) && { title: "Groups", cell: ({ groups }) => groups?.join(", ") },
-          may(CHANGE) && { title: "", isNumeric: true, cell: (row) => <Actions kind={kind} policies={policies} remove={() => run("delete", { name: row.name })} {...row} /> },
+          may(CHANGE) && {
+            title: "",
+            isNumeric: true,
+            cell: (row) => <Actions kind={kind} policies={policies} remove={() => run("delete", { name: row.name })} {...row} />,
+          },
         ]}
       />
     </Section>
