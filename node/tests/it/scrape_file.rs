@@ -151,7 +151,9 @@ fn is_reverted(port: u16, args: &[&str]) -> bool {
 fn ctl_fails_if_the_file_reverts_its_change() {
     let dir = tempfile::tempdir().unwrap();
     write(&dir, "a.rules", RULES);
-    let config = "{global: {evaluation_interval: 1m, external_labels: {site: eu}}, rule_files: [a.rules], otlp: {delta: store}}";
+    let config = "global: {evaluation_interval: 1m, external_labels: {site: eu}}
+rule_files: [a.rules]
+otlp: {promote_resource_attributes: [a]}";
     let node = Single::start(&[&flag(&write(&dir, "prometheus.yml", config))]);
     for (command, input, expected) in [
         ("rules delete a.rules", "", true),
@@ -163,8 +165,8 @@ fn ctl_fails_if_the_file_reverts_its_change() {
         ("rules settings --set FILE", "global: {external_labels: {site: us}}", true),
         ("rules settings --set FILE", "", true),
         ("rules settings --set FILE", "global: {evaluation_interval: 60s, rule_query_offset: 1s}", false),
-        ("otlp default --set FILE", "delta: reject", true),
-        ("otlp default --set FILE", "delta: store", false),
+        ("otlp default --set FILE", "promote_resource_attributes: [b]", true),
+        ("otlp default --set FILE", "promote_resource_attributes: [a]", false),
     ] {
         eventually("the file's rules are stored", || get(node.port, "/config/v1/rules/a.rules")?.1.contains("Answered").then_some(()));
         let file = write(&dir, "input.yml", input);

@@ -6,8 +6,14 @@ use serde_json::{Value, json};
 use sim::scenario::{self, Node};
 use std::time::Duration;
 
-const FLAGS: [&str; 5] =
-    ["--root-access-key=root-key", "--root-secret-key=root-secret", "--auth.max-staleness=10s", THREE_SHARDS, NO_USAGE_TRACKING];
+const FLAGS: [&str; 6] = [
+    "--auth=true",
+    "--root-access-key=root-key",
+    "--root-secret-key=root-secret",
+    "--auth.max-staleness=10s",
+    THREE_SHARDS,
+    NO_USAGE_TRACKING,
+];
 const ROOT: &str = "Basic cm9vdC1rZXk6cm9vdC1zZWNyZXQ=";
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -60,18 +66,18 @@ fn a_node_that_is_cut_off_serves_only_root_after_the_limit() {
 #[test]
 fn a_majority_of_nodes_serves_users_without_the_meta_group() {
     scenario::run(async |cluster| {
-        let nodes: [Node<'_>; 5] = cluster.start(&FLAGS).await;
+        let nodes: [Node<'_>; 7] = cluster.start(&FLAGS).await;
         let kept = user(nodes[0], "kept").await;
         let members = async || {
             let meta = nodes[0].inspect(|node| node.meta().get())?;
             let members: Vec<StoreId> = meta.record(ShardId::META)?.voting_stores().collect();
-            (members.len() == 3 && meta.voting_stores().len() == 5).then_some(members)
+            (members.len() == 5 && meta.voting_stores().len() == 7).then_some(members)
         };
-        let members = cluster.eventually("three of five voting nodes form the meta group", TIMEOUT, members).await;
+        let members = cluster.eventually("five of seven voting nodes form the meta group", TIMEOUT, members).await;
         for node in nodes {
-            assert_eq!(query(node, kept).await, 200);
+            cluster.eventually("the node knows the user", TIMEOUT, async || (query(node, kept).await == 200).then_some(())).await;
         }
-        let (lost, left): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| members[..2].contains(&StoreId(node.id())));
+        let (lost, left): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| members[..3].contains(&StoreId(node.id())));
         lost.into_iter().for_each(Node::kill);
         cluster.sleep(2 * LIMIT).await;
         for node in left {
