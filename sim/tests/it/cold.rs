@@ -13,6 +13,8 @@ pub(crate) async fn cooled(cluster: &Cluster) -> (Node<'_>, [i64; 3]) {
     let series = [Series::new("old", &[], &times.map(|time_ms| (time_ms, 1.0)))];
     cluster.eventually("the days are imported", TIMEOUT, async || (node.import(&series).await.status == 200).then_some(())).await;
     wait_cold_days(node, 3).await;
+    // Imported samples are read from the head until a checkpoint, which this forces.
+    call(node, "POST", "/api/v1/admin/tsdb/clean_tombstones", "").await.assert_status(204);
     (node, times)
 }
 
