@@ -2,7 +2,7 @@
 
 use crate::import::ImportRoom;
 use crate::known::KnownSeries;
-use crate::route::SeriesIds;
+use crate::route::{Merger, SeriesIds};
 use crate::self_metrics::Scrape;
 use crate::split::Splitters;
 use crate::write::OwnSample;
@@ -22,6 +22,7 @@ pub struct IngestHandle {
     writes: Lane,
     known: Arc<KnownSeries>,
     series_ids: SeriesIds,
+    merger: Merger,
     splitters: Arc<Splitters>,
     scrape: Mutex<Scrape>,
 }
@@ -37,6 +38,7 @@ impl IngestHandle {
             writes: Lane::for_writes(),
             known: Arc::new(KnownSeries::new(usize::try_from(shares.known_series).unwrap_or(usize::MAX))),
             series_ids: SeriesIds::default(),
+            merger: Merger::default(),
             splitters: Arc::default(),
             scrape: Mutex::default(),
             limits,
@@ -73,6 +75,10 @@ impl IngestHandle {
 
     pub(crate) fn series_ids(&self) -> &SeriesIds {
         &self.series_ids
+    }
+
+    pub(crate) fn merger(&self) -> &Merger {
+        &self.merger
     }
 
     /// Returns the metrics that this node collected last for the workspace `system`.

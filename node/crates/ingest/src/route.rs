@@ -1,10 +1,12 @@
 //! Sends each part of a write to the leader of its shard, and retries until it has a result or the deadline passes.
 
 mod ids;
+mod merge;
 mod outcome;
 mod remote;
 
 pub(crate) use ids::SeriesIds;
+pub(crate) use merge::Merger;
 pub use outcome::{PartOutcome, RouteError};
 pub use remote::serve;
 

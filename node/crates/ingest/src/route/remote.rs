@@ -34,7 +34,9 @@ pub(super) async fn write(
         (to_wire(part, rows), unnamed)
     };
     let (sent, unnamed): (Vec<_>, Vec<_>) = parts.iter().map(pack).unzip();
-    let replies = match call.send(sent).await {
+    // The RPC of another request has that request's deadline.
+    let merged = tokio::time::timeout_at(call.deadline, node.merger().send(store, sent, |parts| call.send(parts)));
+    let replies = match merged.await.unwrap_or(Err(Outcome::Unknown)) {
         Ok(replies) => replies,
         Err(outcome) => return parts.into_iter().map(|part| (part, outcome.clone())).collect(),
     };
