@@ -55,6 +55,8 @@ impl ApplyPool {
         let Some(jobs) = &self.jobs else { return Ok(job()) };
         let (sender, receiver) = oneshot::channel();
         let job: Job = Box::new(move || drop(sender.send(job())));
+        // The jobs of all groups that are ready then arrive together, and wake the threads once.
+        tokio::task::yield_now().await;
         jobs.send(job).map_err(|_| io::Error::other("the apply threads are gone"))?;
         receiver.await.map_err(|_| io::Error::other("apply panicked"))
     }

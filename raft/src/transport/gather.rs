@@ -52,6 +52,8 @@ pub(crate) fn batches(frames: mpsc::Receiver<Frame>) -> Boxed<Frames> {
             Some(held) => held,
             None => frames.recv().await?,
         };
+        // The other groups that are ready add their frames first.
+        tokio::task::yield_now().await;
         let (batch, held) = gather(first, &mut frames).await;
         Some((Frames { frames: batch }, (frames, held)))
     });
@@ -107,7 +109,6 @@ pub(crate) fn frames<E: Send>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::FutureExt;
 
     fn frame(stream: u64, patience_ms: u32) -> Frame {
         Frame { stream, patience_ms, ..Frame::default() }
@@ -115,6 +116,14 @@ mod tests {
 
     fn streams(message: &Frames) -> Vec<u64> {
         message.frames.iter().map(|frame| frame.stream).collect()
+    }
+
+    /// Returns the next message if it comes without a timer.
+    async fn at_once(messages: &mut Boxed<Frames>) -> Option<Vec<u64>> {
+        let began = Instant::now();
+        let message = tokio::time::timeout(Duration::from_millis(1), messages.next()).await.ok()??;
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        Some(streams(&message))
     }
 
     #[tokio::test(start_paused = true)]
@@ -140,9 +149,9 @@ mod tests {
         let mut messages = batches(receiver);
         sender.send(frame(1, 10)).await.unwrap();
         sender.send(frame(2, 0)).await.unwrap();
-        assert_eq!(messages.next().now_or_never().map(|message| streams(&message.unwrap())), Some(vec![1, 2]));
+        assert_eq!(at_once(&mut messages).await, Some(vec![1, 2]));
         sender.send(frame(3, 10)).await.unwrap();
-        assert!(messages.next().now_or_never().is_none(), "one that may wait does");
+        assert!(at_once(&mut messages).await.is_none(), "one that may wait does");
         // Whatever a peer asks for, nothing is held longer than agreed.
         sender.send(frame(4, u32::MAX)).await.unwrap();
         let held = tokio::time::timeout(Duration::from_secs(10), messages.next()).await.unwrap().unwrap();
@@ -157,7 +166,7 @@ mod tests {
         sender.send(closed(1)).await.unwrap();
         assert!(tokio::time::timeout(Duration::from_secs(60), messages.next()).await.is_err());
         sender.send(frame(2, 0)).await.unwrap();
-        assert_eq!(messages.next().now_or_never().map(|message| streams(&message.unwrap())), Some(vec![1, 2]));
+        assert_eq!(at_once(&mut messages).await, Some(vec![1, 2]));
         sender.send(frame(3, 10)).await.unwrap();
         sender.send(closed(2)).await.unwrap();
         let began = Instant::now();

@@ -144,9 +144,9 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let is_write = matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
     let pause = request.extensions().get::<Pause>().copied().filter(|_| is_write);
     if let (Some(Pause(pause)), Some(node)) = (pause, shared.node.get())
-        && let Some(delay) = shared.alignment.delay(pause, node.clock().now_ms())
+        && let Some(start) = shared.alignment.start(pause, node.clock().now_ms())
     {
-        tokio::time::sleep(delay).await;
+        tokio::time::sleep_until(start).await;
     }
     let mut response = match (shared.node.get(), shared.changes.and_then(|changes| missing_flag(changes, route, request.method()))) {
         (_, Some(flag)) => Refusal::Denied(format!("`flotilla prometheus` accepts this request only with {flag}")).into_response(),

@@ -15,20 +15,31 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// more than one on average.
 const SENDERS_MIN: usize = 12;
 
-/// The arrival times of the last writes that followed a pause.
+/// Decides when the writes of a node start.
 #[derive(Debug, Default)]
-pub(super) struct WriteAlignment(Mutex<VecDeque<Instant>>);
+pub(super) struct WriteAlignment(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The times of the last writes that followed a pause.
+    arrivals: VecDeque<Instant>,
+    /// The last start. It is computed once, because rounding would spread the writes over two ticks of the timer.
+    start: Option<Instant>,
+}
 
 impl WriteAlignment {
-    /// Returns how long to delay a write whose connection has had no request for `pause`.
-    pub(super) fn delay(&self, pause: Duration, now_ms: i64) -> Option<Duration> {
+    /// Returns when to start a write whose connection has had no request for `pause`, or `None` for now.
+    pub(super) fn start(&self, pause: Duration, now_ms: i64) -> Option<Instant> {
         if pause < PAUSE_MIN {
             return None;
         }
-        let (mut arrivals, now) = (self.0.lock(), Instant::now());
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        let State { arrivals, start } = &mut *state;
         arrivals.push_back(now);
         let oldest = if arrivals.len() > SENDERS_MIN { arrivals.pop_front()? } else { return None };
-        (now - oldest < PAUSE_MIN).then(|| Duration::from_millis(PERIOD_MS.abs_diff(now_ms.rem_euclid(PERIOD_MS))))
+        start.take_if(|start| *start <= now);
+        let delay = Duration::from_millis(PERIOD_MS.abs_diff(now_ms.rem_euclid(PERIOD_MS)));
+        (now - oldest < PAUSE_MIN).then(|| *start.get_or_insert(now + delay))
     }
 }
 
@@ -41,8 +52,8 @@ mod tests {
         let mut starts = Vec::new();
         for now_ms in (0..40).map(|write| write * gap_ms) {
             tokio::time::advance(Duration::from_millis(gap_ms)).await;
-            let delay = alignment.delay(Duration::from_millis(pause_ms), now_ms as i64);
-            starts.extend(delay.map(|delay| now_ms + delay.as_millis() as u64));
+            let start = alignment.start(Duration::from_millis(pause_ms), now_ms as i64);
+            starts.extend(start.map(|start| now_ms + (start - Instant::now()).as_millis() as u64));
         }
         starts.dedup();
         starts

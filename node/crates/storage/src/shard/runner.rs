@@ -200,7 +200,8 @@ impl Runner {
                 }
                 Some((entry, result)) = in_flight.next(), if !in_flight.is_empty() => self.complete(entry, result),
                 Some((entry, result)) = import.next(), if !import.is_empty() => self.complete(entry, result),
-                () = self.local.queue.arrived() => {}
+                // The other requests that are ready add their parts first.
+                () = self.local.queue.arrived() => tokio::task::yield_now().await,
                 () = self.local.imports.arrived() => {}
             }
         }
