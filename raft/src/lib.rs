@@ -21,7 +21,7 @@
 //! | [`barrier`] | read barriers of many queries in one request |
 //! | [`config`], [`error`], [`metrics`] | settings, failures, what is measured |
 //!
-//! Limits: an entry of 4 MiB, a frame of 1 MiB beside one such entry, a message of 8 MiB, 64 groups a node at the default times.
+//! Limits: an entry of 4 MiB, a frame of 1 MiB beside one such entry, a message of 8 MiB.
 //!
 //! When you change what [`log_store`] or `proto/raft.proto` encode, raise their version: other binaries read it.
 

@@ -140,7 +140,7 @@ cold:
   after: 7d
   # The size of the cache on each node's volume.
   cache: 1GiB
-  # Required for a cluster that was cloned from volume snapshots.
+  # Reads the store without changing it.
   readOnly: false
   # The remaining values work as those under backup.
   region: us-east-1

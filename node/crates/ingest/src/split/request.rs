@@ -72,7 +72,7 @@ pub struct Findings {
 /// A write request, ready for its shards.
 #[derive(Clone, Debug, Default)]
 pub struct SplitRequest {
-    /// One part for each (generation, shard) that gets a sample or metadata; several if they are large.
+    /// One part for each shard that gets a sample or metadata; several if they are large.
     pub parts: Vec<Part>,
     /// What was refused here; shards may refuse more.
     pub rejected: Rejections,
