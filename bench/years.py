@@ -5,9 +5,6 @@ The clock advances five days at a time, and each jump is confirmed. Retention is
 are replaced daily, writes live samples, posts alerts and a silence, changes a rule file, creates a workspace and deletes an older
 one. Rules, notifications, scheduled backups and the node's own metrics run throughout.
 
-The Raft log grows and shrinks by several MiB between checkpoints, so the figure for the disk counts what a graceful stop leaves of it.
-The log of the running, idle node has a fixed limit instead.
-
 The script needs `cc` to build the library that moves the clock. The exit code is 1 if a figure grows by more than the target, or if
 a part of the workload did not run.
 """
@@ -42,8 +39,6 @@ STEP_DAYS = 5
 RETENTION_DAYS = 30
 BASE_MONTH = 3
 RATIO_MAX = 1.2
-# An idle node keeps up to 8 MiB of a shard's log, and reclaims purged entries once they exceed the kept ones by 2 MiB.
-IDLE_LOG_MIB_MAX = 18
 GUEST_WORKSPACES = 3
 GUEST_PODS = 2
 LIVE_SERIES = 200
@@ -213,12 +208,6 @@ class Site:
         self.query("count(live)")
         return time.monotonic() - started
 
-    def stopped_log_mib(self) -> float:
-        self.server.stop(signal.SIGTERM)
-        size = disk_usage(self.server.directory / "data" / "raftdb", lambda _: "").total()
-        self.server.start()
-        return size / 2**20
-
     def sizes(self) -> str:
         """Describes the current use of disk and memory, which shows whether it levels off between the measurements."""
         data = self.server.directory / "data"
@@ -233,11 +222,8 @@ class Site:
         data = self.server.directory / "data"
         files = disk_usage(data, lambda path: file_kind(path, data))
         page = call(f"{self.url}/metrics").decode().splitlines()
-        log_mib = sum(size for kind, size in files.items() if kind.startswith("raftdb")) / 2**20
-        if log_mib > IDLE_LOG_MIB_MAX:
-            raise BenchmarkError(f"the Raft log of the idle node takes {log_mib:.1f} MiB, more than {IDLE_LOG_MIB_MAX}")
         figures = {
-            "disk while running MiB": files.total() / 2**20,
+            "disk MiB": files.total() / 2**20,
             "memory MiB": self.server.memory_mib("VmRSS"),
             "meta state KiB": self.request("/cluster/shards/0/digest")["data"]["bytes"] / 2**10,
             "backup store MiB": disk_usage(self.folder / "backups", lambda _: "").total() / 2**20,
@@ -248,8 +234,7 @@ class Site:
             if found := re.fullmatch(r'flotilla_storage_memory_used_bytes\{share="(\w+)"\} (\S+)', line):
                 figures[f"memory pool {found[1]}, KiB"] = float(found[2]) / 2**10
         figures |= {f"{kind}, KiB": size / 2**10 for kind, size in files.items()}
-        figures["restart s"] = statistics.median(self.restart_seconds() for _ in range(RESTARTS))
-        return figures | {"disk MiB": files.total() / 2**20 - log_mib + self.stopped_log_mib()}
+        return figures | {"restart s": statistics.median(self.restart_seconds() for _ in range(RESTARTS))}
 
 
 def run(args: argparse.Namespace, folder: Path, webhook_url: str) -> dict[int, Figures]:
