@@ -6,7 +6,7 @@
 use super::{Fault, Nemesis};
 use crate::check::Breach;
 use crate::client::{QueryAnswer, sum_metric};
-use crate::workloads::load::canary_step;
+use crate::workloads::load::probe_step;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -91,7 +91,7 @@ impl Nemesis {
         };
         let mut write = None;
         if all_full {
-            let step = canary_step(shared);
+            let step = probe_step(shared);
             shared.ledger.issue(lane, step..step + 1);
             let answer = shared.client.write_within(node, shared.workload.request(lane, step..step + 1), SEEN_MAX * 2).await;
             if (200..300).contains(&answer.code) {

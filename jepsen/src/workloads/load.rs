@@ -5,7 +5,7 @@ mod read;
 mod write;
 
 pub(crate) use errand::{Change, Errand, Shown, pause};
-pub use write::{RETRY_BUDGET, canary, canary_step};
+pub use write::{RETRY_BUDGET, canary, canary_step, probe_step};
 
 use crate::check::ledger::Ledger;
 use crate::check::workload::Workload;

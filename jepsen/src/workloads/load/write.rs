@@ -133,6 +133,16 @@ pub fn canary_step(shared: &Shared) -> u64 {
     shared.canary_next.fetch_update(Relaxed, Relaxed, after).map_or(clock_step, |next| next.max(clock_step))
 }
 
+/// As [`canary_step`], but repeats the last step while that is far ahead of the clock. Frequent probes would otherwise reach timestamps
+/// that nodes must reject. A repeated sample passes through the log like a new one.
+#[must_use]
+pub fn probe_step(shared: &Shared) -> u64 {
+    const AHEAD_MS_MAX: u64 = 120_000;
+    let step_max = (shared.history.now_us() / 1000 + AHEAD_MS_MAX) / shared.workload.step_ms as u64;
+    let next = shared.canary_next.load(Relaxed);
+    if next > step_max { next - 1 } else { canary_step(shared) }
+}
+
 /// Writes one request of the canary through one node until it is acknowledged; false if `give_up` came first.
 pub async fn canary(shared: &Shared, node: usize, give_up: impl Fn() -> bool) -> bool {
     let (lane, step) = (shared.workload.canary(), canary_step(shared));
