@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 const SMALL: &str = "--storage.memory=64MiB";
+const MANUAL_RESHARDS: [&str; 4] = [SMALL, "--cluster.scale-lead=4s", "--cluster.scale-samples=0", "--cluster.scale-series=0"];
 /// The `heads` pool of a node with [`SMALL`].
 const POOL_BYTES: f64 = 31_457_280.0;
 const MINUTE_MS: i64 = 60_000;
@@ -76,14 +77,14 @@ async fn limit_series(node: Node<'_>) {
     node.cluster.eventually("the limit has reached the shard", TIMEOUT, budget).await;
 }
 
-/// Reshards `default` to three shards, and waits until they have been in effect for 3 s.
-async fn reshard(node: Node<'_>) {
+/// Reshards `default` and waits until the new shards have been in effect for 3 s.
+async fn reshard(node: Node<'_>, shards: u32) {
     let cluster = node.cluster;
-    call(node, "POST", "/cluster/workspaces/default/scale?shards=3", "").await.assert_status(200);
+    call(node, "POST", &format!("/cluster/workspaces/default/scale?shards={shards}"), "").await.assert_status(200);
     let is_in_effect = async || {
         let workspace = list(node, "/cluster/workspaces").await.into_iter().find(|workspace| workspace["id"] == "default")?;
         let from_ms = workspace["generations"].as_array()?.last()?["from_ms"].as_i64()?;
-        (workspace["pending"].is_null() && workspace["shards"] == 3 && cluster.now_ms() > from_ms + 3000).then_some(())
+        (workspace["pending"].is_null() && workspace["shards"] == shards && cluster.now_ms() > from_ms + 3000).then_some(())
     };
     cluster.eventually("the new shards are in effect", TIMEOUT, is_in_effect).await;
 }
@@ -142,7 +143,7 @@ fn c9_across_a_reshard_at_max_series_active_series_continue_and_new_ones_stay_re
         limit_series(one).await;
         let is_finished = Cell::new(false);
         let operator = async {
-            reshard(one).await;
+            reshard(one, 3).await;
             cluster.sleep(Duration::from_secs(3)).await;
             is_finished.set(true);
         };
@@ -161,12 +162,25 @@ fn c9_across_a_reshard_at_max_series_active_series_continue_and_new_ones_stay_re
 }
 
 #[test]
+fn c9_series_continue_across_two_reshards_without_a_sample_between_them() {
+    scenario::run(async |cluster| {
+        let node = start_one(cluster, &MANUAL_RESHARDS).await;
+        let (accepted, _) = explode(node, "default", cluster.now_ms()).await;
+        reshard(node, 3).await;
+        // Reshards are at least eight times the lead apart.
+        cluster.sleep(Duration::from_secs(32)).await;
+        reshard(node, 2).await;
+        resend(node, accepted).await;
+    });
+}
+
+#[test]
 fn c9_the_series_of_a_workspace_at_its_fair_share_continue_across_a_reshard() {
     scenario::run(async |cluster| {
-        let node = start_one(cluster, &[SMALL, "--cluster.scale-lead=4s"]).await;
+        let node = start_one(cluster, &MANUAL_RESHARDS).await;
         let other = create_workspace(node).await;
         let (accepted, _) = explode(node, "default", cluster.now_ms()).await;
-        reshard(node).await;
+        reshard(node, 3).await;
         write(node, "default", &requests(20_000..20_000 + 10 * BATCH, cluster.now_ms())).await.assert_status(400);
         resend(node, accepted).await;
         write(node, &other, &healthy(0..500, cluster.now_ms())).await.assert_status(204);

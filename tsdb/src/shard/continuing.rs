@@ -8,7 +8,7 @@ use crate::state::shard_of;
 use model::hash::Identifier;
 use model::{ShardId, Timestamp};
 use roaring::RoaringBitmap;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The ordinals and identity hashes of rows, by a shard that may know their series.
 pub type RowsByShard = BTreeMap<ShardId, Vec<(u32, u128)>>;
@@ -19,7 +19,7 @@ fn latest_ms(head: &Head, fp128: u128) -> Option<Timestamp> {
 
 impl Shard {
     /// Returns the rows of a part of `generation` whose series are not active here, but may have a sample since `since_ms`: in their shard
-    /// of the previous generation, or in this one before an early eviction. Ignores malformed rows.
+    /// of an earlier generation, or in this one before an early eviction. Ignores malformed rows.
     #[must_use]
     pub fn possibly_continuing(&self, generation: u64, rows: &[u8], since_ms: Timestamp) -> RowsByShard {
         let generations = self.generations();
@@ -27,18 +27,19 @@ impl Shard {
         if self.told.evicted_before_ms() <= since_ms && generations.last().is_none_or(|newest| newest.from_ms <= since_ms) {
             return found;
         }
-        let mut pairs = generations.iter().zip(generations.iter().skip(1));
-        let previous = pairs.find(|(_, next)| next.generation == generation && next.from_ms > since_ms).map(|(previous, _)| previous);
+        // A series may have no sample in a short generation, so all that ended since then count.
+        let until = generations.iter().position(|known| known.generation == generation).unwrap_or(0);
+        let earlier: Vec<_> = generations.windows(2).take(until).filter(|pair| pair[1].from_ms > since_ms).map(|pair| &pair[0]).collect();
         // The entry with these rows may be the one that advances the cutoff.
-        let cutoff_ms = self.told.cutoff_ms().max(since_ms).max(previous.map_or(Timestamp::MIN, |previous| previous.from_ms));
+        let cutoff_ms = self.told.cutoff_ms().max(since_ms).max(earlier.last().map_or(Timestamp::MIN, |previous| previous.from_ms));
         let head = self.head.read();
         for row in Rows::new(rows).map_while(Result::ok).filter(|row| latest_ms(&head, row.fp128).is_none_or(|t| t < cutoff_ms)) {
             if row.labels.is_empty() && head.slot_of_fp(row.fp128).is_none() {
                 // The part will be sent again, with labels.
                 return RowsByShard::new();
             }
-            let other = previous.and_then(|previous| shard_of(previous, row.placement)).filter(|other| *other != self.id);
-            for shard in other.into_iter().chain([self.id]) {
+            let others = earlier.iter().filter_map(|generation| shard_of(generation, row.placement));
+            for shard in others.chain([self.id]).collect::<BTreeSet<_>>() {
                 found.entry(shard).or_default().push((row.ordinal, row.fp128));
             }
         }
