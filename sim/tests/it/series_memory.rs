@@ -20,11 +20,14 @@ fn healthy(numbers: Range<usize>, time_ms: i64) -> Vec<Series> {
     numbers.map(|n| Series::new("up", &[("instance", &n.to_string())], &[(time_ms, 1.0)])).collect()
 }
 
-/// Series with long labels, so that a few thousand fill the pool.
+/// Series with long labels, so that a few thousand fill the pool. They share no long value: each shard would keep its own copy, and the
+/// series would no longer fit after a reshard.
 fn requests(numbers: Range<usize>, time_ms: i64) -> Vec<Series> {
-    let zeros = "0".repeat(1994);
-    let long = |n: usize| format!("{zeros}{n:06}");
-    numbers.map(|n| Series::new("requests_total", &[("request_id", &long(n)), ("trace", &long(n / 2))], &[(time_ms, 1.0)])).collect()
+    let series = |n: usize| {
+        let (pair, id, trace) = ((n / 2).to_string(), format!("{n:02000}"), format!("{n:01000}"));
+        Series::new("requests_total", &[("pair", &pair), ("request_id", &id), ("trace", &trace)], &[(time_ms, 1.0)])
+    };
+    numbers.map(series).collect()
 }
 
 /// Writes new series until they are rejected. Returns how many were accepted, and the message.
@@ -185,6 +188,7 @@ fn c9_the_series_of_a_workspace_at_its_fair_share_continue_across_a_reshard() {
         resend(node, accepted).await;
         write(node, &other, &healthy(0..500, cluster.now_ms())).await.assert_status(204);
         cluster.eventually("each series counts once", TIMEOUT, async || (active_series(node).await == accepted).then_some(())).await;
+        wait_pool_ratio(node, 0.8..1.0).await;
     });
 }
 
