@@ -32,9 +32,8 @@ pub(crate) fn restart_with_options() -> std::io::Result<()> {
     Err(Command::new(&program).arg0(name).args(arguments).env(ALLOCATOR_VARIABLE, options).exec())
 }
 
-/// Starts jemalloc's background thread, which returns the memory of a burst to the system, and lets apply threads empty their pages.
+/// Starts jemalloc's background thread, which returns the memory of a burst to the system.
 pub(crate) fn return_freed_memory() {
-    raft::state_machine::set_apply_thread_setup(disable_thread_cache);
     let background = "background_thread\0".name().write(true);
     let of_new_arenas = "arenas.dirty_decay_ms\0".name().write(DECAY_MS);
     if let Err(error) = background.and(of_new_arenas) {
@@ -42,11 +41,4 @@ pub(crate) fn return_freed_memory() {
     }
     // The arena of the main thread exists already.
     let _ = "arena.0.dirty_decay_ms\0".name().write(DECAY_MS);
-}
-
-/// Open chunks grow through the size classes. A thread cache would refill each hole at once, so no page would ever become empty.
-fn disable_thread_cache() {
-    if let Err(error) = "thread.tcache.enabled\0".name().write(false) {
-        tracing::warn!(%error, "cannot turn off the allocator's cache of an apply thread");
-    }
 }

@@ -9,7 +9,6 @@ mod tests;
 
 pub(crate) use machine::{Halted, Machine, SnapshotData};
 pub(crate) use pool::ApplyPool;
-pub use pool::set_apply_thread_setup;
 
 use crate::error::StateMachineError;
 use bytes::Bytes;

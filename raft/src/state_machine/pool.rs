@@ -1,17 +1,9 @@
 //! The threads that apply: beside tokio's, so that heartbeats never wait for a slice of apply.
 
-use std::sync::OnceLock;
 use std::{fmt, io};
 use tokio::sync::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
-
-static SETUP: OnceLock<fn()> = OnceLock::new();
-
-/// Has every apply thread that this process starts from now on call `setup` first, to configure the allocator. Only the first call counts.
-pub fn set_apply_thread_setup(setup: fn()) {
-    SETUP.get_or_init(|| setup);
-}
 
 /// A fixed set of threads. Each group has at most one job in it, which bounds the queue. A job wakes one thread alone.
 #[derive(Clone)]
@@ -35,14 +27,8 @@ impl ApplyPool {
         let (jobs, queue) = flume::unbounded::<Job>();
         for number in 0..threads.max(1) {
             let queue = queue.clone();
-            let run = move || {
-                if let Some(setup) = SETUP.get() {
-                    setup();
-                }
-                queue.iter().for_each(|job| job());
-            };
             #[allow(clippy::disallowed_methods, reason = "a thread that blocks, and none in a simulation")]
-            std::thread::Builder::new().name(format!("raft-apply-{number}")).spawn(run)?;
+            std::thread::Builder::new().name(format!("raft-apply-{number}")).spawn(move || queue.iter().for_each(|job| job()))?;
         }
         Ok(Self { jobs: Some(jobs) })
     }
