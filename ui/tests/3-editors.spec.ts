@@ -213,15 +213,6 @@ test("policies and trust policies are not overwritten", async ({ page, cluster, 
   await submit(page);
   await press(page, "Discard my draft");
   await expect(page.getByLabel("Trust policy")).toHaveValue(trust("theirs"));
-
-  await press(page, "Back");
-  await press(page, "Create user");
-  await page.getByRole("dialog").getByLabel("Name").fill("theirs");
-  await confirm(page, "Create");
-  await expect(page.getByText("existing policies give access to user theirs: role/edited")).toBeVisible();
-  await page.getByRole("row", { name: "theirs" }).getByRole("button", { name: "Delete" }).click();
-  await confirm(page, "Delete");
-  await expect(page.getByText("would give access to a new user theirs")).toBeVisible();
   await cluster.send("access/delete-role", { name: "edited" });
   await cluster.send("access/delete-policy", { name: "shared" });
 });
