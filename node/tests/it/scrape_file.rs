@@ -176,17 +176,22 @@ otlp: {promote_resource_attributes: [a]}";
 }
 
 #[test]
-fn ctl_fails_to_delete_the_namespace_of_a_rule_object() {
+fn ctl_fails_to_change_the_namespace_of_a_rule_object() {
     // The API server never answers, so the node does not remove the namespace itself.
     let (dir, server) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let port = server.local_addr().unwrap().port();
     let kubernetes = json!({"api_server": format!("http://127.0.0.1:{port}"), "monitors": [{"workspace": "default"}]});
     let sources = json!({"sources": [{"name": "lab", "networks": ["127.0.0.1/32"], "ports": [port], "kubernetes": kubernetes}]});
     let node = Single::start(&[&format!("--scrape.sources-file={}", write(&dir, "sources.yml", &sources.to_string()).display())]);
+    let (same, other) = (write(&dir, "n.yml", RULES), write(&dir, "n.yaml", "groups: []"));
+    let hash = meta::content::ContentId::of(&base64::Engine::encode(&base64::prelude::BASE64_STANDARD, RULES)).sha256;
     for (owner, expected) in [("PrometheusRule", true), ("helm", false)] {
         assert_eq!(request(node.port, "PUT", "/config/v1/rules/n", RULES).unwrap().0, 202);
         let path = format!("/tags/{}", base::client::escape(namespaces(node.port)[0]["arn"].as_str().unwrap()));
-        assert_eq!(request(node.port, "POST", &path, &json!({"tags": {"flotilla:applied-by": owner}}).to_string()).unwrap().0, 200);
+        let tags = json!({"tags": {"flotilla:applied-by": owner, "flotilla:applied-sha256": hash}});
+        assert_eq!(request(node.port, "POST", &path, &tags.to_string()).unwrap().0, 200);
+        let loads = [&same, &other, &other, &same].map(|file| is_reverted(node.port, &["rules", "load", file.to_str().unwrap()]));
+        assert_eq!(loads, [false, expected, expected, false]);
         assert_eq!(is_reverted(node.port, &["rules", "delete", "n"]), expected);
     }
 }

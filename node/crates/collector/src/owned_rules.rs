@@ -18,6 +18,8 @@ use std::fmt::Display;
 
 /// Marks a rule namespace or a role that follows a file or an object, with the owner as its value.
 pub const OWNER_TAG: &str = "flotilla:applied-by";
+/// Has the hash of the rules that an object asks for. Only the leader of the workspace reads the objects, but any node takes edits.
+const HASH_TAG: &str = "flotilla:applied-sha256";
 
 /// Why a workspace was not changed.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +100,7 @@ impl Notes {
             self.is_reverted |= file::reverts_namespace(node, &workspace.id, name, data);
             format!("a rule file of the operator's {}", file::OWNER)
         } else if is_owned(stored, monitors::RULES_OWNER) && monitors::workspaces(node).contains(&workspace.id) {
-            self.is_reverted = true;
+            self.is_reverted |= data.is_none_or(|data| stored.tags.get(HASH_TAG) != Some(&ContentId::of(data).sha256));
             format!("a {} object", monitors::RULES_OWNER)
         } else {
             return;
@@ -111,8 +113,9 @@ impl Notes {
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Remove { stored: DefinitionVersion },
-    Create { data: String },
+    Create { data: String, hash: Option<String> },
     Replace { stored: DefinitionVersion, data: String },
+    Tag { hash: String },
     Foreign,
 }
 
@@ -123,13 +126,19 @@ fn plan<'a>(stored: &'a BTreeMap<String, Definition>, owner: &str, files: &'a BT
     let mut steps: Vec<_> = removed.map(|(name, known)| (name.as_str(), Step::Remove { stored: known.into() })).collect();
     for (name, bytes) in files.iter().filter(|(_, bytes)| !bytes.is_empty()) {
         let data = STANDARD.encode(bytes);
-        let step = match stored.get(name) {
-            None => Step::Create { data },
-            Some(known) if !is_owned(known, owner) => Step::Foreign,
-            Some(known) if has_content(known, &data) => continue,
-            Some(known) => Step::Replace { stored: known.into(), data },
-        };
-        steps.push((name.as_str(), step));
+        let hash = (owner == monitors::RULES_OWNER).then(|| ContentId::of(&data).sha256);
+        match stored.get(name) {
+            None => steps.push((name, Step::Create { data, hash })),
+            Some(known) if !is_owned(known, owner) => steps.push((name, Step::Foreign)),
+            Some(known) => {
+                if let Some(hash) = hash.filter(|hash| known.tags.get(HASH_TAG) != Some(hash)) {
+                    steps.push((name, Step::Tag { hash }));
+                }
+                if !has_content(known, &data) {
+                    steps.push((name, Step::Replace { stored: known.into(), data }));
+                }
+            }
+        }
     }
     steps
 }
@@ -146,7 +155,7 @@ fn has_content(namespace: &Definition, data: &str) -> bool {
 }
 
 async fn take(node: &CollectorHandle, workspace: &str, owner: &str, name: &str, step: Step) -> Result<(), ChangeError> {
-    if let Step::Create { data } | Step::Replace { data, .. } = &step {
+    if let Step::Create { data, .. } | Step::Replace { data, .. } = &step {
         check_name(name, node.meta().get().level)?;
         check_sources(&upload::check(node.rules(), workspace, name, data).await?)?;
     }
@@ -155,8 +164,12 @@ async fn take(node: &CollectorHandle, workspace: &str, owner: &str, name: &str, 
         Step::Foreign => return Err(ChangeError::Foreign { owner: owner.to_owned() }),
         Step::Remove { stored } => ("removed", swap(stored, None)),
         Step::Replace { stored, data } => ("replaced", swap(stored, Some(data))),
-        Step::Create { data } => {
-            let tags = [(OWNER_TAG.to_owned(), owner.to_owned())].into();
+        Step::Tag { hash } => {
+            ("tagged", ServiceCommand::Tag { namespace: Some(name.to_owned()), tags: [(HASH_TAG.to_owned(), hash)].into() })
+        }
+        Step::Create { data, hash } => {
+            let mut tags = BTreeMap::from([(OWNER_TAG.to_owned(), owner.to_owned())]);
+            tags.extend(hash.map(|hash| (HASH_TAG.to_owned(), hash)));
             ("created", ServiceCommand::PutDefinition { namespace: Some(name.to_owned()), data, is_new: true, tags })
         }
     };
@@ -242,11 +255,27 @@ mod tests {
         let expected = [
             ("emptied", Step::Remove { stored: VERSION }),
             ("gone", Step::Remove { stored: VERSION }),
-            ("added", Step::Create { data: STANDARD.encode("a") }),
+            ("added", Step::Create { data: STANDARD.encode("a"), hash: None }),
             ("changed", Step::Replace { stored: VERSION, data: STANDARD.encode("a") }),
             ("taken", Step::Foreign),
         ];
         assert_eq!(plan(&stored, "me", &files), expected);
+    }
+
+    #[test]
+    fn the_namespace_of_an_object_has_the_hash_of_its_rules() {
+        let (owner, data) = (monitors::RULES_OWNER, STANDARD.encode("a"));
+        let hash = ContentId::of(&data).sha256;
+        let mut edited = namespace(Some(owner), "edited");
+        edited.tags.insert(HASH_TAG.to_owned(), hash.clone());
+        let stored = [("edited".to_owned(), edited), ("untagged".to_owned(), namespace(Some(owner), "a"))].into();
+        let files = ["added", "edited", "untagged"].map(|name| (name.to_owned(), b"a".to_vec())).into();
+        let expected = [
+            ("added", Step::Create { data: data.clone(), hash: Some(hash.clone()) }),
+            ("edited", Step::Replace { stored: VERSION, data }),
+            ("untagged", Step::Tag { hash }),
+        ];
+        assert_eq!(plan(&stored, owner, &files), expected);
     }
 
     #[test]
