@@ -23,7 +23,7 @@ pub(crate) use function::RangeFunction;
 use model::Labels;
 use model::histogram::{CounterResetHint, FloatHistogram};
 use model::labels::quote;
-use model::sample::{STALE_NAN_BITS, is_stale};
+use model::sample::is_stale;
 use parameters::Parameters;
 use rate::Ends;
 use std::borrow::Cow;
@@ -320,8 +320,7 @@ impl Floats {
     /// The samples of a series, its floats without stale markers, and these histograms.
     pub(crate) fn without_stale_markers<'a>(&'a mut self, series: SeriesView<'a>, histograms: &'a [HistogramSample]) -> Samples<'a> {
         let SeriesView { timestamps, values, start_timestamps, places, .. } = series;
-        // Without an early end the search takes several values at a time.
-        if !values.iter().fold(false, |found, v| found | (v.to_bits() == STALE_NAN_BITS)) {
+        if !has_stale_marker(values) {
             return Samples { times: timestamps, values, starts: start_timestamps, places, histograms };
         }
         let kept = || (0..values.len()).filter(|i| !is_stale(values[*i]));
@@ -344,6 +343,17 @@ impl Floats {
         }
         Samples { times: &self.times, values: &self.values, starts: &self.starts, places: &self.places, histograms }
     }
+}
+
+fn has_stale_marker(values: &[f64]) -> bool {
+    // A marker is a NaN, and so is every sum that includes it. Baseline x86-64 adds floats faster than it compares 64-bit integers.
+    let (blocks, rest) = values.as_chunks::<16>();
+    let mut sums = [0.0; 16];
+    for block in blocks {
+        sums.iter_mut().zip(block).for_each(|(sum, value)| *sum += value);
+    }
+    let suspects = if sums.iter().sum::<f64>().is_nan() { values } else { rest };
+    suspects.iter().any(|value| is_stale(*value))
 }
 
 /// The histograms of a series that are no stale markers, with their start times or without.
