@@ -1,7 +1,7 @@
 //! Leaving no byte on disk of pages that were replaced.
 //!
-//! RocksDB hides what is deleted at once and lets its bytes lie until some compaction meets them. The meta group's pages are not encrypted
-//! and hold wrapped keys: one that is deleted must not be found in a file later.
+//! RocksDB hides what is deleted at once and lets its bytes lie until some compaction meets them. The meta group's pages hold wrapped keys,
+//! and a deleted key must not be found in a file later.
 
 use super::registry::NumberState;
 use super::{Db, Engine};

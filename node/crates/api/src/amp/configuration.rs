@@ -179,12 +179,12 @@ fn checked(body: UpdateBody) -> Result<ServiceCommand, ControlError> {
         return Err(ControlError::Validation { reason: "OTHER", message, field: None });
     }
     if days.is_some_and(|days| !(1..=RETENTION_DAYS_MAX).contains(&days)) {
-        return Err(ControlError::field("retentionPeriodInDays", "1 to 36500"));
+        return Err(ControlError::field("retentionPeriodInDays", "must be from 1 to 36500"));
     }
     if window.is_some_and(|seconds| !(0..=DAY_MS / 1000).contains(&seconds)) {
-        return Err(ControlError::field("outOfOrderTimeWindowInSeconds", "0 to 86400"));
+        return Err(ControlError::field("outOfOrderTimeWindowInSeconds", "must be from 0 to 86400"));
     }
-    let refuse_offset = |_| ControlError::field("ruleQueryOffsetInSeconds", "0 to 4294967295");
+    let refuse_offset = |_| ControlError::field("ruleQueryOffsetInSeconds", "must be from 0 to 4294967295");
     let rule_query_offset_s = offset.map(u32::try_from).transpose().map_err(refuse_offset)?;
     let label_set_limits: Option<Vec<LabelSetLimit>> =
         body.limits_per_label_set.map(|sets| sets.into_iter().map(label_set).collect()).transpose()?;

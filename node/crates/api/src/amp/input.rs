@@ -89,7 +89,7 @@ impl Input {
     pub(super) fn page(&self) -> Result<usize, ControlError> {
         let Some(text) = self.param("maxResults") else { return Ok(PAGE_DEFAULT) };
         let page = text.parse().ok().filter(|n| (1..=PAGE_MAX).contains(n));
-        page.ok_or_else(|| ControlError::field("maxResults", "1 to 1000"))
+        page.ok_or_else(|| ControlError::field("maxResults", "must be from 1 to 1000"))
     }
 }
 
@@ -175,7 +175,7 @@ fn verb(command: &ServiceCommand) -> &'static str {
 
 pub(super) fn check_token(token: Option<&str>) -> Result<(), ControlError> {
     let is_valid = |token: &str| (1..=64).contains(&token.len()) && token.bytes().all(|b| b.is_ascii_graphic());
-    if token.is_none_or(is_valid) { Ok(()) } else { Err(ControlError::field("clientToken", "1 to 64 printable characters")) }
+    if token.is_none_or(is_valid) { Ok(()) } else { Err(ControlError::field("clientToken", "must have 1 to 64 printable characters")) }
 }
 
 /// An alias as it is kept; empty is none.

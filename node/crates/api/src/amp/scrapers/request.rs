@@ -101,7 +101,10 @@ impl Body {
         if self.alias.as_ref().is_none_or(is_valid) {
             return Ok(self.alias.clone());
         }
-        Err(ControlError::field("alias", "1 to 100 letters, digits, dashes, dots and underscores, beginning with a letter or digit"))
+        Err(ControlError::field(
+            "alias",
+            "must have 1 to 100 letters, digits, dashes, dots and underscores, beginning with a letter or digit",
+        ))
     }
 
     pub(super) fn configuration(&self) -> Result<Option<Vec<u8>>, ControlError> {
