@@ -87,6 +87,17 @@ async fn a_hibernating_cluster_without_two_of_three_nodes_is_down_and_shows_no_l
 }
 
 #[tokio::test]
+async fn no_node_is_safe_to_stop_right_after_another_has_failed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (up, node) = start(3, &dir, &["--cluster.initial-shards=1"]);
+    assert!(node.ctl("wait redundant --timeout=1ms").contains("full redundancy"));
+    kill_process(up.node_pid(3), Signal::STOP).unwrap();
+    let outcome = ctl_text(node.0.url(), &[AS_ROOT, "wait", "safe-to-stop", "--timeout=1ms"]);
+    kill_process(up.node_pid(3), Signal::CONT).unwrap();
+    assert!(outcome.is_err(), "{outcome:?}");
+}
+
+#[tokio::test]
 async fn a_failing_receiver_degrades_the_cluster_but_neither_shows_to_others_nor_delays_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (_up, node) = start(1, &dir, &[]);

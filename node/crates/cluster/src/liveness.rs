@@ -112,6 +112,14 @@ impl ClusterHandle {
         self.is_silent_for(StoreId(store), SILENT_AFTER)
     }
 
+    /// Returns the longest time since the last answer of a store that does not count as [silent](Self::is_silent) yet.
+    #[must_use]
+    pub fn longest_silence(&self) -> Duration {
+        let now = self.clock().monotonic();
+        let silences = self.others().into_keys().filter_map(|store| Some(now.saturating_sub(self.liveness().last_seen(store)?)));
+        silences.filter(|silence| *silence <= SILENT_AFTER).max().unwrap_or_default()
+    }
+
     /// Waits for the answer of a store, which may be this one. Returns `None` if the store stops answering pings, or is
     /// [to be avoided](Self::should_avoid) and slow to answer. Such a store keeps its connections open, so no error would end the wait.
     pub async fn while_heard<T>(&self, store: StoreId, answer: impl Future<Output = T>) -> Option<T> {

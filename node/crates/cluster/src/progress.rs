@@ -116,7 +116,9 @@ impl ClusterHandle {
             Cause::Commit => format!("a group that it leads has committed nothing for {seconds:.1} s"),
             Cause::Network(peer) => {
                 let name = self.meta().get().stores.get(&peer.0).map_or_else(|| peer.to_string(), |record| record.report.name.clone());
-                if impairment.is_standstill() {
+                if self.is_silent_for(peer, DOWN_AFTER) {
+                    format!("it cannot reach node {name}, which is down or cut off")
+                } else if impairment.is_standstill() {
                     format!("its link to node {name} is down in at least one direction, or drops large packets")
                 } else {
                     format!("its link to node {name} loses packets, or has round trips of {seconds:.2} s")

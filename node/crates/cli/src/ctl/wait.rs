@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 /// A node that is known not to have served for this long is safe to stop. It exceeds the duration of an election.
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node of version 0.2.0 or earlier may count a dead node as available.
+const UNREPORTED_SILENCE: Duration = Duration::from_secs(5);
 
 /// Arguments of `flotilla ctl wait`.
 #[derive(Debug, Args)]
@@ -52,8 +54,9 @@ enum Seen {
 pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlError> {
     let caller = Caller::new(args)?;
     let (began, mut progress) = (Instant::now(), Progress::default());
-    let mut not_serving_since = None;
+    let (mut not_serving_since, mut met_since) = (None, None);
     loop {
+        let asked = Instant::now();
         let response = caller.client.ask(Method::GET, &format!("{}/cluster/status", caller.url), &[], &caller.credentials).await;
         let seen = interpret(response)?;
         not_serving_since = matches!(seen, Seen::NotServing(_)).then(|| not_serving_since.unwrap_or_else(Instant::now));
@@ -63,10 +66,19 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
         let obstacle = match seen {
             Seen::Serving(status) => match missing_redundancy(&status, wait.condition) {
                 Some(obstacle) => obstacle,
-                None => return Ok(message(&status, wait.condition).into()),
+                None => {
+                    // A node that has just died still counts as available, so each must answer once more. This takes at most 5 s.
+                    let silence = status.longest_silence_ms.map_or(UNREPORTED_SILENCE, Duration::from_millis);
+                    if silence <= asked - *met_since.get_or_insert(asked) {
+                        return Ok(message(&status, wait.condition).into());
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
             },
             Seen::NotServing(obstacle) | Seen::Unknown(obstacle) => obstacle,
         };
+        met_since = None;
         if began.elapsed() >= wait.timeout {
             return Err(CtlError::WaitTimeout { obstacle });
         }

@@ -58,6 +58,8 @@ impl Heard {
 }
 
 pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
+    // Read first, so that a node that becomes silent meanwhile counts either here or in the overview.
+    let longest_silence_ms = u64::try_from(node.longest_silence().as_millis()).ok();
     let overview = Overview::of(node, meta);
     let unavailable = overview.unavailable(meta).map(|(record, replica, cause)| UnavailableReplica {
         shard: record.shard,
@@ -82,6 +84,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
         meta_leader: leader,
         nodes: meta.stores.len(),
         silent_nodes: seen.unreachable.into_iter().collect(),
+        longest_silence_ms,
         workspaces: meta.workspaces.len(),
         nodes_with_old_keys: meta.stores.keys().copied().filter(|store| meta.may_hold_old_keys(*store)).collect(),
         shards: meta.shards.values().filter(|record| !record.is_control_group()).count(),

@@ -27,6 +27,9 @@ pub struct Status {
     pub nodes: usize,
     /// The unreachable nodes.
     pub silent_nodes: Vec<u64>,
+    /// All other nodes have answered within this time.
+    #[serde(default)]
+    pub longest_silence_ms: Option<u64>,
     /// The number of workspaces.
     pub workspaces: usize,
     /// The nodes that may still store a replaced wrapping of a key.
