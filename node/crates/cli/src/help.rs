@@ -32,6 +32,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Queries", "query"),
     ("Rules", "rules"),
     ("Scraping", "scrape"),
+    ("Dashboards", "dashboards"),
     ("Outbound connections", "egress emergency"),
     ("Compatibility", "compat"),
     ("Logs and metrics", "log self_metrics"),
@@ -161,6 +162,7 @@ mod tests {
 
     #[test]
     fn long_help_has_every_setting_and_heading() {
+        assert!(settings::SETTINGS.iter().all(|setting| heading(HEADINGS, setting.section()).is_some()));
         for text in [help("flotilla serve --help"), help("flotilla up --help")] {
             assert!(settings::SETTINGS.iter().all(|setting| text.contains(&format!("  --{}", setting.flag))), "{text}");
             assert!(HEADINGS.iter().all(|(heading, _)| text.contains(&format!("\n{heading}:\n"))), "{text}");
