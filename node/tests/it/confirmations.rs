@@ -80,6 +80,8 @@ async fn a_person_sees_the_loss_and_decides_and_a_script_is_not_asked() {
     assert_declined(url, &["apply", &second], &["older than 3 days", "from 150 days", "the rule namespace main"]);
     assert_declined(url, &["rules", "delete", "main"], &["g: 1 rule(s)"]);
     assert_declined(url, &["alertmanager", "delete"], &["notify nobody"]);
+    assert_declined(url, &["forward", "delete"], &["backlog"]);
+    assert_declined(url, &["forward", "seek", "d", "now"], &["will not be sent"]);
     let drop_all = file("drop.yml", "[{source_labels: [job], regex: '.*', action: drop}]");
     assert_declined(url, &["ingest-rules", "default", "--set", &drop_all], &["dropped, for example"]);
     let plan = file("plan.yml", "{workspace: default, drop: [{metrics: [m]}]}");

@@ -130,8 +130,9 @@ async fn a_restored_destination_is_paused_and_opens_with_the_new_key() {
     owner.succeed(Method::PUT, PATH, config("d", &url)).await;
     owner.store(0, vec![series(&[("__name__", "m")], &[(now_ms(), 1.0)])]).await;
     backup_job(owner.url(), "create");
-    backup_job(owner.url(), "restore --workspace default --as copy");
+    let job = backup_job(owner.url(), "restore --workspace default --as copy");
     let id = owner.succeed(Method::GET, "/workspaces?alias=copy", "").await.json()["workspaces"][0]["workspaceId"].take();
+    assert_eq!(job["pausedForwarding"], json!([id]));
     let path = PATH.replace("default", id.as_str().unwrap());
     assert!(owner.succeed(Method::GET, &path, "").await.text().contains(&url));
     let restored = owner.data(&format!("{path}/status")).await["destinations"][0].take();

@@ -197,7 +197,9 @@ fn shown(meta: &MetaState, job: &Job) -> answers::Job {
         Task::Restore(restore) => ("restore", Some(&restore.backup)),
     };
     let paused = job.workspaces.iter().filter(|id| meta.workspaces.get(*id).is_some_and(|one| one.service.are_rules_paused));
-    let scrapers = job.workspaces.iter().filter_map(|id| meta.workspaces.get(id)).flat_map(|one| &one.service.scrapers);
+    let restored = job.workspaces.iter().filter_map(|id| meta.workspaces.get(id));
+    let paused_forwarding = restored.clone().filter(|one| one.service.forwarding.destinations.values().any(|one| one.is_paused));
+    let scrapers = restored.flat_map(|one| &one.service.scrapers);
     let paused_scrapers = scrapers.filter(|(_, scraper)| scraper.is_paused).map(|(id, _)| id);
     let is_uploading = kind == "create" && job.state == JobState::Running;
     let shards = is_uploading
@@ -223,6 +225,7 @@ fn shown(meta: &MetaState, job: &Job) -> answers::Job {
         credentials: restore_api::credentials(meta, job),
         paused_rules: paused.cloned().collect(),
         paused_scrapers: paused_scrapers.cloned().collect(),
+        paused_forwarding: paused_forwarding.map(|one| one.id.clone()).collect(),
     }
 }
 

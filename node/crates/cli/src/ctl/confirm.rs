@@ -3,7 +3,7 @@
 use super::alertmanager::{AlertmanagerArgs, AlertmanagerCommand};
 use super::rules::{RulesArgs, RulesCommand};
 use super::versioned::Tag;
-use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, ingest_rules, recover, retention, rules};
+use super::{Caller, CtlError, RecoverData, apply, backup, cold, cost, forward, ingest_rules, recover, retention, rules};
 use crate::args::{CtlArgs, CtlCommand};
 use api::http::answers::cluster::{Node, NodeState};
 use api::http::answers::status::Status;
@@ -66,6 +66,7 @@ fn loss(args: &CtlArgs, recover_data: RecoverData) -> Result<Option<String>, Ctl
             CtlCommand::Apply(command) => apply::loss(args, command).await,
             CtlCommand::Backup(command) => backup::loss(&Caller::new(args)?, command).await,
             CtlCommand::Cold(command) => cold::loss(&Caller::new(args)?, command).await,
+            CtlCommand::Forward(command) => Ok(forward::loss(command)),
             CtlCommand::ConfirmTime => Ok(jump_loss(&Caller::new(args)?.get("cluster/status").await?)),
             CtlCommand::ConfirmOriginal => Ok(Some(super::clone::CONFIRMATION_LOSS.to_owned())),
             CtlCommand::Clone { command } => Ok(command.loss()),

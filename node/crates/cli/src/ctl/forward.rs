@@ -57,6 +57,15 @@ enum Command {
     },
 }
 
+/// Describes what the command would destroy.
+pub(super) fn loss(ForwardArgs { workspace, command }: &ForwardArgs) -> Option<String> {
+    match command {
+        Command::Delete => Some(format!("The destinations of workspace {workspace} will be deleted. They will not get their backlog.")),
+        Command::Seek { name, time } => Some(format!("Samples from before {time} that {name} has not got yet will not be sent.")),
+        _ => None,
+    }
+}
+
 pub(super) async fn run(args: &CtlArgs, ForwardArgs { workspace, command }: &ForwardArgs) -> Result<String, CtlError> {
     let (caller, path) = (Caller::new(args)?, format!("workspaces/{}/forwarding", escape(workspace)));
     let post = async |name: &str, verb: &str, query: &[(&str, String)]| {

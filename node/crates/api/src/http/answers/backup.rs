@@ -56,6 +56,9 @@ pub struct Job {
     /// The restored scrapers that are paused.
     #[serde(default)]
     pub paused_scrapers: Vec<String>,
+    /// The restored workspaces that have paused remote write destinations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paused_forwarding: Vec<String>,
 }
 
 /// A way to get access that a restore has brought back.
