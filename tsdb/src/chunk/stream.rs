@@ -169,15 +169,9 @@ impl FloatStream {
     }
 
     /// Takes over the result of [`FloatStream::in_columns`], unless samples have been appended since.
-    pub(crate) fn adopt(&mut self, mut other: Self) {
+    pub(crate) fn adopt(&mut self, other: Self) {
         let identity = |stream: &Self| (stream.len, stream.span_ms, stream.last_ms, stream.last_bits);
         if identity(self) == identity(&other) {
-            // A smaller block would soon grow again, and every move leaves a hole in the allocator's pages.
-            if let Some((front, rest)) = self.bytes.split_at_mut_checked(other.bytes.len()) {
-                front.copy_from_slice(&other.bytes);
-                rest.fill(0);
-                other.bytes = std::mem::take(&mut self.bytes);
-            }
             *self = Self { is_previous_live: self.is_previous_live, ..other };
         }
     }
