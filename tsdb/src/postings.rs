@@ -5,13 +5,11 @@
 mod cardinality;
 mod pairs;
 mod posting;
-mod restore;
 mod select;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use pairs::Pairs;
-pub(crate) use restore::PendingPostings;
 
 use crate::head::CowVec;
 use posting::Posting;
@@ -48,6 +46,16 @@ impl Index {
         }
         self.all.insert(sid);
         pairs
+    }
+
+    /// Adds a series under pairs that [`Index::restore_pair`] made known.
+    pub(crate) fn restore_series(&mut self, sid: u32, pairs: Pairs<'_>) {
+        for pair in pairs.iter() {
+            if let Some(posting) = self.postings.get_mut(pair as usize) {
+                posting.insert(sid);
+            }
+        }
+        self.all.insert(sid);
     }
 
     /// Gives a pair the number it had in a checkpoint.

@@ -10,7 +10,7 @@ use crate::error::{StoreError, Unreadable};
 use crate::head::Head;
 use crate::keys::Family;
 use crate::metadata::Families;
-use crate::postings::{Index, PendingPostings};
+use crate::postings::Index;
 use crate::record::Content;
 use crate::select::Source;
 use crate::state::{BatchRing, Cold, DayVersion, Elections, Exemplars, ImportElections, Meter, Replicated, Restored, Tombstone, read_page};
@@ -23,13 +23,12 @@ use std::sync::Arc;
 /// Reads the state that the last checkpoint holds; the empty state if there is none.
 pub(super) fn restore(store: &ShardStore) -> Result<(Replicated, Head, Index), StoreError> {
     std::thread::scope(|scope| {
-        let (replicated, head, index, postings) = Default::default();
-        let mut state = State { replicated, head, index, postings, labels: None, decoders: Decoders::new(scope) };
+        let (replicated, head, index) = Default::default();
+        let mut state = State { replicated, head, index, labels: None, decoders: Decoders::new(scope) };
         store.view().pages(|page| {
             read_page(page, &mut state).and_then(|()| state.insert_decoded(Decoders::is_full)).map_err(corrupt(Family::Head, &[]))
         })?;
         state.insert_decoded(|_| true).map_err(corrupt(Family::Head, &[]))?;
-        state.postings.finish(&mut state.index);
         state.head.list_hashes();
         let forgotten = &*state.replicated.forgotten & state.index.all();
         remove_from_head(&mut state.head, &mut state.index, forgotten.iter());
@@ -41,7 +40,6 @@ struct State<'scope, 'env> {
     replicated: Replicated,
     head: Head,
     index: Index,
-    postings: PendingPostings,
     /// Set at the first page of series.
     labels: Option<Arc<LabelSource>>,
     decoders: Decoders<'scope, 'env>,
@@ -54,7 +52,7 @@ impl<'scope, 'env> State<'scope, 'env> {
             && let Some(page) = self.decoders.take()?
         {
             page.for_each(|series, line| {
-                self.postings.add(&mut self.index, series.sid, series.pairs);
+                self.index.restore_series(series.sid, series.pairs);
                 self.head.restore(series, line);
             });
         }
