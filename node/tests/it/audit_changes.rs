@@ -1,6 +1,6 @@
 //! The audit records of changes: what they name, and that they outlive clients, nodes and the meta group's leader.
 
-use crate::support::{ROOT, Up, Who, World, audit, eventually, eventually_async, now_ms};
+use crate::support::{ROOT, Up, Who, World, audit, eventually, eventually_async, now_ms, suspend};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use reqwest::{Method, StatusCode};
@@ -112,7 +112,7 @@ async fn a_change_runs_without_a_meta_leader_and_its_record_outlives_the_process
     let mut up = Up::with_auth(3, &dir, &[]);
     let world = World::new(&up);
     let others = [up.node_pid(2), up.node_pid(3)];
-    others.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
+    others.iter().for_each(|pid| suspend(*pid));
     let answer = world.ask(&Who::Root, Method::POST, "/admin/queries/7/cancel").await;
     let journal = up.data.join("node-1/audit-journal");
     let files = || std::fs::read_dir(&journal).map_or(0, Iterator::count);

@@ -1,6 +1,6 @@
 //! A cluster as its clients see it: remote write in, PromQL out, through every node.
 
-use crate::support::{Caller, Shared, Up, eventually, eventually_async, now_ms, series};
+use crate::support::{Caller, Shared, Up, eventually, eventually_async, now_ms, series, suspend};
 use proto::prometheus::TimeSeries;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
@@ -211,7 +211,7 @@ async fn c12_a_node_that_cannot_catch_up_on_its_full_disk_is_ready_and_lets_othe
     let dir = tempfile::tempdir().unwrap();
     let mut up = Up::ready(3, &dir, &[]);
     let (t, behind) = (now_ms(), up.node_pid(2));
-    kill_process(behind, Signal::STOP).unwrap();
+    suspend(behind);
     let written = Caller::new(&up).write(0, "/api/v1/write", vec![series(&[("__name__", "kept")], &[(t, 1.0)])]).await;
     assert_eq!(written.0, StatusCode::NO_CONTENT);
     // The others purge their logs as they stop, and a full disk takes no copy of a shard.

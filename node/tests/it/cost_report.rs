@@ -1,6 +1,6 @@
 //! The cost report over HTTP: its figures, its recommendations, and who may read it.
 
-use crate::support::{Caller, DAY_MS, Up, World, caller_as, ctl, eventually, eventually_async, now_ms, scale, send, series};
+use crate::support::{Caller, DAY_MS, Up, World, caller_as, ctl, eventually, eventually_async, now_ms, scale, send, series, suspend};
 use cost::{MetricCost, MetricState, Remedy, Report};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
@@ -111,14 +111,13 @@ async fn a_shard_without_a_majority_fails_the_report() {
     assert_eq!(report(&caller, 0, &[]).await.series_total, 100);
     let pair = eventually("two nodes that only shards depend on", || majority_of_a_shard(&caller.urls[0]));
     let asked = (0..5u16).find(|index| !pair.contains(&(index + 1))).unwrap();
-    let signal = |signal| pair.iter().for_each(|number| kill_process(up.node_pid(*number), signal).unwrap());
-    signal(Signal::STOP);
+    pair.iter().for_each(|number| suspend(up.node_pid(*number)));
     let mut answers = Vec::new();
     let names_shard = |(_, body): &(StatusCode, Value)| body["error"].as_str().is_some_and(|error| error.starts_with("shard "));
     while answers.len() < 10 && !answers.iter().any(names_shard) {
         answers.push(caller.get(asked.into(), COST, &[]).await);
     }
-    signal(Signal::CONT);
+    pair.iter().for_each(|number| kill_process(up.node_pid(*number), Signal::CONT).unwrap());
     assert!(answers.iter().all(|(status, _)| *status == StatusCode::SERVICE_UNAVAILABLE) && answers.iter().any(names_shard), "{answers:?}");
     assert_eq!(report(&caller, asked.into(), &[]).await.series_total, 100);
 }

@@ -1,6 +1,8 @@
 //! Definitions and deltas on a node that has no replica of the meta group.
 
-use crate::support::{Caller, Joined, Up, caller, ctl, eventually, eventually_async, free_ports, id_of, is_alive, send, wait_level};
+use crate::support::{
+    Caller, Joined, Up, caller, ctl, eventually, eventually_async, free_ports, id_of, is_alive, send, suspend, wait_level,
+};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::peers::{Peers, header, request};
@@ -96,7 +98,7 @@ async fn a_node_outside_the_meta_group_follows_by_deltas_and_keeps_the_definitio
     for file in [unread.as_str(), ALERTMANAGER] {
         eventually_async("the content is pinned", || async { has_content(port + 1, file).await.then_some(()) }).await;
     }
-    kill_process(up.pid(), Signal::STOP).unwrap();
+    suspend(up.pid());
     for pid in up.node_pids() {
         kill_process(pid, Signal::KILL).unwrap();
         eventually("the node has ended", || (!is_alive(pid)).then_some(()));

@@ -1,6 +1,6 @@
 //! Queries that the nodes of a cluster compute together.
 
-use crate::support::{Caller, Up, now_ms, series};
+use crate::support::{Caller, Up, now_ms, series, suspend};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ async fn every_node_answers_alike_and_a_lost_majority_is_told() {
 
     // Two of three nodes stand still: no shard has a majority that could confirm a read.
     for pid in &up.node_pids()[1..] {
-        kill_process(*pid, Signal::STOP).unwrap();
+        suspend(*pid);
     }
     let time = (t / 1000).to_string();
     let ask = |query: &'static str, partial: &'static str| {

@@ -1,6 +1,6 @@
 //! Scraping on several nodes: owners, handovers, pauses and stale markers.
 
-use crate::support::{Caller, Up, eventually_async, http, now_ms, value_of};
+use crate::support::{Caller, Up, eventually_async, http, now_ms, suspend, value_of};
 use axum::extract::Path;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
@@ -126,7 +126,7 @@ async fn a_stop_costs_no_slot_and_a_pause_or_death_at_most_one_and_none_writes_a
 
     // The timeouts of the running scrapes fire when the process continues.
     let (since_ms, paused) = (cluster.until_scraped(TARGETS).await, cluster.up.node_pid(3));
-    kill_process(paused, Signal::STOP).unwrap();
+    suspend(paused);
     sleep(Duration::from_secs(13)).await;
     kill_process(paused, Signal::CONT).unwrap();
     cluster.until_spread().await;

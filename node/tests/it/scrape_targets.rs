@@ -1,7 +1,7 @@
 //! The targets API and `ctl targets`.
 
 use crate::support::peers::Prometheus;
-use crate::support::{AUTH, Caller, Up, Who, World, caller, caller_as, ctl, ctl_command, eventually_async, http};
+use crate::support::{AUTH, Caller, Up, Who, World, caller, caller_as, ctl, ctl_command, eventually_async, http, suspend};
 use reqwest::{Method, StatusCode};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -195,7 +195,7 @@ async fn the_targets_of_a_silent_node_are_unknown_or_have_a_new_owner() {
     let silent = "node-3";
     eventually_async("the node owns targets", || async { scraped(&caller, 30).await.to_string().contains(silent).then_some(()) }).await;
     let pid = scraping.up.node_pid(3);
-    kill_process(pid, Signal::STOP).unwrap();
+    suspend(pid);
     // The other threads run on until the main thread has taken the signal.
     let is_stopped = || std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap().contains(") T ");
     eventually_async("the node is stopped", || async { is_stopped().then_some(()) }).await;

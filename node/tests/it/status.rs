@@ -1,6 +1,6 @@
 //! The verdict of the status, as `ctl`, the HTTP API and the users of one workspace see it. Access control is on.
 
-use crate::support::{AS_ROOT, Caller, Up, ctl_text, eventually, eventually_async, send};
+use crate::support::{AS_ROOT, Caller, Up, ctl_text, eventually, eventually_async, send, suspend};
 use alerting::alertmanager::definition::wrap;
 use reqwest::Method;
 use rustix::process::{Signal, kill_process};
@@ -65,8 +65,7 @@ async fn a_hibernating_cluster_without_two_of_three_nodes_is_down_and_shows_no_l
     assert_eq!(node.wait("healthy", &[]).await["redundancy"], "full");
     assert!(node.ctl("wait redundant").contains("full redundancy"));
 
-    let signal = |signal| [2, 3].into_iter().for_each(|number| kill_process(up.node_pid(number), signal).unwrap());
-    signal(Signal::STOP);
+    (2..=3).for_each(|number| suspend(up.node_pid(number)));
     let status = node.wait("down", &["no_quorum", "node_unreachable"]).await;
     assert_eq!((&status["metaLeader"], &status["redundancy"]), (&Value::Null, &json!("none")));
     assert_eq!(problem(&status, "no_quorum")["cannot"], json!(["write", "query", "evaluate_rules"]));
@@ -82,7 +81,7 @@ async fn a_hibernating_cluster_without_two_of_three_nodes_is_down_and_shows_no_l
     let is_exported = || async { node.ask(Method::GET, "/metrics", "").await.contains("flotilla_cluster_verdict{verdict=\"down\"} 1") };
     eventually_async("the metric", || async { is_exported().await.then_some(()) }).await;
 
-    signal(Signal::CONT);
+    (2..=3).for_each(|number| kill_process(up.node_pid(number), Signal::CONT).unwrap());
     node.wait("healthy", &[]).await;
 }
 
@@ -91,7 +90,7 @@ async fn no_node_is_safe_to_stop_right_after_another_has_failed() {
     let dir = tempfile::tempdir().unwrap();
     let (up, node) = start(3, &dir, &["--cluster.initial-shards=1"]);
     assert!(node.ctl("wait redundant --timeout=1ms").contains("full redundancy"));
-    kill_process(up.node_pid(3), Signal::STOP).unwrap();
+    suspend(up.node_pid(3));
     let outcome = ctl_text(node.0.url(), &[AS_ROOT, "wait", "safe-to-stop", "--timeout=1ms"]);
     kill_process(up.node_pid(3), Signal::CONT).unwrap();
     assert!(outcome.is_err(), "{outcome:?}");

@@ -34,7 +34,7 @@ pub(crate) use command::{backup_job, ctl, ctl_command, ctl_text, flotilla, run};
 pub(crate) use disk::{NEEDLES, contains, copy, files, has_labels, key_flag, set_format};
 pub(crate) use http::{Reply, compress, remote_write, send, send_once};
 pub(crate) use launcher::{FLOTILLA, Node, get, metric_at, request, sum_of, value_of};
-pub(crate) use local::{Addresses, Up, is_alive};
+pub(crate) use local::{Addresses, Up, is_alive, suspend};
 pub(crate) use machines::Machines;
 pub(crate) use nodes::{Joined, Single};
 pub(crate) use placement::{agreed_digest, id_of, replicas, scale, shards_with_share, wait_level, wait_placed};

@@ -1,6 +1,6 @@
 //! `flotilla up` as its user sees it: real processes.
 
-use crate::support::{Up, eventually, flotilla, free_ports, is_alive};
+use crate::support::{Up, eventually, flotilla, free_ports, is_alive, suspend};
 use base::client::Trust;
 use base::config::Address;
 use cli::probe::{Target, check};
@@ -65,7 +65,7 @@ fn second_signal_exits_at_once() {
     let mut up = Up::ready(1, &dir, &[]);
     let pid = up.node_pid(1);
     // A node that is stopped in its tracks cannot drain, so that the second signal finds up waiting for it.
-    kill_process(pid, Signal::STOP).unwrap();
+    suspend(pid);
     kill_process(up.pid(), Signal::INT).unwrap();
     up.line("SIGINT: stopping all nodes");
     kill_process(up.pid(), Signal::INT).unwrap();

@@ -1,6 +1,6 @@
 //! The record of which metrics are read, uploaded dashboards, and the keep list.
 
-use crate::support::{Caller, Shared, Up, compress, ctl, eventually_async, now_ms, send, series};
+use crate::support::{Caller, Shared, Up, compress, ctl, eventually_async, now_ms, send, series, suspend};
 use prost::Message;
 use proto::remote_read;
 use reqwest::{Method, StatusCode};
@@ -119,7 +119,7 @@ async fn c17_facts_outlast_a_change_of_the_leader_a_lost_quorum_and_a_stop() {
     let leader = u16::try_from(leader).unwrap();
     let (survivor, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let paused = [leader, third].map(|node| up.node_pid(node));
-    paused.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
+    paused.iter().for_each(|pid| suspend(*pid));
     caller.get(usize::from(survivor - 1), "/api/v1/query", &[("query", "second"), ("timeout", "1s")]).await;
     // Long enough for one request to the control group to fail.
     tokio::time::sleep(std::time::Duration::from_secs(21)).await;
@@ -140,7 +140,7 @@ async fn nothing_is_observed_while_a_node_is_unreachable() {
     let dir = tempfile::tempdir().unwrap();
     let (up, caller) = start(3, &dir, &[]);
     let since = stats(&caller, "default", &[]).await["statsCollectedSince"].clone();
-    kill_process(up.node_pid(3), Signal::STOP).unwrap();
+    suspend(up.node_pid(3));
     let answer = caller.send(Method::GET, STATS, "").await.json();
     kill_process(up.node_pid(3), Signal::CONT).unwrap();
     assert_eq!(answer["statsCollectedSince"], 0, "{answer}");
@@ -153,7 +153,7 @@ async fn a_report_without_a_majority_is_unavailable() {
     let (up, caller) = start(3, &dir, &[]);
     stats(&caller, "default", &[]).await;
     let paused = [2, 3].map(|node| up.node_pid(node));
-    paused.iter().for_each(|pid| kill_process(*pid, Signal::STOP).unwrap());
+    paused.iter().for_each(|pid| suspend(*pid));
     let answer =
         caller.client.get(format!("{}/workspaces/default/cost", caller.urls[0])).timeout(std::time::Duration::from_secs(29)).send().await;
     paused.iter().for_each(|pid| kill_process(*pid, Signal::CONT).unwrap());
@@ -194,7 +194,7 @@ async fn the_observation_outlasts_a_restart_and_begins_again_after_a_loss() {
     eventually_async("the node is paused with an unsent fact", || async {
         kill_process(up.node_pid(1), Signal::CONT).unwrap();
         read(&caller, 0, "/api/v1/query", &[("query", &format!("c{}", names.fetch_add(1, std::sync::atomic::Ordering::Relaxed)))]).await;
-        kill_process(up.node_pid(1), Signal::STOP).unwrap();
+        suspend(up.node_pid(1));
         is_listed().then_some(())
     })
     .await;

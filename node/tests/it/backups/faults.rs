@@ -3,7 +3,7 @@
 use super::{BackupCluster, Operator, day_files, folder_flag};
 use crate::support::bucket::Bucket;
 use crate::support::keepers::{AWS_KEY, Keeper};
-use crate::support::{Caller, DAY_MS, eventually, eventually_async, files, key_flag};
+use crate::support::{Caller, DAY_MS, eventually, eventually_async, files, key_flag, suspend};
 use reqwest::Method;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -221,7 +221,7 @@ async fn groups_without_a_majority_leave_out_only_what_they_hold() {
     let name_of = |store: u16| nodes.as_array().unwrap().iter().find(|node| node["id"] == store).unwrap()["name"].as_str().unwrap();
     let stopped = stopped.map(|store| name_of(store).trim_start_matches("node-").parse::<u16>().unwrap());
     let operator = Operator(Caller::root(&site.up.urls()[usize::from((1..=5).find(|number| !stopped.contains(number)).unwrap()) - 1]));
-    stopped.iter().for_each(|number| kill_process(site.up.node_pid(*number), Signal::STOP).unwrap());
+    stopped.iter().for_each(|number| suspend(site.up.node_pid(*number)));
     let failure = eventually("a backup ends", || Some(operator.failure("create")).filter(|error| error.contains(": failed")));
     stopped.iter().for_each(|number| kill_process(site.up.node_pid(*number), Signal::CONT).unwrap());
 

@@ -2,7 +2,7 @@
 
 use super::recover;
 use crate::support::{
-    Caller, Joined, Up, caller, ctl, eventually, eventually_async, free_ports, id_of, is_alive, key_flag, now_ms, seconds, series,
+    Caller, Joined, Up, caller, ctl, eventually, eventually_async, free_ports, id_of, is_alive, key_flag, now_ms, seconds, series, suspend,
     wait_placed,
 };
 use reqwest::StatusCode;
@@ -46,7 +46,7 @@ impl Five {
 
     /// Kills nodes, and keeps their supervisor from starting them again.
     fn kill(&self, nodes: &[u16]) {
-        kill_process(self.up.pid(), Signal::STOP).unwrap();
+        suspend(self.up.pid());
         for pid in nodes.iter().map(|node| self.up.node_pid(*node)) {
             kill_process(pid, Signal::KILL).unwrap();
             eventually("the node has ended", || (!is_alive(pid)).then_some(()));

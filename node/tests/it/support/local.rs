@@ -140,7 +140,7 @@ impl Up {
     pub(crate) fn kill_and<T>(&self, number: u16, change: impl FnOnce() -> T) -> T {
         let pid = self.node_pid(number);
         // Its supervisor would start it meanwhile.
-        kill_process(self.pid(), Signal::STOP).unwrap();
+        suspend(self.pid());
         kill_process(pid, Signal::KILL).unwrap();
         eventually("the node is gone", || (!is_alive(pid)).then_some(()));
         let changed = change();
@@ -182,7 +182,16 @@ impl Up {
 pub(crate) fn is_alive(pid: Pid) -> bool {
     // A killed process stays as a zombie until it is waited for, where its parent is dead by init. Its first thread is one before the others
     // have ended, and they hold its files.
+    thread_states(pid).any(|state| !matches!(state, 'Z' | 'X'))
+}
+
+/// Sends SIGSTOP and waits for its effect. The threads keep serving requests until one of them is scheduled to handle the signal.
+pub(crate) fn suspend(pid: Pid) {
+    kill_process(pid, Signal::STOP).unwrap();
+    eventually("the process is suspended", || thread_states(pid).all(|state| matches!(state, 'T' | 'Z' | 'X')).then_some(()));
+}
+
+fn thread_states(pid: Pid) -> impl Iterator<Item = char> {
     let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).into_iter().flatten().flatten();
-    let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
-    states.any(|stat| stat.rsplit(") ").next().is_some_and(|rest| !rest.starts_with(['Z', 'X'])))
+    threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok()?.rsplit(") ").next()?.chars().next())
 }
