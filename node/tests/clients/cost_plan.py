@@ -71,7 +71,8 @@ def scraped(url: str) -> set[Series]:
 
 
 def wait_for_scrapes(count: int) -> None:
-    query = f"count_over_time(up[1m]) >= {count} and up == 1"
+    """Waits for successful scrapes. Those before the exporter has started do not make its metrics older than the observation period."""
+    query = f"sum_over_time(up[1m]) >= {count} and up == 1"
     eventually(f"{count} scrapes", lambda: series(PLANNED, query) and series(CONTROL, query))
 
 
