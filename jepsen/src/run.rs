@@ -291,7 +291,7 @@ async fn drive(options: &Options, cluster: &Arc<Cluster>, shared: &Arc<Shared>) 
     let tier = tier.join_all().await.pop().transpose().map_err(RunError::Cold)?;
     figures.meta = meta::examine(shared);
     figures.erased = shared.erasures.figures();
-    figures.final_whole = if ready { whole(shared, healed).await } else { None };
+    figures.final_whole = if ready { whole(cluster, shared, healed).await } else { None };
     if let Some(alerts) = alerts.filter(|_| ready) {
         figures.alerts = alerts.check(shared, figures.faults.total()).await;
     }
@@ -351,9 +351,13 @@ async fn last_checks(shared: &Shared, operator: Option<Operator>, tier: Option<C
 }
 
 /// Waits until every group has all of its replicas on stores that answer; how long after the heal that was.
-async fn whole(shared: &Shared, healed: Instant) -> Option<Duration> {
+async fn whole(cluster: &Cluster, shared: &Shared, healed: Instant) -> Option<Duration> {
     let deadline = Instant::now() + WHOLE_MAX;
     loop {
+        // Until this restart, the node may be unable to store new replicas.
+        if digests::restart_if_asked(cluster, shared).await {
+            all_ready(cluster, shared, "after the restart that a damaged node asked for").await;
+        }
         let stores = shared.client.stores().await.unwrap_or_default();
         let status = shared.client.status(0).await;
         match status {

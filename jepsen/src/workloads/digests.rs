@@ -85,17 +85,20 @@ pub async fn compare(cluster: &Cluster, shared: &Shared, stage: &str) -> u64 {
 }
 
 /// Does what an operator is told to, if the node whose files were damaged has found one that goes only with a restart, or has ended over it.
-async fn restart_if_asked(cluster: &Cluster, shared: &Shared) {
-    let Some(node) = cluster.damaged() else { return };
+/// Returns whether the node has asked for a restart.
+pub async fn restart_if_asked(cluster: &Cluster, shared: &Shared) -> bool {
+    let Some(node) = cluster.damaged() else { return false };
     if let Err(error) = cluster.revive(&shared.findings).await {
         shared.findings.note(Breach::NotRecovered, node as u64, 2, || format!("node-{}: {error}", node + 1));
     }
-    if shared.client.metrics(node).await.is_ok_and(|text| sum_metric(&text, "flotilla_chunkdb_awaits_restart") > 0.0) {
+    let has_asked = shared.client.metrics(node).await.is_ok_and(|text| sum_metric(&text, "flotilla_chunkdb_awaits_restart") > 0.0);
+    if has_asked {
         cluster.kill(node).await;
         if let Err(error) = cluster.start(node).await {
             shared.findings.note(Breach::NotRecovered, node as u64, 2, || format!("node-{}: {error}", node + 1));
         }
     }
+    has_asked
 }
 
 /// How many replicas a shard has to tell of: none if it is gone by now, and more than there can be if nobody says.
