@@ -278,7 +278,7 @@ def main() -> None:
     add = parser.add_argument
     add("--flotilla", default="flotilla", help="the binary")
     add("--months", type=int, default=24, help="months of 30 days to run (default: %(default)s)")
-    add("--pods", type=int, default=30, help="pods with 20 series that are replaced daily (default: %(default)s)")
+    add("--pods", type=int, default=300, help="pods with 20 series that are replaced daily (default: %(default)s)")
     add("--step-seconds", type=float, default=1.5, help="the least real time for five days (default: %(default)s)")
     add("--settle", type=float, default=25, help="seconds without load before a measurement (default: %(default)s)")
     add("--out", type=Path, help="also write the figures to this file as JSON")
