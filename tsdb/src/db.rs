@@ -239,7 +239,7 @@ impl DbInner {
                     None => break,
                 }
             }
-            self.engine.check(&iterator)?;
+            self.engine.check(family, &iterator)?;
         }
         Ok(())
     }

@@ -193,6 +193,8 @@ async fn database_with_a_file_that_cannot_be_dropped_is_set_aside_by_a_restart_a
         let caller = Caller::new(&up);
         let is_told = || async { metric(&caller, 1, "flotilla_chunkdb_awaits_restart").await.filter(|awaits| *awaits == 1.0) };
         eventually_async("the next start is told", is_told).await;
+        let is_reported = || async { caller.get(0, "/cluster/status", &[]).await.1.to_string().contains("data_damaged").then_some(()) };
+        eventually_async("the status reports the damage", is_reported).await;
         is_right(&caller).await;
         up.kill(2..=2);
         if aside.exists() {

@@ -48,6 +48,10 @@ impl DamagedFiles {
         self.files.lock().values().any(|of| *of == family)
     }
 
+    fn unidentified(&self, family: Family) -> Option<DamagedFile> {
+        Some(DamagedFile::unidentified(family)).filter(|file| self.files.lock().contains_key(&file.name))
+    }
+
     /// Changes the list and the note. A note that cannot be written is told: whoever reads the file next finds it again.
     fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Family>)) -> BTreeMap<String, Family> {
         let mut files = self.files.lock();
@@ -77,6 +81,11 @@ pub struct DamagedFile {
 }
 
 impl DamagedFile {
+    /// Stands for a file that RocksDB's error does not name, as with damage in its properties. It may hold any key of the family.
+    fn unidentified(family: Family) -> Self {
+        Self { name: format!("an unidentified {} file", family.name()), family, level: 0, keys: (vec![0; 8], vec![u8::MAX; 8]) }
+    }
+
     /// Whether it can go alone. RocksDB drops no files of its level 0; and without its records of series a shard is none, while what they say
     /// of itself the database needs to open.
     #[must_use]
@@ -115,23 +124,24 @@ impl DamagedFile {
 }
 
 /// The file that an error of RocksDB names.
-fn file_of(error: &StoreError) -> Option<String> {
-    let StoreError::Rocks(error) = error else { return None };
-    let text = error.to_string();
-    let path = text.split_whitespace().find(|word| word.ends_with(".sst"))?;
-    path.rsplit('/').next().map(str::to_owned)
+fn file_of(error: &rocksdb::Error) -> Option<String> {
+    let (path, _) = error.as_ref().rsplit_once(".sst")?;
+    path.rsplit(|c: char| !c.is_ascii_digit()).next().map(|number| format!("{number}.sst"))
 }
 
 impl Engine {
-    /// Takes note of the file that a failed read names, if it names one: compactions leave its family alone from now on.
-    pub(crate) fn note_damage(&self, error: &StoreError) {
-        let Some(name) = file_of(error).filter(|_| error.is_damage()) else { return };
-        if self.damaged.files.lock().contains_key(&name) {
+    /// Records the damaged file that a read of `family` has failed on. Compactions leave the family alone from now on.
+    pub(super) fn note_damage(&self, family: Family, error: &StoreError) {
+        let name = match error {
+            StoreError::Rocks(source) if error.is_damage() => file_of(source),
+            _ => return,
+        };
+        let (is_named, name) = (name.is_some(), name.unwrap_or_else(|| DamagedFile::unidentified(family).name));
+        let is_live = || self.rocks.live_files().unwrap_or_default().iter().any(|file| file.name.trim_start_matches('/') == name);
+        let is_known = self.damaged.files.lock().contains_key(&name);
+        if is_known || (is_named && !is_live()) {
             return;
         }
-        let files = self.rocks.live_files().unwrap_or_default();
-        let Some(file) = files.iter().find(|file| file.name.trim_start_matches('/') == name) else { return };
-        let Some(family) = Family::ALL.into_iter().find(|family| family.name() == file.column_family_name) else { return };
         tracing::error!(file = name, family = family.name(), %error, "a file of the chunk database is damaged");
         self.damaged.change(|files| {
             files.insert(name, family);
@@ -149,8 +159,12 @@ impl Engine {
             }
             iterator.next();
         }
-        if let Err(error) = iterator.status() {
-            self.note_damage(&error.into());
+        // Only a complete read shows that an unidentified file is gone.
+        if self.check(family, &iterator).is_ok()
+            && let Some(gone) = self.damaged.unidentified(family)
+        {
+            self.damaged.change(|files| files.retain(|name, _| *name != gone.name));
+            self.set_compacts(family, !self.damaged.is_any_of(family));
         }
         Ok(())
     }
@@ -168,12 +182,13 @@ impl Engine {
             return Ok(Vec::new());
         }
         let files = self.rocks.live_files()?;
-        let known = self.damaged.change(|known| known.retain(|name, _| files.iter().any(|file| file.name.trim_start_matches('/') == name)));
+        let is_live = |name: &str| files.iter().any(|file| file.name.trim_start_matches('/') == name);
+        let known = self.damaged.change(|known| known.retain(|name, of| is_live(name) || *name == DamagedFile::unidentified(*of).name));
         let damaged = files.into_iter().filter_map(|file| {
             let name = file.name.trim_start_matches('/').to_owned();
             Some(DamagedFile { family: *known.get(&name)?, name, level: file.level, keys: (file.start_key?, file.end_key?) })
         });
-        Ok(damaged.collect())
+        Ok(damaged.chain(Family::ALL.into_iter().filter_map(|family| self.damaged.unidentified(family))).collect())
     }
 
     /// Drops a file unread, and with it all others that lie wholly within its keys; tells whether it is gone.
@@ -198,12 +213,15 @@ impl Db {
     }
 
     /// Reads everything that no part holds (records of series and of replicas, pages of checkpoints) to find files that cannot be read; parts
-    /// are read by [`crate::Shard::scrub_next`]. Of each family it finds the first one. Blocks on the disk.
+    /// are read by [`crate::Shard::scrub_next`]. Of each family it finds the first one. It also reads the families with an unidentified
+    /// file, which may be gone by now. Blocks on the disk.
     ///
     /// # Errors
     /// [`StoreError::Cancelled`] once `stop` is set.
     pub fn scrub_records(&self, stop: &AtomicBool) -> Result<(), StoreError> {
-        [Family::Meta, Family::Series, Family::Fpr, Family::Head].into_iter().try_for_each(|family| self.0.engine.search(family, stop))
+        let engine = &self.0.engine;
+        let is_due = |family: &Family| !matches!(family, Family::Chunk | Family::Index) || engine.damaged.unidentified(*family).is_some();
+        Family::ALL.into_iter().filter(is_due).try_for_each(|family| engine.search(family, stop))
     }
 
     /// Reads all there is, as [`Db::scrub_records`] does, to find out which file a compaction has failed on.
@@ -265,6 +283,58 @@ impl Db {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::db::DbOptions;
+    use crate::db::options::file_options;
+
+    #[test]
+    fn damage_anywhere_in_a_file_is_recorded_while_reads_fail() {
+        let (folder, running) = (tempfile::tempdir().unwrap(), AtomicBool::new(false));
+        let seal = model::seal::Seal::identity;
+        let open = || Db::open(DbOptions { path: folder.path().into(), memory_bytes: 8 << 20, seal: seal(), faults: <_>::default() });
+        let db = open().unwrap();
+        // RocksDB opens 16 files at the start, and the others when they are first read.
+        for key in 0..40 {
+            let (path, mut writer) = (db.0.engine.new_file(), rocksdb::SstFileWriter::create(file_options(Family::Chunk)));
+            writer.open(&path).and_then(|()| writer.put([key; 20], "value")).and_then(|()| writer.finish()).unwrap();
+            db.0.engine.ingest(Family::Chunk, vec![path]).unwrap();
+        }
+        let files = db.0.engine.rocks.live_files().unwrap();
+        drop(db);
+        let mut paths = files.iter().map(|file| folder.path().join(format!("rocks{}", file.name)));
+        let flip = |path: &Path, at: usize| {
+            let mut bytes = std::fs::read(path).unwrap();
+            bytes[at] ^= 0x10;
+            std::fs::write(path, bytes).unwrap();
+        };
+        let is_opened_late = |path: &PathBuf| {
+            flip(path, 500);
+            let opened = open().is_ok();
+            flip(path, 500);
+            opened
+        };
+        let (path, mut unidentified) = (paths.find(is_opened_late).unwrap(), 0);
+        for at in (0..std::fs::read(&path).unwrap().len()).step_by(11) {
+            flip(&path, at);
+            let db = open().unwrap();
+            let failure = (0..40).find_map(|key| db.0.engine.get(Family::Chunk, &[key; 20]).err());
+            let damaged = db.damaged_files().unwrap();
+            assert_eq!(damaged.len(), usize::from(failure.as_ref().is_some_and(|error| !error.is_unknown_format())), "{at}: {failure:?}");
+            drop(db);
+            if damaged.iter().any(|file| !file.can_be_dropped()) {
+                unidentified += 1;
+                let db = open().unwrap();
+                db.scrub_records(&running).unwrap();
+                assert_eq!(db.damaged_files().unwrap(), damaged);
+                flip(&path, at);
+                db.scrub_records(&running).unwrap();
+                assert_eq!(db.damaged_files().unwrap(), []);
+            } else {
+                flip(&path, at);
+                std::fs::write(folder.path().join(NOTE), "").unwrap();
+            }
+        }
+        assert!(unidentified > 0);
+    }
 
     #[test]
     fn a_file_meets_the_days_and_numbers_between_its_keys() {

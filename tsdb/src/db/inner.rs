@@ -98,7 +98,7 @@ impl Engine {
         // Pages of a checkpoint are read once, at a start: in the cache they would take the place of what queries read.
         options.fill_cache(family != Family::Head);
         let found = self.rocks.get_pinned_cf_opt(self.handle(family), key, &options).map_err(StoreError::from);
-        found.inspect_err(|error| self.note_damage(error))
+        found.inspect_err(|error| self.note_damage(family, error))
     }
 
     /// What is stored under each of `keys`, in their order.
@@ -112,7 +112,7 @@ impl Engine {
         options.fill_cache(fill_cache);
         let found = self.rocks.batched_multi_get_cf_opt(self.handle(family), keys, false, &options);
         let found = found.into_iter().collect::<Result<Vec<_>, _>>().map_err(StoreError::from);
-        found.inspect_err(|error| self.note_damage(error))
+        found.inspect_err(|error| self.note_damage(family, error))
     }
 
     /// An iterator over the keys that begin with `prefix`; long scans leave the cache alone.
@@ -126,9 +126,9 @@ impl Engine {
         self.rocks.raw_iterator_cf_opt(self.handle(family), options)
     }
 
-    /// Returns the error that has ended an iteration, if one has, and notes the damaged file that it names.
-    pub(crate) fn check(&self, iterator: &DBRawIterator<'_>) -> Result<(), StoreError> {
-        iterator.status().map_err(StoreError::from).inspect_err(|error| self.note_damage(error))
+    /// Returns the error that has ended an iteration, if one has, and notes the damaged file.
+    pub(crate) fn check(&self, family: Family, iterator: &DBRawIterator<'_>) -> Result<(), StoreError> {
+        iterator.status().map_err(StoreError::from).inspect_err(|error| self.note_damage(family, error))
     }
 
     pub(crate) fn put(&self, batch: &mut WriteBatch, family: Family, key: &[u8], sealed: &[u8]) {

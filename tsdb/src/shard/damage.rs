@@ -18,10 +18,9 @@ impl Shard {
     pub fn find_damaged_files(&self, day: Day, stop: &AtomicBool) -> Result<(), StoreError> {
         let view = self.store().view();
         for part in view.quarantined().filter(|part| part.day == day) {
-            match view.verify_part(part, stop) {
-                Err(error @ StoreError::Cancelled) => return Err(error),
-                Err(error) => self.store().note_damage(&error),
-                Ok(()) => {}
+            // A read that fails records its file.
+            if let Err(error @ StoreError::Cancelled) = view.verify_part(part, stop) {
+                return Err(error);
             }
         }
         Ok(())

@@ -101,7 +101,7 @@ impl ShardStore {
             }
             iterator.next();
         }
-        engine.check(&iterator)?;
+        engine.check(Family::Fpr, &iterator)?;
         engine.write(batch)?;
         engine.erase_all_of(local);
         Ok(())

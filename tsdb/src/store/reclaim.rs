@@ -32,7 +32,6 @@ impl StoreInner {
                 Ok(()) => {}
                 // Blocks that cannot be read hide their keys: the bytes stay, and must not keep checkpoints from being written.
                 Err(error) if error.is_damage() => {
-                    self.dataset.engine().note_damage(&error);
                     tracing::warn!(part = part.id, day = part.day.0, %error, "cannot delete a part that is no longer listed");
                     stuck.push(part.id);
                     continue;
@@ -106,7 +105,7 @@ impl StoreInner {
                 }
             }
         }
-        iterator.status()?;
+        engine.check(family, &iterator)?;
         engine.write(batch)
     }
 }
@@ -158,6 +157,6 @@ pub(super) fn stale_generations(dataset: &Dataset, current: u32) -> Result<Vec<u
             None => break,
         }
     }
-    dataset.engine().check(&iterator)?;
+    dataset.engine().check(Family::Head, &iterator)?;
     Ok(stale)
 }

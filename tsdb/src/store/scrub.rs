@@ -83,10 +83,6 @@ impl ShardStore {
         self.0.dataset.local
     }
 
-    pub(crate) fn note_damage(&self, error: &StoreError) {
-        self.0.dataset.engine().note_damage(error);
-    }
-
     pub(crate) fn lists_in(&self, file: &DamagedFile) -> bool {
         self.0.lists_in(file)
     }

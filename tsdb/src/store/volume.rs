@@ -74,7 +74,7 @@ impl StoreView {
                 break;
             }
         }
-        self.dataset.engine().check(&iterator)?;
+        self.dataset.engine().check(Family::Chunk, &iterator)?;
         let volume = measured.next_key.is_none().then(|| measured.volume.clone());
         *cache.lock() = Some(measured);
         Ok(volume)

@@ -104,7 +104,6 @@ impl Shard {
         for part in view.parts().iter().filter(|part| part.day == day) {
             match view.verify_part(part, stop) {
                 Err(error) if error.is_damage() => {
-                    store.note_damage(&error);
                     store.quarantine(part.id)?;
                 }
                 verified => verified?,

@@ -43,7 +43,7 @@ impl<'a> PartWalk<'a> {
         }
         loop {
             let Some((key, sealed)) = self.iterator.item() else {
-                self.dataset.engine().check(&self.iterator)?;
+                self.dataset.engine().check(self.family, &self.iterator)?;
                 return Ok(false);
             };
             let damaged = |source| corrupt(self.family, key)(source);

@@ -154,7 +154,7 @@ impl ShardExport {
             }
             iterator.next();
         }
-        view.dataset.engine().check(&iterator)?;
+        view.dataset.engine().check(family, &iterator)?;
         Ok(false)
     }
 

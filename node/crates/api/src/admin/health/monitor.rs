@@ -117,8 +117,9 @@ fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
     });
     let troubled = node.forward().troubled();
     let failing = rules::health::failing_workspaces(node.rules());
+    let needs_rebuild = node.db().damaged_files().is_ok_and(|files| files.iter().any(|file| !file.can_be_dropped()));
     Health {
-        has_database_errors: node.db().background_errors() > 0,
+        has_database_errors: needs_rebuild || node.db().background_errors() > 0,
         damaged_shards: damaged.map(|local| local.id.0).take(REPORTED_MAX).collect(),
         overdue_changes: overdue.map(|change| change.shard).collect(),
         failing_rules: failing.rules.into_iter().take(REPORTED_MAX).collect(),
