@@ -1,9 +1,8 @@
 //! Starts one `flotilla serve` process for a test or a benchmark. `Up` starts a whole cluster through `flotilla up`.
 
-use super::local::suspend;
 use super::process::Server;
 use super::wait::{PATIENCE, eventually};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -75,7 +74,8 @@ impl Node {
 
     /// Runs `work` while the process is suspended.
     pub(crate) fn frozen(&self, work: impl FnOnce()) {
-        suspend(self.pid());
+        kill_process(self.pid(), Signal::STOP).unwrap();
+        waitpid(Some(self.pid()), WaitOptions::UNTRACED).unwrap();
         work();
         kill_process(self.pid(), Signal::CONT).unwrap();
     }
