@@ -433,3 +433,21 @@ pub(crate) fn presence(evaluator: &mut Evaluator<'_>, node: &Node, range_id: Nod
     windows.count_into(&mut evaluator.seen, inner);
     Ok(present)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::has_stale_marker;
+    use model::sample::STALE_NAN_BITS;
+
+    #[test]
+    fn a_stale_marker_is_found_at_any_position_and_other_nans_are_not_markers() {
+        for pair in [[1.0, 2.0], [f64::NAN, 1.0], [f64::INFINITY, f64::NEG_INFINITY]] {
+            for at in 0..40 {
+                let mut values = pair.repeat(20);
+                assert!(!has_stale_marker(&values), "{pair:?}");
+                values[at] = f64::from_bits(STALE_NAN_BITS);
+                assert!(has_stale_marker(&values), "{pair:?} at {at}");
+            }
+        }
+    }
+}
