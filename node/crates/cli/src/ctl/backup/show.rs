@@ -94,7 +94,7 @@ pub(super) fn describe(job: &Job) -> String {
     lines.extend(
         job.paused_scrapers.iter().map(|id| format!("a scraper is paused; start it with: aws amp update-scraper --scraper-id {id}")),
     );
-    let resume = |id| format!("forwarding is paused; start each destination with: flotilla ctl forward resume NAME --workspace {id}");
+    let resume = |id| format!("forwarding is paused; if the original is gone, run: flotilla ctl forward resume NAME --workspace {id}");
     lines.extend(job.paused_forwarding.iter().map(resume));
     let has_only_final_gaps =
         !job.gaps.is_empty() && job.left_out.is_empty() && job.gaps.iter().all(|gap| gap.cause != GapCause::Restoring);
