@@ -6,11 +6,11 @@ use ingest::admit::AdmitLimits;
 use ingest::decode::{BodyLimits, SnappyBuffer, Version, WriteRequestReader};
 use ingest::known::KnownSeries;
 use ingest::split::{SplitRules, Splitter};
-use meta::ingest::{Action, RelabelRule};
-use meta::relabel::Relabel;
 use model::{Generation, GenerationList, ShardId};
 use prost::Message;
 use proto::prometheus::{Label, Sample, TimeSeries, WriteRequest};
+use relabel::Relabel;
+use relabel::{Action, RelabelRule};
 use std::collections::HashMap;
 use std::hint::black_box;
 

@@ -24,7 +24,6 @@ use cluster::exposition::Exposition;
 use cluster::identity::{Identity, IdentityError, Membership};
 use cluster::peers::Peers;
 use cluster::{ClusterHandle, ClusterParts, bootstrap, watch};
-use control::{ControlHandle, loads, mover, operator, scaler, upkeep};
 use futures::future::BoxFuture;
 use ingest::IngestHandle;
 use ingest::{self_metrics, usage_report};
@@ -33,6 +32,7 @@ use limits::ledger::{self};
 use limits::series;
 use model::seal::Seal;
 use model::{ReplicaId, ShardId, StoreId};
+use placement::{PlacementHandle, loads, mover, operator, scaler, upkeep};
 use query::QueryHandle;
 use query::log as query_log;
 use raft::transport::Dialer;
@@ -103,7 +103,7 @@ pub enum AppError {
     Membership(#[from] raft::MembershipError),
     /// The operator's `prometheus.yml`, a file that it names, or the sources file.
     #[error(transparent)]
-    ScrapeFiles(#[from] collector::file::FileError),
+    ScrapeFiles(#[from] scraper::file::FileError),
     /// A setting that only its use can judge.
     #[error("{0}")]
     Setting(String),
@@ -135,7 +135,7 @@ pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), App
             }
         };
         if let Some(hangups) = hangups {
-            started.node.tasks().spawn("reloads on SIGHUP", collector::file::reload_on(Arc::clone(started.node.collector()), hangups));
+            started.node.tasks().spawn("reloads on SIGHUP", scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups));
         }
         if let Some(replacement) = started.node.config().replacement.clone() {
             started.node.tasks().spawn("history of Prometheus", replacement::run(Arc::clone(&started.node), shared, replacement));
@@ -242,9 +242,9 @@ async fn start<H: Host>(
         None => bind_rpc(&config, host, &tls, &dialer).await?,
     };
     let node = open(config, host, identity, (peers, dialer, heard), exposition)?;
-    collector::file::load(node.collector())?;
+    scraper::file::load(node.scraper())?;
     rpc.serve(NodeService::new(Arc::clone(&node)), node.groups().inbox());
-    operator::refresh_peers(node.control());
+    operator::refresh_peers(node.placement());
     open_meta(&node, heard.is_some()).await?;
     keys::restart::note_stored(&node);
     api::admin::health::report_certificates(&node, tls);
@@ -347,7 +347,7 @@ fn open<H: Host>(
     let limits = Arc::new(LimitsHandle::new(storage));
     let (ingest, query) = (IngestHandle::new(Arc::clone(&limits)), QueryHandle::new(Arc::clone(&limits)));
     let rules = Arc::new(RulesHandle::new(Arc::new(ingest), Arc::new(query), machines));
-    Ok(Arc::new(ApiHandle::new(rules, Arc::new(ControlHandle::new(limits)), crate::BUILD)))
+    Ok(Arc::new(ApiHandle::new(rules, Arc::new(PlacementHandle::new(limits)), crate::BUILD)))
 }
 
 /// Opens this node's replica of the meta group: the one on its disk, or, while the cluster is being founded, a founder's. One that is lost, or
@@ -392,7 +392,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("identity", watch::identity(Arc::clone(node.cluster())));
     tasks.spawn("recovery", recover::at_start(Arc::clone(node)));
     tasks.spawn("restrictions of copies", copies::run(Arc::clone(node.cluster())));
-    tasks.spawn("group recovery", control::recovery::run(Arc::clone(node.control())));
+    tasks.spawn("group recovery", placement::recovery::run(Arc::clone(node.placement())));
     tasks.spawn("clocks", watch::clocks(Arc::clone(node.cluster())));
     let db = node.db().clone();
     tasks.spawn("progress", cluster::progress::run(Arc::clone(node.cluster()), move || db.oldest_write()));
@@ -400,13 +400,13 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("metrics upkeep", cluster::exposition::run(Arc::clone(node.cluster())));
     tasks.spawn("meta fetch", watch::meta(Arc::clone(node.cluster())));
     tasks.spawn("definition contents", cluster::contents::run(Arc::clone(node.cluster())));
-    tasks.spawn("meta operator", operator::run(Arc::clone(node.control())));
+    tasks.spawn("meta operator", operator::run(Arc::clone(node.placement())));
     tasks.spawn("reconciler", reconcile::run(Arc::clone(node.storage())));
-    tasks.spawn("disk space", upkeep::disk(Arc::clone(node.control())));
-    tasks.spawn("hibernation", upkeep::hibernation(Arc::clone(node.control())));
-    tasks.spawn("leadership", upkeep::leadership(Arc::clone(node.control())));
-    tasks.spawn("replica changes", mover::run(Arc::clone(node.control())));
-    tasks.spawn("loads", loads::run(Arc::clone(node.control())));
+    tasks.spawn("disk space", upkeep::disk(Arc::clone(node.placement())));
+    tasks.spawn("hibernation", upkeep::hibernation(Arc::clone(node.placement())));
+    tasks.spawn("leadership", upkeep::leadership(Arc::clone(node.placement())));
+    tasks.spawn("replica changes", mover::run(Arc::clone(node.placement())));
+    tasks.spawn("loads", loads::run(Arc::clone(node.placement())));
     tasks.spawn("health monitor", api::admin::health::run(Arc::clone(node)));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
     tasks.spawn("identity sync", access::freshness::run(Arc::clone(node)));
@@ -415,10 +415,10 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("limits of series", series::run(Arc::clone(node.limits())));
     tasks.spawn("series memory", limits::memory::run(Arc::clone(node.limits())));
     tasks.spawn("usage", ledger::run(Arc::clone(node.limits())));
-    tasks.spawn("shard maps", scaler::run(Arc::clone(node.control())));
-    tasks.spawn("age of keys", control::keys::change::run(Arc::clone(node.control())));
+    tasks.spawn("shard maps", scaler::run(Arc::clone(node.placement())));
+    tasks.spawn("age of keys", placement::keys::change::run(Arc::clone(node.placement())));
     tasks.spawn("key probes", keys::probe::run(Arc::clone(node.storage())));
-    tasks.spawn("keys that are to be gone", control::keys::shred::run(Arc::clone(node.control())));
+    tasks.spawn("keys that are to be gone", placement::keys::shred::run(Arc::clone(node.placement())));
     tasks.spawn("checkpoint keeper", keeper::run(Arc::clone(node.storage())));
     tasks.spawn("retention rules", storage::retention::run(Arc::clone(node.storage())));
     tasks.spawn("backups", backup::jobs::run(Arc::clone(node.rules())));
@@ -432,10 +432,10 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     tasks.spawn("control group checkpoints", rules::group::run_checkpoints(Arc::clone(node.rules())));
     tasks.spawn("emergency notifications", rules::emergency::run(Arc::clone(node.rules())));
     tasks.spawn("built-in alert rules", rules::builtin::run(Arc::clone(node.rules())));
-    collector::start(node.collector());
+    scraper::start(node.scraper());
     tasks.spawn("forwarding", forward::run(Arc::clone(node.forward())));
     if node.config().scrape.has_files() {
-        tasks.spawn("scrape files", collector::file::run(Arc::clone(node.collector()), operator::default_limits(node.config())));
+        tasks.spawn("scrape files", scraper::file::run(Arc::clone(node.scraper()), operator::default_limits(node.config())));
     }
     if let Some(period) = node.config().storage.scrub_period {
         tasks.spawn("scrubber", scrubber::run(Arc::clone(node.storage()), period));
@@ -451,9 +451,9 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, rpc } = started;
     // First, because the last scrapes need shards that still have leaders, also when all nodes stop together.
-    tokio::join!(collector::stop(node.collector()), rules::group::usage_sender(node.rules()).flush());
+    tokio::join!(scraper::stop(node.scraper()), rules::group::usage_sender(node.rules()).flush());
     node.begin_shutdown();
-    upkeep::give_away(node.control()).await;
+    upkeep::give_away(node.placement()).await;
     http_stop.cancel();
     if let Ok(drained) = http.await
         && drained.cut > 0

@@ -1,4 +1,4 @@
-//! The `flotilla` process: builds the layers in `node/crates` and serves them over RPC.
+//! The `flotilla` process: builds the database and the services, connects them, and serves them over RPC.
 
 pub mod app;
 pub mod metrics;

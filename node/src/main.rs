@@ -42,7 +42,7 @@ fn main() -> ExitCode {
             Ok(text) => say(format_args!("{text}")),
             Err(error) => fail(1, &error),
         },
-        Command::Tool(args) => tool::run(&args),
+        Command::Tool(args) => file_tools::run(&args),
         Command::Health(args) => Target::parse(&args.url, &args.trust.trust())
             .and_then(|target| check(&target))
             .map_or_else(|error| fail(1, &error), |()| ExitCode::SUCCESS),
@@ -62,7 +62,7 @@ fn serve(args: &ServeArgs, replacement: Option<Replacement>, warnings: Vec<Strin
     };
     config.replacement = replacement;
     effective.warnings.extend(warnings);
-    match collector::file::check(&config) {
+    match scraper::file::check(&config) {
         Err(error) => fail(EXIT_USAGE, &error),
         Ok(warnings) if args.file.check => {
             up::print_warnings(&warnings);

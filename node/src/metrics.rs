@@ -32,10 +32,10 @@ pub fn describe() {
     storage::metrics::describe();
     ingest::metrics::describe();
     query::metrics::describe();
-    control::metrics::describe();
+    placement::metrics::describe();
     rules::metrics::describe();
     backup::metrics::describe();
-    collector::metrics::describe();
+    scraper::metrics::describe();
     forward::metrics::describe();
     api::metrics::describe();
     describe_gauge!(BUILD_INFO, "Always 1. The labels give the version of this binary.");

@@ -1,4 +1,4 @@
-//! `flotilla ctl recover --data`: makes a cluster of one node out of the last surviving disk (`invariants.md` C12). [`control::recovery`]
+//! `flotilla ctl recover --data`: makes a cluster of one node out of the last surviving disk (`invariants.md` C12). [`placement::recovery`]
 //! recovers a cluster with several survivors.
 //!
 //! Works on a stopped node's data directory. It makes every group on it a group of its own and gives the cluster another id, so that nodes of

@@ -2,12 +2,12 @@
 
 use api::ApiHandle;
 use cluster::{contents, meta_client, meta_sync};
-use control::loads;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use limits::{leases, series, usage};
 use meta::MetaCommand;
 use model::{ShardId, StoreId};
+use placement::loads;
 use proto::node::node_rpc_server::NodeRpc;
 use proto::node::{
     AdminReply, AdminRequest, BudgetsReply, BudgetsRequest, ExecuteFrame, ExecuteRequest, FetchMetaReply, FetchMetaRequest, Header,
@@ -228,17 +228,17 @@ impl NodeRpc for NodeService {
 
     async fn recovery(&self, request: Request<RecoveryRequest>) -> Result<Response<RecoveryReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        Ok(Response::new(RecoveryReply { survey: control::recovery::serve(self.node.control(), request.get_ref()).await? }))
+        Ok(Response::new(RecoveryReply { survey: placement::recovery::serve(self.node.placement(), request.get_ref()).await? }))
     }
 
     async fn scrape_files(&self, request: Request<ScrapeFilesRequest>) -> Result<Response<ScrapeFilesReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        Ok(Response::new(collector::file::answer(self.node.collector(), request.get_ref().is_reload).await))
+        Ok(Response::new(scraper::file::answer(self.node.scraper(), request.get_ref().is_reload).await))
     }
 
     async fn loads(&self, request: Request<LoadsRequest>) -> Result<Response<LoadsReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        Ok(Response::new(loads::own(self.node.control())))
+        Ok(Response::new(loads::own(self.node.placement())))
     }
 
     async fn lease(&self, request: Request<LeaseRequest>) -> Result<Response<LeaseReply>, Status> {
@@ -271,7 +271,7 @@ impl NodeRpc for NodeService {
     async fn collector(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         let RulesRequest { workspace, payload, .. } = request.get_ref();
-        Ok(Response::new(RulesReply { payload: collector::serve_remote(self.node.collector(), workspace, payload).await }))
+        Ok(Response::new(RulesReply { payload: scraper::serve_remote(self.node.scraper(), workspace, payload).await }))
     }
 
     async fn rules(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {

@@ -4,11 +4,12 @@ use super::split::{HASH_KEY, RELABELS, contents};
 use crate::message::Message;
 use crate::{NOW_MS, Target, with_options};
 use ingest::admit::AdmitLimits;
-use ingest::scrape::{Attempt, Body, JobRules, TargetSeries, WorkspaceRules};
+use ingest::scrape::{JobRules, TargetSeries, WorkspaceRules};
 use ingest::split::SplitRules;
-use meta::relabel::Relabel;
 use model::{Generation, GenerationList, ShardId};
-use scrape::job::{Job, Protocol, SampleRules};
+use relabel::Relabel;
+use scrape_config::job::{Job, Protocol, SampleRules};
+use scrape_config::result::{Attempt, Body};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 

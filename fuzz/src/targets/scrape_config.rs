@@ -1,11 +1,11 @@
 //! Scrape configurations, sources files and lists of target groups. Each input is tried as all of them.
 
 use crate::{Target, accepted, texts};
-use scrape::config::{Author, Config, redact};
-use scrape::discovery::{Discovery, parse_groups};
-use scrape::job::Job;
-use scrape::source::Sources;
-use scrape::target::{relabel_steps, targets};
+use scrape_config::config::{Author, Config, redact};
+use scrape_config::discovery::{Discovery, parse_groups};
+use scrape_config::job::Job;
+use scrape_config::source::Sources;
+use scrape_config::target::{relabel_steps, targets};
 use std::hint::black_box;
 use std::path::Path;
 

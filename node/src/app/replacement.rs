@@ -83,7 +83,7 @@ async fn take_over(node: &Arc<ApiHandle>, shared: Shared, replacement: &Replacem
     }
     // A shorter retention may have refused samples.
     let is_raised = imported.lines().next().and_then(|line| line.parse().ok()).is_some_and(|ms: i64| ms < retention_ms);
-    let mut is_complete = !imported.ends_with(INCOMPLETE) || !blocks.iter().any(|name| tool::is_ulid(name));
+    let mut is_complete = !imported.ends_with(INCOMPLETE) || !blocks.iter().any(|name| file_tools::is_ulid(name));
     if has_new_block || is_raised && !blocks.is_empty() {
         report_import(node, Some(IMPORTING.to_owned()));
         tracing::info!(path = %path.display(), "importing the blocks of Prometheus");
@@ -104,7 +104,7 @@ fn blocks(path: &Path) -> io::Result<BTreeSet<String>> {
     let has_samples =
         |log: &Path| fs::read_dir(log).into_iter().flatten().flatten().any(|file| file.metadata().is_ok_and(|one| one.len() > 0));
     let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names.filter(|name| tool::is_ulid(name) || name == "wal" && has_samples(&path.join(name))).collect())
+    Ok(names.filter(|name| file_tools::is_ulid(name) || name == "wal" && has_samples(&path.join(name))).collect())
 }
 
 async fn set_retention(node: &ApiHandle, id: &str, retention_ms: i64, now_ms: i64) -> Result<(), TakeoverError> {

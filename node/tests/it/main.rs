@@ -92,7 +92,7 @@ mod tsdb_status;
 mod up;
 mod usage;
 mod user_files;
-#[path = "../../crates/ingest/src/tests/wire.rs"]
+#[path = "../../db/ingest/src/tests/wire.rs"]
 mod wire;
 mod write_settings;
 mod zones;

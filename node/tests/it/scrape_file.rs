@@ -239,7 +239,7 @@ async fn with_access_control_a_reload_is_audited_and_up_defines_no_source() {
 
     let open = Up::ready(1, &open_dir, &[]);
     assert_eq!(request(open.port, "POST", "/-/reload", "").unwrap(), (200, String::new()));
-    let sources = scrape::source::Sources::parse(&fs::read(open.data.join("local-sources.yml")).unwrap(), &open.data).unwrap();
+    let sources = scrape_config::source::Sources::parse(&fs::read(open.data.join("local-sources.yml")).unwrap(), &open.data).unwrap();
     assert!(sources.get("local").unwrap().networks.iter().all(|network| network.addr().is_loopback()));
 }
 

@@ -4,13 +4,13 @@ use super::alerts::Nodes;
 use crate::clock::SimClock;
 use crate::network::{HTTP_PORT, host_of};
 use api::ApiHandle;
-use collector::fetch::FetchError;
 use futures::future::select_ok;
-use ingest::scrape::Body;
 use jepsen::workloads::scrapes::scenario::{self, DEATH, Scenario};
 use model::StoreId;
 use parking_lot::Mutex;
-use scrape::job::Protocol;
+use scrape_config::job::Protocol;
+use scrape_config::result::Body;
+use scraper::fetch::FetchError;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Scrapes {
 
     /// Makes the workload answer the scrapes of `node`, which runs on the host of `store`.
     pub(super) fn intercept(self: Arc<Self>, node: &ApiHandle, store: StoreId) {
-        node.collector().fetcher().intercept(Arc::new(move |url| {
+        node.scraper().fetcher().intercept(Arc::new(move |url| {
             let (scrapes, url) = (Arc::clone(&self), url.to_owned());
             Box::pin(async move {
                 let limit = scrapes.scenario.timeout();

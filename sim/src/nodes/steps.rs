@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// How long anything that is waited for may take.
 const WAIT_MAX: Duration = Duration::from_secs(45);
-/// Half the duration of a failure. A whole one outlasts the timeout of a step in `control::mover`.
+/// Half the duration of a failure. A whole one outlasts the timeout of a step in `placement::mover`.
 const HALF_FAILURE: Duration = Duration::from_secs(6);
 /// Time between two writes, and between two repetitions of a request.
 const PAUSE: Duration = Duration::from_millis(250);

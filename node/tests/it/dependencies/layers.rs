@@ -64,7 +64,7 @@ fn upward_imports(folder: &str, layers: Layers) -> Vec<String> {
 
 #[test]
 fn modules_of_api_import_no_higher_layer() {
-    assert_eq!(upward_imports("crates/api/src", API), [""; 0]);
+    assert_eq!(upward_imports("api/src", API), [""; 0]);
 }
 
 #[test]

@@ -153,7 +153,9 @@ fn the_metrics_are_those_of_the_code() {
 fn every_constant_that_names_a_metric_is_described() {
     let described = Descriptions::default();
     metrics::with_local_recorder(&described, node::metrics::describe);
-    let files = ["crates", "../raft/src", "../tsdb/src"].into_iter().flat_map(|folder| crate::support::files(folder.as_ref()));
+    let files = ["api", "cli", "db", "runtime", "services", "../raft/src", "../tsdb/src"]
+        .into_iter()
+        .flat_map(|folder| crate::support::files(folder.as_ref()));
     let sources: String = files.filter_map(|path| std::fs::read_to_string(path).ok()).collect();
     let constants =
         sources.split("const ").filter_map(|rest| rest.split_once('=')).map(|(_, value)| value.trim_start_matches([' ', '\n', '(']));

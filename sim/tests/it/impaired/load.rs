@@ -5,9 +5,9 @@ use alerting::receivers::Content;
 use api::ApiHandle;
 use futures::FutureExt;
 use futures::future::{Either, join_all, select};
-use ingest::scrape::Body;
 use parking_lot::Mutex;
-use scrape::job::Protocol;
+use scrape_config::job::Protocol;
+use scrape_config::result::Body;
 use serde_json::Value;
 use sim::scenario::{Cluster, Node, Series};
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ pub(super) struct Load<'c> {
 }
 
 fn intercept(node: &ApiHandle, pages: Pages) {
-    node.collector().fetcher().intercept(Arc::new(|_| Box::pin(async { Ok(Body { bytes: "m 1\n".into(), protocol: Protocol::Text0 }) })));
+    node.scraper().fetcher().intercept(Arc::new(|_| Box::pin(async { Ok(Body { bytes: "m 1\n".into(), protocol: Protocol::Text0 }) })));
     node.rules().notifier().intercept(move |_, message| {
         let Content::Http(http) = &message.content else { panic!("the only integration is a webhook") };
         let body: Value = serde_json::from_str(http.requests[0].body.expose()).unwrap();

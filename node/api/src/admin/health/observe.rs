@@ -1,0 +1,84 @@
+//! The inputs of the verdict.
+
+use crate::ApiHandle;
+use cluster::availability::{Cause, Overview};
+use meta::MetaState;
+use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
+use model::{ShardId, Timestamp};
+use proto::node::Health;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// What one node knows of the cluster at one moment, apart from the meta state.
+#[derive(Debug, Default)]
+pub(crate) struct Observations {
+    pub(crate) now_ms: Timestamp,
+    /// Stores that do not answer pings.
+    pub(crate) unreachable: BTreeSet<u64>,
+    /// Stores that answer but make little or no progress, with the reason.
+    pub(crate) impaired: BTreeMap<u64, String>,
+    /// The unavailable replicas, by ID.
+    pub(crate) unavailable: BTreeMap<u64, Cause>,
+    /// The reports of the reachable stores, including this one. A store without findings may be absent.
+    pub(crate) reports: BTreeMap<u64, Health>,
+    /// Draining stores whose replicas do not move.
+    pub(crate) stalled_drains: Vec<u64>,
+    /// The interval of scheduled backups.
+    pub(crate) backup_interval: Option<Duration>,
+    /// Why this node is not ready.
+    pub(crate) not_ready: Option<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Returns the `warnings` of the status. Each of them makes the cluster degraded.
+fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
+    let (clock, recovery) = (Vec::from_iter(placement::clock::warning(node)), placement::recovery::warnings(node.placement(), meta));
+    [
+        storage::conditions::warnings(node, meta),
+        clock,
+        Vec::from_iter(node.monitor().import_warning.lock().clone()),
+        recovery,
+        crate::access::grants::warnings(node, meta),
+        backup::health::warnings(node, meta),
+        scraper::warnings(node.scraper()),
+    ]
+    .concat()
+}
+
+impl Observations {
+    /// Collects the current observations of this node. O(replicas).
+    pub(crate) fn of(node: &ApiHandle, meta: &MetaState, overview: &Overview) -> Self {
+        let unreachable: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| node.is_silent(*store)).collect();
+        let mut reports: BTreeMap<u64, Health> =
+            node.conditions().all().into_iter().filter_map(|(store, conditions)| Some((store.0, conditions.health?))).collect();
+        reports.retain(|store, _| meta.stores.contains_key(store) && !unreachable.contains(store));
+        reports.insert(node.store_id().0, Health { leaderless_groups: node.leaderless_groups(), ..node.health() });
+        let backup = &node.config().backup;
+        Self {
+            now_ms: node.time().latest(),
+            unreachable,
+            impaired: node.faulty_nodes().into_iter().map(|(store, impairment)| (store.0, node.describe(impairment))).collect(),
+            unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
+            reports,
+            stalled_drains: node.monitor().stalled_drains(node.clock().monotonic()),
+            backup_interval: backup.interval.filter(|_| backup.store.location.is_some()),
+            not_ready: crate::health::missing(node),
+            warnings: warnings(node, meta),
+        }
+    }
+
+    /// Returns the available voters of a group.
+    pub(super) fn available_voters<'a>(&'a self, record: &'a ShardRecord) -> impl Iterator<Item = &'a ReplicaRecord> {
+        record.replicas.iter().filter(|replica| replica.role == ReplicaRole::Voter && !self.unavailable.contains_key(&replica.replica))
+    }
+}
+
+/// Returns `leader` unless it cannot be leading `shard`. A replica remembers its leader until the next election, which may never come.
+pub(crate) fn current_leader(meta: &MetaState, overview: &Overview, shard: ShardId, leader: Option<u64>) -> Option<u64> {
+    let Some(record) = meta.record(shard) else { return leader };
+    // The report that a replica is opening can be older than the election.
+    let is_running = |replica: &&ReplicaRecord| matches!(overview.cause(replica), None | Some(Cause::Opening | Cause::Impaired));
+    let running = || record.replicas.iter().filter(is_running);
+    let has_quorum = running().filter(|replica| replica.role == ReplicaRole::Voter).count() * 2 > record.voting_stores().count();
+    leader.filter(|store| has_quorum && running().any(|replica| replica.store == *store))
+}

@@ -1,0 +1,274 @@
+use super::assess::{Assessment, assess};
+use super::monitor::{Monitor, is_overdue};
+use super::observe::Observations;
+use super::problem::{Kind, Verdict, WORKSPACES_LISTED_MAX};
+use cluster::availability::Cause;
+use meta::backup::{Job, JobState, Progress, Task};
+use meta::gap::{Gap, GapCause};
+use meta::state::{ChangeReason, ReplicaChange, ShardRecord};
+use meta::{MetaState, testing};
+use proto::node::Health;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const HOUR_MS: i64 = 3_600_000;
+const CONTROL_GROUP: u64 = 999;
+
+/// A cluster with shard 1 of `default`, shard 2 of `system`, and a control group of `system` on the same nodes as its shard.
+fn cluster(nodes: usize) -> MetaState {
+    let mut meta = testing::founded(&vec![""; nodes]);
+    testing::workspace(&mut meta, "default", 1);
+    testing::workspace(&mut meta, "system", 1);
+    let stores: Vec<u64> = meta.shards[&2].replicas.iter().map(|replica| replica.store).collect();
+    let replicas = meta::placement::allocate_replicas(&mut meta, &stores);
+    meta.shards.insert(CONTROL_GROUP, ShardRecord { shard: CONTROL_GROUP, workspace: String::new(), replicas, conf_ver: 1 });
+    meta.workspaces.get_mut("system").unwrap().control_group = Some(CONTROL_GROUP);
+    meta
+}
+
+fn without(meta: &MetaState, stores: &[u64]) -> Observations {
+    let replicas = meta.records().flat_map(|record| &record.replicas).filter(|replica| stores.contains(&replica.store));
+    let unavailable = replicas.map(|replica| (replica.replica, Cause::Unreachable)).collect();
+    Observations { unreachable: stores.iter().copied().collect(), unavailable, ..Observations::default() }
+}
+
+fn reporting(stores: &[u64], health: &Health) -> Observations {
+    Observations { reports: stores.iter().map(|store| (*store, health.clone())).collect(), ..Observations::default() }
+}
+
+fn outcome(meta: &MetaState, seen: &Observations) -> (Verdict, Vec<Kind>) {
+    let assessment = assess(meta, seen);
+    let mut kinds: Vec<Kind> = assessment.problems.iter().map(|problem| problem.kind).collect();
+    kinds.dedup();
+    (assessment.verdict, kinds)
+}
+
+fn sentences(problems: &Value) -> Vec<String> {
+    let sentence = |problem: &Value| [&problem["summary"], &problem["impact"]].map(|text| text.as_str().unwrap_or_default()).join(" ");
+    problems.as_array().unwrap().iter().map(|problem| sentence(problem).trim().to_owned()).collect()
+}
+
+fn texts(assessment: &Assessment) -> Vec<String> {
+    sentences(&json!(assessment.shown_problems()))
+}
+
+#[test]
+fn every_kind_links_a_section_of_the_runbooks_and_is_in_the_manual() {
+    let runbooks = include_str!("../../../../../docs/operate/runbooks.md");
+    let anchors: BTreeSet<String> =
+        runbooks.lines().filter_map(|line| line.strip_prefix("## ")).map(|title| title.to_lowercase().replace(' ', "-")).collect();
+    for kind in Kind::ALL {
+        assert!(anchors.contains(kind.anchor()), "{kind:?} has no runbook");
+        assert!(include_str!("../../../../../docs/operate/monitoring.md").contains(&format!("`{}`", kind.name())), "{kind:?}");
+    }
+}
+
+#[test]
+fn unreadable_cold_days_affect_only_past_queries_and_missing_backups_only_add_risk() {
+    let (meta, unreadable_cold_days) = (cluster(3), vec!["default".to_owned()]);
+    let assessment = assess(&meta, &reporting(&[2], &Health { unreadable_cold_days, lacks_cold_backups: true, ..Health::default() }));
+    let expected = [
+        "Some samples in the cold store cannot be read. Users cannot query some past samples in workspace default.",
+        "The cold store has the only copy of old days, and no backups are scheduled.",
+    ];
+    assert_eq!((assessment.verdict, texts(&assessment)), (Verdict::Degraded, expected.map(str::to_owned).to_vec()));
+    assert_eq!(["default", "system"].map(|id| assessment.workspace_json(id)["verdict"].clone()), ["degraded", "healthy"]);
+}
+
+#[test]
+fn only_three_available_copies_are_full_redundancy() {
+    let judged = |meta: &MetaState, down: &[u64]| {
+        let assessment = assess(meta, &without(meta, down));
+        (assessment.verdict, assessment.redundancy)
+    };
+    let mut meta = cluster(3);
+    assert_eq!(judged(&cluster(1), &[]), (Verdict::Healthy, "none"));
+    assert_eq!(judged(&meta, &[]), (Verdict::Healthy, "full"));
+    assert_eq!(judged(&meta, &[3]), (Verdict::Degraded, "reduced"));
+    assert_eq!(outcome(&meta, &without(&meta, &[3])).1, [Kind::NodeUnreachable, Kind::UnderReplicated]);
+
+    meta.stores.remove(&3);
+    meta.shards.values_mut().chain(&mut meta.group).for_each(|record| record.replicas.retain(|replica| replica.store != 3));
+    assert_eq!(judged(&meta, &[]), (Verdict::Degraded, "reduced"));
+    assert_eq!(outcome(&meta, &Observations::default()).1, [Kind::RedundancyReduced]);
+    assert_eq!(judged(&meta, &[2]), (Verdict::Down, "none"));
+}
+
+#[test]
+fn a_gap_degrades_its_workspace() {
+    for (cause, kind) in [(GapCause::LostShard, Kind::SamplesLost), (GapCause::CancelledRestore, Kind::RestoreIncomplete)] {
+        let mut meta = cluster(3);
+        meta.workspaces.get_mut("default").unwrap().service.add_gap(Gap::new((0, 1), cause));
+        assert_eq!(outcome(&meta, &Observations::default()).1, [kind]);
+        assert_eq!(assess(&meta, &Observations::default()).workspace_json("default")["verdict"], "degraded");
+    }
+}
+
+#[test]
+fn two_of_three_nodes_down_stop_everything_although_no_replica_has_noticed() {
+    let meta = cluster(3);
+    let assessment = assess(&meta, &without(&meta, &[2, 3]));
+    assert_eq!(assessment.verdict, Verdict::Down);
+    assert_eq!(
+        texts(&assessment),
+        [
+            "No majority of replicas is available for 2 shards. Users cannot write, query or evaluate rules in any workspace.",
+            "No majority of replicas is available for 1 control group. Users cannot evaluate rules or be notified in workspace system.",
+            "No majority of replicas is available for the meta group. Users cannot change settings in any workspace.",
+            "This node cannot reach nodes disk-2 and disk-3.",
+        ]
+    );
+    let own = assessment.workspace_json("default");
+    assert_eq!(own["verdict"], "down");
+    assert_eq!(
+        sentences(&own["problems"]),
+        ["A majority of the replicas is unavailable. Users cannot write, query, change settings or evaluate rules in this workspace."]
+    );
+    assert!(!own.to_string().contains("disk-") && !own.to_string().contains("system"), "{own}");
+}
+
+#[test]
+fn workspaces_without_their_key_are_down_and_listed_up_to_a_bound() {
+    let mut meta = cluster(3);
+    (0..30).for_each(|number| testing::workspace(&mut meta, &format!("w{number:02}"), 1));
+    let locked = meta.shards.values().filter(|record| record.workspace.starts_with('w')).flat_map(|record| &record.replicas);
+    let seen =
+        Observations { unavailable: locked.map(|replica| (replica.replica, Cause::MissingKey)).collect(), ..Observations::default() };
+    let assessment = assess(&meta, &seen);
+    assert_eq!(assessment.verdict, Verdict::Degraded);
+    let first = &json!(assessment.shown_problems())[0];
+    assert_eq!((first["workspaces"].as_array().unwrap().len(), &first["workspaceCount"]), (WORKSPACES_LISTED_MAX, &json!(30)));
+    assert_eq!(first["cannot"], json!(["write", "query", "evaluate_rules"]));
+    assert!(texts(&assessment)[0].ends_with("in workspaces w00, w01, w02, w03, w04 and 25 more."));
+    assert_eq!(texts(&assessment)[1], "The cause missing_key makes 90 replicas unavailable.");
+    assert_eq!(assessment.workspace_json("w29")["verdict"], "down");
+    assert_eq!(assessment.workspace_json("default"), json!({"verdict": "healthy", "problems": []}));
+}
+
+#[test]
+fn a_shard_of_an_earlier_generation_stops_only_queries_of_the_past() {
+    let mut meta = cluster(3);
+    let generations = &mut meta.workspaces.get_mut("default").unwrap().generations;
+    generations.push(meta::state::GenerationRecord { generation: 2, rev: 2, from_ms: 5, shards: vec![77] });
+    let unavailable = meta.shards[&1].replicas.iter().map(|replica| (replica.replica, Cause::Damaged)).collect();
+    let assessment = assess(&meta, &Observations { unavailable, ..Observations::default() });
+    assert_eq!((assessment.verdict, &assessment.workspace_json("default")["verdict"]), (Verdict::Degraded, &json!("degraded")));
+    assert!(texts(&assessment)[0].ends_with("Users cannot query some past samples in workspace default."));
+}
+
+#[test]
+fn the_finding_of_one_node_degrades_and_that_of_all_nodes_stops_the_cluster() {
+    let meta = cluster(3);
+    let full = Health { is_disk_full: true, ..Health::default() };
+    let skewed = Health { lacks_time: true, is_clock_off: true, ..Health::default() };
+    let leaderless = Health { leaderless_groups: vec![1], ..Health::default() };
+    for (health, of_one, of_all) in [
+        (&full, Kind::DiskFull, Kind::NoDiskSpace),
+        (&skewed, Kind::ClockSkew, Kind::NoClusterTime),
+        (&leaderless, Kind::ReplicaWithoutLeader, Kind::NoLeader),
+    ] {
+        assert_eq!(outcome(&meta, &reporting(&[1, 2], health)), (Verdict::Degraded, vec![of_one]));
+        let (verdict, kinds) = outcome(&meta, &reporting(&[1, 2, 3], health));
+        assert_eq!((verdict, kinds[0]), (Verdict::Down, of_all));
+    }
+    let spent = Health { is_reserve_spent: true, ..full };
+    assert_eq!(outcome(&meta, &reporting(&[1], &spent)).0, Verdict::Degraded);
+    assert_eq!(outcome(&meta, &reporting(&[1, 2], &spent)).0, Verdict::Down);
+    assert_eq!(outcome(&meta, &Observations { reports: reporting(&[1], &spent).reports, ..without(&meta, &[3]) }).0, Verdict::Down);
+    assert_eq!(
+        texts(&assess(&cluster(1), &reporting(&[1], &spent))),
+        [
+            "Too few replicas have disk space for 2 shards. Users cannot write or evaluate rules in any workspace.",
+            "The disk is full on node disk-1."
+        ]
+    );
+}
+
+#[test]
+fn damage_stops_queries_only_if_no_replica_is_intact() {
+    let (meta, damaged) = (cluster(3), Health { damaged_shards: vec![1], ..Health::default() });
+    assert_eq!(texts(&assess(&meta, &reporting(&[2], &damaged))), ["Stored data is damaged on node disk-2."]);
+    let assessment = assess(&meta, &reporting(&[1, 2, 3], &damaged));
+    assert_eq!((assessment.verdict, &json!(assessment.shown_problems())[0]["workspaces"]), (Verdict::Degraded, &json!(["default"])));
+}
+
+#[test]
+fn the_problems_of_one_workspace_degrade_the_cluster_and_are_hidden_from_the_others() {
+    let mut meta = cluster(3);
+    let service = &mut meta.workspaces.get_mut("default").unwrap().service;
+    (service.are_rules_paused, service.missing_range) = (true, Some((0, 1)));
+    let ids = vec!["default".to_owned(), "deleted".to_owned()];
+    let seen = reporting(&[2], &Health { failing_notifications: ids.clone(), failing_rules: ids, ..Health::default() });
+    let assessment = assess(&meta, &seen);
+    assert_eq!((assessment.verdict, assessment.redundancy), (Verdict::Degraded, "full"));
+    assert_eq!(
+        texts(&assessment),
+        [
+            "A restore has not brought back all samples. Users cannot query some past samples in workspace default.",
+            "Rules are paused after a restore. Users cannot evaluate rules in workspace default.",
+            "Rule evaluations are failing. Users cannot evaluate rules in workspace default.",
+            "Notifications are not being delivered. Users cannot be notified in workspace default.",
+        ]
+    );
+    assert_eq!(assessment.workspace_json("default")["verdict"], "degraded");
+    assert_eq!(assessment.workspace_json("system"), json!({"verdict": "healthy", "problems": []}));
+}
+
+#[test]
+fn a_warning_or_an_unready_node_degrades_the_cluster() {
+    let seen = Observations { warnings: vec!["a warning".to_owned()], ..Observations::default() };
+    assert_eq!(outcome(&cluster(1), &seen), (Verdict::Degraded, vec![Kind::Warning]));
+    let seen = Observations { not_ready: Some("a reason".to_owned()), ..Observations::default() };
+    assert_eq!(outcome(&cluster(1), &seen), (Verdict::Degraded, vec![Kind::NodeNotReady]));
+}
+
+#[test]
+fn a_drain_is_stuck_while_nothing_moves_and_a_move_once_it_is_overdue() {
+    let (mut meta, monitor) = (cluster(3), Monitor::default());
+    meta.stores.get_mut(&3).unwrap().is_draining = true;
+    let stalled_at = |meta: &MetaState, seconds| {
+        monitor.note_drains(meta, Duration::from_secs(seconds));
+        monitor.stalled_drains(Duration::from_secs(seconds))
+    };
+    assert_eq!([10, 69, 70].map(|seconds| stalled_at(&meta, seconds)), [vec![], vec![], vec![3]]);
+    let seen = Observations { stalled_drains: vec![3], ..Observations::default() };
+    assert_eq!(texts(&assess(&meta, &seen)), ["The drain of node disk-3 moves no replicas."]);
+
+    let seen = reporting(&[1], &Health { overdue_changes: vec![1], ..Health::default() });
+    assert_eq!(outcome(&meta, &seen).0, Verdict::Healthy, "the change has ended since the report");
+    let change = ReplicaChange { shard: 1, add: vec![], remove: vec![], reason: ChangeReason::Drain, began_ms: 0, is_cancelled: false };
+    assert_eq!([0, 100 << 30].map(|bytes| is_overdue(&change, bytes, 2 * HOUR_MS)), [true, false]);
+    meta.changes.insert(1, change);
+    assert!(stalled_at(&meta, 80).is_empty());
+    assert_eq!(texts(&assess(&meta, &seen)), ["The replica change is overdue for shard 1."]);
+}
+
+#[test]
+fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
+    let job = |state, workspace: Option<&str>| Job {
+        omissions: meta::backup::Omissions::default(),
+        id: "j".to_owned(),
+        task: Task::Create { workspace: workspace.map(str::to_owned), is_scheduled: false },
+        state,
+        started_ms: 0,
+        updated_ms: 0,
+        error: Some("a secret".to_owned()),
+        progress: Progress::default(),
+        shards: Vec::new(),
+        workspaces: BTreeSet::new(),
+    };
+    let fails = |meta: &MetaState, hours: i64, interval_hours: Option<u64>| {
+        let backup_interval = interval_hours.map(|hours| Duration::from_secs(hours * 3600));
+        let assessment = assess(meta, &Observations { now_ms: hours * HOUR_MS, backup_interval, ..Observations::default() });
+        assert!(!json!(assessment.shown_problems()).to_string().contains("a secret"));
+        assessment.verdict == Verdict::Degraded
+    };
+    let mut meta = cluster(1);
+    assert_eq!([fails(&meta, 99, None), fails(&meta, 3, Some(1)), fails(&meta, 4, Some(1))], [false, false, true]);
+    meta.backup.jobs = vec![job(JobState::Failed, None), job(JobState::Succeeded, Some("default")), job(JobState::Running, None)];
+    assert_eq!([fails(&meta, 1, None), fails(&meta, 25, None), fails(&meta, 25, Some(100))], [true, false, true]);
+    meta.backup.jobs.push(job(JobState::Succeeded, None));
+    meta.backup.last_good = Some((10 * HOUR_MS, 1));
+    assert_eq!([fails(&meta, 13, Some(1)), fails(&meta, 14, Some(1))], [false, true]);
+}

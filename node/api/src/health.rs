@@ -1,0 +1,140 @@
+//! `/-/healthy`, `/-/ready` and `/metrics`.
+
+use crate::ApiHandle;
+use crate::http::respond;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use cluster::availability::{Cause, Overview};
+use meta::placement::target_of;
+use meta::state::{ReplicaRecord, ReplicaRole};
+use model::{ShardId, WorkspaceId};
+
+/// 200 while the process lives, whatever the cluster does.
+#[must_use]
+pub fn healthy() -> Response {
+    respond::text(StatusCode::OK, "Flotilla is Healthy.\n")
+}
+
+/// 200 for a `GET` of a write URL, once the sender's credentials and workspace are accepted.
+#[must_use]
+pub fn writable() -> Response {
+    respond::text(StatusCode::OK, "Flotilla accepts remote write requests here.\n")
+}
+
+/// 200 when a write or a query sent now succeeds; 503 names what is missing.
+///
+/// With `replicas=all` in the query string, the node must also have caught up in every group.
+#[must_use]
+pub fn ready(node: &ApiHandle, query: &str) -> Response {
+    let needs_all = query.split('&').any(|parameter| parameter == "replicas=all");
+    match missing(node).or_else(|| needs_all.then(|| lagging_replica(node)).flatten()) {
+        None => respond::text(StatusCode::OK, "Flotilla is Ready.\n"),
+        Some(reason) => not_ready(node, &reason),
+    }
+}
+
+/// The answer of everything that needs a ready node.
+#[must_use]
+pub fn not_ready(node: &ApiHandle, reason: &str) -> Response {
+    service_unavailable(node.is_shutting_down(), reason)
+}
+
+/// 503 as Prometheus answers before it is ready.
+#[must_use]
+pub fn service_unavailable(stopping: bool, reason: &str) -> Response {
+    let mut response = respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("Service Unavailable: {reason}\n"));
+    let stopping = if stopping { "true" } else { "false" };
+    response.headers_mut().insert(HeaderName::from_static("x-prometheus-stopping"), HeaderValue::from_static(stopping));
+    response
+}
+
+/// What keeps the node from being ready.
+#[must_use]
+pub fn missing(node: &ApiHandle) -> Option<String> {
+    if node.is_shutting_down() {
+        return Some("shutting down".to_owned());
+    }
+    let store = node.store_id();
+    let meta = node.meta().get();
+    if meta.cluster_id.is_none() {
+        return Some("the cluster is not bootstrapped".to_owned());
+    }
+    if meta.removed_stores.contains_key(&store.0) {
+        return Some(placement::operator::REMOVED.to_owned());
+    }
+    if let Some(impairment) = node.progress().impairment(store) {
+        return Some(format!("the node is impaired: {}", node.describe(impairment)));
+    }
+    // Whoever changes one binary after the other must not go on.
+    if let Some(halted) = node.groups().halted().first() {
+        return Some(halted.to_string());
+    }
+    // On a full disk a replica does not get what it lacks until there is room, and others answer for it.
+    let can_catch_up = !node.disk_state().is_reserve_spent();
+    for id in [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM] {
+        let Some(workspace) = meta.workspaces.get(id) else { return Some(format!("workspace {id} does not exist yet")) };
+        // A disabled key must not keep the node from serving the other workspaces. `restart::obstacle` decides whether to wait for it.
+        if workspace.service.kms_key_arn.is_some() && node.keys().is_out_of_reach(&WorkspaceId::new(id)) {
+            continue;
+        }
+        for shard in workspace.generations.iter().flat_map(|g| &g.shards).map(|s| ShardId(*s)) {
+            if meta.replica_on(shard, store).is_none_or(|r| r.role == ReplicaRole::Learner) {
+                continue;
+            }
+            let Some(local) = node.shards().get(shard) else { return Some(format!("the replica of shard {shard} is not open")) };
+            if can_catch_up && !local.is_recovered() {
+                return Some(format!("the replica of shard {shard} has not applied what was committed"));
+            }
+            if local.group.status().leader.is_none() {
+                return Some(format!("shard {shard} has no known leader"));
+            }
+            if can_catch_up && (!local.shard.has_map() || local.shard.limits().version < workspace.limits.version) {
+                return Some(format!("shard {shard} has not applied its shard map and limits"));
+            }
+        }
+    }
+    storage::keys::restart::obstacle(node, &meta).or_else(|| node.time().now().err().map(|e| e.to_string()))
+}
+
+/// Names a group that has less redundancy until this node catches up.
+///
+/// Groups that cannot make progress are skipped, so the result does not depend on nodes that are down.
+fn lagging_replica(node: &ApiHandle) -> Option<String> {
+    if node.disk_state().is_reserve_spent() {
+        return None;
+    }
+    let (store, meta) = (node.store_id(), node.meta().get());
+    let overview = Overview::of(node, &meta);
+    let address = &meta.stores.get(&store.0)?.report.rpc_address;
+    let is_predecessor = |id: u64| id < store.0 && meta.stores.get(&id).is_some_and(|old| old.report.rpc_address == *address);
+    meta.records().find_map(|record| {
+        let shard = ShardId(record.shard);
+        let voters = || record.replicas.iter().filter(|replica| replica.role == ReplicaRole::Voter);
+        let is_usable = |replica: &ReplicaRecord| matches!(overview.cause(replica), None | Some(Cause::Opening));
+        let usable_voters = voters().filter(|replica| is_usable(replica)).count();
+        if usable_voters * 2 <= voters().count() {
+            return None;
+        }
+        if voters().any(|replica| is_predecessor(replica.store)) {
+            return Some(format!("the replica of shard {shard} that this node lost is not replaced yet"));
+        }
+        let own = record.replicas.iter().find(|replica| replica.store == store.0 && is_usable(replica))?;
+        let has_caught_up = if own.role == ReplicaRole::Learner {
+            usable_voters >= target_of(&meta, record)
+        } else if shard == ShardId::META || record.is_control_group() {
+            node.groups().group(shard).is_some_and(|group| group.status().leader.is_some())
+        } else {
+            node.shards().get(shard).is_some_and(|local| local.is_recovered())
+        };
+        (!has_caught_up).then(|| format!("the replica of shard {shard} has not caught up"))
+    })
+}
+
+/// The process's metrics in the text format.
+#[must_use]
+pub fn metrics(node: &ApiHandle) -> Response {
+    let text = ingest::self_metrics::text(node).unwrap_or_default();
+    let mut response = respond::text(StatusCode::OK, text);
+    response.headers_mut().insert(axum::http::header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    response
+}

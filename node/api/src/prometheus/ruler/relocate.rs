@@ -1,0 +1,131 @@
+//! `POST /config/v1/rules/{namespace}/{group}/move`: replaces a group with one of another name or namespace, in one step.
+
+use super::namespaces::{admit_group, check_group, groups_of, no_group, pause, to_data};
+use super::{accepted, change, control_error, newest_workspace, unavailable};
+use crate::ApiHandle;
+use crate::access::subject::Subject;
+use crate::access::{Granted, Refusal};
+use crate::admin::limits_api::ensure_level;
+use crate::amp::rules::{check_name, check_together};
+use crate::amp::sources::{self, Editor};
+use crate::http::error::ApiError;
+use crate::routes::{Endpoint, RulerEndpoint};
+use alerting::rules::{RuleGroup, group_to_yaml};
+use auth::Action;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use cluster::{contents, propagation};
+use meta::LEVEL_CONDITIONAL;
+use meta::precondition::Precondition;
+use meta::service::{DefinitionVersion, ServiceCommand};
+use scraper::owned_rules::Notes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// A group and its destination.
+#[derive(Debug)]
+pub(super) struct Move {
+    /// The namespace that has the group.
+    pub(super) source: String,
+    /// Its name there.
+    pub(super) name: String,
+    /// The namespace that gets it, which may be the same.
+    pub(super) target: String,
+    /// The condition on the group in `source`.
+    pub(super) precondition: Precondition,
+}
+
+/// The groups of the source and the target, by namespace.
+type Namespaces = BTreeMap<String, Vec<RuleGroup>>;
+
+impl Move {
+    /// A move between namespaces needs the permissions to delete the group from one and to put it into the other.
+    fn authorize(&self, node: &ApiHandle, granted: &Granted) -> Result<(), Refusal> {
+        let steps = [
+            (RulerEndpoint::DeleteGroups, Action::DeleteRulerConfig, &self.source),
+            (RulerEndpoint::PutGroup, Action::PutRulerConfig, &self.target),
+        ];
+        let denial = granted.ask(node, |decider, subject| {
+            steps.into_iter().find_map(|(endpoint, action, namespace)| {
+                let subject = Subject { action, namespace: Some(namespace.clone()), ..subject.clone() };
+                decider.decide(Some(Endpoint::Ruler(endpoint)), &subject).denial
+            })
+        });
+        denial.flatten().map_or(Ok(()), |message| Err(Refusal::Denied(message)))
+    }
+
+    /// Makes the move. Returns `false` if an earlier request has made it.
+    fn apply(&self, namespaces: &mut Namespaces, group: &RuleGroup) -> Result<bool, ApiError> {
+        let find = |namespace: &str, name: &str| namespaces.get(namespace)?.iter().enumerate().find(|(_, known)| known.name == name);
+        let (old, namesake) = (find(&self.source, &self.name), find(&self.target, &group.name));
+        let stays = self.source == self.target && self.name == group.name;
+        if (old.is_none() || stays) && namesake.is_some_and(|(_, known)| group_to_yaml(known) == group_to_yaml(group)) {
+            return Ok(false);
+        }
+        check_group(&self.precondition, &self.name, old.map(|(_, known)| known))?;
+        let (index, _) = old.ok_or_else(no_group)?;
+        if namesake.is_some() && !stays {
+            return Err(ApiError::bad_data(format_args!("the namespace {:?} already has a group {:?}", self.target, group.name)));
+        }
+        namespaces.entry(self.source.clone()).or_default().remove(index);
+        let groups = namespaces.entry(self.target.clone()).or_default();
+        groups.insert(if self.source == self.target { index } else { groups.len() }, group.clone());
+        Ok(true)
+    }
+}
+
+/// Moves a group, and starts again if another edit of its namespaces came in between. `body` is the group as it is to be stored.
+pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked: Move, body: Bytes) -> Result<Response, ApiError> {
+    check_name(&asked.target, node.meta().get().level).map_err(control_error)?;
+    if asked.source != asked.target {
+        if let Err(refusal) = asked.authorize(node, granted) {
+            return Ok(refusal.into_response());
+        }
+        ensure_level(node, LEVEL_CONDITIONAL)?;
+    }
+    let group = match admit_group(node, id, granted, body).await? {
+        Ok(group) => Arc::new(group),
+        Err(denial) => return Ok(denial),
+    };
+    let editor = Editor::new(node, granted, std::slice::from_ref(&*group));
+    let (asked, began) = (Arc::new(asked), Instant::now());
+    loop {
+        if let Some(notes) = attempt(node, id, &editor, Arc::clone(&asked), Arc::clone(&group)).await? {
+            propagation::wait(node).await;
+            return Ok(accepted(&notes));
+        }
+        pause(began, &asked.source).await?;
+    }
+}
+
+/// Returns `None` if a concurrent edit has won.
+async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, group: Arc<RuleGroup>) -> Result<Option<Notes>, ApiError> {
+    let (workspace, options) = (newest_workspace(node, id).await?, node.config().query.parser_options());
+    let (definitions, mut stored) = (&workspace.record.service.rules, Vec::new());
+    for name in BTreeSet::from([asked.source.clone(), asked.target.clone()]) {
+        let fetched = contents::fetch_optional(node, definitions.get(&name)).await.map_err(unavailable)?;
+        stored.push((name, fetched));
+    }
+    let target = asked.target.clone();
+    let edit = move || -> Result<_, ApiError> {
+        let mut namespaces = Namespaces::new();
+        for (name, fetched) in stored {
+            namespaces.insert(name, groups_of(fetched.as_ref(), options)?);
+        }
+        let is_due = asked.apply(&mut namespaces, &group)?;
+        let read: Vec<_> = namespaces.iter().map(|(name, groups)| (name.clone(), sources::of(groups))).collect();
+        Ok(is_due.then(|| (namespaces.into_iter().map(|(name, groups)| (name, to_data(&groups))).collect::<BTreeMap<_, _>>(), read)))
+    };
+    let Some((files, read)) = node.compute(edit).await.map_err(unavailable)?? else { return Ok(Some(Notes::default())) };
+    let mut notes = Notes { warnings: check_together(node, id, &files).await.map_err(control_error)?, is_reverted: false };
+    let mut commands = Vec::new();
+    for (name, data) in files {
+        let known = definitions.get(&name);
+        notes.add_edit(node.scraper(), &workspace.record, &name, data.as_deref());
+        commands.push(ServiceCommand::SwapNamespace { name, expected: known.map(DefinitionVersion::from), data });
+    }
+    let command = if commands.len() == 1 { commands.remove(0) } else { ServiceCommand::Batch { commands } };
+    let command = editor.sign(node, command, &target, read);
+    Ok(change(node, id, command, None).await?.then_some(notes))
+}

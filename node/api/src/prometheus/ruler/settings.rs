@@ -1,0 +1,65 @@
+//! The rule settings of a workspace: external labels and external Alertmanagers.
+
+use super::{accepted, change, no_workspace, success, unavailable};
+use crate::ApiHandle;
+use crate::access::condition;
+use crate::admin::limits_api::ensure_level;
+use crate::http::error::ApiError;
+use crate::http::respond;
+use axum::response::Response;
+use bytes::Bytes;
+use cluster::meta_client::newest;
+use cluster::propagation;
+use meta::LEVEL_RULE_DEFAULTS;
+use meta::conditional::{Expectation, Part};
+use meta::service::ServiceCommand;
+use query::federation::Federation;
+use rules::evaluator::settings::{self, Settings};
+use scraper::file::{Section, dropped_alertmanagers, override_warning, reverts_settings};
+use scraper::owned_rules::Notes;
+use serde_json::json;
+
+/// `GET /api/v1/alertmanagers`.
+pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
+    let (mut active, mut dropped) = (Vec::new(), Vec::new());
+    for member in workspaces.members() {
+        let settings = settings::of(node.rules(), &member.workspace).await.map_err(unavailable)?;
+        let id = &member.workspace.record.id;
+        for alertmanager in node.rules().external_alertmanagers(id, &settings) {
+            let listed = json!({"url": alertmanager.url});
+            if !active.contains(&listed) {
+                active.push(listed);
+            }
+        }
+        dropped.extend(dropped_alertmanagers(node.scraper(), id).into_iter().map(|url| json!({"url": url})));
+    }
+    Ok(respond::json(success(json!({"activeAlertmanagers": active, "droppedAlertmanagers": dropped}))))
+}
+
+/// Returns the settings without their passwords.
+pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
+    let meta = newest(node).await.map_err(unavailable)?;
+    let settings =
+        settings::of_record(node.rules(), meta.workspaces.get(id).ok_or_else(|| no_workspace(id))?).await.map_err(unavailable)?;
+    let version = condition::version(&meta, &Part::RuleSettings(id.to_owned()));
+    Ok(condition::tagged(respond::json(success(settings.redacted())), version))
+}
+
+/// Replaces the settings. An empty body removes them.
+pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes, expectation: Option<Expectation>) -> Result<Response, ApiError> {
+    let validate = move || {
+        let text = yaml::decode(&body).map_err(ApiError::bad_data)?.to_string();
+        let settings = Settings::parse(&text).map_err(ApiError::bad_data)?;
+        Ok::<_, ApiError>(((!text.trim().is_empty()).then_some(text), settings.has_rule_defaults()))
+    };
+    let (text, has_rule_defaults) = node.compute(validate).await.map_err(unavailable)??;
+    if has_rule_defaults {
+        ensure_level(node, LEVEL_RULE_DEFAULTS)?;
+    }
+    let command = ServiceCommand::PutRuleSettings { text };
+    let is_reverted = reverts_settings(node.scraper(), id, &command);
+    change(node, id, command, expectation).await?;
+    propagation::wait(node).await;
+    let warning = node.meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
+    Ok(accepted(&Notes { warnings: Vec::from_iter(warning), is_reverted }))
+}

@@ -1,0 +1,255 @@
+//! Restores everything but samples: workspaces with their definitions, silences and documents, identities, and the audit log.
+//! Each step can be repeated.
+
+use super::Restoration;
+use super::plan::Target;
+use crate::error::{BackupError, Result};
+use crate::format::documents::Identities;
+use crate::{documents, silences};
+use alerting::alertmanager::definition::needs_upgrade;
+use auth::Directory;
+use auth::audit::{Details, Record};
+use cluster::meta_client::propose;
+use meta::audit::{Batch, PAGE_MAX, PUT_RECORDS_MAX, Put, RESTORED_STORE};
+use meta::backup::BackupCommand;
+use meta::ceilings::CLUSTER;
+use meta::command::{AuditCommand, encode};
+use meta::keys::KeyHistory;
+use meta::state::{ScaleReason, WorkspaceRecord};
+use meta::{LEVEL_AUDIT, LEVEL_CEILINGS, LEVEL_FORWARDING, LEVEL_SCRAPERS, MetaCommand, MetaResponse};
+use placement::keys::change::{KeyChangeError, rewrap};
+use placement::scaler;
+use rand::RngExt;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Bytes of identities at which a command ends.
+const PIECE_BYTES: usize = 512 << 10;
+
+impl Restoration<'_> {
+    /// Prepares what earlier attempts have not.
+    pub(super) async fn prepare(&mut self, targets: &[Target]) -> Result<()> {
+        let mut prepared = Vec::new();
+        for target in targets {
+            if self.position(&target.id).is_none() {
+                let created = self.workspace(target).await;
+                prepared.extend(self.unless_locked(&target.id, created).await?.map(|()| target));
+            }
+        }
+        let (archive, is_first) = (self.archive, self.attempt.job.progress.cursor.is_none());
+        if let Some(name) = archive.manifest.identities.as_ref().filter(|_| is_first && self.parameters.workspace.is_none())
+            && let Some(identities) = self.tolerate(archive.store.document(&archive.keys, name).await)?
+        {
+            self.ceilings(&identities).await?;
+            let (mut directory, mut audit) = identities.into_parts();
+            for record in &mut audit {
+                record.action = meta::actions::recorded(record.action, self.attempt.node.meta().get().level);
+            }
+            if self.parameters.disables_credentials {
+                directory.disable_credentials();
+            }
+            self.check_actions(&directory)?;
+            // An older node cannot decode a command with session keys.
+            let has_level = self.attempt.node.meta().get().level >= meta::LEVEL_RESTORED_SESSIONS;
+            for piece in pieces(directory).into_iter().filter(|piece| has_level || piece.session_keys.is_empty()) {
+                self.attempt.change(BackupCommand::PutIdentities { directory: Box::new(piece) }).await?;
+            }
+            self.audit_log(&audit).await?;
+        }
+        for target in prepared {
+            // A workspace that was deleted meanwhile stays deleted.
+            let Some(workspace) = self.attempt.node.meta().workspace(&target.id) else { continue };
+            silences::write(&self.attempt.node, &target.id, target.settings.silences.clone()).await?;
+            documents::write(&self.attempt.node, &target.id, &target.settings).await?;
+            self.scale(&workspace.record, &target.settings.record).await?;
+        }
+        Ok(())
+    }
+
+    async fn workspace(&self, target: &Target) -> Result<()> {
+        let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), ..target.settings.record.clone() });
+        if record.service.has_cost_plan() && self.attempt.node.meta().get().level < meta::LEVEL_COST_PLANS {
+            return Err(BackupError::unavailable(format!("the cost plans in the backup need feature level {}", meta::LEVEL_COST_PLANS)));
+        }
+        if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.meta().get().level < LEVEL_SCRAPERS {
+            return Err(BackupError::unavailable(format!("the scrapers in the backup need feature level {LEVEL_SCRAPERS}")));
+        }
+        if std::mem::take(&mut record.service.forwarding).configuration.is_some() && self.attempt.node.meta().get().level < LEVEL_FORWARDING
+        {
+            return Err(BackupError::unavailable(format!("the destinations in the backup need feature level {LEVEL_FORWARDING}")));
+        }
+        if record.service.cold_after_days.is_some() && self.attempt.node.meta().get().level < meta::LEVEL_COLD {
+            return Err(BackupError::unavailable(format!("coldAfterDays in the backup needs feature level {}", meta::LEVEL_COLD)));
+        }
+        let otlp_level = record.service.otlp.level();
+        if self.attempt.node.meta().get().level < otlp_level {
+            return Err(BackupError::unavailable(format!("the OTLP settings in the backup need feature level {otlp_level}")));
+        }
+        self.check_receivers(&record).await?;
+        // With the old key, each object would go to a single shard, and the others would be idle meanwhile.
+        record.placement_key = rand::rng().random();
+        if let Some((_, alias)) = &self.parameters.rename {
+            // The resource policy names the old workspace.
+            (record.alias, record.created_ms, record.service.policy) = (Some(alias.clone()), self.attempt.job.started_ms, None);
+        }
+        // A workspace that keeps its ID keeps its keys: a node that was down when it was deleted may still hold them under that ID.
+        if self.parameters.rename.is_some() || record.wrapped_key.is_none() {
+            (record.wrapped_key, record.keys) = (self.new_key(&record).await?, KeyHistory::default());
+        }
+        self.rewrap(&record).await?;
+        self.remove_built_in_alerts(&target.id).await?;
+        let is_paused = record.service.rules.keys().any(|namespace| rules::builtin::is_pausable(&target.id, namespace));
+        let service = &mut record.service;
+        // An older node cannot decode them.
+        if self.attempt.node.meta().get().level < meta::LEVEL_MIMIR_RULES {
+            service.rule_sources.clear();
+        }
+        let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
+        (service.missing_range, service.are_rules_paused) = (target.range, is_paused);
+        let shards = record.current_shards().len() as u32;
+        self.attempt.change(BackupCommand::PutWorkspace { record, shards }).await?;
+        let mut definitions: Vec<_> = rules.into_iter().map(|(name, definition)| (Some(name), definition)).collect();
+        definitions.extend(alert_manager.map(|definition| (None, definition)));
+        for (namespace, definition) in definitions {
+            self.attempt.change(BackupCommand::PutDefinition { workspace: target.id.clone(), namespace, definition }).await?;
+        }
+        self.scrapers(target).await?;
+        self.forwarding(target).await?;
+        match target.damage {
+            Some(gap) => self.add_gap(&target.id, gap).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses an Alertmanager definition with an integration that an older node cannot run.
+    async fn check_receivers(&self, record: &WorkspaceRecord) -> Result<()> {
+        let level = meta::LEVEL_MORE_RECEIVERS;
+        if self.attempt.node.meta().get().level >= level {
+            return Ok(());
+        }
+        let Some(data) = record.service.alert_manager.as_ref().and_then(|stored| stored.data.inline()).map(str::to_owned) else {
+            return Ok(());
+        };
+        if base::task::blocking(move || needs_upgrade(&data)).await.map_err(BackupError::unavailable)? {
+            return Err(BackupError::unavailable(format!("the receivers in the backup need feature level {level}")));
+        }
+        Ok(())
+    }
+
+    /// A workspace that is restored alone meets the other workspaces as they are now. With access control, its restorer may be unable to
+    /// read them, so it gets no grants. Without it, only a source whose ID has passed to another workspace is left out.
+    pub(super) fn drop_ended_grants(&self, record: &mut WorkspaceRecord) {
+        let meta = self.attempt.node.meta().get();
+        if self.parameters.workspace.is_some() {
+            let is_own = |source: &str| source == record.id && self.parameters.rename.is_none();
+            let is_same = |source: &str| meta.workspaces.get(source).is_some_and(|one| one.created_ms <= self.archive.manifest.started_ms);
+            record.service.retain_sources(|source| is_own(source) || !self.attempt.node.config().auth.is_on && is_same(source));
+        }
+        if meta.level < meta::LEVEL_GRANTS {
+            record.service.clear_authors();
+        }
+    }
+
+    /// Wraps the data keys of `default` or `system` with the external key that the workspace had, unless it has been given one here.
+    /// These workspaces exist already, and keep their data keys because they may hold samples.
+    async fn rewrap(&self, record: &WorkspaceRecord) -> Result<()> {
+        let node = &self.attempt.node;
+        let lacks_one = node.meta().workspace(&record.id).is_some_and(|existing| existing.record.service.kms_key_arn.is_none());
+        let Some(arn) = record.service.kms_key_arn.clone().filter(|_| record.is_built_in() && lacks_one) else { return Ok(()) };
+        match Box::pin(rewrap(node, &record.id, Some(arn))).await {
+            Ok(_) => Ok(()),
+            Err(KeyChangeError::Provider(error)) => {
+                Err(BackupError::Key { owner: format!("workspace {}", record.id), cause: error.to_string() })
+            }
+            Err(error) => Err(BackupError::unavailable(error)),
+        }
+    }
+
+    /// A workspace that is restored late keeps its definitions. This lets the backup's version of the built-in alerts replace a default one.
+    async fn remove_built_in_alerts(&self, id: &str) -> Result<()> {
+        let existing = self.attempt.node.meta().workspace(id).filter(|existing| existing.record.awaits_restore());
+        let Some(command) = existing.and_then(|existing| rules::builtin::removal(&existing.record)) else { return Ok(()) };
+        let command = MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms: self.attempt.job.updated_ms };
+        Box::pin(propose(&self.attempt.node, command)).await.map(drop).map_err(BackupError::unavailable)
+    }
+
+    /// Begins to reshard `default` or `system` if it had more shards. Other workspaces are created with their number of shards.
+    async fn scale(&self, existing: &WorkspaceRecord, stored: &WorkspaceRecord) -> Result<()> {
+        let shards = stored.current_shards().len();
+        if existing.is_built_in() && existing.pending.is_none() && existing.current_shards().len() < shards {
+            let begun = Box::pin(scaler::begin(&self.attempt.node, &existing.id, shards as u32, ScaleReason::Asked)).await;
+            if let MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } = begun.map_err(BackupError::unavailable)? {
+                tracing::warn!(workspace = existing.id, shards, reason, "the restored workspace keeps fewer shards than it had");
+            }
+        }
+        Ok(())
+    }
+
+    async fn new_key(&self, record: &WorkspaceRecord) -> Result<Option<String>> {
+        let keys = self.attempt.node.keys();
+        let Some(arn) = &record.service.kms_key_arn else { return Ok(keys.new_workspace_key(&record.id)) };
+        let wrapped = Box::pin(keys.new_workspace_key_under(&record.id, arn)).await;
+        wrapped.map(Some).map_err(|error| BackupError::Key { owner: format!("workspace {}", record.id), cause: error.to_string() })
+    }
+
+    /// Sets the ceilings that the operator has not set here. Those of the cluster come last, because they would lower the limits of a
+    /// workspace whose own ceilings are higher.
+    async fn ceilings(&self, identities: &Identities) -> Result<()> {
+        let (node, meta) = (&self.attempt.node, self.attempt.node.meta().get());
+        let of_workspaces = identities.ceilings.iter().filter(|(key, _)| *key != CLUSTER);
+        for (key, ceilings) in of_workspaces.chain(identities.ceilings.get_key_value(CLUSTER)) {
+            if meta.level < LEVEL_CEILINGS {
+                return Err(BackupError::unavailable(format!("the ceilings in the backup need feature level {LEVEL_CEILINGS}")));
+            }
+            if !meta.ceilings.contains_key(key) {
+                let command = MetaCommand::SetCeilings { id: (key != CLUSTER).then(|| key.clone()), ceilings: ceilings.clone() };
+                Box::pin(propose(node, command)).await.map_err(BackupError::unavailable)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the records to the audit log, which ignores those that it has.
+    async fn audit_log(&self, records: &[Record]) -> Result<()> {
+        let (node, started_ms) = (&self.attempt.node, self.attempt.job.started_ms);
+        let (store, safe_ms, retention_ms) = (RESTORED_STORE, node.meta().safe_ms(started_ms), node.config().audit.retention_ms());
+        let has_put = node.meta().get().level >= LEVEL_AUDIT;
+        for (number, page) in (1..).zip(records.chunks(if has_put { PUT_RECORDS_MAX } else { PAGE_MAX })) {
+            let command = if has_put {
+                AuditCommand::Put { put: Put { store, safe_ms, retention_ms, records: page.to_vec() } }
+            } else {
+                let records = page.iter().map(|record| Record { details: Details::default(), ..record.clone() }).collect();
+                AuditCommand::Append { batch: Batch { store, start: started_ms.cast_unsigned(), number, now_ms: safe_ms, records } }
+            };
+            Box::pin(propose(node, MetaCommand::Audit { command })).await.map_err(BackupError::unavailable)?;
+        }
+        Ok(())
+    }
+}
+
+/// Splits a directory into pieces that fit into a log entry. No piece refers to a later one.
+fn pieces(directory: Directory) -> Vec<Directory> {
+    // No session of the web UI survives a restore.
+    let Directory { users, groups, roles, policies, keys, tokens, session_keys, ended_sessions: _ } = directory;
+    let mut pieces = vec![Directory { session_keys, ..Directory::default() }];
+    split(policies, &mut pieces, |piece| &mut piece.policies);
+    split(groups, &mut pieces, |piece| &mut piece.groups);
+    split(roles, &mut pieces, |piece| &mut piece.roles);
+    split(users, &mut pieces, |piece| &mut piece.users);
+    split(keys, &mut pieces, |piece| &mut piece.keys);
+    split(tokens, &mut pieces, |piece| &mut piece.tokens);
+    pieces
+}
+
+fn split<K: Ord, V: Serialize>(all: BTreeMap<K, V>, pieces: &mut Vec<Directory>, field: fn(&mut Directory) -> &mut BTreeMap<K, V>) {
+    let (mut piece, mut bytes) = (Directory::default(), 0);
+    for (key, value) in all {
+        bytes += encode(&value).len();
+        field(&mut piece).insert(key, value);
+        if bytes >= PIECE_BYTES {
+            pieces.push(std::mem::take(&mut piece));
+            bytes = 0;
+        }
+    }
+    pieces.extend((bytes > 0).then_some(piece));
+}

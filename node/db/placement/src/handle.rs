@@ -1,0 +1,100 @@
+//! The handle that the functions of this crate take.
+
+use crate::loads::{Loads, Thresholds};
+use crate::planner::Cost;
+use limits::LimitsHandle;
+use meta::state::{MetaState, WorkspaceRecord};
+use model::StoreId;
+use parking_lot::Mutex;
+use proto::node::{SeenLoad, ShardLoad};
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+#[derive(Debug)]
+pub struct PlacementHandle {
+    limits: Arc<LimitsHandle>,
+    /// The load of all shards, while this node has a replica of the meta group.
+    loads: Mutex<Loads>,
+}
+
+impl PlacementHandle {
+    /// Creates the layer. Starts no task.
+    #[must_use]
+    pub fn new(limits: Arc<LimitsHandle>) -> Self {
+        Self { limits, loads: Mutex::default() }
+    }
+
+    /// The limits layer.
+    #[must_use]
+    pub fn limits(&self) -> &Arc<LimitsHandle> {
+        &self.limits
+    }
+
+    /// Records the loads that leaders have reported, and forgets shards that no longer exist.
+    pub(crate) fn record_loads<'a>(&self, reported: impl Iterator<Item = (StoreId, &'a ShardLoad)>, window: Duration) {
+        let (now, meta) = (self.clock().monotonic(), self.meta().get());
+        let mut loads = self.loads.lock();
+        loads.retain(|shard| meta.shards.contains_key(&shard));
+        for (store, load) in reported.filter(|(_, load)| meta.shards.contains_key(&load.shard)) {
+            loads.note(load, now, window);
+            loads.note_leader(load.shard, store);
+        }
+        // The load under an earlier generation says nothing about the newest one.
+        let now_ms = self.time().latest();
+        let is_changing = |workspace: &&WorkspaceRecord| {
+            workspace.pending.is_some() || workspace.generations.last().is_some_and(|newest| newest.from_ms > now_ms)
+        };
+        meta.workspaces.values().filter(is_changing).for_each(|workspace| loads.begin_again(workspace));
+    }
+
+    /// Forgets the loads of all shards.
+    pub(crate) fn clear_loads(&self) {
+        *self.loads.lock() = Loads::default();
+    }
+
+    /// See [`Loads::begin_again`].
+    pub(crate) fn restart_load_history(&self, workspace: &WorkspaceRecord) {
+        self.loads.lock().begin_again(workspace);
+    }
+
+    /// See [`Loads::seen`].
+    pub(crate) fn seen_loads(&self) -> Vec<SeenLoad> {
+        self.loads.lock().seen()
+    }
+
+    /// See [`Loads::costs`].
+    pub(crate) fn shard_costs(&self, meta: &MetaState, now: Duration) -> Option<BTreeMap<u64, Cost>> {
+        self.loads.lock().costs(meta, now)
+    }
+
+    /// See [`Loads::leaders`].
+    pub(crate) fn shard_leaders(&self) -> BTreeMap<u64, u64> {
+        self.loads.lock().leaders()
+    }
+
+    /// See [`Loads::leader_moves`].
+    pub(crate) fn plan_leader_moves(&self, meta: &MetaState, is_ready: impl Fn(u64) -> bool, now: Duration) -> Vec<(u64, u64)> {
+        self.loads.lock().leader_moves(meta, is_ready, now)
+    }
+
+    /// See [`Loads::wanted_shards`].
+    pub(crate) fn wanted_shards(&self, workspace: &WorkspaceRecord, thresholds: Thresholds, now: Duration) -> Option<u32> {
+        self.loads.lock().wanted_shards(workspace, thresholds, now)
+    }
+
+    /// See [`Loads::exhausted_shards`].
+    pub(crate) fn exhausted_shards(&self, workspace: &WorkspaceRecord, ids_max: u64) -> Vec<u64> {
+        self.loads.lock().exhausted_shards(workspace, ids_max)
+    }
+}
+
+impl Deref for PlacementHandle {
+    type Target = LimitsHandle;
+
+    fn deref(&self) -> &LimitsHandle {
+        &self.limits
+    }
+}

@@ -1,0 +1,62 @@
+//! Transfers the leadership of a group to a live voter.
+
+use crate::{PlacementHandle, metrics};
+use model::{ReplicaId, StoreId};
+use raft::{GroupStatus, MembershipError};
+use std::time::Duration;
+
+/// A store that has not answered for this long may be gone with the leaders that sleep on it.
+pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// Time in which a voter takes a leadership over that it was handed.
+const TAKE_OVER_MAX: Duration = Duration::from_millis(500);
+/// Time in which a replica must accept the request for a transfer.
+const REQUEST_MAX: Duration = Duration::from_secs(2);
+/// A target may lag so many entries.
+const LAG_MAX: u64 = 128;
+
+/// A voter that could lead in this replica's place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Heir {
+    pub(crate) replica: ReplicaId,
+    pub(crate) store: StoreId,
+    /// Entries that it lacks, as far as is known.
+    pub(crate) lag: u64,
+}
+
+/// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
+pub(crate) fn heirs<'a>(node: &'a PlacementHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
+    let unfit = node.liveness().unfit_stores();
+    let last = status.last_log_index.unwrap_or(0);
+    let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
+    let is_fit = move |store: StoreId| !unfit.contains(&store) && !node.is_silent_for(store, SILENT_AFTER) && !node.should_avoid(store);
+    let answering = others.filter(move |(_, store)| is_fit(**store));
+    let all = answering.map(move |(replica, store)| {
+        let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
+        Heir { replica: *replica, store: *store, lag: last.saturating_sub(matched) }
+    });
+    all.filter(|heir| heir.lag <= LAG_MAX)
+}
+
+/// Asks a voter to lead in this replica's place. Until it does, nobody takes writes; if it does not, this replica stands for election again.
+/// Returns whether the voter took over in time.
+pub(crate) async fn hand_over(node: &PlacementHandle, group: &raft::Group, Heir { replica, store, .. }: Heir) -> bool {
+    let term = group.status().term;
+    // A replica whose disk hangs takes no commands.
+    if let Err(e) = tokio::time::timeout(REQUEST_MAX, group.transfer_leader(replica)).await.unwrap_or(Err(MembershipError::Stopped)) {
+        tracing::debug!(shard = %group.shard(), %store, error = %e, "cannot transfer leadership");
+        metrics::count_leader_transfer("refused");
+        return false;
+    }
+    let mut status = group.watch();
+    // What is watched may lag behind, and tell of a time before this replica led.
+    let taken = status.wait_for(|status| status.term > term);
+    let is_taken = tokio::time::timeout(TAKE_OVER_MAX, taken).await.is_ok();
+    metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
+    if is_taken {
+        tracing::info!(shard = %group.shard(), %store, "leadership transferred");
+    } else if group.status().is_leader && !node.is_impaired() {
+        // An impaired node tries again in every round, and has logged the cause.
+        tracing::warn!(shard = %group.shard(), %store, "leadership transfer timed out");
+    }
+    is_taken
+}

@@ -1,0 +1,153 @@
+//! Giving workspaces other data keys, and having these wrapped under another key.
+
+use crate::PlacementHandle;
+use cluster::meta_client::{MetaError, newest, propose};
+use futures::future::BoxFuture;
+use meta::keys::{KEYS_MAX, KeyCommand, KeyHistory};
+use meta::state::WorkspaceRecord;
+use meta::{LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
+use model::seal::DataKey;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::StorageHandle;
+use storage::keys::external::ProviderError;
+use storage::keys::random_key;
+use storage::keys::wrap::wrap_older;
+use tokio::time::MissedTickBehavior;
+
+/// Longest time between two looks for keys that are due.
+const ROUND_MAX: Duration = Duration::from_secs(600);
+/// Keys are changed within a tenth of their age.
+const ROUNDS_OF_AGE: u32 = 10;
+
+/// Why a workspace's key stays as it is.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyChangeError {
+    /// There is no such workspace.
+    #[error("there is no workspace {0}")]
+    NoWorkspace(String),
+    /// Some nodes could not read what this would write.
+    #[error("this operation is available once every node is upgraded")]
+    Level,
+    /// Cluster time is not known.
+    #[error("{0}")]
+    Time(String),
+    /// Who wraps keys.
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+    /// The meta group.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    /// The meta group refuses.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Gives a workspace another data key. What is written from then on is sealed with it, wherever its replicas are; the older keys stay for what
+/// they sealed.
+///
+/// # Errors
+/// See [`KeyChangeError`].
+pub fn rotate<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture<'a, Result<WorkspaceRecord, KeyChangeError>> {
+    Box::pin(async move {
+        let record = known(node, id).await?;
+        let mut keys = node.keys().open_keys(&record).await?;
+        keys.push(random_key());
+        let made_ms = node.time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
+        replace(node, &record, &keys, (record.service.kms_key_arn.clone(), made_ms)).await
+    })
+}
+
+/// Has a workspace's newest data key wrapped anew, by the key that `arn` names or by that of the key file. Under the same ARN as before its keeper
+/// takes the newest version of that key.
+///
+/// # Errors
+/// See [`KeyChangeError`].
+pub fn rewrap<'a>(node: &'a StorageHandle, id: &'a str, arn: Option<String>) -> BoxFuture<'a, Result<WorkspaceRecord, KeyChangeError>> {
+    Box::pin(async move {
+        let record = known(node, id).await?;
+        let keys = node.keys().open_keys(&record).await?;
+        replace(node, &record, &keys, (arn, record.key_made_ms())).await
+    })
+}
+
+/// The workspace as it is by now: another node may have changed its key, or made it, a moment ago.
+async fn known(node: &StorageHandle, id: &str) -> Result<WorkspaceRecord, KeyChangeError> {
+    let meta = newest(node).await?;
+    if meta.level < LEVEL_KEYS {
+        return Err(KeyChangeError::Level);
+    }
+    let record = meta.workspaces.get(id).ok_or_else(|| KeyChangeError::NoWorkspace(id.to_owned()))?;
+    if record.wrapped_key.is_none() { Err(ProviderError::NotEncrypted.into()) } else { Ok(record.clone()) }
+}
+
+async fn replace(
+    node: &StorageHandle,
+    record: &WorkspaceRecord,
+    keys: &[DataKey],
+    (kms_key_arn, made_ms): (Option<String>, i64),
+) -> Result<WorkspaceRecord, KeyChangeError> {
+    let (Some(newest), Some(replaces)) = (keys.last(), record.wrapped_key.clone()) else { return Err(ProviderError::NotEncrypted.into()) };
+    let id = record.id.clone();
+    let wrapped_key = node.keys().wrap(&id, kms_key_arn.as_deref(), newest).await?;
+    let history = KeyHistory { older: wrap_older(&id, keys), made_ms };
+    let command = KeyCommand::Replace { id, replaces, wrapped_key, kms_key_arn, history };
+    match propose(node, MetaCommand::Keys { command }).await? {
+        MetaResponse::Workspace { workspace } => Ok(*workspace),
+        MetaResponse::NotFound { id } => Err(KeyChangeError::NoWorkspace(id)),
+        MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(KeyChangeError::Refused(reason)),
+        other => Err(KeyChangeError::Refused(format!("unexpected response {other:?}"))),
+    }
+}
+
+/// Gives workspaces another data key when theirs is as old as `--storage.key-rotation`, while this node leads the meta group. Runs until dropped.
+pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Some(age) = node.config().keys.rotation.filter(|_| node.keys().seal.encrypts()) else { return };
+        let mut rounds = tokio::time::interval((age / ROUNDS_OF_AGE).min(ROUND_MAX));
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let meta = node.meta().get();
+            let leads = node.leads_meta_group();
+            let Some(now_ms) = node.time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
+            for id in due(&meta, age, now_ms) {
+                match rotate(&node, &id).await {
+                    Ok(_) => tracing::info!(workspace = id, "data key rotated"),
+                    Err(error) => tracing::warn!(workspace = id, %error, "cannot rotate the workspace's data key"),
+                }
+            }
+        }
+    })
+}
+
+/// Workspaces whose newest key is so old.
+fn due(meta: &MetaState, age: Duration, now_ms: i64) -> Vec<String> {
+    let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+    let is_due = |workspace: &&WorkspaceRecord| {
+        (1..KEYS_MAX).contains(&workspace.key_count()) && now_ms.saturating_sub(workspace.key_made_ms()) >= age_ms
+    };
+    meta.workspaces.values().filter(is_due).map(|workspace| workspace.id.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use meta::testing;
+
+    #[test]
+    fn c11_a_key_is_due_by_its_own_age_and_only_where_there_is_one() {
+        let mut state = testing::founded(&[""]);
+        for id in ["old", "plain", "rotated", "full"] {
+            testing::workspace(&mut state, id, 1);
+            state.workspaces.get_mut(id).unwrap().wrapped_key = Some("k".to_owned());
+        }
+        state.workspaces.get_mut("plain").unwrap().wrapped_key = None;
+        state.workspaces.get_mut("rotated").unwrap().keys = KeyHistory { older: vec!["o".to_owned()], made_ms: 500 };
+        state.workspaces.get_mut("full").unwrap().keys = KeyHistory { older: vec!["o".to_owned(); KEYS_MAX - 1], made_ms: 1 };
+        let age = Duration::from_secs(1);
+        assert_eq!(due(&state, age, 1000), [] as [&str; 0], "created at 1");
+        assert_eq!(due(&state, age, 1001), ["old"]);
+        assert_eq!(due(&state, age, 1500), ["old", "rotated"]);
+    }
+}

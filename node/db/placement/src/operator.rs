@@ -1,0 +1,277 @@
+//! What a node does for the meta group: it registers itself and, while it leads, creates what every cluster has and starts the changes of
+//! replicas that [`super::planner`] finds.
+
+use super::clock::Recorder;
+use super::planner::{self, Seen, Wanted};
+use super::silence::Silence;
+use super::{scaler, zones};
+use crate::PlacementHandle;
+use base::config::Config;
+use cluster::meta_client::{MetaError, propose, store_report};
+use futures::future::BoxFuture;
+use meta::disk::DiskRecord;
+use meta::state::{Limits, StoreReport};
+use meta::{MetaCommand, MetaResponse, MetaState};
+use model::{ShardId, StoreId, WorkspaceId};
+use rand::RngExt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Why a removed node is not ready.
+pub const REMOVED: &str = "this node was removed from the cluster; stop it, or start it with an empty data directory to join again";
+/// How often a node looks whether it has something to tell.
+const ROUND: Duration = Duration::from_millis(250);
+/// How long a leader looks on before it changes replicas.
+const SETTLE: Duration = Duration::from_secs(3);
+/// How often each node reports its clock.
+const REPORT: Duration = Duration::from_secs(60);
+
+/// Limits a new workspace begins with.
+#[must_use]
+pub fn default_limits(config: &Config) -> Limits {
+    let ms = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
+    Limits {
+        version: 0,
+        out_of_order_window_ms: ms(config.limits.out_of_order_window),
+        late_window_ms: ms(config.limits.late_window),
+        retention_ms: ms(config.storage.retention),
+        exemplars_max: config.storage.exemplars_max,
+    }
+}
+
+/// Keeps this node known, its peers' addresses current, and, on the leader, the cluster founded. Runs until dropped.
+pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut reported: Option<Instant> = None;
+        let mut clock = Recorder::default();
+        let mut led_since: Option<Instant> = None;
+        let mut last_round = Instant::now();
+        let mut zone_mistake = None;
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        loop {
+            tokio::select! {
+                biased;
+                _ = rounds.tick() => {}
+                () = placement_changed(&node) => {}
+            }
+            let store = node.store_id();
+            refresh_peers(&node);
+            if node.meta().get().removed_stores.contains_key(&store.0) {
+                return tracing::error!("{REMOVED}");
+            }
+            let before = std::mem::replace(&mut zone_mistake, zones::likely_mistake(&node.meta().get()));
+            if let Some((zone, other)) = zone_mistake.as_ref().filter(|_| zone_mistake != before) {
+                tracing::warn!(?zone, ?other, "these count as two zones; if they are one, correct --zone");
+            }
+            let leads = node.leads_meta_group();
+            // After a pause of this process all others look silent: it counts anew.
+            if last_round.elapsed() > SETTLE {
+                led_since = None;
+            }
+            last_round = Instant::now();
+            led_since = led_since.filter(|_| leads).or_else(|| leads.then(Instant::now));
+            if let Err(e) = round(&node, store, &mut reported, &mut clock, led_since).await {
+                tracing::debug!(error = %e, "meta group maintenance postponed");
+            }
+        }
+    })
+}
+
+/// Waits until a store joins or leaves, or a change of replicas begins or ends. The next change can then be planned at once.
+async fn placement_changed(node: &PlacementHandle) {
+    let counts = |meta: Arc<MetaState>| (meta.stores.len(), meta.changes.len());
+    let mut changes = node.meta().watch();
+    let before = counts(changes.newest());
+    while counts(changes.newest()) == before {
+        if !changes.changed().await {
+            return std::future::pending().await;
+        }
+    }
+}
+
+/// Tells Raft where the other stores are, and cluster time whose clocks count.
+pub fn refresh_peers(node: &PlacementHandle) {
+    let others = node.others();
+    for (store, address) in &others {
+        node.groups().set_peer(*store, address);
+    }
+    // Before the meta state is known, all that are known of.
+    let voting = node.meta().get().voting_stores();
+    let counted: Vec<StoreId> = others.into_keys().filter(|store| voting.is_empty() || voting.contains(store)).collect();
+    node.time().set_peers(&counted);
+}
+
+async fn round(
+    node: &Arc<PlacementHandle>,
+    store: StoreId,
+    reported: &mut Option<Instant>,
+    clock: &mut Recorder,
+    led_since: Option<Instant>,
+) -> Result<(), MetaError> {
+    let meta = node.meta().get();
+    if meta.cluster_id.is_none() {
+        if led_since.is_some()
+            && let Some(group) = node.groups().group(ShardId::META)
+        {
+            let members = group.status().voters.into_iter().map(|(replica, store)| (replica.0, store.0)).collect();
+            propose(node, MetaCommand::FoundCluster { cluster_id: cluster::identity::random_hex(), members }).await?;
+        }
+        return Ok(());
+    }
+    cluster::copies::settle(node.cluster(), &meta).await;
+    let report = report(node);
+    let known = meta.stores.get(&store.0).is_some_and(|known| known.report == report);
+    if !known {
+        register(node, Some(store.0)).await?;
+        return Ok(());
+    }
+    clock.round(node, led_since.is_some()).await?;
+    let tells_synced = meta.level >= meta::LEVEL_SYNCED;
+    let is_untold = tells_synced && meta.stores.get(&store.0).is_some_and(|record| record.synced == 0);
+    // Shards take no writes after a jump until a majority has reported the new time.
+    let has_jumped = |now_ms: i64| u128::from(now_ms.abs_diff(meta.stores[&store.0].reported_ms)) > 2 * REPORT.as_millis();
+    if let Ok(now_ms) = node.time().now()
+        && (is_untold || has_jumped(now_ms) || reported.is_none_or(|at| at.elapsed() >= REPORT))
+    {
+        let synced = tells_synced.then(|| node.groups().log_synced());
+        propose(node, MetaCommand::ReportTime { store_id: store.0, now_ms, synced }).await?;
+        *reported = Some(Instant::now());
+    }
+    tell_disk(node, &meta, store).await?;
+    // Successors that got their ids before the horizon is set would count as lost, too.
+    for lost in node.groups().lost().into_iter().filter(|_| node.horizon().is_known()) {
+        // A recovery may have chosen this replica since the round began. Nothing could replace the only voter anyway.
+        let meta = node.meta().get();
+        let record =
+            meta.record(lost.shard).filter(|record| !record.voting_stores().eq([store]) || meta.is_joining(lost.shard, lost.replica));
+        let listed = record.and_then(|record| record.replicas.iter().find(|r| r.replica == lost.replica.0));
+        if listed.is_some_and(|replica| !replica.is_lost) {
+            propose(node, MetaCommand::MarkLost { shard: lost.shard.0, replica: lost.replica.0 }).await?;
+        }
+    }
+    if let Some(since) = led_since {
+        // Before the first workspaces exist, so that their shards validate no write by the rules of an older level.
+        let level = meta.stores.values().map(|store| store.report.level).min().unwrap_or(0);
+        if level > meta.level {
+            tracing::info!(level, "every node is upgraded: raising the cluster's feature level");
+            propose(node, MetaCommand::RaiseLevel { level }).await?;
+        }
+        found_workspaces(node, &meta).await?;
+        if node.config().auth.is_on && meta.level >= meta::LEVEL_SERVICE && meta.directory.session_keys.is_empty() {
+            propose(node, MetaCommand::Access { command: storage::keys::secrets::session_key(node) }).await?;
+        }
+        tell_silent(node, &meta, since).await?;
+        begin_changes(node, &meta, since).await?;
+        scaler::keep_up(node, &meta).await?;
+    }
+    Ok(())
+}
+
+/// Tells the meta group how much room this store has, if that matters: it places replicas by it.
+async fn tell_disk(node: &PlacementHandle, meta: &MetaState, store: StoreId) -> Result<(), MetaError> {
+    let known = meta.stores.get(&store.0).and_then(|record| record.disk);
+    let Some(disk) = node.disk().filter(|disk| meta.level >= meta::LEVEL_ROOM && DiskRecord::is_outdated_by(known.as_ref(), *disk)) else {
+        return Ok(());
+    };
+    let Ok(now_ms) = node.time().now() else { return Ok(()) };
+    propose(node, MetaCommand::ReportDisk { store_id: store.0, disk, now_ms }).await?;
+    Ok(())
+}
+
+/// Tells the meta group who does not answer. A dead store is the emptiest and would get every new shard; with two of them none had a majority.
+async fn tell_silent(node: &PlacementHandle, meta: &MetaState, led_since: Instant) -> Result<(), MetaError> {
+    let led = led_since.elapsed();
+    if led >= SETTLE
+        && let Some(command) = Silence::observe(node, meta, led).report(meta)
+    {
+        propose(node, command).await?;
+    }
+    Ok(())
+}
+
+/// Begins the changes of replicas that the cluster needs now, and forgets the disks that these have made needless.
+async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since: Instant) -> Result<(), MetaError> {
+    // While others are starting, what they hold looks like more or less than it is.
+    if led_since.elapsed() < SETTLE {
+        return Ok(());
+    }
+    let Ok(now_ms) = node.time().now() else { return Ok(()) };
+    let costs = node.shard_costs(meta, node.clock().monotonic());
+    let silence = Silence::observe(node, meta, led_since.elapsed());
+    let timed_out = silence.timed_out(meta, node.config().cluster.replace_after);
+    let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs, leaders: node.shard_leaders() };
+    for shard in planner::hopeless(meta, &seen.silent) {
+        tracing::warn!(shard, "replica change cancelled: a node that it needs is unreachable or low on disk space");
+        propose(node, MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
+    }
+    // A removed store can never return, so removal waits for the full timeout: its address may only have gone to another node.
+    for store_id in planner::superseded(meta, &timed_out) {
+        tracing::info!(store = store_id, "removing a lost store: its node has a new disk");
+        propose(node, MetaCommand::RemoveStore { store_id }).await?;
+    }
+    for Wanted { shard, conf_ver, add, remove, reason, leader } in planner::plan(meta, &seen) {
+        tracing::info!(shard, ?add, ?remove, ?reason, "replica change started");
+        let begun = propose(node, MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms }).await?;
+        if let MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } = begun {
+            tracing::warn!(shard, reason, "replica change refused");
+        } else if let Some(store) = leader {
+            tracing::info!(shard, store, "moving a leader to a store that can send its snapshot now");
+            propose(node, MetaCommand::PreferLeader { shard, store }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// What this node reports of its store. Placement adds up the limits of all stores, so a higher one would overload nodes with an older binary.
+fn report(node: &PlacementHandle) -> StoreReport {
+    let mut report = store_report(node.config(), &node.identity().incarnation);
+    if node.meta().get().level >= meta::LEVEL_MANY_GROUPS {
+        report.groups_max = node.config().cluster.groups_max();
+    }
+    report
+}
+
+/// Makes this store known; without an id, asks for one.
+///
+/// # Errors
+/// See [`MetaError`].
+pub fn register(node: &PlacementHandle, store_id: Option<u64>) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
+    Box::pin(async move {
+        let command = MetaCommand::RegisterStore { store_id, report: report(node) };
+        let response = propose(node, command).await?;
+        if let MetaResponse::Conflict { id, reason } = &response {
+            tracing::error!(store = id, reason, "this store is not accepted by its cluster");
+        }
+        Ok(response)
+    })
+}
+
+/// Creates `default` and `system` once all founders are known and time is confirmed.
+async fn found_workspaces(node: &PlacementHandle, meta: &MetaState) -> Result<(), MetaError> {
+    let founders = node.founders().len();
+    if meta.stores.len() < founders || meta.confirmed_ms().is_none() {
+        return Ok(());
+    }
+    for id in [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM] {
+        if meta.workspaces.contains_key(id) {
+            continue;
+        }
+        let Ok(now_ms) = node.time().now() else { return Ok(()) };
+        let command = MetaCommand::CreateWorkspace {
+            id: id.to_owned(),
+            alias: None,
+            placement_key: rand::rng().random(),
+            wrapped_key: node.keys().new_workspace_key(id),
+            kms_key_arn: None,
+            shards: node.config().cluster.initial_shards,
+            limits: default_limits(node.config()),
+            tags: std::collections::BTreeMap::new(),
+            client_token: None,
+            now_ms,
+        };
+        propose(node, command).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! What a node watches about itself: free disk space, its clock, and whether leadership is where the meta group prefers it.
+
+use crate::exclusion::Exclusion;
+use crate::handover::{SILENT_AFTER, hand_over, heirs};
+use crate::{PlacementHandle, metrics};
+use base::task;
+use futures::future::{BoxFuture, join_all};
+use model::{ShardId, StoreId};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, MissedTickBehavior};
+
+const ROUND: Duration = Duration::from_secs(1);
+/// Time between two transfers of one shard's leadership.
+const COOL_DOWN: Duration = Duration::from_secs(10);
+/// How long a node that stops tries to give its leaderships away, and how much longer for each of its groups.
+const GIVE_AWAY_MAX: Duration = Duration::from_secs(2);
+const GIVE_AWAY_PER_GROUP: Duration = Duration::from_millis(5);
+/// Transfers at the same time. Hundreds at once would not all end in time.
+const TRANSFERS_MAX: usize = 32;
+
+/// Brings leadership to where the meta group prefers it, and away from here while this node is not fit to lead. Runs until dropped.
+pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut transferred: HashMap<ShardId, Instant> = HashMap::new();
+        let mut leads_since: HashMap<ShardId, Instant> = HashMap::new();
+        // A transfer that fails leaves its group without a leader, and suggests an overloaded node.
+        let mut failed: Option<Instant> = None;
+        loop {
+            rounds.tick().await;
+            if !node.is_fit() {
+                hand_over_all(&node).await;
+                continue;
+            }
+            transferred.retain(|_, at| at.elapsed() < COOL_DOWN);
+            leads_since.retain(|shard, _| node.groups().group(*shard).is_some());
+            for group in node.groups().list() {
+                if !group.is_leader() {
+                    leads_since.remove(&group.shard());
+                    continue;
+                }
+                let status = group.status();
+                // Whoever handed it over just now may be the one that should lead, and be stopping.
+                let since = *leads_since.entry(status.shard).or_insert_with(Instant::now);
+                let is_cooling = transferred.get(&status.shard).max(failed.as_ref()).is_some_and(|at| at.elapsed() < COOL_DOWN);
+                let Some(preferred) = preferred_leader(&node, status.shard).filter(|_| since.elapsed() >= COOL_DOWN && !is_cooling) else {
+                    continue;
+                };
+                if let Some(heir) = heirs(&node, &status).find(|heir| heir.store == preferred && !node.availability().is_opening(preferred))
+                {
+                    transferred.insert(status.shard, Instant::now());
+                    if !hand_over(&node, &group, heir).await {
+                        failed = Some(Instant::now());
+                    }
+                }
+            }
+        }
+    })
+}
+
+/// Hands over every leadership that somebody else can take, each to the voter that lacks least; tells whether there was any. Groups that
+/// are in use go first.
+async fn hand_over_all(node: &PlacementHandle) -> bool {
+    let mut groups = node.groups().list();
+    groups.retain(raft::Group::is_leader);
+    groups.sort_by_cached_key(raft::Group::is_asleep);
+    let mut given: BTreeMap<StoreId, usize> = BTreeMap::new();
+    for batch in groups.chunks(TRANSFERS_MAX) {
+        let transfers = batch.iter().filter_map(|group| {
+            let heir = heirs(node, &group.status()).min_by_key(|heir| (heir.lag, given.get(&heir.store).copied()))?;
+            *given.entry(heir.store).or_default() += 1;
+            Some(hand_over(node, group, heir))
+        });
+        let transfers: Vec<_> = transfers.collect();
+        join_all(transfers).await;
+    }
+    !given.is_empty()
+}
+
+/// The store that should lead, unless it is this one.
+fn preferred_leader(node: &PlacementHandle, shard: ShardId) -> Option<StoreId> {
+    let meta = node.meta().get();
+    let goes = |replica: u64| meta.changes.get(&shard.0).is_some_and(|change| change.remove.contains(&replica));
+    meta.shards.get(&shard.0)?.replicas.first().filter(|r| !goes(r.replica)).map(|r| StoreId(r.store)).filter(|s| *s != node.store_id())
+}
+
+/// Gives away every leadership that another replica can take, before this node stops: each to the voter that has most of the log, which
+/// openraft waits for. Returns when nothing is led here that others could lead, or after two to eight seconds.
+pub fn give_away(node: &PlacementHandle) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let all = async { while hand_over_all(node).await {} };
+        let groups = u32::try_from(node.groups().list().len()).unwrap_or(u32::MAX);
+        let _ = tokio::time::timeout(GIVE_AWAY_MAX + GIVE_AWAY_PER_GROUP * groups, all).await;
+    })
+}
+
+/// Lets idle groups hibernate, wakes those whose leader's node is silent, impaired or restarted, and excludes impaired nodes from
+/// leadership. Runs until dropped.
+pub fn hibernation(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut known: BTreeMap<StoreId, u64> = BTreeMap::new();
+        let mut exclusion = Exclusion::default();
+        loop {
+            rounds.tick().await;
+            exclusion.round(&node);
+            let starts = node.liveness().process_starts();
+            let is_new = |store: &StoreId| starts.get(store) != known.get(store);
+            let silent = node.others().into_keys().filter(|store| is_new(store) || node.is_silent_for(*store, SILENT_AFTER));
+            node.groups().hibernate(silent.chain(node.progress().impaired().into_keys()).collect()).await;
+            known = starts;
+        }
+    })
+}
+
+/// Watches the free disk space until dropped.
+pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            rounds.tick().await;
+            let data = node.config().node.data.clone();
+            // A file system may take its time to answer, a slow or remote one most of all.
+            let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
+            let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
+            let reserve = node.config().storage.min_free_bytes;
+            if free != u64::MAX {
+                metrics::set_disk(free, free < reserve);
+            }
+            if node.disk_state().record(free, reserve) {
+                if node.disk_state().is_full() {
+                    tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
+                } else {
+                    tracing::info!(free_bytes = free, "enough disk space is free again: writes are accepted");
+                }
+            }
+        }
+    })
+}

@@ -1,0 +1,229 @@
+//! Sends batches to one destination until each sample has a final result. All shards of a node share the client and its limits.
+
+use crate::batch::Batch;
+use crate::handle::LastError;
+use crate::metrics::Metrics;
+use crate::response::{Failure, Verdict, classify};
+use crate::settings::{SettingsError, unavailable};
+use crate::sign::Signer;
+use crate::{BACKLOG_HEADER, ForwardHandle, encode};
+use alerting::receivers::without_secrets;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
+use bytes::Bytes;
+use meta::forwarding::Origin;
+use model::ShardId;
+use relabel::Relabel;
+use scrape_config::destination::Destination;
+use scraper::fetch::{FetchError, Poster, SentSecrets};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::shard::LocalShard;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{sleep, timeout};
+use tsdb::forward::{Cause, Loss, Totals};
+use tsdb::metadata::Known;
+
+/// The memory of the batches that are being sent.
+const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
+/// A request with older samples has [`BACKLOG_HEADER`].
+const BACKLOG_AGE_MS: i64 = 30 * 60_000;
+/// The first and the longest pause while a setting is wrong.
+const HOLD_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const FAMILY_SUFFIXES: [&str; 7] = ["", "_total", "_bucket", "_sum", "_count", "_created", "_info"];
+
+pub(crate) struct Client {
+    pub(crate) node: Arc<ForwardHandle>,
+    pub(crate) settings: Destination,
+    pub(crate) relabel: Relabel,
+    pub(crate) poster: Poster,
+    workspace: String,
+    signer: Option<Signer>,
+    in_flight_bytes: Semaphore,
+    metrics: Metrics,
+}
+
+/// The circumstances of a batch.
+#[derive(Clone, Copy)]
+pub(crate) struct Delivery<'a> {
+    pub(crate) error: &'a LastError,
+    /// Whether the destination may have stored it already.
+    pub(crate) may_repeat: bool,
+}
+
+impl Client {
+    pub(crate) async fn new(
+        node: &Arc<ForwardHandle>,
+        workspace: &str,
+        settings: Destination,
+        origin: Origin,
+    ) -> Result<Self, SettingsError> {
+        let rules = settings.relabel.clone();
+        let relabel = node.compute(move || Relabel::of_job(&rules)).await.map_err(unavailable)??;
+        Ok(Self {
+            node: Arc::clone(node),
+            relabel,
+            poster: Poster::new(node, origin == Origin::Api, settings.queue.requests_max),
+            workspace: workspace.to_owned(),
+            signer: settings.sigv4.clone().map(|identity| Signer::new(node, identity)),
+            in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX),
+            metrics: Metrics::new(workspace, &settings.name, &settings.public_url()),
+            settings,
+        })
+    }
+
+    /// Waits for room for a batch. Each takes at least one of `max_shards` equal parts.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let bytes = bytes.clamp(IN_FLIGHT_BYTES_MAX / self.settings.queue.requests_max, IN_FLIGHT_BYTES_MAX);
+        self.in_flight_bytes.acquire_many(bytes as u32).await.ok()
+    }
+
+    /// Sends a batch. One that is too large is sent in parts, one after the other.
+    pub(crate) async fn deliver(&self, batch: Batch, delivery: Delivery<'_>) -> Totals {
+        self.metrics.count_dropped("dropped_series", batch.dropped);
+        let (mut totals, mut parts) = (Totals { dropped: batch.dropped as u64, ..Totals::default() }, vec![batch]);
+        while let Some(batch) = parts.pop() {
+            let is_sendable = batch.samples <= 1 || batch.fits(self.settings.queue.samples_max);
+            let too_large = if is_sendable { self.send(Arc::new(batch), delivery, &mut totals).await } else { Some(batch) };
+            parts.extend(too_large.into_iter().flat_map(|batch| batch.halves().into_iter().rev()));
+        }
+        totals
+    }
+
+    /// Repeats one request until its response is final. Returns the batch if the destination finds it too large.
+    async fn send(&self, mut batch: Arc<Batch>, mut delivery: Delivery<'_>, totals: &mut Totals) -> Option<Batch> {
+        let (queue, mut body, mut pause) = (self.settings.queue, None, Duration::ZERO);
+        loop {
+            let (now_ms, (first_ms, _)) = (self.node.time().latest(), batch.range()?);
+            if let Some(oldest_ms) = queue.age_ms_max.map(|age_ms| now_ms - age_ms).filter(|oldest_ms| first_ms < *oldest_ms) {
+                let [old, rest] = Arc::unwrap_or_clone(batch).split(|one| one.samples.partition_point(|one| one.timestamp_ms < oldest_ms));
+                self.metrics.count_dropped("too_old", old.samples);
+                totals.add_loss(self.loss(Cause::AgeLimit, &old));
+                (batch, body) = (Arc::new(rest), None);
+                continue;
+            }
+            let failure = match self.attempt(&batch, &mut body, first_ms < now_ms - BACKLOG_AGE_MS).await {
+                Ok((Verdict::TooLarge, _)) => return Some(Arc::unwrap_or_clone(batch)),
+                Ok((Verdict::Accepted { samples }, response)) => {
+                    *delivery.error.lock() = None;
+                    totals.sent += samples as u64;
+                    if let refused @ 1.. = (batch.samples - samples) as u64 {
+                        let note = if delivery.may_repeat { " (the request was repeated, so its samples may be stored)" } else { "" };
+                        self.metrics.count_refused(refused);
+                        totals.refused += refused;
+                        totals.add_loss(Loss {
+                            samples: refused,
+                            message: describe(&response) + note,
+                            ..self.loss(Cause::Refused, &batch)
+                        });
+                    }
+                    return None;
+                }
+                Err(failure) => failure,
+            };
+            if delivery.error.lock().replace(failure.to_string()).is_none() {
+                tracing::warn!(workspace = self.workspace, name = self.settings.name, error = %failure, "cannot forward samples; retrying");
+            }
+            delivery.may_repeat |= !failure.needs_action();
+            self.metrics.count_retried(batch.samples);
+            let (shortest, longest) = if failure.needs_action() { HOLD_BACKOFF } else { (queue.backoff_min, queue.backoff_max) };
+            pause = pause.saturating_mul(2).clamp(shortest, longest);
+            sleep(if let Failure::Unavailable { retry_after: Some(asked), .. } = failure { asked.max(pause) } else { pause }).await;
+        }
+    }
+
+    fn loss(&self, cause: Cause, batch: &Batch) -> Loss {
+        let (first_ms, last_ms) = batch.range().unwrap_or_default();
+        Loss { cause, first_ms, last_ms, samples: batch.samples as u64, at_ms: self.node.time().latest(), message: String::new() }
+    }
+
+    /// `body` keeps the encoded batch for the next attempt.
+    async fn attempt(&self, batch: &Arc<Batch>, body: &mut Option<Bytes>, is_backlog: bool) -> Result<(Verdict, Response<Bytes>), Failure> {
+        let body = match body {
+            Some(body) => body.clone(),
+            None => body.insert(self.encode(Arc::clone(batch)).await?).clone(),
+        };
+        self.metrics.count_request(batch.samples, body.len());
+        let response = self.post(body, is_backlog).await?;
+        Ok((classify(&response, batch.samples, self.settings.is_version_2, self.node.clock().now_ms(), || describe(&response))?, response))
+    }
+
+    async fn encode(&self, batch: Arc<Batch>) -> Result<Bytes, Failure> {
+        if !self.settings.is_version_2 {
+            return self.compress(move || encode::version_1(&batch)).await;
+        }
+        let workspace = self.node.meta().workspace(&self.workspace);
+        let shards = workspace.iter().flat_map(|workspace| workspace.record.current_shards());
+        let replicas: Vec<_> = shards.filter_map(|shard| self.node.shards().get(ShardId(*shard))).collect();
+        self.compress(move || encode::version_2(&batch, |name| family_of(&replicas, name))).await
+    }
+
+    async fn compress(&self, encode: impl FnOnce() -> Vec<u8> + Send + 'static) -> Result<Bytes, Failure> {
+        // The copy frees the room that the encoder has reserved for the worst case.
+        let work = move || snap::raw::Encoder::new().compress_vec(&encode()).ok().map(|body| Bytes::copy_from_slice(&body));
+        Ok(self.node.compute(work).await.ok().flatten().ok_or(FetchError::Busy)?)
+    }
+
+    async fn post(&self, body: Bytes, is_backlog: bool) -> Result<Response<Bytes>, Failure> {
+        let Destination { url, http, is_version_2, .. } = &self.settings;
+        let (content_type, version) = match is_version_2 {
+            true => ("application/x-protobuf;proto=io.prometheus.write.v2.Request", "2.0.0"),
+            false => ("application/x-protobuf", "0.1.0"),
+        };
+        let exchange = Box::pin(async {
+            if let Some(interceptor) = self.node.interceptor() {
+                return Ok(interceptor(url.expose(), body).await);
+            }
+            let mut headers = match &self.signer {
+                Some(signer) => signer.sign(self, (content_type, &body)).await?,
+                None => HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),
+            };
+            headers.insert(CONTENT_ENCODING, HeaderValue::from_static("snappy"));
+            headers.insert("x-prometheus-remote-write-version", HeaderValue::from_static(version));
+            if is_backlog {
+                headers.insert(BACKLOG_HEADER, HeaderValue::from_static("true"));
+            }
+            let response = self.poster.post(url.expose(), http, headers, body).await?;
+            if let Some(signer) = self.signer.as_ref().filter(|_| response.status() == StatusCode::FORBIDDEN) {
+                signer.note_refusal(response.body()).await;
+            }
+            Ok(response)
+        });
+        timeout(self.settings.timeout, exchange).await.unwrap_or(Err(Failure::Timeout { timeout: self.settings.timeout }))
+    }
+
+    /// With protocol 1.0, sends the metadata of a shard at each interval. A failure waits for the next one.
+    pub(crate) async fn send_metadata(&self, local: &LocalShard) {
+        let Some((interval, count_max)) = self.settings.metadata.filter(|_| !self.settings.is_version_2) else { return };
+        loop {
+            sleep(interval).await;
+            let mut families = Vec::new();
+            let Some(_permit) = self.reserve(0).await else { return };
+            local.shard.families(None, |name, known| families.push((name.to_owned(), known.clone())));
+            while !families.is_empty() {
+                let part = families.split_off(families.len().saturating_sub(count_max));
+                let send = async { self.post(self.compress(move || encode::metadata(&part)).await?, false).await };
+                if !send.await.is_ok_and(|response| response.status().is_success()) {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Returns the status and the start of the body, without the credentials of the request.
+fn describe(response: &Response<Bytes>) -> String {
+    let status = FetchError::Status { status: response.status().as_u16() };
+    let secrets = response.extensions().get::<SentSecrets>().map(SentSecrets::expose).unwrap_or_default();
+    let text = without_secrets(&String::from_utf8_lossy(response.body()), &secrets);
+    if text.is_empty() || text.starts_with('<') { status.to_string() } else { format!("{status}: {text}") }
+}
+
+/// Finds the metadata of a metric in the replicas on this node.
+fn family_of(replicas: &[Arc<LocalShard>], name: &str) -> Option<Known> {
+    FAMILY_SUFFIXES.into_iter().filter_map(|suffix| name.strip_suffix(suffix)).find_map(|family| {
+        let mut found = Vec::new();
+        replicas.iter().for_each(|local| local.shard.families(Some(family), |_, known| found.push(known.clone())));
+        found.into_iter().max_by_key(|known| known.since_ms)
+    })
+}

@@ -1,0 +1,105 @@
+//! What a response means for the samples of its request.
+
+use axum::http::Response;
+use bytes::Bytes;
+use scraper::aws::AwsError;
+use scraper::fetch::FetchError;
+use std::time::Duration;
+
+const WRITTEN_HEADERS: [&str; 2] = ["x-prometheus-remote-write-samples-written", "x-prometheus-remote-write-histograms-written"];
+
+/// Why a request must be sent again.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("no response within remote_timeout, {timeout:?}")]
+    Timeout { timeout: Duration },
+    #[error("{message}")]
+    Unavailable { message: String, retry_after: Option<Duration> },
+    #[error("{message} (samples are kept; check the URL, the credentials and protobuf_message)")]
+    Misconfigured { message: String },
+    #[error("the server does not confirm the samples, so it does not support protocol 2.0 (samples are kept; remove protobuf_message)")]
+    NotVersion2,
+    #[error("sigv4: {0}")]
+    Aws(#[from] AwsError),
+    #[error("sigv4: {0}")]
+    Credentials(#[from] base::aws::CredentialsError),
+    #[error("sigv4: the region or the access key is malformed")]
+    Signature,
+}
+
+impl Failure {
+    /// Returns whether it lasts until someone changes a setting. Such a request has not been stored.
+    pub(crate) fn needs_action(&self) -> bool {
+        !matches!(self, Self::Fetch(_) | Self::Timeout { .. } | Self::Unavailable { .. })
+    }
+}
+
+/// A final response.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    TooLarge,
+    /// The other samples of the request are refused.
+    Accepted {
+        samples: usize,
+    },
+}
+
+/// Classifies the response to a request with `samples`. `describe` returns its status and message.
+pub(crate) fn classify(
+    response: &Response<Bytes>,
+    samples: usize,
+    is_version_2: bool,
+    now_ms: i64,
+    describe: impl FnOnce() -> String,
+) -> Result<Verdict, Failure> {
+    let count = |name| response.headers().get(name)?.to_str().ok()?.parse::<usize>().ok();
+    let written = WRITTEN_HEADERS.into_iter().filter_map(count).reduce(usize::saturating_add).map(|written| written.min(samples));
+    match response.status().as_u16() {
+        // A login page or a web UI.
+        200..300 if written.is_none() && response.body().trim_ascii_start().starts_with(b"<") => {
+            Err(Failure::Misconfigured { message: "the server returned a web page".to_owned() })
+        }
+        200..300 if is_version_2 && written.is_none() => Err(Failure::NotVersion2),
+        // The samples of an HA replica that is not elected.
+        202 => Ok(Verdict::Accepted { samples }),
+        200..300 => Ok(Verdict::Accepted { samples: written.filter(|_| is_version_2).unwrap_or(samples) }),
+        ..200 | 300..=399 | 401 | 403..=405 | 407 | 415 => Err(Failure::Misconfigured { message: describe() }),
+        408 | 429 | 500.. => {
+            Err(Failure::Unavailable { message: describe(), retry_after: notify::retry_after(response.headers(), &[], now_ms) })
+        }
+        413 if samples > 1 => Ok(Verdict::TooLarge),
+        _ => Ok(Verdict::Accepted { samples: written.filter(|_| is_version_2).unwrap_or(0) }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the verdict on ten samples, or whether the failure needs an action.
+    fn result(status: u16, written: Option<&str>, body: &'static str, is_version_2: bool) -> Result<Verdict, bool> {
+        let response = written.into_iter().fold(Response::builder().status(status), |head, count| head.header(WRITTEN_HEADERS[0], count));
+        classify(&response.body(body.into()).unwrap(), 10, is_version_2, 0, String::new).map_err(|failure| failure.needs_action())
+    }
+
+    #[test]
+    fn only_a_refusal_of_the_samples_gives_them_up() {
+        for status in [301, 302, 401, 403, 404, 405, 407, 415] {
+            assert_eq!(result(status, None, "", false), Err(true), "{status}");
+        }
+        for status in [408, 429, 500, 503] {
+            assert_eq!(result(status, Some("10"), "", true), Err(false), "{status}");
+        }
+        assert_eq!(result(200, None, "\n<!doctype html>", false), Err(true));
+        assert_eq!(result(204, None, "", true), Err(true));
+        assert_eq!(result(204, Some("many"), "", true), Err(true));
+        assert_eq!(result(413, None, "", false), Ok(Verdict::TooLarge));
+        assert_eq!(result(200, None, "ok", false), Ok(Verdict::Accepted { samples: 10 }));
+        assert_eq!(result(204, Some("99"), "", true), Ok(Verdict::Accepted { samples: 10 }));
+        assert_eq!(result(204, Some("0"), "", true), Ok(Verdict::Accepted { samples: 0 }));
+        assert_eq!(result(400, Some("7"), "", true), Ok(Verdict::Accepted { samples: 7 }));
+        assert_eq!(result(400, None, "", false), Ok(Verdict::Accepted { samples: 0 }));
+    }
+}

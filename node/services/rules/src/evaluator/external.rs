@@ -1,0 +1,279 @@
+//! Sends alerts to external Alertmanagers as Prometheus does: in batches, and again after the resend delay.
+//!
+//! The leader may be the only node without a route to an Alertmanager, so a second node repeats a request that has failed.
+
+use super::destination::{Alertmanager, Key};
+use super::settings::{self, Settings};
+use super::slots::millis;
+use super::state::{Cursor, RuleAlerts};
+use crate::detours::Detours;
+use crate::group::{CallError, Leader, post_alerts_through};
+use crate::log::{Level, Log};
+use crate::{RulesHandle, metrics};
+use alerting::rules::Alert;
+use meta::state::WorkspaceRecord;
+use model::time::format_time;
+use model::{Labels, Timestamp};
+use parking_lot::Mutex;
+use relabel::{Relabel, Relabelled};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The alerts that may wait for one Alertmanager, and their size. Beyond that the oldest are dropped.
+const QUEUE_ALERTS_MAX: usize = 10_000;
+const QUEUE_BYTES_MAX: usize = 32 << 20;
+const BATCH_ALERTS_MAX: usize = 256;
+/// How long a failed request counts if no other follows.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(300);
+
+/// The state of each Alertmanager.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    /// The encoded alerts that wait. A queue exists for as long as a task drains it.
+    waiting: Mutex<BTreeMap<Key, Queue>>,
+    /// When the last request failed, unless it succeeded.
+    failed_at: Mutex<BTreeMap<Key, Instant>>,
+    detours: Detours<Key>,
+}
+
+impl Queues {
+    /// Whether an Alertmanager has failed recently. Forgets older failures.
+    pub(super) fn is_failing(&self) -> bool {
+        let mut failed_at = self.failed_at.lock();
+        failed_at.retain(|_, at| at.elapsed() < FAILURE_LIFETIME);
+        !failed_at.is_empty()
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    alerts: VecDeque<String>,
+    bytes: usize,
+}
+
+impl Queue {
+    /// Returns how many alerts were dropped.
+    fn push(&mut self, alerts: impl IntoIterator<Item = String>) -> usize {
+        let mut dropped = 0;
+        for alert in alerts {
+            self.bytes += alert.len();
+            self.alerts.push_back(alert);
+            while self.alerts.len() > QUEUE_ALERTS_MAX || self.bytes > QUEUE_BYTES_MAX {
+                self.pop();
+                dropped += 1;
+            }
+        }
+        dropped
+    }
+
+    fn pop(&mut self) -> Option<String> {
+        self.alerts.pop_front().inspect(|alert| self.bytes -= alert.len())
+    }
+}
+
+/// The slots at which the alerts of one group were last sent, by rule key and alert key.
+#[derive(Debug, Default)]
+pub(super) struct Sent(BTreeMap<(u64, u64), Timestamp>);
+
+impl Sent {
+    /// Queues the alerts that are due after `slot` for each Alertmanager of the workspace.
+    pub(super) async fn enqueue(&mut self, node: &Arc<RulesHandle>, leader: &Arc<Leader>, slot: Cursor, rules: BTreeMap<u64, RuleAlerts>) {
+        let mut sent = std::mem::take(self);
+        let Some(workspace) = node.meta().workspace(leader.workspace()).filter(|_| !rules.is_empty()) else { return };
+        let Ok(settings) = settings::of(node, &workspace).await else { return };
+        let targets = node.external_alertmanagers(leader.workspace(), &settings);
+        // The failure of an Alertmanager that has been replaced no longer counts.
+        leader.evaluator().external.failed_at.lock().retain(|key, _| targets.iter().any(|target| target.key() == *key));
+        if targets.is_empty() || node.copies().has(cluster::copies::Restriction::Paused) {
+            return;
+        }
+        let resend_ms = millis(node.config().rules.resend_delay);
+        let work = move || {
+            let valid_until_ms = slot.slot_ms.saturating_add(slot.interval_ms.max(resend_ms).saturating_mul(4));
+            let due = sent.take_due(&rules, slot.slot_ms, resend_ms);
+            let encode_for = |target: &Arc<Alertmanager>| {
+                let encoded = due.iter().filter_map(|(alert, link)| encode(alert, link, valid_until_ms, &settings, target));
+                let mut queue = Queue::default();
+                let dropped = queue.push(encoded);
+                (target.key(), queue, dropped)
+            };
+            (targets.iter().map(encode_for).collect::<Vec<_>>(), sent)
+        };
+        // Without the times, the next slot sends all alerts again.
+        let Ok((encoded, sent)) = node.compute(work).await else { return };
+        *self = sent;
+        for (key, queue, dropped) in encoded.into_iter().filter(|(_, queue, _)| !queue.alerts.is_empty()) {
+            let dropped = dropped + push(node, leader, key, queue);
+            metrics::count_notifications(leader.workspace(), 0, 0, dropped as u64);
+        }
+    }
+
+    /// Returns the alerts to send with their generator URLs, and forgets alerts that no longer exist.
+    fn take_due<'a>(&mut self, rules: &'a BTreeMap<u64, RuleAlerts>, slot_ms: Timestamp, resend_ms: i64) -> Vec<(&'a Alert, &'a str)> {
+        let (before, mut due) = (std::mem::take(&mut self.0), Vec::new());
+        for (rule, RuleAlerts { generator_url, alerts }) in rules {
+            for alert in alerts.0.alerts() {
+                let Some(changed_ms) = alert.lifecycle.resolved_at_ms.or(alert.lifecycle.fired_at_ms) else { continue };
+                let key = (*rule, alert.key());
+                let recent = before.get(&key).copied().filter(|sent_ms| *sent_ms >= changed_ms && slot_ms - sent_ms <= resend_ms);
+                due.extend(recent.is_none().then_some((alert, generator_url.as_str())));
+                self.0.insert(key, recent.unwrap_or(slot_ms));
+            }
+        }
+        due
+    }
+}
+
+/// Returns an alert as Alertmanager's API takes it, unless a relabel rule drops it.
+fn encode(alert: &Alert, generator_url: &str, valid_until_ms: Timestamp, settings: &Settings, target: &Alertmanager) -> Option<String> {
+    let labels = Labels::from_pairs(settings.external_labels.iter().chain(&alert.labels));
+    let labels = target.relabel.iter().try_fold(labels, |labels, relabel| relabelled(labels, relabel))?;
+    let body = json!({
+        "labels": labels.iter().collect::<BTreeMap<_, _>>(),
+        "annotations": alert.annotations,
+        "startsAt": format_time(alert.lifecycle.fired_at_ms?),
+        "endsAt": format_time(alert.lifecycle.resolved_at_ms.unwrap_or(valid_until_ms)),
+        "generatorURL": generator_url,
+    });
+    Some(body.to_string())
+}
+
+fn relabelled(labels: Labels, relabel: &Relabel) -> Option<Labels> {
+    let pairs: Vec<(&str, &str)> = labels.iter().collect();
+    // An alert whose labels the rules make too large is still sent.
+    match relabel.apply(&pairs).unwrap_or(Relabelled::Unchanged) {
+        Relabelled::Dropped => None,
+        Relabelled::Unchanged => Some(labels.clone()),
+        Relabelled::Changed(edited) => Some(Labels::from_pairs(edited.labels())),
+    }
+}
+
+/// Appends to the queue of an Alertmanager, and starts the task that drains it. Returns how many alerts were dropped.
+fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, key: Key, added: Queue) -> usize {
+    let mut queues = leader.evaluator().external.waiting.lock();
+    if let Some(queue) = queues.get_mut(&key) {
+        return queue.push(added.alerts);
+    }
+    queues.insert(key.clone(), added);
+    let (work, ended) = (drain(Arc::clone(node), Arc::clone(leader), key), leader.ended().clone());
+    leader.spawn(node.tasks(), "external Alertmanager", async move {
+        ended.run_until_cancelled(work).await;
+    });
+    0
+}
+
+/// Returns the next batch, or removes the queue if it is empty.
+fn next_batch(leader: &Leader, key: &Key) -> Option<Vec<String>> {
+    let mut queues = leader.evaluator().external.waiting.lock();
+    let queue = queues.get_mut(key)?;
+    let batch: Vec<String> = std::iter::from_fn(|| queue.pop()).take(BATCH_ALERTS_MAX).collect();
+    if batch.is_empty() {
+        queues.remove(key);
+        return None;
+    }
+    Some(batch)
+}
+
+async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
+    let (id, url) = (leader.workspace(), &key.0);
+    while let Some(batch) = next_batch(&leader, &key) {
+        let alerts = batch.len() as u64;
+        // The settings may have changed since the alerts were queued.
+        let Some(workspace) = node.meta().workspace(id) else { continue };
+        let Some(target) = find(&node, &workspace.record, &key).await else {
+            metrics::count_notifications(id, 0, 0, alerts);
+            continue;
+        };
+        let Err(error) = post(&node, &leader, &target, &format!("[{}]", batch.join(","))).await else {
+            metrics::count_notifications(id, alerts, 0, 0);
+            leader.evaluator().external.failed_at.lock().remove(&key);
+            continue;
+        };
+        tracing::warn!(workspace = id, alertmanager = url, alerts, error, "cannot send alerts to an external Alertmanager");
+        if let Some(log) = Log::of(&node, id) {
+            log.ruler(Level::Error, format_args!("Error sending alerts, count={alerts}, err={error}"), &[("alertmanager", url.as_str())]);
+        }
+        metrics::count_notifications(id, 0, alerts, alerts);
+        leader.evaluator().external.failed_at.lock().insert(key.clone(), Instant::now());
+    }
+}
+
+async fn find(node: &RulesHandle, workspace: &WorkspaceRecord, key: &Key) -> Option<Arc<Alertmanager>> {
+    let settings = settings::of_record(node, workspace).await.unwrap_or_default();
+    node.external_alertmanagers(&workspace.id, &settings).into_iter().find(|target| target.key() == *key)
+}
+
+/// Makes up to two attempts. Before it fails, this node has made one of them, because the others may not know the Alertmanager.
+async fn post(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Result<(), String> {
+    let by_other = post_by_detour(node, leader, target, body).await;
+    if matches!(by_other, Some(Ok(()))) {
+        return Ok(());
+    }
+    let own = target.post(node, leader.workspace(), body.to_owned()).await;
+    if own.is_ok() || by_other.is_some() {
+        return own;
+    }
+    leader.evaluator().external.detours.pass_on(node, target.key(), node.store_id());
+    if matches!(post_by_detour(node, leader, target, body).await, Some(Ok(()))) { Ok(()) } else { own }
+}
+
+/// Returns `None` unless it is the turn of another node.
+async fn post_by_detour(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Option<Result<(), CallError>> {
+    let (detours, key) = (&leader.evaluator().external.detours, target.key());
+    let store = Some(detours.choose(node, &key)).filter(|store| *store != node.store_id())?;
+    let result = post_alerts_through(node, store, leader.workspace(), Batch { key, body: body.to_owned() }, target.timeout).await;
+    Some(result.inspect_err(|_| detours.pass_on(node, target.key(), store)))
+}
+
+/// Alerts that a node posts for the leader. It takes the address and the credentials from its own settings.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Batch {
+    key: Key,
+    body: String,
+}
+
+/// Posts a batch for the leader.
+pub(crate) async fn serve(node: &RulesHandle, id: &str, batch: Batch) -> Result<(), CallError> {
+    let workspace = node.meta().workspace(id).ok_or_else(|| CallError::NoWorkspace { workspace: id.to_owned() })?;
+    let target = find(node, &workspace.record, &batch.key).await.ok_or_else(|| CallError::unavailable("it lacks this Alertmanager"))?;
+    target.post(node, id, batch.body).await.map_err(CallError::unavailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::evaluator::SharedAlerts;
+    use alerting::rules::{Change, Lifecycle, RuleState};
+
+    fn rules(fired_at_ms: Option<i64>, resolved_at_ms: Option<i64>) -> BTreeMap<u64, RuleAlerts> {
+        let lifecycle = Lifecycle { active_at_ms: 0, fired_at_ms, resolved_at_ms, keep_firing_since_ms: None };
+        let mut state = RuleState::default();
+        state.apply(Change::Put(Alert {
+            labels: Labels::from_pairs([("a", "b")]),
+            annotations: BTreeMap::new(),
+            value_bits: 0,
+            lifecycle,
+        }));
+        BTreeMap::from([(1, RuleAlerts { generator_url: String::new(), alerts: SharedAlerts(Arc::new(state)) })])
+    }
+
+    #[test]
+    fn an_alert_is_sent_when_it_fires_or_resolves_and_after_the_resend_delay() {
+        let (pending, firing, resolved, again) =
+            (rules(None, None), rules(Some(10), None), rules(Some(10), Some(90)), rules(Some(110), None));
+        let steps = [(0, &pending), (10, &firing), (70, &firing), (80, &firing), (90, &resolved), (100, &resolved), (110, &again)];
+        let mut sent = Sent::default();
+        assert_eq!(steps.map(|(slot_ms, rules)| sent.take_due(rules, slot_ms, 60).len()), [0, 1, 0, 1, 1, 0, 1]);
+    }
+
+    #[test]
+    fn a_full_queue_drops_the_oldest_alerts() {
+        let mut queue = Queue::default();
+        assert_eq!(queue.push((0..QUEUE_ALERTS_MAX + 2).map(|n| n.to_string())), 2);
+        assert_eq!(queue.pop().as_deref(), Some("2"));
+    }
+}

@@ -1,0 +1,135 @@
+//! Discovery from the instances of EC2.
+
+use super::service::{Refresh, Service, ServiceError};
+use crate::ScraperHandle;
+use crate::aws::{AwsError, ROLE_REUSE, provider, signed_headers};
+use crate::fetch::{FetchError, Get};
+use axum::http::StatusCode;
+use base::aws::{self, Credentials, CredentialsError, Provider, Query};
+use bytes::Bytes;
+use egress::ConnectError;
+use futures::future::BoxFuture;
+use scrape_config::discovery::TargetGroup;
+use scrape_config::discovery::ec2::{self, Ec2, ZoneIds};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Zone IDs are optional, so their request must leave time for the instances.
+const ZONES_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct Instances {
+    config: Arc<Ec2>,
+    provider: Result<Arc<Provider>, AwsError>,
+    /// Empty until the instance metadata service has named it.
+    region: String,
+    /// The credentials of `role_arn`, and when they were issued.
+    role: Option<(Arc<Credentials>, Instant)>,
+    /// Empty until a request has succeeded. They are then kept, so that a failure changes no label.
+    zones: Arc<ZoneIds>,
+}
+
+/// A request to EC2 or STS.
+struct Call<'a> {
+    service: aws::Service,
+    action: &'static str,
+    form: String,
+    credentials: &'a Credentials,
+}
+
+impl Instances {
+    pub(super) fn new(node: &ScraperHandle, config: &Ec2) -> Self {
+        let provider = provider(node, config.keys.as_ref(), &config.profile);
+        Self { config: Arc::new(config.clone()), provider, region: config.region.clone(), role: None, zones: Arc::default() }
+    }
+
+    async fn groups(&mut self, refresh: &Refresh) -> Result<Vec<TargetGroup>, ServiceError> {
+        if self.region.is_empty() {
+            let source = refresh.node.config().aws.credentials.as_ref().ok_or(ServiceError::NoRegion)?;
+            self.region = Provider::of(source).instance_region().await?.ok_or(ServiceError::NoRegion)?;
+        }
+        let credentials = &*self.credentials(refresh).await?;
+        if self.zones.is_empty() {
+            match tokio::time::timeout(ZONES_TIMEOUT, self.zone_ids(refresh, credentials)).await {
+                Ok(Ok(zones)) => self.zones = Arc::new(zones),
+                Ok(Err(error)) => tracing::debug!(%error, "EC2 discovery has no zone IDs"),
+                Err(error) => tracing::debug!(%error, "EC2 discovery has no zone IDs"),
+            }
+        }
+        let mut groups = Vec::new();
+        let mut token = None;
+        loop {
+            let form = self.config.instances_form(token.as_deref());
+            let body = self.send(refresh, Call { service: aws::Service::Ec2, action: "DescribeInstances", form, credentials }).await?;
+            let (config, region, zones) = (Arc::clone(&self.config), self.region.clone(), Arc::clone(&self.zones));
+            let page = refresh.translate(move || config.page(&region, &zones, &body)).await?;
+            groups.push(page.group);
+            match page.next_token {
+                None => return Ok(groups),
+                next if next == token => return Err(ServiceError::RepeatedPage),
+                next => token = next,
+            }
+        }
+    }
+
+    async fn zone_ids(&self, refresh: &Refresh, credentials: &Credentials) -> Result<ZoneIds, ServiceError> {
+        let call = Call { service: aws::Service::Ec2, action: "DescribeAvailabilityZones", form: ec2::ZONES_FORM.to_owned(), credentials };
+        let body = self.send(refresh, call).await?;
+        refresh.translate(move || ec2::zone_ids(&body)).await
+    }
+
+    /// Returns the credentials of the entry or the node, or those of the role that they assume.
+    async fn credentials(&mut self, refresh: &Refresh) -> Result<Arc<Credentials>, ServiceError> {
+        if let Some((credentials, _)) = self.role.as_ref().filter(|(_, issued_at)| issued_at.elapsed() < ROLE_REUSE) {
+            return Ok(Arc::clone(credentials));
+        }
+        let own = self.provider.clone()?.credentials().await?;
+        if self.config.role_arn.is_empty() {
+            return Ok(own);
+        }
+        let form = aws::assume_role_form(&self.config.role_arn, &self.config.external_id);
+        let body = self.send(refresh, Call { service: aws::Service::Sts, action: "AssumeRole", form, credentials: &own }).await?;
+        let assumed = Arc::new(aws::assumed_credentials(&body).ok_or(CredentialsError::Malformed { issuer: "STS" })?);
+        self.role = Some((Arc::clone(&assumed), Instant::now()));
+        Ok(assumed)
+    }
+
+    /// Returns the body of a 200 response.
+    async fn send(&self, refresh: &Refresh, Call { service, action, form, credentials }: Call<'_>) -> Result<Bytes, ServiceError> {
+        let invalid = |setting| ServiceError::Request { request: action.to_owned(), cause: ConnectError::Invalid { setting }.into() };
+        let endpoint = match service {
+            aws::Service::Sts => refresh.node.config().aws.sts_endpoint.clone(),
+            _ => self.config.endpoint.as_ref().map(|url| url.expose().to_owned()),
+        };
+        let endpoint = endpoint.unwrap_or_else(|| aws::endpoint(service.as_str(), &self.region));
+        let url = egress::parse_url(&endpoint).ok_or_else(|| invalid("region"))?;
+        let request = Query { service, region: &self.region, url: &url, content_type: aws::FORM_TYPE, body: form.as_bytes() };
+        let headers = signed_headers(request, credentials, refresh.node.clock().now_ms()).ok_or_else(|| invalid("access_key or region"))?;
+        let head = Get { url: &endpoint, http: &self.config.http, headers, body_bytes_max: refresh.bytes_left() };
+        let response = match refresh.fetcher().post(&refresh.caller, head, form.into()).await {
+            Ok((StatusCode::OK, body)) => Ok(body),
+            Ok((status, body)) => match aws::error_code(&body) {
+                Some(code) => return Err(ServiceError::Refused { action, status: status.as_u16(), code: code.to_owned() }),
+                None => Err(FetchError::Status { status: status.as_u16() }),
+            },
+            Err(cause) => Err(cause),
+        };
+        refresh.count(action, response)
+    }
+}
+
+impl Service for Instances {
+    const NAME: &'static str = "EC2";
+
+    fn list<'a>(&'a mut self, refresh: &'a Refresh) -> BoxFuture<'a, Result<Vec<TargetGroup>, ServiceError>> {
+        Box::pin(async move {
+            let result = self.groups(refresh).await;
+            if let (Err(ServiceError::Refused { status: 400..500, code, .. }), Ok(provider)) = (&result, &self.provider) {
+                // The credentials may have expired or been revoked.
+                self.role = None;
+                provider.discard_if_expired(code);
+            }
+            result
+        })
+    }
+}

@@ -1,0 +1,279 @@
+//! HTTP requests to targets, discovery servers and the operator's Alertmanagers.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `negotiation` | The headers of a scrape, and the format of its response |
+//! | `request` | Authentication, proxies and redirects |
+//! | `api` | Forms and Unix sockets, for discovery |
+//! | `post` | Requests to remote write destinations |
+//! | `scope` | The connections and tokens of the operator, or of one source |
+//! | `source` | What tenants must not reach, and where the token of a source may go |
+//! | `files` | Files with credentials and certificates |
+//! | `body` | Reading and decompressing a body |
+//! | `memory`, `slots` | The budgets of memory and connections, and which request gives way when one is exhausted |
+
+mod api;
+mod body;
+mod error;
+pub(crate) mod files;
+mod memory;
+mod negotiation;
+mod post;
+mod request;
+mod scope;
+mod slots;
+mod source;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use error::FetchError;
+pub use post::{Poster, SentSecrets};
+
+use crate::ScraperHandle;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue};
+use base::compute::Lane;
+use base::config::ScrapeEnvironment;
+use base::connections::HttpBudget;
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster::ClusterHandle;
+use egress::{Policy, ProtectedListeners};
+use futures::future::BoxFuture;
+use parking_lot::RwLock;
+use scrape_config::http::HttpClient;
+use scrape_config::job::Job;
+use scrape_config::result::Body;
+use scrape_config::source::{Access, Source, Sources};
+use scrape_config::target::Target;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+
+/// An idle connection holds up to 48 KiB of buffers. One is kept for this much of the pool for bodies, or 256 KiB of `--storage.memory`.
+const POOL_BYTES_PER_KEPT_CONNECTION: usize = 16 << 10;
+
+/// Answers scrapes in place of the network, for simulations. It is given the URL.
+pub type Interceptor = Arc<dyn Fn(&str) -> BoxFuture<'static, Result<Body, FetchError>> + Send + Sync>;
+
+/// What a [`Fetcher`] is built from.
+pub struct Parts {
+    /// The egress policy.
+    pub policy: Policy,
+    /// The listeners that tenants must not reach.
+    pub protected: ProtectedListeners,
+    /// The proxies and the Kubernetes API of the environment.
+    pub environment: ScrapeEnvironment,
+    /// The servers for DNS discovery. Without any, those of the system are used.
+    pub name_servers: Vec<SocketAddr>,
+    /// The most open connections, busy and idle together.
+    pub connections_max: usize,
+    /// The memory for all bodies but one.
+    pub pool_bytes: usize,
+    /// The limit of a body for jobs without one, and for tenants. 0 leaves only the limit of the node.
+    pub body_bytes_max: u64,
+    /// Runs the tasks that follow sources.
+    pub tasks: Tasks,
+}
+
+/// On whose behalf a request is made.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// What it may reach.
+    pub access: Access,
+    /// The current sources.
+    pub sources: watch::Receiver<Arc<Sources>>,
+}
+
+impl Caller {
+    /// Uses the sources of a node.
+    #[must_use]
+    pub fn new(node: &ScraperHandle, access: &Access) -> Self {
+        Self { access: access.clone(), sources: node.files().watch_sources() }
+    }
+
+    pub(crate) fn is_tenant(&self) -> bool {
+        self.access != Access::Operator
+    }
+
+    /// Reads the current definition of a tenant's source. The operator has none.
+    pub(crate) fn with_source<T>(&self, read: impl FnOnce(Option<&Source>) -> T) -> Result<T, FetchError> {
+        let Access::Source(name) = &self.access else { return Ok(read(None)) };
+        let sources = Arc::clone(&self.sources.borrow());
+        sources.get(name).map(|source| read(Some(source))).ok_or_else(|| FetchError::UnknownSource { name: name.clone() })
+    }
+}
+
+/// A `GET` request.
+pub(crate) struct Get<'a> {
+    pub(crate) url: &'a str,
+    pub(crate) http: &'a HttpClient,
+    /// The headers of the protocol, which follow every redirect.
+    pub(crate) headers: HeaderMap,
+    /// The limit of the decompressed body. 0 leaves only the limit of the node.
+    pub(crate) body_bytes_max: u64,
+}
+
+/// The HTTP client for targets and discovery, with its budgets of connections and memory. Clones share them.
+#[derive(Clone)]
+pub struct Fetcher(Arc<Shared>);
+
+struct Shared {
+    parts: Parts,
+    interceptor: RwLock<Option<Interceptor>>,
+    scopes: scope::Scopes,
+    files: files::Files,
+    memory: Arc<memory::Pool>,
+    slots: slots::Slots,
+    kept_connections: Arc<Semaphore>,
+    /// Runs work whose size a server chooses, at a low priority.
+    workers: Lane,
+}
+
+impl Fetcher {
+    pub(crate) fn new(node: &Arc<ClusterHandle>) -> Self {
+        let config = node.config();
+        let pool_bytes = base::memory::scrape_body_bytes(config);
+        base::metrics::set_memory_share(memory::NAME, pool_bytes);
+        Self::from_parts(Parts {
+            policy: Policy::new(&config.egress),
+            protected: source::protected_listeners(Arc::clone(node)),
+            environment: ScrapeEnvironment::read(),
+            name_servers: Vec::new(),
+            connections_max: HttpBudget::current(config).scrapes,
+            pool_bytes: usize::try_from(pool_bytes).unwrap_or(usize::MAX),
+            body_bytes_max: config.scrape.body_bytes_max,
+            tasks: node.tasks().clone(),
+        })
+    }
+
+    /// Creates a fetcher. Does no I/O.
+    #[must_use]
+    pub fn from_parts(parts: Parts) -> Self {
+        let kept = (parts.connections_max / 2).min(parts.pool_bytes / POOL_BYTES_PER_KEPT_CONNECTION);
+        Self(Arc::new(Shared {
+            interceptor: RwLock::default(),
+            scopes: scope::Scopes::default(),
+            files: files::Files::default(),
+            memory: Arc::new(memory::Pool::new(parts.pool_bytes)),
+            slots: slots::Slots::new((parts.connections_max / 2).max(1)),
+            kept_connections: Arc::new(Semaphore::new(kept)),
+            workers: Lane::for_queries(),
+            parts,
+        }))
+    }
+
+    /// Sends all further scrapes to `interceptor`.
+    pub fn intercept(&self, interceptor: Interceptor) {
+        *self.0.interceptor.write() = Some(interceptor);
+    }
+
+    /// See [`scrape()`].
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn scrape(&self, caller: &Caller, job: &Job, target: &Target) -> Result<Body, FetchError> {
+        let timeout = Duration::from_millis(target.timeout_ms.max(0).unsigned_abs());
+        let intercepted = self.0.interceptor.read().as_ref().map(|interceptor| interceptor(&target.url));
+        let progress = Arc::<memory::Progress>::default();
+        let attempt = async {
+            if let Some(response) = intercepted {
+                return response.await;
+            }
+            let headers = negotiation::headers(job, timeout)?;
+            let get = Get { url: &target.url, http: &job.http, headers, body_bytes_max: self.body_bytes_max(caller, job) };
+            let (headers, bytes) = self.exchange(caller, &get, &progress).await?;
+            Ok(Body { bytes, protocol: negotiation::protocol(&headers, job.fallback_protocol)? })
+        };
+        // A target is not to blame for time that it has waited for this node.
+        let timed_out = |_| Err(if progress.waited() >= timeout / 10 { FetchError::Busy } else { FetchError::Timeout { timeout } });
+        tokio::time::timeout(timeout, attempt).await.unwrap_or_else(timed_out)
+    }
+
+    fn body_bytes_max(&self, caller: &Caller, job: &Job) -> u64 {
+        match (job.body_bytes_max, self.0.parts.body_bytes_max) {
+            (0, node) => node,
+            (own, node) if caller.is_tenant() && node > 0 => own.min(node),
+            (own, _) => own,
+        }
+    }
+
+    /// Returns what `inspect` makes of the headers of a 200 response, and its decompressed body. The caller limits the time.
+    pub(crate) async fn get<T>(
+        &self,
+        caller: &Caller,
+        get: Get<'_>,
+        inspect: impl FnOnce(&HeaderMap) -> T,
+    ) -> Result<(T, Bytes), FetchError> {
+        let (headers, bytes) = self.exchange(caller, &get, &Arc::default()).await?;
+        Ok((inspect(&headers), bytes))
+    }
+
+    async fn exchange(&self, caller: &Caller, get: &Get<'_>, progress: &Arc<memory::Progress>) -> Result<(HeaderMap, Bytes), FetchError> {
+        let key = xxhash_rust::xxh3::xxh3_64(get.url.as_bytes());
+        loop {
+            let scope = scope::current(&self.0, caller)?;
+            // Only a success puts the size back, so a target that has failed or timed out loses its priority.
+            let usual_bytes = scope.take_usual_bytes(key);
+            let exchange = Box::pin(async {
+                let (head, frames) = request::get(&self.0, &scope, get).await?.into_parts();
+                let bytes = body::read(&self.0, &head.headers, frames, get.body_bytes_max, (usual_bytes, progress)).await?;
+                Ok((head.headers, bytes))
+            });
+            // If the source has changed, the request starts again under the new definition.
+            let Some(result) = scope.closed.run_until_cancelled(self.0.slots.run(usual_bytes.is_some(), exchange)).await else { continue };
+            let (headers, bytes) = result?;
+            scope.set_usual_bytes(key, bytes.len());
+            return Ok((headers, bytes));
+        }
+    }
+
+    /// Posts JSON, and succeeds on a 2xx status. The caller limits the time and the number of requests.
+    ///
+    /// It takes no slot and reads no body, so targets that hang cannot delay or cancel it.
+    pub(crate) async fn post_json(&self, caller: &Caller, url: &str, http: &HttpClient, body: Bytes) -> Result<(), FetchError> {
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        let (scope, head) = (scope::current(&self.0, caller)?, Get { url, http, headers, body_bytes_max: 0 });
+        let status = request::send(&self.0, &scope, &head, Some(body)).await?.status();
+        if status.is_success() { Ok(()) } else { Err(FetchError::Status { status: status.as_u16() }) }
+    }
+
+    /// Runs work that opens a socket of its own within the budget of connections.
+    pub(crate) async fn with_connection<T>(&self, work: impl Future<Output = T>) -> Result<T, FetchError> {
+        self.0.slots.run(false, async { Ok(work.await) }).await
+    }
+
+    /// Runs work on a thread of low priority.
+    pub(crate) async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, FetchError> {
+        self.0.workers.run(work).await.map_err(|_| FetchError::Busy)
+    }
+
+    pub(crate) fn name_servers(&self) -> &[SocketAddr] {
+        &self.0.parts.name_servers
+    }
+}
+
+/// Scrapes a target once, within its timeout. The memory of the body counts against the node's budget until the body is dropped.
+///
+/// # Errors
+/// See [`FetchError`].
+pub async fn scrape(node: &ScraperHandle, access: &Access, job: &Job, target: &Target) -> Result<Body, FetchError> {
+    node.fetcher().scrape(&Caller::new(node, access), job, target).await
+}
+
+impl fmt::Debug for Parts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Parts")
+            .field("connections_max", &self.connections_max)
+            .field("pool_bytes", &self.pool_bytes)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Fetcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Fetcher").field("parts", &self.0.parts).finish_non_exhaustive()
+    }
+}

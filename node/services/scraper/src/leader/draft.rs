@@ -1,0 +1,145 @@
+//! Builds a list from the results of discovery. Relabeling is repeated only for the mechanisms and pools that have changed.
+
+use crate::definitions::{Pool, Problem};
+use crate::list::merge::{self, Progress};
+use crate::list::{Entry, List, ListedPool, Origin, Shared, Spec};
+use crate::status::{Dropped, Filter, Report};
+use scrape_config::discovery::{Discovery, TargetGroup};
+use scrape_config::job::Job;
+use scrape_config::target::Targets;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+/// The most dropped targets in one report, of all pools together.
+const DROPPED_MAX: usize = 10_000;
+
+/// A pool, once it has been built.
+pub(super) type Built = Arc<OnceLock<ListedPool>>;
+
+/// The state of one mechanism.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MechanismDraft {
+    /// The digest of its settings.
+    pub(super) key: u64,
+    /// Its latest complete result.
+    pub(super) groups: Option<Arc<[Arc<TargetGroup>]>>,
+    /// The files or names that `groups` lacks, each as a discovered label and its value.
+    pub(super) unread: Vec<(String, String)>,
+    /// Its error since then.
+    pub(super) error: Option<String>,
+    /// The active targets of `groups`, and what else relabeling has found.
+    pub(super) relabeled: Arc<OnceLock<(Vec<Shared<Entry>>, Targets)>>,
+}
+
+#[derive(Debug)]
+pub(super) struct PoolDraft {
+    pub(super) origin: Origin,
+    pub(super) pool: Pool,
+    pub(super) spec: Shared<Spec>,
+    pub(super) mechanisms: Vec<MechanismDraft>,
+    /// Whether the previous version stays in force until discovery is complete.
+    pub(super) is_awaited: bool,
+    pub(super) built: Built,
+}
+
+/// All that a leader knows at one moment.
+#[derive(Debug)]
+pub(super) struct Draft {
+    pub(super) workspace: String,
+    pub(super) pools: Vec<PoolDraft>,
+    /// The origins whose pools are known.
+    pub(super) known: BTreeSet<Origin>,
+    pub(super) problems: Vec<Problem>,
+    /// The origins whose pools are unknown because of a problem.
+    pub(super) failed_origins: usize,
+    /// Whether it is too early for the first list.
+    pub(super) is_starting: bool,
+    /// Whether a pool is awaited.
+    pub(super) is_waiting: bool,
+}
+
+/// What a leader knows beyond its list.
+#[derive(Debug)]
+pub(crate) struct Findings {
+    problems: Vec<Problem>,
+    pools: Vec<PoolDraft>,
+    /// How many pools of the operator's file have problems, and how many monitors cannot discover their targets. An origin whose pools
+    /// cannot all be listed counts as one.
+    pub(crate) faulty_pools: usize,
+}
+
+impl MechanismDraft {
+    pub(super) fn is_waiting(&self) -> bool {
+        self.groups.is_none() && self.error.is_none()
+    }
+
+    fn progress(&self, workspace: &str, job: &Job) -> Progress<'_> {
+        let Some(groups) = &self.groups else { return if self.is_waiting() { Progress::Waiting } else { Progress::Failed } };
+        let (entries, _) = self.relabeled.get_or_init(|| {
+            let mut targets = scrape_config::target::targets(job, groups.iter().map(|group| &**group));
+            let active = std::mem::take(&mut targets.active).into_iter();
+            (active.map(|target| Shared::from(Entry::new(workspace, self.key, target))).collect(), targets)
+        });
+        if self.unread.is_empty() { Progress::Found(entries) } else { Progress::Partial(entries, &self.unread) }
+    }
+}
+
+impl PoolDraft {
+    fn build(&self, workspace: &str, previous: Option<&ListedPool>) -> &ListedPool {
+        self.built.get_or_init(|| {
+            let progress: Vec<_> =
+                self.mechanisms.iter().map(|mechanism| (mechanism.key, mechanism.progress(workspace, &self.pool.job))).collect();
+            ListedPool::new(self.origin, self.spec.clone(), merge::targets(&progress, previous))
+        })
+    }
+
+    fn relabeled(&self) -> impl Iterator<Item = &Targets> {
+        self.mechanisms.iter().filter_map(|mechanism| mechanism.relabeled.get()).map(|(_, targets)| targets)
+    }
+
+    /// Whether it is a monitor whose Kubernetes discovery has never had a list, which only the operator can correct.
+    fn lacks_kubernetes(&self) -> bool {
+        let is_kubernetes = self.pool.job.discovery.iter().all(|discovery| matches!(discovery, Discovery::Kubernetes(_)));
+        self.origin == Origin::Monitors && is_kubernetes && self.mechanisms.iter().any(|one| one.groups.is_none() && one.error.is_some())
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let mut messages: Vec<String> = self.mechanisms.iter().filter_map(|mechanism| mechanism.error.clone()).collect();
+        if !self.is_awaited && self.mechanisms.iter().any(MechanismDraft::is_waiting) {
+            messages.push("service discovery has not answered yet".to_owned());
+        }
+        messages.extend(self.relabeled().flat_map(|targets| &targets.errors).cloned());
+        messages.extend(self.built.get().and_then(ListedPool::limit_error));
+        messages
+    }
+}
+
+impl Draft {
+    /// Returns the pools of the next list.
+    pub(super) fn build(self, previous: Option<&List>) -> (BTreeMap<String, ListedPool>, Findings) {
+        let none = BTreeMap::new();
+        let previous = previous.map_or(&none, |list| &list.pools);
+        let (mut defined, mut problems, mut faulty_pools) = (BTreeMap::new(), self.problems, self.failed_origins);
+        for draft in &self.pools {
+            let name = &draft.pool.name;
+            defined.insert(name.clone(), (!draft.is_awaited).then(|| draft.build(&self.workspace, previous.get(name)).clone()));
+            let messages = draft.problems();
+            faulty_pools += usize::from(draft.origin == Origin::File && !messages.is_empty() || draft.lacks_kubernetes());
+            problems.extend(messages.into_iter().map(|message| Problem { subject: name.clone(), message }));
+        }
+        (merge::pools(defined, &self.known, previous), Findings { problems, pools: self.pools, faulty_pools })
+    }
+}
+
+impl Findings {
+    pub(crate) fn report(&self, filter: &Filter) -> Report {
+        let pools: Vec<&PoolDraft> = self.pools.iter().filter(|draft| filter.has_pool(&draft.pool.name)).collect();
+        let share = if filter.dropped { (DROPPED_MAX / pools.len().max(1)).max(1) } else { 0 };
+        let dropped = pools.into_iter().map(|draft| {
+            let keep = usize::try_from(draft.pool.job.dropped_targets_max).ok().filter(|keep| *keep > 0).unwrap_or(usize::MAX);
+            let labels = draft.relabeled().flat_map(|targets| &targets.dropped).take(keep.min(share)).cloned().collect();
+            (draft.pool.name.clone(), Dropped { labels, count: draft.relabeled().map(|targets| targets.dropped_count).sum() })
+        });
+        Report { problems: self.problems.clone(), dropped: dropped.collect(), ..Report::default() }
+    }
+}

@@ -1,0 +1,78 @@
+//! The messages between the collectors of two nodes. They are JSON behind a version byte.
+
+use crate::ScraperHandle;
+use crate::lists::Announcement;
+use crate::status::Filter;
+use bytes::Bytes;
+use control_groups::{CallError, Service, decode, encode};
+use cost::dashboards::OriginKind;
+use futures::future::BoxFuture;
+use model::StoreId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A request. Each variant names its reply.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Message {
+    /// The receiver's own [`Announcement`].
+    Announce(Announcement),
+    /// The `Outline` of the receiver's list, if it has one.
+    Outline,
+    /// Some of the `Piece`s with these digests.
+    Pieces(BTreeSet<u64>),
+    /// The `Report` of the leader.
+    Report(Filter),
+    /// A page of `Outcomes`, from this target hash on.
+    Outcomes(Filter, u64),
+    /// The problems that the leader has found in the dashboards of an origin, if it has read them. Sent from feature level 10 on.
+    DashboardProblems(OriginKind),
+}
+
+/// Makes one attempt to send a message to `store`, which may be this node.
+pub(crate) async fn ask<T: DeserializeOwned>(
+    node: &ScraperHandle,
+    store: StoreId,
+    workspace: &str,
+    message: &Message,
+) -> Result<T, CallError> {
+    let payload = encode(message).map_err(CallError::malformed)?;
+    let serve = |payload| serve_local(node, workspace, payload);
+    let reply = Box::pin(control_groups::send(node, store, workspace, (Service::Collector, payload), TIMEOUT, serve));
+    node.while_heard(store, reply).await.unwrap_or_else(|| Err(CallError::unavailable(format_args!("node {store} is unreachable"))))
+}
+
+/// Sends a message to the leader of a workspace, and repeats it while there is none.
+pub(crate) async fn ask_leader<T: DeserializeOwned>(node: &ScraperHandle, workspace: &str, message: &Message) -> Result<T, CallError> {
+    Box::pin(control_groups::call(node, workspace, (Service::Collector, message), |payload| serve_local(node, workspace, payload))).await
+}
+
+async fn serve_local(node: &ScraperHandle, workspace: &str, payload: Bytes) -> Bytes {
+    serve_remote(node, workspace, &payload).await
+}
+
+/// Serves an encoded message of another node's collector, and returns the encoded result.
+pub fn serve_remote<'a>(node: &'a ScraperHandle, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
+    Box::pin(async move { serve(node, workspace, payload).unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default()) })
+}
+
+fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {
+    fn reply<T: Serialize>(response: T) -> Result<Bytes, CallError> {
+        encode(&Ok::<T, CallError>(response)).map_err(CallError::malformed)
+    }
+    let lists = node.lists();
+    match decode(payload).map_err(CallError::malformed)? {
+        Message::Announce(announcement) => {
+            lists.receive(announcement);
+            reply(lists.announcement(node))
+        }
+        Message::DashboardProblems(kind) => reply(crate::dashboards::report(node, workspace, kind)?),
+        Message::Outline => reply(lists.get(workspace).map(|list| list.outline())),
+        Message::Pieces(wanted) => reply(lists.get(workspace).map(|list| list.reply(wanted)).unwrap_or_default()),
+        Message::Report(filter) => reply(crate::supervisor::report(node, workspace, &filter)?),
+        Message::Outcomes(filter, from) => reply(node.scheduler().outcomes(workspace, &filter, from)),
+    }
+}

@@ -1,0 +1,262 @@
+//! The scrapes of one target: the request, the decision whether its result counts, and the samples.
+
+use super::slots::Slots;
+use crate::fetch::{self, FetchError};
+use crate::list::{Entry, Shared, Spec};
+use crate::queue::{self, Write, WriteStatus};
+use crate::status::{Filter, LastScrape, Outcome};
+use crate::{ScraperHandle, metrics};
+use base::task::{blocking, isolated};
+use cluster::view::Workspace;
+use futures::future::join_all;
+use ingest::scrape::{Batch, JobRules, TargetSeries};
+use model::planted::{self, Bug};
+use parking_lot::Mutex;
+use scrape_config::result::{Attempt, Body, FamilyMetadata};
+use scrape_config::source::Access;
+use scrape_config::target::Histograms;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// The most slots of one target that are in progress. A failed scrape waits for its confirmation while the next one starts.
+const SLOTS_IN_PROGRESS_MAX: usize = 4;
+/// A request that ends this long after its timeout was interrupted by a pause of the process. Its data may be of a later slot.
+const OVERRUN_MAX: Duration = Duration::from_millis(500);
+/// How long a failure waits for its confirmation, in case the scheduler has stopped observing.
+const CONFIRMATION_MAX: Duration = Duration::from_secs(3);
+
+/// One target of a pool.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) id: u64,
+    pub(super) pool: Arc<str>,
+    pub(super) spec: Shared<Spec>,
+    pub(super) entry: Shared<Entry>,
+    /// Set while the pool exceeds its `target_limit`.
+    pub(super) limit_error: Option<Arc<str>>,
+}
+
+impl Member {
+    /// Changes whenever the rules for its samples do.
+    fn rules_key(&self) -> (u64, Option<Histograms>) {
+        (self.spec.digest, self.entry.target.histograms)
+    }
+}
+
+/// The targets that have one set of final labels. Nearly always that is one target.
+///
+/// Several can write the same series. They share their slots, and the samples of successful scrapes are written first, so that the stale
+/// markers of the others meet existing samples and are ignored.
+#[derive(Debug)]
+pub(super) struct Scraped {
+    workspace: Arc<str>,
+    created_ms: i64,
+    hash: u64,
+    members: Mutex<Arc<[Member]>>,
+    /// The lock is fair, so slots are recorded in order.
+    series: tokio::sync::Mutex<Vec<Tracked>>,
+    in_progress: Arc<Semaphore>,
+    last: Mutex<BTreeMap<u64, Last>>,
+    write_status: WriteStatus,
+}
+
+/// The latest scrape of one member, and its metadata.
+type Last = (LastScrape, Arc<[FamilyMetadata]>);
+
+/// The series of one member.
+#[derive(Debug)]
+struct Tracked {
+    member: u64,
+    spec: (u64, Option<Histograms>),
+    series: TargetSeries,
+}
+
+/// A request whose result counts.
+struct Fetched<'a> {
+    member: &'a Member,
+    rules: Arc<JobRules>,
+    time_ms: i64,
+    duration: Duration,
+    result: Result<Body, String>,
+    is_too_large: bool,
+}
+
+impl Scraped {
+    pub(super) fn new(workspace: Arc<str>, created_ms: i64, hash: u64) -> Self {
+        let (members, series, last, write_status) = Default::default();
+        Self {
+            workspace,
+            created_ms,
+            hash,
+            members,
+            series,
+            in_progress: Arc::new(Semaphore::new(SLOTS_IN_PROGRESS_MAX)),
+            last,
+            write_status,
+        }
+    }
+
+    pub(super) fn set_members(&self, members: Vec<Member>) {
+        self.last.lock().retain(|id, _| members.iter().any(|member| member.id == *id));
+        *self.members.lock() = members.into();
+    }
+
+    pub(super) fn outcomes(&self, filter: &Filter) -> Vec<(u64, Outcome)> {
+        let (members, write_error) = (Arc::clone(&self.members.lock()), self.write_status.error());
+        let last = self.last.lock();
+        let outcome = |member: &Member| {
+            let (scrape, families) = last.get(&member.id)?;
+            let is_wanted =
+                |family: &&FamilyMetadata| filter.metadata.as_ref().is_some_and(|name| name.is_empty() || *name == family.metric);
+            let last = LastScrape { write_error: write_error.clone(), ..scrape.clone() };
+            Some((member.id, Outcome { last, metadata: families.iter().filter(is_wanted).cloned().collect() }))
+        };
+        members.iter().filter(|member| filter.has_pool(&member.pool)).filter_map(outcome).collect()
+    }
+
+    pub(super) fn start_scrape(self: Arc<Self>, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64) {
+        let Ok(permit) = Arc::clone(&self.in_progress).try_acquire_owned() else {
+            return metrics::scrapes::count_missed(&self.workspace, 1);
+        };
+        let (own, running) = (Arc::clone(node), node.scheduler().running.token());
+        node.tasks().spawn("scrape", async move {
+            if isolated("scrape", Box::pin(self.scrape(&own, slots, slot_ms))).await.is_none() {
+                self.series.lock().await.clear();
+                metrics::scrapes::count_missed(&self.workspace, 1);
+            }
+            drop((permit, running));
+        });
+    }
+
+    pub(super) fn start_end(self: Arc<Self>, node: &Arc<ScraperHandle>, slot_ms: i64) {
+        let (own, running) = (Arc::clone(node), node.scheduler().running.token());
+        let end = async move {
+            let tracked = std::mem::take(&mut *self.series.lock().await);
+            tracked.into_iter().for_each(|tracked| self.push(&own, tracked.series.end(slot_ms)));
+        };
+        node.tasks().spawn("stale markers of a target", async move {
+            isolated("stale markers of a target", end).await;
+            drop(running);
+        });
+    }
+
+    async fn scrape(&self, node: &Arc<ScraperHandle>, slots: Slots, slot_ms: i64) {
+        let members = Arc::clone(&self.members.lock());
+        let due: Vec<&Member> = members.iter().filter(|member| slots.includes(slot_ms, member.entry.target.interval_ms)).collect();
+        let requests = join_all(due.iter().map(|member| self.request(node, member, slots, slot_ms)));
+        let (mut tracked, fetched) = tokio::join!(self.series.lock(), requests);
+        let fetched: Vec<Fetched<'_>> = fetched.into_iter().flatten().collect();
+        let missed = due.len() - fetched.len();
+        metrics::scrapes::count_missed(&self.workspace, missed as u64);
+        let Some(workspace) = node.meta().workspace(&self.workspace).filter(|known| known.record.created_ms == self.created_ms) else {
+            return;
+        };
+        let is_gone = |tracked: &Tracked| members.iter().all(|member| member.id != tracked.member);
+        let mut of_failures = Vec::new();
+        for fetched in fetched {
+            let Fetched { member, ref rules, .. } = fetched;
+            // A target whose URL or pool has changed continues the series of its predecessor.
+            let known = tracked.iter().position(|tracked| tracked.member == member.id).or_else(|| tracked.iter().position(is_gone));
+            let position = known.unwrap_or_else(|| {
+                let series = TargetSeries::new(Arc::clone(rules), &member.entry.target.labels);
+                tracked.push(Tracked { member: member.id, spec: member.rules_key(), series });
+                tracked.len() - 1
+            });
+            match self.record(node, &workspace, &mut tracked[position], fetched, slot_ms).await {
+                (batch, true) => self.push(node, batch),
+                (batch, false) => of_failures.push(batch),
+            }
+        }
+        // Without the samples of all members, a marker could end a series that one of them still has.
+        let ended = tracked.extract_if(.., |tracked| missed == 0 && is_gone(tracked)).map(|tracked| tracked.series.end(slot_ms));
+        of_failures.into_iter().chain(ended).for_each(|batch| self.push(node, batch));
+    }
+
+    /// Returns `None` if the slot is missed for a reason that says nothing about the target.
+    async fn request<'a>(&self, node: &ScraperHandle, member: &'a Member, slots: Slots, slot_ms: i64) -> Option<Fetched<'a>> {
+        let rules = match rules(member).await {
+            Ok(rules) => rules,
+            Err(error) => {
+                let last = LastScrape { time_ms: slot_ms, duration_seconds: 0.0, error: Some(error), write_error: None };
+                self.last.lock().insert(member.id, (last, Arc::default()));
+                return None;
+            }
+        };
+        let time_ms = node.time().now().ok().filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
+        if let Some(error) = &member.limit_error {
+            return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
+        }
+        let start = node.clock().monotonic();
+        let result = Box::pin(fetch::scrape(node, &member.spec.access, member.spec.job(), &member.entry.target)).await;
+        let end = node.clock().monotonic();
+        let (duration, is_too_large) =
+            (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));
+        let is_interrupted = duration > timeout(member) + OVERRUN_MAX || matches!(result, Err(FetchError::Busy));
+        if is_interrupted || result.is_err() && !is_too_large && !was_in_contact(node, start, end).await {
+            return None;
+        }
+        Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), is_too_large })
+    }
+
+    /// Returns the samples of a slot, and whether the target is up.
+    async fn record(
+        &self,
+        node: &ScraperHandle,
+        workspace: &Arc<Workspace>,
+        tracked: &mut Tracked,
+        fetched: Fetched<'_>,
+        slot_ms: i64,
+    ) -> (Arc<Batch>, bool) {
+        let Fetched { member, rules, time_ms, duration, result, is_too_large } = fetched;
+        tracked.member = member.id;
+        if std::mem::replace(&mut tracked.spec, member.rules_key()) != member.rules_key() {
+            tracked.series.set_rules(rules);
+        }
+        let fetch_error = result.as_ref().err().cloned();
+        let attempt = Attempt { slot_ms, duration, timeout: timeout(member), body: result.ok(), is_too_large };
+        let (batch, body_error) = Box::pin(tracked.series.record(node.rules().ingest(), workspace, attempt)).await;
+        let body_error = body_error.map(|error| match member.spec.access {
+            Access::Operator => error.to_string(),
+            Access::Source(_) => error.without_body(),
+        });
+        let last = LastScrape { time_ms, duration_seconds: duration.as_secs_f64(), error: fetch_error.or(body_error), write_error: None };
+        let is_up = last.error.is_none();
+        metrics::scrapes::count_scrape(&self.workspace, is_up);
+        self.last.lock().insert(member.id, (last, tracked.series.metadata()));
+        (batch, is_up)
+    }
+
+    fn push(&self, node: &Arc<ScraperHandle>, batch: Arc<Batch>) {
+        queue::push(node, &self.workspace, self.hash, Write { batch, created_ms: self.created_ms, status: self.write_status.clone() });
+    }
+}
+
+fn timeout(member: &Member) -> Duration {
+    Duration::from_millis(member.entry.target.timeout_ms.unsigned_abs())
+}
+
+async fn rules(member: &Member) -> Result<Arc<JobRules>, String> {
+    let (spec, target) = (&member.spec, &member.entry.target);
+    let compile = || async {
+        let job = spec.job().for_target(target).into_owned();
+        let compiled = blocking(move || JobRules::new(&job)).await.map_err(|error| error.to_string())?;
+        compiled.map(Arc::new).map_err(|error| format!("metric_relabel_configs: {error}"))
+    };
+    spec.rules_of(target).get_or_init(compile).await.clone()
+}
+
+/// Waits until it is known whether this node was running and connected from `start` to `end`.
+async fn was_in_contact(node: &ScraperHandle, start: Duration, end: Duration) -> bool {
+    let mut contact = node.scheduler().contact.subscribe();
+    let result = async {
+        loop {
+            let known = contact.borrow_and_update().covers(start, end);
+            if known.is_some() || contact.changed().await.is_err() {
+                return known;
+            }
+        }
+    };
+    planted::is(Bug::ScrapeFailureUnconfirmed) || tokio::time::timeout(CONFIRMATION_MAX, result).await == Ok(Some(true))
+}

@@ -1,0 +1,94 @@
+//! Gathers the status: problems and dropped targets from the leader, targets from this node's list, and outcomes from their owners.
+
+use super::{Filter, Outcome, Outcomes, PoolStatus, Report, Status, TargetStatus};
+use crate::definitions::Problem;
+use crate::list::List;
+use crate::rpc::{Message, ask, ask_leader};
+use crate::scheduler::{Owners, fit_others};
+use crate::supervisor::scraped_workspaces;
+use crate::{ScraperHandle, sync};
+use control_groups::{CallError, ensure_control_group};
+use futures::future::{BoxFuture, join_all};
+use model::StoreId;
+use std::collections::{BTreeMap, HashMap};
+
+/// Gathers the status. A workspace that has nothing to scrape has an empty one.
+///
+/// # Errors
+/// The leader of the workspace does not answer.
+pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filter) -> BoxFuture<'a, Result<Status, CallError>> {
+    Box::pin(async move {
+        let is_scraped = scraped_workspaces(node).contains(workspace);
+        if !is_scraped && !sync::newer_lists(node).contains_key(workspace) {
+            return Ok(Status::default());
+        }
+        ensure_control_group(node, workspace).await?;
+        let mut report: Report = ask_leader(node, workspace, &Message::Report(filter.clone())).await?;
+        let meta = node.meta().get();
+        let names: BTreeMap<StoreId, String> = meta.stores.iter().map(|(id, store)| (StoreId(*id), store.report.name.clone())).collect();
+        let name = |store: StoreId| names.get(&store).cloned().unwrap_or_else(|| store.to_string());
+        if is_scraped && !report.is_configured {
+            let message = "this node leads the workspace, but has no scrape configuration for it".to_owned();
+            report.problems.push(Problem { subject: name(StoreId(report.store)), message });
+        }
+        if node.lists().get(workspace).map(|list| list.version) < report.version {
+            sync::fetch(node, StoreId(report.store), workspace).await?;
+        }
+        let Some(list) = node.lists().get(workspace) else { return Ok(Status { problems: report.problems, ..Status::default() }) };
+        let planned = node.scheduler().owners(workspace);
+        let owners = planned.unwrap_or_else(|| Owners::new(node.store_id(), node.is_fit(), &fit_others(node), workspace, list.version));
+
+        let asked = if filter.active && !list.pools.is_empty() { owners.stores() } else { &[] };
+        let (mut outcomes, mut missing_nodes) = (HashMap::<u64, Outcome>::new(), Vec::new());
+        for (store, result) in asked.iter().zip(join_all(asked.iter().map(|store| outcomes_of(node, *store, workspace, filter))).await) {
+            missing_nodes.extend(result.is_err().then(|| name(*store)));
+            // After a handover, the previous owner has the latest outcome until the next slot.
+            for (id, outcome) in result.unwrap_or_default() {
+                if outcomes.get(&id).is_none_or(|known| known.last.time_ms < outcome.last.time_ms) {
+                    outcomes.insert(id, outcome);
+                }
+            }
+        }
+        let filter = filter.clone();
+        let assemble =
+            move || Status { missing_nodes, ..assemble(&list, report, &filter, outcomes, |hash| names.get(&owners.of(hash)?).cloned()) };
+        base::task::blocking(assemble).await.map_err(CallError::unavailable)
+    })
+}
+
+async fn outcomes_of(node: &ScraperHandle, store: StoreId, workspace: &str, filter: &Filter) -> Result<Vec<(u64, Outcome)>, CallError> {
+    let (mut all, mut next) = (Vec::new(), Some(0));
+    while let Some(from) = next {
+        let page: Outcomes = ask(node, store, workspace, &Message::Outcomes(filter.clone(), from)).await?;
+        all.extend(page.targets);
+        next = page.next;
+    }
+    Ok(all)
+}
+
+fn assemble(
+    list: &List,
+    mut report: Report,
+    filter: &Filter,
+    mut outcomes: HashMap<u64, Outcome>,
+    owner: impl Fn(u64) -> Option<String>,
+) -> Status {
+    let mut pools = Vec::new();
+    for (name, pool) in list.pools.iter().filter(|(name, _)| filter.has_pool(name)) {
+        let mut active = Vec::new();
+        for entry in pool.entries().filter(|_| filter.active) {
+            let (last, metadata) = outcomes.remove(&entry.id_in(name)).map(|outcome| (outcome.last, outcome.metadata)).unzip();
+            active.push(TargetStatus {
+                target: entry.complete_target(),
+                node: owner(entry.hash),
+                last,
+                metadata: metadata.unwrap_or_default(),
+            });
+        }
+        active.sort_by(|a, b| (&a.target.labels, &a.target.url).cmp(&(&b.target.labels, &b.target.url)));
+        let dropped = report.dropped.remove(name).unwrap_or_default();
+        let job = std::sync::Arc::clone(pool.spec.job());
+        pools.push(PoolStatus { name: name.clone(), job, active, dropped: dropped.labels, dropped_count: dropped.count });
+    }
+    Status { pools, problems: report.problems, missing_nodes: Vec::new() }
+}
