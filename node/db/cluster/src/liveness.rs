@@ -84,6 +84,12 @@ impl ClusterHandle {
         [answering, rest].concat()
     }
 
+    /// Returns the RPC address and the HTTP listen address that each store has registered.
+    #[must_use]
+    pub fn registered_addresses(&self) -> Vec<(String, String)> {
+        self.meta().get().stores.values().map(|store| (store.report.rpc_address.clone(), store.report.http_address.clone())).collect()
+    }
+
     /// Adds the bytes exchanged with other nodes since the last call to the metrics, by the zone of the peer.
     pub(crate) fn publish_traffic(&self) {
         let (meta, others) = (self.meta().get(), self.others());

@@ -6,6 +6,7 @@ mod fetch;
 mod instance;
 mod profile;
 mod query;
+mod role;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +23,8 @@ use std::time::Duration;
 
 pub use auth::sigv4::Service;
 pub use profile::ProfileError;
-pub use query::{FORM_TYPE, Query, assume_role_form, assumed_credentials, error_code};
+pub use query::{FORM_TYPE, Query, error_code};
+pub use role::{RoleCache, assume_role};
 
 /// Temporary credentials are refreshed this long before they expire, or after half of their lifetime if that is later.
 const REFRESH_MARGIN_MS: i64 = 15 * 60_000;

@@ -123,6 +123,13 @@ impl Credentials {
     }
 }
 
+/// Starts every client for servers that the operator names. Those for targets and for tenants are in the crate `egress`.
+///
+/// Requests carry credentials and keys, so they go neither through a proxy nor to the target of a redirect.
+pub fn builder(tls: ClientConfig) -> reqwest::ClientBuilder {
+    reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().no_gzip().redirect(reqwest::redirect::Policy::none())
+}
+
 /// Keeps connections to servers and uses them again; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct HttpClient {
@@ -151,10 +158,7 @@ impl HttpClient {
     }
 
     fn with_tls(tls: ClientConfig, timeout: Duration, answer_bytes_max: usize) -> Result<Self, ClientError> {
-        // Requests carry credentials and keys, so they go neither through a proxy nor to the target of a redirect.
-        let builder =
-            reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().no_gzip().redirect(reqwest::redirect::Policy::none());
-        Ok(Self { inner: builder.build().map_err(|e| ClientError::Certificates(causes(&e)))?, timeout, answer_bytes_max })
+        Ok(Self { inner: builder(tls).build().map_err(|e| ClientError::Certificates(causes(&e)))?, timeout, answer_bytes_max })
     }
 
     /// Sends a request and reads the whole answer, whatever its status.

@@ -36,37 +36,37 @@ pub fn describe() {
 }
 
 /// Sets the number of open connections of a listener.
-pub fn set_open_connections(listener: &'static str, connections: usize) {
+pub(crate) fn set_open_connections(listener: &'static str, connections: usize) {
     gauge!(OPEN_CONNECTIONS, "listener" => listener).set(connections as f64);
 }
 
 /// Sets the most connections that a listener keeps open.
-pub fn set_connections_limit(listener: &'static str, connections: usize) {
+pub(crate) fn set_connections_limit(listener: &'static str, connections: usize) {
     gauge!(CONNECTIONS_LIMIT, "listener" => listener).set(connections as f64);
 }
 
 /// Counts an idle connection that was closed to admit a new one.
-pub fn count_evicted_connection(listener: &'static str) {
+pub(crate) fn count_evicted_connection(listener: &'static str) {
     counter!(EVICTED_CONNECTIONS, "listener" => listener).increment(1);
 }
 
 /// Counts a panic.
-pub fn count_panic() {
+pub(crate) fn count_panic() {
     counter!(PANICS).increment(1);
 }
 
 /// Counts a connection that was let in.
-pub fn count_handshake(door: &'static str, is_tls: bool) {
+pub(crate) fn count_handshake(door: &'static str, is_tls: bool) {
     counter!(TLS_HANDSHAKES, "door" => door, "encrypted" => if is_tls { "true" } else { "false" }).increment(1);
 }
 
 /// Counts a connection that was refused.
-pub fn count_tls_refusal(door: &'static str, side: &'static str, reason: &'static str) {
+pub(crate) fn count_tls_refusal(door: &'static str, side: &'static str, reason: &'static str) {
     counter!(TLS_REFUSALS, "door" => door, "side" => side, "reason" => reason).increment(1);
 }
 
 /// Counts a change of certificates.
-pub fn count_certificate_reload(door: &'static str, is_taken: bool) {
+pub(crate) fn count_certificate_reload(door: &'static str, is_taken: bool) {
     counter!(TLS_RELOADS, "door" => door, "outcome" => if is_taken { "taken" } else { "refused" }).increment(1);
 }
 
@@ -76,7 +76,7 @@ pub fn count_plaintext_request(handler: &'static str) {
 }
 
 /// Sets the first expiry among the certificates of a listener, and the number of their faults.
-pub fn set_certificate_state(door: &'static str, expires_s: i64, faults: usize) {
+pub(crate) fn set_certificate_state(door: &'static str, expires_s: i64, faults: usize) {
     gauge!(TLS_EXPIRY, "door" => door).set(expires_s as f64);
     gauge!(TLS_FAULTS, "door" => door).set(faults as f64);
 }

@@ -3,18 +3,18 @@
 //! A connection that gets a permit of the budget is kept. Any other is closed after one response. Targets are scraped in a cycle, so
 //! closing the least recently used connection instead would always close the one that is needed next.
 
+use crate::dial::{Dial, client_builder, dial};
 use crate::{ConnectError, Connector, JobProxy, Lookups, tls};
 use axum::body::Body;
 use axum::http::header::PROXY_AUTHORIZATION;
 use axum::http::{Extensions, Request, Response, Uri};
 use base::config::ProxyConfig;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http_body_util::Full;
 use http_config::TlsConfig;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::{Connected, Connection};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioTimer;
 use rustls::pki_types::ServerName;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub struct ClientSettings {
 /// A pool of connections. Clones share it, and dropping the last one closes its idle connections.
 #[derive(Clone)]
 pub struct Client {
-    pool: legacy::Client<Dial, Full<Bytes>>,
+    pool: legacy::Client<Dial<Link>, Full<Bytes>>,
     dialer: Arc<Dialer>,
 }
 
@@ -79,9 +79,10 @@ impl Client {
         let name = settings.tls.as_ref().map(|tls| tls.server_name.clone()).filter(|name| !name.is_empty());
         let name = name.map(ServerName::try_from).transpose().map_err(|_| ConnectError::Invalid { setting: "tls_config.server_name" })?;
         let dialer = Arc::new(Dialer { settings, http1: Arc::new(http1).into(), http2: Arc::new(http2).into(), name });
-        let pool = legacy::Client::builder(TokioExecutor::new())
+        let shared = Arc::clone(&dialer);
+        let dial = dial(move |uri| Arc::clone(&shared).connect_in_time(uri));
+        let pool = client_builder()
             .timer(TokioTimer::new())
-            .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .http1_max_buf_size(BUFFER_BYTES_MAX)
             // Targets are tested with the client of Go, which sends and accepts these.
@@ -92,7 +93,7 @@ impl Client {
             .http2_initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
             .http2_initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
             .http2_keep_alive_interval(HTTP2_PING_INTERVAL)
-            .build(Dial(Arc::clone(&dialer)));
+            .build(dial);
         Ok(Self { pool, dialer })
     }
 
@@ -143,6 +144,10 @@ struct Dialer {
 }
 
 impl Dialer {
+    async fn connect_in_time(self: Arc<Self>, uri: Uri) -> Result<Link, ConnectError> {
+        tokio::time::timeout(CONNECT_TIMEOUT, self.connect(&uri)).await.unwrap_or(Err(ConnectError::Connect(io::ErrorKind::TimedOut)))
+    }
+
     async fn connect(&self, uri: &Uri) -> Result<Link, ConnectError> {
         let is_tls = uri.scheme_str() == Some("https");
         let host = uri.host().ok_or(ConnectError::Invalid { setting: "the URL" })?;
@@ -187,28 +192,6 @@ impl Dialer {
 
 fn server_name(host: &str) -> Result<ServerName<'static>, ConnectError> {
     ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|_| ConnectError::Invalid { setting: "the host name" })
-}
-
-/// Adapts the dialer to hyper.
-#[derive(Clone)]
-struct Dial(Arc<Dialer>);
-
-impl tower::Service<Uri> for Dial {
-    type Response = TokioIo<Link>;
-    type Error = ConnectError;
-    type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let dialer = Arc::clone(&self.0);
-        Box::pin(async move {
-            let link = tokio::time::timeout(CONNECT_TIMEOUT, dialer.connect(&uri)).await;
-            link.unwrap_or(Err(ConnectError::Connect(io::ErrorKind::TimedOut))).map(TokioIo::new)
-        })
-    }
 }
 
 /// An open connection.

@@ -7,6 +7,7 @@
 //! | `lookups` | Looks up host names within a budget of threads |
 //! | `proxy` | Tunnels through the operator's proxy |
 //! | `tls` | TLS clients from a `tls_config` |
+//! | `dial` | The builder of all HTTP clients |
 //! | `pools` | HTTP connections, by workspace and TLS settings |
 //! | `client` | HTTP connections that stay open between scrapes, within a budget |
 //! | `job_proxy` | The proxies that the operator's scrape jobs name |
@@ -16,6 +17,7 @@
 
 mod client;
 mod connector;
+mod dial;
 mod error;
 mod job_proxy;
 mod lookups;

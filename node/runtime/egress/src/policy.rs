@@ -118,7 +118,7 @@ impl Policy {
     ///
     /// # Errors
     /// The address is not allowed.
-    pub fn check_source(&self, source: &SourceRule, target: SocketAddr) -> Result<(), Denial> {
+    pub(crate) fn check_source(&self, source: &SourceRule, target: SocketAddr) -> Result<(), Denial> {
         let ip = target.ip().to_canonical();
         let networks = || source.networks.iter().map(|network| unmapped(*network));
         if !networks().any(|network| network.contains(&ip)) {

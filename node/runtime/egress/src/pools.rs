@@ -1,22 +1,20 @@
 //! Pools of HTTP connections that a connector opens.
 
+use crate::dial::{Dial, client_builder, dial};
 use crate::{ConnectError, Connector, proxy, tls};
 use axum::body::Body;
 use axum::http::{Request, Response, Uri};
 use base::config::ProxyConfig;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http_body_util::Full;
 use http_config::TlsConfig;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use model::lru::ByteLru;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use std::fmt;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
@@ -27,7 +25,7 @@ const POOLS_BYTES_MAX: u64 = 16 << 20;
 const POOL_BYTES: usize = 32 << 10;
 const BAD_URL: ConnectError = ConnectError::Invalid { setting: "the URL" };
 
-type Pool = Client<HttpsConnector<Dial>, Full<Bytes>>;
+type Pool = Client<HttpsConnector<Dial<TcpStream>>, Full<Bytes>>;
 
 /// Workspaces share no connections.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,7 +40,8 @@ pub struct PoolKey {
 
 /// The connection pools of one connector.
 pub struct Pools {
-    dial: Dial,
+    connector: Arc<Connector>,
+    proxy: Option<Arc<ProxyConfig>>,
     pools: Mutex<ByteLru<PoolKey, Pool>>,
 }
 
@@ -50,7 +49,7 @@ impl Pools {
     /// Creates empty pools. Does no I/O.
     #[must_use]
     pub fn new(connector: Arc<Connector>, proxy: Option<Arc<ProxyConfig>>) -> Self {
-        Self { dial: Dial { connector, proxy }, pools: Mutex::new(ByteLru::new(POOLS_BYTES_MAX)) }
+        Self { connector, proxy, pools: Mutex::new(ByteLru::new(POOLS_BYTES_MAX)) }
     }
 
     /// Sends one request. It follows no redirect, and the caller limits the time and the size of the response.
@@ -77,13 +76,11 @@ impl Pools {
             let name = ServerName::try_from(name).map_err(|_| ConnectError::Invalid { setting: "tls_config.server_name" })?;
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
         }
-        let (builder, dial) = (builder.enable_http1(), self.dial.clone());
+        let (connector, proxy) = (Arc::clone(&self.connector), self.proxy.clone());
+        let dial = dial(move |uri| connect(Arc::clone(&connector), proxy.clone(), uri));
+        let builder = builder.enable_http1();
         let connector = if key.offers_http2 { builder.enable_http2().wrap_connector(dial) } else { builder.wrap_connector(dial) };
-        let pool = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST)
-            .build(connector);
+        let pool = client_builder().pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST).build(connector);
         let bytes = POOL_BYTES + key.tls.as_ref().map_or(0, |tls| 2 * (tls.ca.len() + tls.cert.len() + tls.key.expose().len()));
         self.pools.lock().insert(key, pool.clone(), bytes as u64);
         Ok(pool)
@@ -92,31 +89,11 @@ impl Pools {
 
 impl fmt::Debug for Pools {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pools").field("connector", &self.dial.connector).finish_non_exhaustive()
+        f.debug_struct("Pools").field("connector", &self.connector).finish_non_exhaustive()
     }
 }
 
-/// Adapts the connector to hyper.
-#[derive(Clone)]
-struct Dial {
-    connector: Arc<Connector>,
-    proxy: Option<Arc<ProxyConfig>>,
-}
-
-impl tower::Service<Uri> for Dial {
-    type Response = TokioIo<TcpStream>;
-    type Error = ConnectError;
-    type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let dial = self.clone();
-        Box::pin(async move {
-            let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-            proxy::connect(&dial.connector, dial.proxy.as_deref(), uri.host().ok_or(BAD_URL)?, port).await.map(TokioIo::new)
-        })
-    }
+async fn connect(connector: Arc<Connector>, proxy: Option<Arc<ProxyConfig>>, uri: Uri) -> Result<TcpStream, ConnectError> {
+    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    proxy::connect(&connector, proxy.as_deref(), uri.host().ok_or(BAD_URL)?, port).await
 }

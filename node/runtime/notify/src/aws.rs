@@ -54,11 +54,13 @@ pub(crate) async fn publish_as_node(
 }
 
 async fn assume_role(session: Session<'_>, role: &AwsRole, key: &Credentials, region: &str, now_ms: i64) -> Result<Credentials, SendError> {
-    let request =
-        Request { body: aws::assume_role_form(&role.arn, &role.external_id).into(), ..Request::form(role.sts_url.as_str().into(), []) };
-    let response = session.send(&request, &signature(&request, key, region, Service::Sts, now_ms)?).await?;
-    response.check(Protocol::Aws)?;
-    Ok(aws::assumed_credentials(&response.body).ok_or(ConnectError::Interrupted)?)
+    let send = |form: String| async move {
+        let request = Request { body: form.into(), ..Request::form(role.sts_url.as_str().into(), []) };
+        let response = session.send(&request, &signature(&request, key, region, Service::Sts, now_ms)?).await?;
+        response.check(Protocol::Aws)?;
+        Ok::<_, SendError>(response.body.into())
+    };
+    Ok(aws::assume_role(&role.arn, &role.external_id, send).await?.ok_or(ConnectError::Interrupted)?)
 }
 
 /// Returns the headers that authenticate a form.

@@ -167,14 +167,6 @@ impl Store {
         if bytes.len() as u64 == length { Ok(bytes) } else { Err(ObjectError::malformed(name, "truncated")) }
     }
 
-    /// Returns the size of an object without reading it.
-    ///
-    /// # Errors
-    /// The store failed, or the object is missing.
-    pub async fn size(&self, name: &str) -> Result<u64> {
-        Ok(self.limited("read", name, Box::pin(self.objects.head(&self.path(name)))).await?.size)
-    }
-
     /// Deletes an object if it exists.
     ///
     /// # Errors

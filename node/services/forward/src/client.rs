@@ -11,11 +11,11 @@ use alerting::receivers::without_secrets;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
+use fetch::{FetchError, Poster, SentSecrets};
 use meta::forwarding::Origin;
 use model::ShardId;
 use relabel::Relabel;
 use scrape_config::destination::Destination;
-use scraper::fetch::{FetchError, Poster, SentSecrets};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::shard::LocalShard;
@@ -63,7 +63,7 @@ impl Client {
         Ok(Self {
             node: Arc::clone(node),
             relabel,
-            poster: Poster::new(node, origin == Origin::Api, settings.queue.requests_max),
+            poster: Poster::new(node.fetcher(), node.config(), origin == Origin::Api, settings.queue.requests_max),
             workspace: workspace.to_owned(),
             signer: settings.sigv4.clone().map(|identity| Signer::new(node, identity)),
             in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX),
@@ -175,7 +175,7 @@ impl Client {
                 return Ok(interceptor(url.expose(), body).await);
             }
             let mut headers = match &self.signer {
-                Some(signer) => signer.sign(self, (content_type, &body)).await?,
+                Some(signer) => signer.sign(self, content_type, &body).await?,
                 None => HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),
             };
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("snappy"));

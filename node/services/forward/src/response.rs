@@ -2,8 +2,8 @@
 
 use axum::http::Response;
 use bytes::Bytes;
-use scraper::aws::AwsError;
-use scraper::fetch::FetchError;
+use fetch::FetchError;
+use fetch::aws::AwsError;
 use std::time::Duration;
 
 const WRITTEN_HEADERS: [&str; 2] = ["x-prometheus-remote-write-samples-written", "x-prometheus-remote-write-histograms-written"];

@@ -16,7 +16,7 @@ pub(crate) use poll::unread_origin;
 pub use service::ServiceError;
 
 use crate::ScraperHandle;
-use crate::fetch::{Caller, FetchError};
+use fetch::{Caller, FetchError};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use scrape_config::discovery::{Discovery, TargetGroup};
@@ -120,8 +120,8 @@ pub fn discover(node: &Arc<ScraperHandle>, access: &Access, discovery: &Discover
     let fetcher = node.fetcher().clone();
     match discovery {
         Discovery::Static(groups) => constant(Ok(groups.iter().cloned().map(Arc::new).collect())),
-        Discovery::File { patterns, refresh_ms } => file::discover(Caller::new(node, access), patterns, interval(*refresh_ms)),
-        Discovery::Http { url, refresh_ms, http } => http::discover(fetcher, Caller::new(node, access), url, http, interval(*refresh_ms)),
+        Discovery::File { patterns, refresh_ms } => file::discover(node.caller(access), patterns, interval(*refresh_ms)),
+        Discovery::Http { url, refresh_ms, http } => http::discover(fetcher, node.caller(access), url, http, interval(*refresh_ms)),
         Discovery::Dns(config) => dns::discover(fetcher, config),
         Discovery::Kubernetes(config) => kubernetes::discover(node, access, config).err_into().boxed(),
         Discovery::Consul(_) | Discovery::Ec2(_) | Discovery::Docker(_) if *access != Access::Operator => {

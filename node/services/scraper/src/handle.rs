@@ -2,15 +2,16 @@
 
 use crate::dashboards;
 use crate::discovery::kubernetes::Watches;
-use crate::fetch::Fetcher;
 use crate::file::Files;
 use crate::lists::Lists;
 use crate::monitors::routing;
 use crate::queue::WriteQueue;
 use crate::scheduler::Scheduler;
 use crate::supervisor::Leaders;
+use fetch::{Caller, Fetcher};
 use limits::LimitsHandle;
 use rules::RulesHandle;
+use scrape_config::source::Access;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -34,9 +35,15 @@ impl ScraperHandle {
     #[must_use]
     pub fn new(rules: Arc<RulesHandle>) -> Self {
         let cluster = rules.ingest().cluster();
+        let (known, registered) = (Arc::clone(cluster), Arc::clone(cluster));
         Self {
             files: Files::default(),
-            fetcher: Fetcher::new(cluster),
+            fetcher: Fetcher::new(
+                cluster.config(),
+                cluster.tasks().clone(),
+                move || known.addresses(),
+                move || registered.registered_addresses(),
+            ),
             leaders: Leaders::default(),
             lists: Lists::default(),
             scheduler: Scheduler::default(),
@@ -64,6 +71,10 @@ impl ScraperHandle {
     #[must_use]
     pub fn fetcher(&self) -> &Fetcher {
         &self.fetcher
+    }
+
+    pub(crate) fn caller(&self, access: &Access) -> Caller {
+        Caller { access: access.clone(), sources: self.files.watch_sources() }
     }
 
     pub(crate) fn leaders_of_scrapes(&self) -> &Leaders {

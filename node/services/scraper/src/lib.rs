@@ -9,19 +9,15 @@
 //! | [`owned_rules`] | Rule namespaces that follow files or Kubernetes objects |
 //! | [`dashboards`] | Dashboards that follow a directory or ConfigMaps |
 //! | [`discovery`] | Static, file, HTTP, DNS and Kubernetes discovery |
-//! | [`aws`] | The AWS credentials of an entry |
-//! | [`fetch`] | HTTP requests to targets |
 //! | `supervisor`, `leader` | The leader of a workspace, which runs discovery and publishes lists of targets |
 //! | `list`, `lists`, `sync`, `rpc` | Those lists, and how they reach all nodes |
 //! | `scheduler` | The owner and the slots of each target, and its scrapes |
 //! | [`queue`] | Samples that wait to be written |
 //! | [`status`] | The state of pools and targets, gathered from all nodes |
 
-pub mod aws;
 pub mod dashboards;
 pub mod definitions;
 pub mod discovery;
-pub mod fetch;
 pub mod file;
 mod handle;
 mod leader;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use exchange::frame::{self, FrameReader};
 use model::Matcher;
 use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
-use reqwest::{Client, RequestBuilder, Response, StatusCode, Url, redirect};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -86,13 +86,9 @@ impl Server {
         if *credentials != Credentials::None {
             headers.insert(AUTHORIZATION, credentials.header().ok_or(TransferError::Credentials)?);
         }
-        let http = Client::builder()
-            .tls_backend_preconfigured(trust.config()?)
+        let http = base::client::builder(trust.config()?)
             .user_agent(concat!("flotilla/", env!("CARGO_PKG_VERSION")))
             .default_headers(headers)
-            .redirect(redirect::Policy::none())
-            .no_proxy()
-            .no_gzip()
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(READ_TIMEOUT)
             .build()

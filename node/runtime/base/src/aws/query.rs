@@ -50,27 +50,13 @@ impl Query<'_> {
     }
 }
 
-/// Returns the form that asks STS for the credentials of a role. `external_id` may be empty.
-#[must_use]
-pub fn assume_role_form(role_arn: &str, external_id: &str) -> String {
-    let mut form = url::form_urlencoded::Serializer::new(String::new());
-    form.extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15"), ("RoleArn", role_arn), ("RoleSessionName", "flotilla")]);
-    form.extend_pairs((!external_id.is_empty()).then_some(("ExternalId", external_id))).finish()
-}
-
-/// Returns the credentials in the response to [`assume_role_form`].
-#[must_use]
-pub fn assumed_credentials(body: &[u8]) -> Option<Credentials> {
-    Credentials::checked(element(body, "AccessKeyId")?, element(body, "SecretAccessKey")?, Some(element(body, "SessionToken")?))
-}
-
 /// Returns the code of an error response. Unlike the message, it names no role or account.
 #[must_use]
 pub fn error_code(body: &[u8]) -> Option<&str> {
     element(body, "Code").filter(|code| code.len() <= 100 && code.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.'))
 }
 
-fn element<'a>(xml: &'a [u8], name: &str) -> Option<&'a str> {
+pub(super) fn element<'a>(xml: &'a [u8], name: &str) -> Option<&'a str> {
     let start = str::from_utf8(xml).ok()?.split(&format!("<{name}>")).nth(1)?;
     start.find('<').map(|end| start[..end].trim())
 }

@@ -64,7 +64,7 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
 ///
 /// # Errors
 /// A file cannot be read, the key has an unsupported type, or it is not the key of the first certificate.
-pub fn certified_key(cert_file: &Path, key_file: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
+pub(crate) fn certified_key(cert_file: &Path, key_file: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
     let (chain, key) = (certificates(cert_file)?, private_key(key_file)?);
     let Ok(signer) = super::provider().key_provider.load_private_key(key.clone_key()) else {
         return Err(TlsError::KeyType { path: key_file.to_owned(), certified: key_type(&chain[0]) });

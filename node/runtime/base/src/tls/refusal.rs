@@ -99,7 +99,7 @@ impl Reason {
 
 /// Whether a handshake ended because the peer does not speak TLS: it closed, or answered in another language.
 #[must_use]
-pub fn speaks_no_tls(error: &io::Error) -> bool {
+pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
     match tls_error(error) {
         Some(error) => matches!(error, Error::InvalidMessage(_)),
         None => {

@@ -31,11 +31,11 @@ const DAY_MS: i64 = 86_400_000;
 type Days = (i64, i64);
 const VALID: Days = (-1, 300);
 
-fn params(name: &str, (from, to): Days) -> CertificateParams {
+fn params(name: &str, days: Days) -> CertificateParams {
     let at = |days: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis((now_ms() + days * DAY_MS).unsigned_abs());
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (at(from), at(to));
+    (params.not_before, params.not_after) = (at(days.0), at(days.1));
     params
 }
 

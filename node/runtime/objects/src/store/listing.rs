@@ -20,12 +20,14 @@ pub(super) fn cleaned(page: &[u8]) -> String {
     // A control character can be written as a character reference. No name of Flotilla needs one.
     let is_valid = |name: &str| Path::parse(name).is_ok() && !name.starts_with('/') && !name.contains("&#");
     let is_object = |name: &str| is_valid(name) && !name.ends_with('/') && !name.ends_with("_$folder$");
-    let page = OBJECTS.into_iter().fold(String::from_utf8_lossy(page).into_owned(), |page, names| retain(&page, names, is_object));
-    FOLDERS.into_iter().fold(page, |page, names| retain(&page, names, is_valid))
+    let page = OBJECTS
+        .into_iter()
+        .fold(String::from_utf8_lossy(page).into_owned(), |page, (element, field)| retain(&page, element, field, is_object));
+    FOLDERS.into_iter().fold(page, |page, (element, field)| retain(&page, element, field, is_valid))
 }
 
 /// Removes each `element` whose `field` is not wanted.
-fn retain(xml: &str, (element, field): (&str, &str), is_wanted: impl Fn(&str) -> bool) -> String {
+fn retain(xml: &str, element: &str, field: &str, is_wanted: impl Fn(&str) -> bool) -> String {
     let [open, close, field_open, field_close] =
         [format!("<{element}>"), format!("</{element}>"), format!("<{field}>"), format!("</{field}>")];
     let is_unwanted = |inner: &str| {

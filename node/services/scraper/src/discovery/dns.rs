@@ -2,7 +2,7 @@
 
 use super::poll::{self, Groups, Mechanism, Round};
 use super::{DiscoveryError, GroupStream};
-use crate::fetch::Fetcher;
+use fetch::Fetcher;
 use futures::StreamExt;
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts};

@@ -2,18 +2,17 @@
 
 use super::service::{Refresh, Service, ServiceError};
 use crate::ScraperHandle;
-use crate::aws::{AwsError, ROLE_REUSE, provider, signed_headers};
-use crate::fetch::{FetchError, Get};
 use axum::http::StatusCode;
-use base::aws::{self, Credentials, CredentialsError, Provider, Query};
+use base::aws::{self, Credentials, Provider, Query, RoleCache};
 use bytes::Bytes;
 use egress::ConnectError;
+use fetch::aws::{AwsError, provider, signed_headers};
+use fetch::{FetchError, Get};
 use futures::future::BoxFuture;
 use scrape_config::discovery::TargetGroup;
 use scrape_config::discovery::ec2::{self, Ec2, ZoneIds};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Zone IDs are optional, so their request must leave time for the instances.
 const ZONES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,8 +22,7 @@ pub(super) struct Instances {
     provider: Result<Arc<Provider>, AwsError>,
     /// Empty until the instance metadata service has named it.
     region: String,
-    /// The credentials of `role_arn`, and when they were issued.
-    role: Option<(Arc<Credentials>, Instant)>,
+    role: RoleCache,
     /// Empty until a request has succeeded. They are then kept, so that a failure changes no label.
     zones: Arc<ZoneIds>,
 }
@@ -39,8 +37,14 @@ struct Call<'a> {
 
 impl Instances {
     pub(super) fn new(node: &ScraperHandle, config: &Ec2) -> Self {
-        let provider = provider(node, config.keys.as_ref(), &config.profile);
-        Self { config: Arc::new(config.clone()), provider, region: config.region.clone(), role: None, zones: Arc::default() }
+        let provider = provider(node.config(), node.clock(), config.keys.as_ref(), &config.profile);
+        Self {
+            config: Arc::new(config.clone()),
+            provider,
+            region: config.region.clone(),
+            role: RoleCache::default(),
+            zones: Arc::default(),
+        }
     }
 
     async fn groups(&mut self, refresh: &Refresh) -> Result<Vec<TargetGroup>, ServiceError> {
@@ -79,19 +83,16 @@ impl Instances {
     }
 
     /// Returns the credentials of the entry or the node, or those of the role that they assume.
-    async fn credentials(&mut self, refresh: &Refresh) -> Result<Arc<Credentials>, ServiceError> {
-        if let Some((credentials, _)) = self.role.as_ref().filter(|(_, issued_at)| issued_at.elapsed() < ROLE_REUSE) {
-            return Ok(Arc::clone(credentials));
-        }
-        let own = self.provider.clone()?.credentials().await?;
+    async fn credentials(&self, refresh: &Refresh) -> Result<Arc<Credentials>, ServiceError> {
+        let provider = &self.provider.clone()?;
         if self.config.role_arn.is_empty() {
-            return Ok(own);
+            return Ok(provider.credentials().await?);
         }
-        let form = aws::assume_role_form(&self.config.role_arn, &self.config.external_id);
-        let body = self.send(refresh, Call { service: aws::Service::Sts, action: "AssumeRole", form, credentials: &own }).await?;
-        let assumed = Arc::new(aws::assumed_credentials(&body).ok_or(CredentialsError::Malformed { issuer: "STS" })?);
-        self.role = Some((Arc::clone(&assumed), Instant::now()));
-        Ok(assumed)
+        let send = |form| async move {
+            let own = provider.credentials().await?;
+            self.send(refresh, Call { service: aws::Service::Sts, action: "AssumeRole", form, credentials: &own }).await
+        };
+        self.role.get(&self.config.role_arn, &self.config.external_id, send).await
     }
 
     /// Returns the body of a 200 response.
@@ -126,7 +127,7 @@ impl Service for Instances {
             let result = self.groups(refresh).await;
             if let (Err(ServiceError::Refused { status: 400..500, code, .. }), Ok(provider)) = (&result, &self.provider) {
                 // The credentials may have expired or been revoked.
-                self.role = None;
+                self.role.clear().await;
                 provider.discard_if_expired(code);
             }
             result

@@ -2,8 +2,8 @@
 
 use super::poll::{self, Groups, Mechanism, Round};
 use super::{DiscoveryError, GroupStream};
-use crate::fetch::files::{Stamp, read_bounded};
-use crate::fetch::{Caller, FetchError};
+use fetch::files::{Stamp, read_bounded};
+use fetch::{Caller, FetchError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

@@ -2,9 +2,9 @@
 
 use super::poll::{self, Groups, Mechanism, Round};
 use super::{DiscoveryError, GroupStream};
-use crate::fetch::{Caller, Fetcher, Get};
 use axum::http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
+use fetch::{Caller, Fetcher, Get};
 use http_config::Secret;
 use scrape_config::http::HttpClient;
 use std::time::Duration;

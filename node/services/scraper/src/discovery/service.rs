@@ -3,11 +3,11 @@
 use super::poll::{self, Groups, Mechanism, Round};
 use super::{DiscoveryError, GroupStream, OPERATOR_BYTES_MAX};
 use crate::ScraperHandle;
-use crate::fetch::{Caller, FetchError, Fetcher, Get};
 use axum::http::header::ACCEPT_ENCODING;
 use axum::http::{HeaderMap, HeaderValue};
 use base::aws::CredentialsError;
 use bytes::Bytes;
+use fetch::{Caller, FetchError, Fetcher, Get};
 use futures::future::BoxFuture;
 use http_config::Secret;
 use scrape_config::discovery::{ResponseError, TargetGroup};
@@ -61,7 +61,7 @@ pub enum ServiceError {
     Credentials(#[from] CredentialsError),
     /// The entry names credentials that the node lacks.
     #[error(transparent)]
-    Aws(#[from] crate::aws::AwsError),
+    Aws(#[from] fetch::aws::AwsError),
     /// The entry has no region, and the node may not ask for its own.
     #[error("region is not set; without it, the node needs --aws.credentials=instance-role")]
     NoRegion,
@@ -95,7 +95,7 @@ struct Polled<S> {
 
 impl<S: Service> Mechanism for Polled<S> {
     async fn refresh(&mut self) -> Round {
-        let caller = Caller::new(&self.node, &Access::Operator);
+        let caller = self.node.caller(&Access::Operator);
         let refresh = Refresh { node: Arc::clone(&self.node), caller, read_bytes: AtomicU64::new(0) };
         match tokio::time::timeout(TIMEOUT, self.service.list(&refresh)).await.unwrap_or(Err(ServiceError::Timeout)) {
             Ok(groups) => {

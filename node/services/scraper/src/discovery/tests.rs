@@ -1,9 +1,9 @@
 //! Discovery from files, and from servers that the tests start on 127.0.0.1.
 
 use super::{DiscoveryError, GroupStream, dns, file, http};
-use crate::fetch::tests::servers::{Server, header, reply};
-use crate::fetch::tests::{Scraper, parts, source};
-use crate::fetch::{Fetcher, Parts};
+use fetch::test_util::servers::{Server, header, reply};
+use fetch::test_util::{Scraper, parts, source};
+use fetch::{Fetcher, Parts};
 use futures::StreamExt;
 use hickory_resolver::proto::op::{Message, OpCode, ResponseCode};
 use hickory_resolver::proto::rr::{self, Name, RData, Record, rdata};

@@ -6,7 +6,6 @@ use super::OWNER;
 use crate::ScraperHandle;
 use crate::definitions::Problem;
 use crate::discovery::{GroupStream, discover};
-use crate::fetch::Caller;
 use crate::owned_rules::problem;
 use futures::{FutureExt, StreamExt};
 use relabel::{Relabel, RulesError};
@@ -148,7 +147,7 @@ fn destinations(node: &ScraperHandle, alerting: &Alerting, urls: &[BTreeSet<Stri
 }
 
 fn client(node: &ScraperHandle, entry: &Entry) -> Post {
-    let parts = Arc::new((node.fetcher().clone(), Caller::new(node, &Access::Operator), entry.http.clone()));
+    let parts = Arc::new((node.fetcher().clone(), node.caller(&Access::Operator), entry.http.clone()));
     Arc::new(move |url, body| {
         let parts = Arc::clone(&parts);
         Box::pin(async move {

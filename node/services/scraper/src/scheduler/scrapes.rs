@@ -1,13 +1,13 @@
 //! The scrapes of one target: the request, the decision whether its result counts, and the samples.
 
 use super::slots::Slots;
-use crate::fetch::{self, FetchError};
 use crate::list::{Entry, Shared, Spec};
 use crate::queue::{self, Write, WriteStatus};
 use crate::status::{Filter, LastScrape, Outcome};
 use crate::{ScraperHandle, metrics};
 use base::task::{blocking, isolated};
 use cluster::view::Workspace;
+use fetch::FetchError;
 use futures::future::join_all;
 use ingest::scrape::{Batch, JobRules, TargetSeries};
 use model::planted::{self, Bug};
@@ -189,7 +189,7 @@ impl Scraped {
             return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
         }
         let start = node.clock().monotonic();
-        let result = Box::pin(fetch::scrape(node, &member.spec.access, member.spec.job(), &member.entry.target)).await;
+        let result = Box::pin(node.fetcher().scrape(&node.caller(&member.spec.access), member.spec.job(), &member.entry.target)).await;
         let end = node.clock().monotonic();
         let (duration, is_too_large) =
             (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));

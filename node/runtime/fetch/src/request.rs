@@ -200,7 +200,7 @@ impl Session<'_> {
         if !head.status.is_success() {
             return Ok(TokenReply { status, body: Err(FetchError::Status { status }) });
         }
-        let body = super::body::read(self.shared, &head.headers, frames, TOKEN_RESPONSE_BYTES_MAX, (None, &Arc::default())).await?;
+        let body = super::body::read(self.shared, &head.headers, frames, TOKEN_RESPONSE_BYTES_MAX, None, &Arc::default()).await?;
         Ok(TokenReply { status, body: Ok(body.to_vec()) })
     }
 }

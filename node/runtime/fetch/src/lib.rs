@@ -6,6 +6,7 @@
 //! | `request` | Authentication, proxies and redirects |
 //! | `api` | Forms and Unix sockets, for discovery |
 //! | `post` | Requests to remote write destinations |
+//! | [`aws`] | The AWS credentials of an entry |
 //! | `scope` | The connections and tokens of the operator, or of one source |
 //! | `source` | What tenants must not reach, and where the token of a source may go |
 //! | `files` | Files with credentials and certificates |
@@ -13,9 +14,10 @@
 //! | `memory`, `slots` | The budgets of memory and connections, and which request gives way when one is exhausted |
 
 mod api;
+pub mod aws;
 mod body;
 mod error;
-pub(crate) mod files;
+pub mod files;
 mod memory;
 mod negotiation;
 mod post;
@@ -23,21 +25,21 @@ mod request;
 mod scope;
 mod slots;
 mod source;
+#[cfg(any(test, feature = "test-util"))]
+pub mod test_util;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 pub use error::FetchError;
 pub use post::{Poster, SentSecrets};
 
-use crate::ScraperHandle;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use base::compute::Lane;
-use base::config::ScrapeEnvironment;
+use base::config::{Config, ScrapeEnvironment};
 use base::connections::HttpBudget;
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster::ClusterHandle;
 use egress::{Policy, ProtectedListeners};
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -88,18 +90,17 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Uses the sources of a node.
+    /// Returns whether it acts for a tenant.
     #[must_use]
-    pub fn new(node: &ScraperHandle, access: &Access) -> Self {
-        Self { access: access.clone(), sources: node.files().watch_sources() }
-    }
-
-    pub(crate) fn is_tenant(&self) -> bool {
+    pub fn is_tenant(&self) -> bool {
         self.access != Access::Operator
     }
 
     /// Reads the current definition of a tenant's source. The operator has none.
-    pub(crate) fn with_source<T>(&self, read: impl FnOnce(Option<&Source>) -> T) -> Result<T, FetchError> {
+    ///
+    /// # Errors
+    /// The source is not defined.
+    pub fn with_source<T>(&self, read: impl FnOnce(Option<&Source>) -> T) -> Result<T, FetchError> {
         let Access::Source(name) = &self.access else { return Ok(read(None)) };
         let sources = Arc::clone(&self.sources.borrow());
         sources.get(name).map(|source| read(Some(source))).ok_or_else(|| FetchError::UnknownSource { name: name.clone() })
@@ -107,13 +108,16 @@ impl Caller {
 }
 
 /// A `GET` request.
-pub(crate) struct Get<'a> {
-    pub(crate) url: &'a str,
-    pub(crate) http: &'a HttpClient,
+#[expect(missing_debug_implementations, reason = "the URL and the headers can hold secrets")]
+pub struct Get<'a> {
+    /// The URL.
+    pub url: &'a str,
+    /// The settings of the client.
+    pub http: &'a HttpClient,
     /// The headers of the protocol, which follow every redirect.
-    pub(crate) headers: HeaderMap,
+    pub headers: HeaderMap,
     /// The limit of the decompressed body. 0 leaves only the limit of the node.
-    pub(crate) body_bytes_max: u64,
+    pub body_bytes_max: u64,
 }
 
 /// The HTTP client for targets and discovery, with its budgets of connections and memory. Clones share them.
@@ -133,19 +137,28 @@ struct Shared {
 }
 
 impl Fetcher {
-    pub(crate) fn new(node: &Arc<ClusterHandle>) -> Self {
-        let config = node.config();
+    /// Creates the fetcher of a node.
+    ///
+    /// Tenants must not reach the listeners of the cluster. `rpc_addresses` returns the RPC addresses that this node knows, and
+    /// `registered_addresses` the RPC address and the HTTP listen address of each registered node.
+    #[must_use]
+    pub fn new(
+        config: &Config,
+        tasks: Tasks,
+        rpc_addresses: impl Fn() -> Vec<String> + Send + Sync + 'static,
+        registered_addresses: impl Fn() -> Vec<(String, String)> + Send + Sync + 'static,
+    ) -> Self {
         let pool_bytes = base::memory::scrape_body_bytes(config);
         base::metrics::set_memory_share(memory::NAME, pool_bytes);
         Self::from_parts(Parts {
             policy: Policy::new(&config.egress),
-            protected: source::protected_listeners(Arc::clone(node)),
+            protected: source::protected_listeners(config, rpc_addresses, registered_addresses),
             environment: ScrapeEnvironment::read(),
             name_servers: Vec::new(),
             connections_max: HttpBudget::current(config).scrapes,
             pool_bytes: usize::try_from(pool_bytes).unwrap_or(usize::MAX),
             body_bytes_max: config.scrape.body_bytes_max,
-            tasks: node.tasks().clone(),
+            tasks,
         })
     }
 
@@ -170,7 +183,7 @@ impl Fetcher {
         *self.0.interceptor.write() = Some(interceptor);
     }
 
-    /// See [`scrape()`].
+    /// Scrapes a target once, within its timeout. The memory of the body counts against the node's budget until the body is dropped.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -201,12 +214,10 @@ impl Fetcher {
     }
 
     /// Returns what `inspect` makes of the headers of a 200 response, and its decompressed body. The caller limits the time.
-    pub(crate) async fn get<T>(
-        &self,
-        caller: &Caller,
-        get: Get<'_>,
-        inspect: impl FnOnce(&HeaderMap) -> T,
-    ) -> Result<(T, Bytes), FetchError> {
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn get<T>(&self, caller: &Caller, get: Get<'_>, inspect: impl FnOnce(&HeaderMap) -> T) -> Result<(T, Bytes), FetchError> {
         let (headers, bytes) = self.exchange(caller, &get, &Arc::default()).await?;
         Ok((inspect(&headers), bytes))
     }
@@ -219,7 +230,7 @@ impl Fetcher {
             let usual_bytes = scope.take_usual_bytes(key);
             let exchange = Box::pin(async {
                 let (head, frames) = request::get(&self.0, &scope, get).await?.into_parts();
-                let bytes = body::read(&self.0, &head.headers, frames, get.body_bytes_max, (usual_bytes, progress)).await?;
+                let bytes = body::read(&self.0, &head.headers, frames, get.body_bytes_max, usual_bytes, progress).await?;
                 Ok((head.headers, bytes))
             });
             // If the source has changed, the request starts again under the new definition.
@@ -233,7 +244,10 @@ impl Fetcher {
     /// Posts JSON, and succeeds on a 2xx status. The caller limits the time and the number of requests.
     ///
     /// It takes no slot and reads no body, so targets that hang cannot delay or cancel it.
-    pub(crate) async fn post_json(&self, caller: &Caller, url: &str, http: &HttpClient, body: Bytes) -> Result<(), FetchError> {
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn post_json(&self, caller: &Caller, url: &str, http: &HttpClient, body: Bytes) -> Result<(), FetchError> {
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         let (scope, head) = (scope::current(&self.0, caller)?, Get { url, http, headers, body_bytes_max: 0 });
         let status = request::send(&self.0, &scope, &head, Some(body)).await?.status();
@@ -241,26 +255,26 @@ impl Fetcher {
     }
 
     /// Runs work that opens a socket of its own within the budget of connections.
-    pub(crate) async fn with_connection<T>(&self, work: impl Future<Output = T>) -> Result<T, FetchError> {
+    ///
+    /// # Errors
+    /// The work was cancelled to free its connection.
+    pub async fn with_connection<T>(&self, work: impl Future<Output = T>) -> Result<T, FetchError> {
         self.0.slots.run(false, async { Ok(work.await) }).await
     }
 
     /// Runs work on a thread of low priority.
-    pub(crate) async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, FetchError> {
+    ///
+    /// # Errors
+    /// The node is too busy.
+    pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, FetchError> {
         self.0.workers.run(work).await.map_err(|_| FetchError::Busy)
     }
 
-    pub(crate) fn name_servers(&self) -> &[SocketAddr] {
+    /// See [`Parts::name_servers`].
+    #[must_use]
+    pub fn name_servers(&self) -> &[SocketAddr] {
         &self.0.parts.name_servers
     }
-}
-
-/// Scrapes a target once, within its timeout. The memory of the body counts against the node's budget until the body is dropped.
-///
-/// # Errors
-/// See [`FetchError`].
-pub async fn scrape(node: &ScraperHandle, access: &Access, job: &Job, target: &Target) -> Result<Body, FetchError> {
-    node.fetcher().scrape(&Caller::new(node, access), job, target).await
 }
 
 impl fmt::Debug for Parts {

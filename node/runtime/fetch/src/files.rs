@@ -20,20 +20,25 @@ const ENTRY_BYTES: u64 = 1 << 10;
 
 /// Changes whenever a file is written or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub struct Stamp {
     identity: (u64, u64),
     bytes: u64,
     changed: (i64, i64),
 }
 
 impl Stamp {
-    pub(crate) fn of(metadata: &Metadata) -> Self {
+    /// Returns the stamp of a file.
+    #[must_use]
+    pub fn of(metadata: &Metadata) -> Self {
         Self { identity: (metadata.dev(), metadata.ino()), bytes: metadata.len(), changed: (metadata.ctime(), metadata.ctime_nsec()) }
     }
 }
 
-/// Reads a whole file, or fails with [`ErrorKind::FileTooLarge`].
-pub(crate) fn read_bounded(file: File, bytes_max: u64) -> io::Result<Vec<u8>> {
+/// Reads a whole file.
+///
+/// # Errors
+/// It cannot be read, or is [too large](ErrorKind::FileTooLarge).
+pub fn read_bounded(file: File, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max { Err(ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }

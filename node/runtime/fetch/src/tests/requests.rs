@@ -2,7 +2,7 @@
 
 use super::servers::{Reply, Server, TEXT, certificate, gzip, header, ok, path, redirect, reply};
 use super::{Scraper, TIMEOUT, bearer, eventually, inline, job, oauth2, parts, target};
-use crate::fetch::{FetchError, Parts};
+use crate::{FetchError, Parts};
 use egress::{ConnectError, RedirectError};
 use futures::FutureExt;
 use futures::future::join_all;

@@ -2,8 +2,8 @@
 
 use super::scope::{Egress, Scope};
 use super::{FetchError, Fetcher, Get, request};
-use crate::ScraperHandle;
 use axum::http::{HeaderMap, HeaderValue, Response};
+use base::config::Config;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -49,9 +49,9 @@ pub struct Poster {
 impl Poster {
     /// Creates a client that keeps up to `connections` open. For a tenant, the egress policy applies, and files and proxies are refused.
     #[must_use]
-    pub fn new(node: &ScraperHandle, is_tenant: bool, connections: usize) -> Self {
-        let egress = is_tenant.then(|| Egress { proxy: node.config().egress.proxy.clone() });
-        Self { fetcher: node.fetcher().clone(), scope: Scope::new(None, egress, Arc::new(Semaphore::new(connections))) }
+    pub fn new(fetcher: &Fetcher, config: &Config, is_tenant: bool, connections: usize) -> Self {
+        let egress = is_tenant.then(|| Egress { proxy: config.egress.proxy.clone() });
+        Self { fetcher: fetcher.clone(), scope: Scope::new(None, egress, Arc::new(Semaphore::new(connections))) }
     }
 
     /// Returns the response with the start of its body, whatever the status.

@@ -2,7 +2,7 @@
 
 use super::servers::{Reply, Server, certificate, ok, path, redirect};
 use super::{Scraper, bearer, eventually, inline, job, oauth2, parts, source};
-use crate::fetch::{FetchError, Parts};
+use crate::{FetchError, Parts};
 use base::config::Address;
 use egress::{ConnectError, Denial, Extent, Protected};
 use scrape_config::discovery::KubernetesApi;

@@ -3,7 +3,6 @@
 use super::scope::Route;
 use super::{FetchError, Shared};
 use base::config::{Address, Config};
-use cluster::ClusterHandle;
 use egress::{Denial, Extent, Protected, ProtectedListeners, parse_url};
 use kube::config::Kubeconfig;
 use scrape_config::discovery::KubernetesApi;
@@ -18,16 +17,20 @@ use url::Url;
 const API_ALIASES: [&str; 2] = ["kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
 const IN_CLUSTER_URL: &str = "https://kubernetes.default.svc";
 
-pub(super) fn protected_listeners(node: Arc<ClusterHandle>) -> ProtectedListeners {
+pub(super) fn protected_listeners(
+    config: &Config,
+    rpc_addresses: impl Fn() -> Vec<String> + Send + Sync + 'static,
+    registered_addresses: impl Fn() -> Vec<(String, String)> + Send + Sync + 'static,
+) -> ProtectedListeners {
+    let own = (config.rpc.advertise_address.clone(), config.web.listen_address.clone());
+    let configured: Vec<_> = config.cluster.initial_nodes.iter().chain([&config.rpc.listen_address]).cloned().collect();
+    let services = of_services(config);
     Arc::new(move || {
-        let (config, meta) = (node.config(), node.meta().get());
         let parse = |text: &String| Address::parse(text).ok();
-        let own = (config.rpc.advertise_address.clone(), config.web.listen_address.clone());
-        let reports = meta.stores.values().map(|store| &store.report);
-        let nodes: Vec<_> = reports.filter_map(|report| parse(&report.rpc_address).zip(parse(&report.http_address))).chain([own]).collect();
-        let mut rpc: Vec<_> = node.addresses().iter().filter_map(parse).collect();
-        rpc.extend(config.cluster.initial_nodes.iter().chain([&config.rpc.listen_address]).cloned());
-        [of_nodes(&nodes, rpc), of_services(config)].concat()
+        let nodes: Vec<_> =
+            registered_addresses().iter().filter_map(|(rpc, http)| parse(rpc).zip(parse(http))).chain([own.clone()]).collect();
+        let rpc = rpc_addresses().iter().filter_map(parse).chain(configured.iter().cloned()).collect();
+        [of_nodes(&nodes, rpc), services.clone()].concat()
     })
 }
 

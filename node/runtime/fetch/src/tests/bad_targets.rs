@@ -2,7 +2,7 @@
 
 use super::servers::{Reply, Server, TEXT, gzip, ok, path, reply};
 use super::{Scraper, TIMEOUT, eventually, parts, source, target};
-use crate::fetch::{FetchError, Parts};
+use crate::{FetchError, Parts};
 use egress::ConnectError;
 use scrape_config::job::Job;
 use std::time::Duration;

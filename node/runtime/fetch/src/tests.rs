@@ -3,71 +3,19 @@
 
 mod bad_targets;
 mod requests;
-pub(crate) mod servers;
 mod tenants;
 
-use super::{Caller, FetchError, Fetcher, Parts};
-use base::config::{EgressConfig, ScrapeEnvironment};
-use base::task::Tasks;
-use egress::Policy;
+use crate::FetchError;
+use crate::test_util::{Scraper, parts, servers, source};
 use scrape_config::LabelSet;
 use scrape_config::http::{Authentication, HttpClient, OAuth2, Tls, Value};
 use scrape_config::job::Job;
-use scrape_config::source::{Access, Source, Sources};
 use scrape_config::target::Target;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) fn parts() -> Parts {
-    Parts {
-        policy: Policy::new(&EgressConfig::default()),
-        protected: Arc::new(Vec::new),
-        environment: ScrapeEnvironment::default(),
-        name_servers: Vec::new(),
-        connections_max: 1000,
-        pool_bytes: 16 << 20,
-        body_bytes_max: 4 << 20,
-        tasks: Tasks::default(),
-    }
-}
-
-/// A source `s` with one network.
-pub(crate) fn source(network: &str) -> Source {
-    Source { name: "s".to_owned(), networks: vec![network.parse().unwrap()], ..Source::default() }
-}
-
-/// A fetcher and one caller.
-#[derive(Clone)]
-pub(crate) struct Scraper {
-    pub(crate) fetcher: Fetcher,
-    pub(crate) caller: Caller,
-    sources: watch::Sender<Arc<Sources>>,
-}
-
 impl Scraper {
-    pub(crate) fn operator(parts: Parts) -> Self {
-        let (sources, receiver) = watch::channel(Arc::default());
-        Self { fetcher: Fetcher::from_parts(parts), caller: Caller { access: Access::Operator, sources: receiver }, sources }
-    }
-
-    pub(crate) fn tenant(parts: Parts, source: Source) -> Self {
-        let scraper = Self::operator(parts).with_source(&source.name);
-        scraper.set_sources(vec![source]);
-        scraper
-    }
-
-    fn with_source(mut self, name: &str) -> Self {
-        self.caller.access = Access::Source(name.to_owned());
-        self
-    }
-
-    pub(crate) fn set_sources(&self, sources: Vec<Source>) {
-        self.sources.send_replace(Arc::new(Sources { sources }));
-    }
-
     async fn get(&self, url: &str) -> Result<String, FetchError> {
         self.scrape(&Job::default(), url).await
     }

@@ -1,8 +1,6 @@
 //! Scripted HTTP servers.
 
 use parking_lot::Mutex;
-use rustls::ServerConfig;
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,10 +9,10 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-pub(crate) const TEXT: &str = "content-type: text/plain\r\n";
+pub const TEXT: &str = "content-type: text/plain\r\n";
 
 /// What a server does after a request.
-pub(crate) enum Reply {
+pub enum Reply {
     /// Sends this and waits for the next request.
     Send(Vec<u8>),
     /// Sends this and closes the connection.
@@ -26,30 +24,30 @@ pub(crate) enum Reply {
 }
 
 /// `headers` is empty or ends with a line break.
-pub(crate) fn reply(status: u16, headers: &str, body: impl AsRef<[u8]>) -> Reply {
+pub fn reply(status: u16, headers: &str, body: impl AsRef<[u8]>) -> Reply {
     let head = format!("HTTP/1.1 {status} hunter2\r\n{headers}content-length: {}\r\n\r\n", body.as_ref().len());
     Reply::Send([head.as_bytes(), body.as_ref()].concat())
 }
 
-pub(crate) fn ok(_: &str) -> Reply {
+pub fn ok(_: &str) -> Reply {
     reply(200, TEXT, "m 1\n")
 }
 
-pub(crate) fn redirect(url: &str) -> Reply {
+pub fn redirect(url: &str) -> Reply {
     reply(302, &format!("location: {url}\r\n"), "")
 }
 
-pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
 }
 
-pub(crate) fn path(request: &str) -> &str {
+pub fn path(request: &str) -> &str {
     request.split(' ').nth(1).unwrap()
 }
 
-pub(crate) fn header<'a>(request: &'a str, name: &str) -> Option<&'a str> {
+pub fn header<'a>(request: &'a str, name: &str) -> Option<&'a str> {
     request.lines().take_while(|line| !line.is_empty()).find_map(|line| {
         let (sent, value) = line.split_once(": ")?;
         sent.eq_ignore_ascii_case(name).then_some(value)
@@ -57,10 +55,11 @@ pub(crate) fn header<'a>(request: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the acceptor and the PEM of a new certificate for 127.0.0.1 and `target.test`.
-pub(crate) fn certificate() -> (TlsAcceptor, String) {
+#[cfg(test)]
+pub fn certificate() -> (TlsAcceptor, String) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned(), "target.test".to_owned()]).unwrap();
-    let builder = ServerConfig::builder_with_provider(base::tls::provider()).with_safe_default_protocol_versions().unwrap();
-    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let builder = rustls::ServerConfig::builder_with_provider(base::tls::provider()).with_safe_default_protocol_versions().unwrap();
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
     let config = builder.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key.into()).unwrap();
     (Arc::new(config).into(), made.cert.pem())
 }
@@ -73,18 +72,18 @@ struct State {
 }
 
 /// A listener that lives as long as the test's runtime.
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
+pub struct Server {
+    pub address: SocketAddr,
     scheme: &'static str,
     state: Arc<State>,
 }
 
 impl Server {
-    pub(crate) fn http(respond: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Self {
+    pub fn http(respond: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Self {
         Self::start("127.0.0.1", None, respond)
     }
 
-    pub(crate) fn start(ip: &str, tls: Option<TlsAcceptor>, respond: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Self {
+    pub fn start(ip: &str, tls: Option<TlsAcceptor>, respond: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::new(ip.parse().unwrap(), 0)).unwrap();
         let listener = socket.listen(1024).unwrap();
@@ -107,24 +106,24 @@ impl Server {
         server
     }
 
-    pub(crate) fn url(&self, path: &str) -> String {
+    pub fn url(&self, path: &str) -> String {
         format!("{}://{}{path}", self.scheme, self.address)
     }
 
-    pub(crate) fn accepted(&self) -> usize {
+    pub fn accepted(&self) -> usize {
         self.state.accepted.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn open(&self) -> usize {
+    pub fn open(&self) -> usize {
         self.accepted() - self.state.closed.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn log(&self) -> Vec<String> {
+    pub fn log(&self) -> Vec<String> {
         self.state.log.lock().clone()
     }
 
     /// The `Authorization` header of the latest request.
-    pub(crate) fn authorization(&self) -> Option<String> {
+    pub fn authorization(&self) -> Option<String> {
         header(self.log().last().unwrap(), "authorization").map(str::to_owned)
     }
 }

@@ -1,15 +1,11 @@
 //! The AWS credentials of an entry of `ec2_sd_configs` or `remote_write`.
 
-use crate::ScraperHandle;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base::aws::{Credentials, Provider, Query};
-use base::config::{CredentialSource, SecretText};
+use base::config::{Config, CredentialSource, SecretText};
 use http_config::Secret;
+use model::Clock;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long the credentials of `role_arn` are used. STS issues them for an hour.
-pub const ROLE_REUSE: Duration = Duration::from_secs(30 * 60);
 
 /// Why an entry cannot sign requests.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,9 +22,14 @@ pub enum AwsError {
 ///
 /// # Errors
 /// The node has no such credentials.
-pub fn provider(node: &ScraperHandle, keys: Option<&(String, Secret)>, profile: &str) -> Result<Arc<Provider>, AwsError> {
-    let own = |source| Ok(Arc::new(Provider::new(source, Arc::clone(node.clock()))));
-    match (keys, &node.config().aws.credentials) {
+pub fn provider(
+    config: &Config,
+    clock: &Arc<dyn Clock>,
+    keys: Option<&(String, Secret)>,
+    profile: &str,
+) -> Result<Arc<Provider>, AwsError> {
+    let own = |source| Ok(Arc::new(Provider::new(source, Arc::clone(clock))));
+    match (keys, &config.aws.credentials) {
         (Some((id, secret)), _) => own(CredentialSource::Keys(id.clone(), SecretText::new(secret.expose().to_owned()))),
         (None, Some(source)) if profile.is_empty() => Ok(Provider::of(source)),
         (None, None) if profile.is_empty() => Err(AwsError::NoCredentials),

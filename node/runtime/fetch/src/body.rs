@@ -29,7 +29,8 @@ pub(super) async fn read(
     headers: &HeaderMap,
     frames: Body,
     bytes_max: u64,
-    (usual_bytes, progress): (Option<usize>, &Arc<Progress>),
+    usual_bytes: Option<usize>,
+    progress: &Arc<Progress>,
 ) -> Result<Bytes, FetchError> {
     let node_bytes = shared.memory.bytes_max().saturating_mul(POOLS_MAX);
     let (limit, too_large) = match usize::try_from(bytes_max) {
