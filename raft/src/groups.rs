@@ -271,11 +271,13 @@ impl Groups {
         let guard: PurgeGuard = Arc::new(move || guarded.durable().map(|durable| durable.point.index));
         self.writer.register(spec.replica, &spec.workspace);
         let store = LogStore::open(
-            (spec.shard, spec.replica),
+            spec.shard,
+            spec.replica,
             Arc::clone(&self.engine),
             Arc::clone(&self.writer),
             Arc::clone(&self.tails),
-            (Some(guard), self.config.seal.clone()),
+            Some(guard),
+            self.config.seal.clone(),
         )
         .map_err(failed)?;
         let durable = state_machine.durable().map(|durable| durable.point);
@@ -363,14 +365,6 @@ impl Groups {
     #[must_use]
     pub fn list(&self) -> Vec<Group> {
         self.registry.groups.read().by_shard.values().cloned().collect()
-    }
-
-    /// Every replica that has left something in the log of this store, open or not.
-    ///
-    /// # Errors
-    /// The log cannot be read.
-    pub fn stored_replicas(&self) -> std::io::Result<Vec<ReplicaId>> {
-        self.engine.replicas()
     }
 
     /// Closes a group; its log stays.

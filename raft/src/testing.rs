@@ -6,6 +6,6 @@ mod machine;
 mod network;
 
 pub use cluster::{TestCluster, TestNode, fast_config, steady_config};
-pub use decode::{Content, Decoder, VoteOf, voters_of};
+pub use decode::{Content, Decoder, VoteOf};
 pub use machine::{Disk, KvMachine};
 pub use network::{Carried, MemoryNetwork, MemoryTransport};

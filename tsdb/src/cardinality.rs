@@ -75,7 +75,8 @@ pub(crate) fn write<'a>(
     pairs: impl Iterator<Item = (&'a str, &'a str, u64)>,
     series: u64,
     head: HeadCounts,
-    (limit, shards): (usize, usize),
+    limit: usize,
+    shards: usize,
 ) -> Vec<u8> {
     let mut by_name: BTreeMap<&str, Vec<(&str, u64)>> = BTreeMap::new();
     let (mut of_pairs, mut of_metrics) = (Largest::new(limit), Largest::new(limit));

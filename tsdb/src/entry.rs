@@ -151,7 +151,7 @@ pub struct PartKey {
 
 /// A part of a `Write` as it lies in the entry.
 #[derive(Clone, Debug)]
-pub(crate) struct Part<'a> {
+pub(crate) struct EntryPart<'a> {
     pub(crate) key: PartKey,
     pub(crate) origin: Origin<'a>,
     /// What came with the part and is not in it; then it has no rows.
@@ -233,7 +233,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    pub(crate) fn next_part(&mut self) -> Result<Option<Part<'a>>, EntryError> {
+    pub(crate) fn next_part(&mut self) -> Result<Option<EntryPart<'a>>, EntryError> {
         if self.reader.rest().is_empty() {
             return Ok(None);
         }
@@ -245,7 +245,7 @@ impl<'a> Parts<'a> {
         let rows = WriteRows::read(r, created.len())?;
         let n = r.count(4)?;
         let metadata = (0..n).map(|_| FamilyMetadata::read(r)).collect::<Result<_, _>>()?;
-        Ok(Some(Part { key, origin, left_out, rejected, continuing, created, rows, metadata }))
+        Ok(Some(EntryPart { key, origin, left_out, rejected, continuing, created, rows, metadata }))
     }
 }
 
@@ -386,7 +386,8 @@ pub(crate) struct PartContent<'a> {
 pub(crate) fn put_part(
     out: &mut Vec<u8>,
     key: &PartKey,
-    (rejected, continuing): (Option<&RejectedRows>, &Continuing),
+    rejected: Option<&RejectedRows>,
+    continuing: &Continuing,
     origin: Origin<'_>,
     content: PartContent<'_>,
 ) -> Range<usize> {
@@ -535,17 +536,17 @@ pub fn frees_space(payload: &[u8]) -> bool {
 /// Written from feature level 8 on.
 #[must_use]
 pub fn import(time_ms: Timestamp, batch_id: u128, generation: u64, batch: &[u8]) -> Bytes {
-    put_import(time_ms, (batch_id, generation), None, batch)
+    put_import(time_ms, batch_id, generation, None, batch)
 }
 
 /// As [`import`], but the batch creates series only while imports have created fewer than `quota.share` in the shard on that day of entry
 /// time, and reactivates series only within the series limits. Written from feature level 9 on.
 #[must_use]
 pub fn limited_import(time_ms: Timestamp, batch_id: u128, generation: u64, quota: Budget, batch: &[u8]) -> Bytes {
-    put_import(time_ms, (batch_id, generation), Some(quota), batch)
+    put_import(time_ms, batch_id, generation, Some(quota), batch)
 }
 
-fn put_import(time_ms: Timestamp, (batch_id, generation): (u128, u64), quota: Option<Budget>, batch: &[u8]) -> Bytes {
+fn put_import(time_ms: Timestamp, batch_id: u128, generation: u64, quota: Option<Budget>, batch: &[u8]) -> Bytes {
     let mut out = begin(if quota.is_some() { Kind::LimitedImport } else { Kind::Import });
     out.reserve_exact(56 + batch.len());
     out.extend_from_slice(&time_ms.to_le_bytes());

@@ -27,7 +27,6 @@ use model::Timestamp;
 use model::hash::Identity;
 use model::limits::ENTRY_BYTES_TARGET;
 use std::collections::HashMap;
-use std::sync::Arc;
 
 /// Series of a batch. With the next two limits, this bounds the time for which applying a batch delays live writes.
 const SERIES_MAX: usize = 1024;
@@ -138,7 +137,7 @@ impl Run<'_> {
             Self::Records(mut records) => {
                 while !records.is_empty() {
                     let (page, rest) = records.split_at(page_length(records));
-                    visit_records(page, &mut visit);
+                    PageInput::with_records(page, |input| visit(input, Run::Records(page).weight()));
                     records = rest;
                 }
             }
@@ -161,20 +160,6 @@ fn page_length(records: &[Record]) -> usize {
         has_room && is_float(record) == has_floats
     };
     records.iter().take(if has_floats { PAGE_SAMPLES } else { PAGE_HISTOGRAMS_MAX }).take_while(fits).count()
-}
-
-fn visit_records(page: &[Record], visit: &mut impl FnMut(PageInput<'_>, usize)) {
-    let times: Vec<Timestamp> = page.iter().map(|record| record.timestamp_ms).collect();
-    let starts: Vec<Timestamp> = page.iter().map(|record| record.start_ms).collect();
-    let (mut floats, mut histograms) = (Vec::new(), Vec::new());
-    for record in page {
-        match &record.value {
-            Value::Float(value) => floats.push(*value),
-            Value::Histogram(histogram) => histograms.push(Arc::clone(histogram)),
-        }
-    }
-    let values = if histograms.is_empty() { PageValues::Floats(&floats) } else { PageValues::Histograms(&histograms) };
-    visit(PageInput { times: &times, values, starts: &starts }, Run::Records(page).weight());
 }
 
 /// The batch that a [`BatchWriter`] is filling.

@@ -129,7 +129,7 @@ impl EntryBuilder {
         let key = PartKey { batch_id, hash: resolver.hash.finish(), generation };
         let content = PartContent { created: &resolver.created, columns: &self.columns, metadata: &metadata };
         let rejected = resolver.rejector.and_then(Rejector::finish);
-        self.values.push(entry::put_part(&mut self.entry, &key, (rejected.as_ref(), continuing), origin, content));
+        self.values.push(entry::put_part(&mut self.entry, &key, rejected.as_ref(), continuing, origin, content));
         self.parts += 1;
         self.samples += resolver.samples;
         Ok(())

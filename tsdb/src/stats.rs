@@ -65,7 +65,7 @@ impl Shard {
             }
         };
         drop(index);
-        counted.tell(head, None, (limit, shards))
+        counted.tell(head, None, limit, shards)
     }
 
     /// The same of the series that satisfy any of `sets` and have a sample at `since_ms` or later, and only of one label if it is named.
@@ -76,7 +76,8 @@ impl Shard {
         sets: &[Vec<Matcher>],
         since_ms: Timestamp,
         label: Option<&str>,
-        asked: (usize, usize),
+        limit: usize,
+        shards: usize,
         duplicates: Option<&Duplicates>,
     ) -> Vec<u8> {
         let mut series = RoaringBitmap::new();
@@ -97,7 +98,7 @@ impl Shard {
             series -= &duplicates.0;
         }
         let counted = self.index.read().counted_among(&series);
-        counted.tell(HeadCounts::default(), label, asked)
+        counted.tell(HeadCounts::default(), label, limit, shards)
     }
 
     fn head_counts(&self) -> HeadCounts {
@@ -118,12 +119,6 @@ impl Shard {
             }
             from = to;
         }
-    }
-
-    /// Series in the head that carry a label pair, `__name__` and a metric among them; O(1).
-    #[must_use]
-    pub fn series_of_pair(&self, name: &str, value: &str) -> u64 {
-        self.index.read().series_of(name, value)
     }
 
     /// Distinct values of a label in the head; O(1).

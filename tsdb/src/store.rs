@@ -46,7 +46,7 @@ pub(crate) use dataset::Dataset;
 pub use faults::{FaultPlan, Step};
 pub(crate) use indexed_labels::IndexedLabels;
 pub(crate) use label_cache::LabelCache;
-pub use manifest::{Day, Part, PartKind};
+pub use manifest::{Day, PartKind, StoredPart};
 pub use part::{PartSeries, PartWriter};
 pub use rewrite::RewritePlan;
 pub use scan::StoredPage;
@@ -84,7 +84,7 @@ struct State {
     /// Manifests that views may still hold.
     older: Vec<Weak<Manifest>>,
     /// Parts that are not listed but may have keys.
-    unlisted: Vec<Part>,
+    unlisted: Vec<StoredPart>,
     /// Generations that are not current but may have pages.
     stale_generations: Vec<u32>,
     next_part: u64,
@@ -117,7 +117,8 @@ impl ShardStore {
         let key = |tag| MetaKey { local: dataset.local, tag }.encode();
         let manifest = dataset.get(Family::Meta, &key(MetaTag::Manifest), Manifest::decode)?.unwrap_or_default();
         let pending = dataset.get(Family::Meta, &key(MetaTag::Pending), Pending::decode)?.unwrap_or_default();
-        let unlisted: Vec<Part> = manifest.unlisted.iter().chain(&pending.parts).filter(|part| !manifest.lists(part.id)).copied().collect();
+        let unlisted: Vec<StoredPart> =
+            manifest.unlisted.iter().chain(&pending.parts).filter(|part| !manifest.lists(part.id)).copied().collect();
         let stale_generations = reclaim::stale_generations(&dataset, manifest.generation)?;
         let newest = stale_generations.last().copied().unwrap_or(0).max(manifest.generation);
         let state = State {

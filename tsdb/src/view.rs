@@ -429,7 +429,7 @@ impl ReadView {
             head.fetch_for_read(batch, |line| wanted.known_sample(line).is_none());
             for &sid in batch {
                 match head.slot_of_sid(sid) {
-                    Some(slot) => gathered.extend(Self::gather_slot((&head, &index), slot, stored, wanted, labels)),
+                    Some(slot) => gathered.extend(Self::gather_slot(&head, &index, slot, stored, wanted, labels)),
                     None if stored.contains(sid) => absent.push(sid),
                     None => {}
                 }
@@ -455,7 +455,8 @@ impl ReadView {
     }
 
     fn gather_slot(
-        (head, index): (&Head, &Index),
+        head: &Head,
+        index: &Index,
         slot: u32,
         stored: &RoaringBitmap,
         wanted: Wanted<'_>,

@@ -101,12 +101,6 @@ impl Template {
         &self.source
     }
 
-    /// Returns whether the template has no actions, so that its result is its source.
-    #[must_use]
-    pub fn is_literal(&self) -> bool {
-        self.parsed.is_none()
-    }
-
     pub(crate) fn calls_query(&self) -> bool {
         self.parsed.as_ref().is_some_and(|parsed| parsed.calls_query)
     }

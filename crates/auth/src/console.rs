@@ -126,7 +126,8 @@ impl View<'_> {
     pub fn begin_session(
         &self,
         credentials: &Credentials,
-        (now_ms, until_ms): (Timestamp, Timestamp),
+        now_ms: Timestamp,
+        until_ms: Timestamp,
         entropy: Entropy,
     ) -> Result<Begun, BeginError> {
         let basis = match credentials {
@@ -137,7 +138,7 @@ impl View<'_> {
             },
             Credentials::Signed(_) | Credentials::Console(_) => return Err(BeginError::Credentials),
         };
-        self.begin(basis, (now_ms, until_ms), entropy)
+        self.begin(basis, now_ms, until_ms, entropy)
     }
 
     /// Returns the command that ends a session on all nodes, or `None` if `presented` is not a valid session.
@@ -156,7 +157,7 @@ impl View<'_> {
         self.principal_of(&session).ok_or(AuthError::Unrecognized)
     }
 
-    fn begin(&self, basis: Basis, (now_ms, until_ms): (Timestamp, Timestamp), entropy: Entropy) -> Result<Begun, BeginError> {
+    fn begin(&self, basis: Basis, now_ms: Timestamp, until_ms: Timestamp, entropy: Entropy) -> Result<Begun, BeginError> {
         let Entropy(id, cookie, seal) = entropy;
         let cookie = Secret::new(text::base64_url(&cookie).into_bytes());
         let id = Id::new(IdKind::SessionKey, id);

@@ -46,10 +46,6 @@ pub const REGEX_BYTES_MAX: usize = 1 << 20;
 pub const SHORT_REGEX_BYTES_MAX: usize = 4 << 10;
 /// Steps of one range query.
 pub const QUERY_POINTS_MAX: i64 = 11_000;
-/// Samples one query may hold at once.
-pub const QUERY_SAMPLES_MAX: usize = 50_000_000;
-/// Queries that run at once on a node.
-pub const QUERY_CONCURRENCY_MAX: usize = 20;
 /// Bytes of the head of an HTTP request: the longest URL that the HTTP library accepts (65,534 bytes) and the headers.
 /// A power of two, because the library checks the limit only as its buffer doubles.
 pub const HTTP_HEAD_BYTES_MAX: usize = 128 << 10;

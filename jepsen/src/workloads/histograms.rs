@@ -125,14 +125,7 @@ impl Round {
     }
 
     /// Compares what an answer shows of this round; one that is not `complete` may lack something. How many of its series are the round's.
-    fn check(
-        &self,
-        workload: &Workload,
-        rows: &[SeriesPoints],
-        (kind, complete): (Kind, bool),
-        source: &str,
-        findings: &Findings,
-    ) -> usize {
+    fn check(&self, workload: &Workload, rows: &[SeriesPoints], kind: Kind, complete: bool, source: &str, findings: &Findings) -> usize {
         let mut known = 0;
         for series in 0..SERIES {
             let place = 1 << 58 | u64::from(kind == Kind::Exemplars) << 57 | self.id << 8 | series;
@@ -187,10 +180,10 @@ fn selector(workload: &Workload, rounds: &[Round]) -> (String, i64, i64) {
 }
 
 /// Compares the answer to a query for these rounds: nothing else may be in it.
-fn compare(workload: &Workload, rounds: &[Round], rows: &[SeriesPoints], what: (Kind, bool), source: &str, findings: &Findings) {
-    let known: usize = rounds.iter().map(|round| round.check(workload, rows, what, source, findings)).sum();
+fn compare(workload: &Workload, rounds: &[Round], rows: &[SeriesPoints], kind: Kind, complete: bool, source: &str, findings: &Findings) {
+    let known: usize = rounds.iter().map(|round| round.check(workload, rows, kind, complete, source, findings)).sum();
     if known < rows.len() {
-        findings.note(Breach::Phantom, 1 << 58, 0, || format!("{source}: {:?}: {known} of {} series were asked for", what.0, rows.len()));
+        findings.note(Breach::Phantom, 1 << 58, 0, || format!("{source}: {kind:?}: {known} of {} series were asked for", rows.len()));
     }
 }
 
@@ -224,7 +217,7 @@ async fn read(errand: &Errand<'_>, round: &Round, node: usize) {
     let exemplars = errand.read("query histograms", node, shared.client.exemplars(node, &selector, first_ms, last_ms)).await;
     for (kind, shown) in [(Kind::Histograms, histograms), (Kind::Exemplars, exemplars)] {
         if let Some(Shown { rows, is_complete, source }) = shown {
-            compare(&shared.workload, rounds, &rows, (kind, is_complete), &source, &shared.findings);
+            compare(&shared.workload, rounds, &rows, kind, is_complete, &source, &shared.findings);
         }
     }
 }
@@ -244,7 +237,7 @@ pub async fn read_all(shared: &Shared, stage: &str) -> u64 {
             for (kind, rows) in [(Kind::Histograms, histograms), (Kind::Exemplars, exemplars)] {
                 let Some(rows) = rows else { continue };
                 points += rows.iter().map(|row| row.points.len() as u64).sum::<u64>();
-                compare(&shared.workload, some, &rows, (kind, true), &source, &shared.findings);
+                compare(&shared.workload, some, &rows, kind, true, &source, &shared.findings);
             }
         }
     }
@@ -272,7 +265,7 @@ mod tests {
     /// `(missing, wrong, phantom, duplicated)`.
     fn counts(round: &Round, rows: &[SeriesPoints]) -> [u64; 4] {
         let findings = Findings::default();
-        compare(&workload(), std::slice::from_ref(round), rows, (Kind::Exemplars, true), "test", &findings);
+        compare(&workload(), std::slice::from_ref(round), rows, Kind::Exemplars, true, "test", &findings);
         [Breach::Missing, Breach::Wrong, Breach::Phantom, Breach::Duplicated].map(|breach| findings.count(breach))
     }
 

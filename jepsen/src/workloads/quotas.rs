@@ -151,13 +151,13 @@ async fn offer(shared: Arc<Shared>, client: Client, lane: u32, mut stop: watch::
             next.max(shared.history.now_us() / 1000 / EVERY.as_millis() as u64)
         });
         next = step + 1;
-        open = (!send(&shared, &client, &data, (lane, step)).await).then_some(step);
+        open = (!send(&shared, &client, &data, lane, step).await).then_some(step);
     }
     shared.limited.0.lock().open.extend(open.map(|step| (lane, step)));
 }
 
 /// Sends a request once; whether it was let in.
-async fn send(shared: &Shared, client: &Client, data: &Workload, (lane, step): (u32, u64)) -> bool {
+async fn send(shared: &Shared, client: &Client, data: &Workload, lane: u32, step: u64) -> bool {
     let rows: Vec<_> = (0..SAMPLES as u32).map(|series| (SeriesKey { lane, series }, step..step + 1)).collect();
     let body = data.encode(&rows, |_, step| (step as f64).to_bits());
     let (node, sent_us) = (lane as usize, shared.history.now_us());
@@ -210,8 +210,8 @@ pub async fn check(shared: &Shared) -> LimitedFigures {
     };
     let Some((_, client)) = workspace else { return LimitedFigures::default() };
     let (deadline, data, mut node) = (Instant::now() + PATIENCE, data(shared), 0);
-    for request in open {
-        while !send(shared, &client, &data, request).await && Instant::now() < deadline {
+    for (lane, step) in open {
+        while !send(shared, &client, &data, lane, step).await && Instant::now() < deadline {
             tokio::time::sleep(RETRY).await;
         }
     }

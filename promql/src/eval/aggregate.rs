@@ -150,7 +150,7 @@ pub(crate) fn evaluate<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Res
         }
         AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk => {
             let values = parameter(evaluator, *param)?;
-            rank::evaluate(evaluator, node, (*op, *input), &values, grouping)
+            rank::evaluate(evaluator, node, *op, *input, &values, grouping)
         }
         AggregateOp::Quantile => {
             let values = parameter(evaluator, *param)?;
@@ -224,7 +224,8 @@ impl Partial {
     }
 
     /// Adds rows of a block. Without `has_names`, their metric names are not part of annotations.
-    fn add(&mut self, (op, grouping, has_names): Adding<'_>, block: &Block, rows: Range<usize>, budget: &Budget) -> Result<(), EvalError> {
+    fn add(&mut self, adding: Adding<'_>, block: &Block, rows: Range<usize>, budget: &Budget) -> Result<(), EvalError> {
+        let Adding { op, grouping, has_names } = adding;
         for (meta, row) in rows.map(|i| (&block.series[i], block.row(i))).filter(|(_, row)| !row.is_empty()) {
             let group = self.groups.number_of(&meta.labels, grouping, meta.drop_name);
             if group == self.states.len() {
@@ -279,13 +280,19 @@ impl Partial {
 }
 
 /// The operator, its grouping, and whether the series still have their metric names.
-type Adding<'p> = (AggregateOp, Grouping<'p>, bool);
+#[derive(Clone, Copy)]
+struct Adding<'p> {
+    op: AggregateOp,
+    grouping: Grouping<'p>,
+    has_names: bool,
+}
 
 /// The states of an aggregation whose state is small, over the series that are here.
 pub(crate) fn partial<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node) -> Result<Partial, EvalError> {
     let NodeKind::Aggregate { op, input, grouping, without, .. } = &node.kind else { unreachable!("called for aggregations only") };
     let (op, input, grouping) = (*op, *input, Grouping { names: grouping, without: *without });
-    let (adding, span) = ((op, grouping, !loses_name(evaluator, input)), evaluator.node(input).span);
+    let adding = Adding { op, grouping, has_names: !loses_name(evaluator, input) };
+    let span = evaluator.node(input).span;
     let budget = evaluator.budget;
     if let Some(join) = StreamedJoin::below(evaluator.plan, node)
         && let Some(parts) = join.fold(evaluator, |partial: &mut Partial, block| partial.add(adding, block, 0..block.len(), budget))?
@@ -321,7 +328,7 @@ fn partial_of_blocks(evaluator: &mut Evaluator<'_>, input: NodeId, adding: Addin
         Ok(())
     })?;
     if blocks.iter().any(Block::has_histograms) {
-        info_ignored(evaluator, adding.0, evaluator.node(input).span);
+        info_ignored(evaluator, adding.op, evaluator.node(input).span);
     }
     let per_task = budget.workers().items_per_task(evaluator.node(input).grid.steps + SERIES_COST);
     let ranges = |rows: usize| (0..rows).step_by(per_task).map(move |first| first..rows.min(first + per_task));

@@ -65,7 +65,7 @@ impl Operation {
 
     /// Replaces the floats of `row` by those of `row op other`, or of `other op row` if `swapped`. A comparison without `bool`
     /// keeps the floats of `row` where it holds. `other` begins at step `first` and covers all floats of `row`.
-    fn apply(self, row: &mut RowMut<'_>, (first, other): (usize, &[f64]), swapped: bool) {
+    fn apply(self, row: &mut RowMut<'_>, first: usize, other: &[f64], swapped: bool) {
         let op = self.op;
         match (op, swapped) {
             (BinaryOp::Add, _) => row.combine(first, other, |a, b| a + b),
@@ -75,13 +75,13 @@ impl Operation {
             (BinaryOp::Div, false) => row.combine(first, other, |a, b| a / b),
             (BinaryOp::Div, true) => row.combine(first, other, |a, b| b / a),
             (BinaryOp::TrimUpper | BinaryOp::TrimLower, _) => row.valid.fill(0),
-            _ if op.is_comparison() => self.compare(row, (first, other), swapped),
+            _ if op.is_comparison() => self.compare(row, first, other, swapped),
             (_, false) => row.combine(first, other, |a, b| arithmetic(op, a, b)),
             (_, true) => row.combine(first, other, |a, b| arithmetic(op, b, a)),
         }
     }
 
-    fn compare(self, row: &mut RowMut<'_>, (first, other): (usize, &[f64]), swapped: bool) {
+    fn compare(self, row: &mut RowMut<'_>, first: usize, other: &[f64], swapped: bool) {
         let does_hold = |value: f64, other: f64| if swapped { holds(self.op, other, value) } else { holds(self.op, value, other) };
         if self.return_bool {
             return row.combine(first, other, |value, other| f64::from(u8::from(does_hold(value, other))));
@@ -107,8 +107,8 @@ pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, id: NodeId, sink: Sink<'
     let operation = Operation { op: *op, return_bool: *return_bool };
     let is_scalar = |id: NodeId| evaluator.node(id).value_type == ValueType::Scalar;
     match (is_scalar(*left), is_scalar(*right), matching) {
-        (false, true, _) => with_scalar(evaluator, (operation, node.span), *left, *right, false, sink),
-        (true, false, _) => with_scalar(evaluator, (operation, node.span), *right, *left, true, sink),
+        (false, true, _) => with_scalar(evaluator, operation, node.span, *left, *right, false, sink),
+        (true, false, _) => with_scalar(evaluator, operation, node.span, *right, *left, true, sink),
         (false, false, Some(by)) => {
             let any_order = evaluator.any_order == Some(id) && !op.is_set();
             let many = if by.cardinality == Cardinality::OneToMany { *right } else { *left };
@@ -119,8 +119,8 @@ pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, id: NodeId, sink: Sink<'
                     evaluator.blocks(side)
                 }
             };
-            let sides = (side(*left)?, side(*right)?);
-            let results = combine(evaluator, (node, operation), sides, by)?;
+            let (left, right) = (side(*left)?, side(*right)?);
+            let results = combine(evaluator, node, operation, left, right, by)?;
             results.into_iter().try_for_each(|block| sink(evaluator, block))
         }
         _ => unreachable!("the type check gives vectors a matching and scalars a scalar type"),
@@ -131,13 +131,15 @@ pub(crate) fn stream<'p>(evaluator: &mut Evaluator<'p>, id: NodeId, sink: Sink<'
 #[inline(never)] // Its variables must not enlarge the frames of nested operators.
 fn combine(
     evaluator: &mut Evaluator<'_>,
-    (node, operation): (&Node, Operation),
-    (left, right): (Vec<Block>, Vec<Block>),
+    node: &Node,
+    operation: Operation,
+    left: Vec<Block>,
+    right: Vec<Block>,
     by: &VectorMatching,
 ) -> Result<Vec<Block>, EvalError> {
     let concat = |blocks| Block::concat(node.grid.steps, blocks);
     if operation.op.is_set() {
-        return Ok(vec![set::combine(operation.op, (concat(left), concat(right)), by, evaluator.budget)?]);
+        return Ok(vec![set::combine(operation.op, concat(left), concat(right), by, evaluator.budget)?]);
     }
     let swapped = by.cardinality == Cardinality::OneToMany;
     let (mut many, one) = if swapped { (right, concat(left)) } else { (left, concat(right)) };
@@ -145,15 +147,16 @@ fn combine(
         return Ok(many);
     }
     let mut notes = Notes::default();
-    let sides = if swapped { (one, concat(many)) } else { (concat(many), one) };
-    let block = matching::combine(evaluator, operation, sides, by, &mut notes);
+    let (left, right) = if swapped { (one, concat(many)) } else { (concat(many), one) };
+    let block = matching::combine(evaluator, operation, left, right, by, &mut notes);
     notes.report(operation.op, node.span, &mut evaluator.annotations);
     Ok(vec![block?])
 }
 
 fn with_scalar<'p>(
     evaluator: &mut Evaluator<'p>,
-    (operation, span): (Operation, Span),
+    operation: Operation,
+    span: Span,
     vector: NodeId,
     scalar: NodeId,
     swapped: bool,
@@ -171,7 +174,7 @@ fn with_scalar<'p>(
             if operation.is_trim() && row.as_row().count() > 0 {
                 notes.add_floats();
             }
-            operation.apply(&mut row, (0, &values), swapped);
+            operation.apply(&mut row, 0, &values, swapped);
             histogram::with_scalar(operation, &histograms, &values, swapped, &mut row, &mut notes);
             if drops {
                 drop_name(&mut block.series[i], delayed);

@@ -206,7 +206,7 @@ pub(crate) fn stream<'p>(
             let f = function.as_fn();
             map_values(evaluator, args[0], sink, |_, row| row.values.iter_mut().for_each(|v| *v = f(*v)))
         }
-        Function::Clamp { min, max } => clamp(evaluator, args, (min, max), sink),
+        Function::Clamp { min, max } => clamp(evaluator, args, min, max, sink),
         Function::Round => round(evaluator, args, sink),
         Function::Date(part) if args.is_empty() => {
             let grid = node.grid;
@@ -294,12 +294,7 @@ fn map_series<'p>(
     apply(evaluator, all)
 }
 
-fn clamp<'p>(
-    evaluator: &mut Evaluator<'p>,
-    args: &[NodeId],
-    (has_min, has_max): (bool, bool),
-    sink: Sink<'_, 'p>,
-) -> Result<(), EvalError> {
+fn clamp<'p>(evaluator: &mut Evaluator<'p>, args: &[NodeId], has_min: bool, has_max: bool, sink: Sink<'_, 'p>) -> Result<(), EvalError> {
     let bound = |evaluator: &mut Evaluator<'p>, has: bool, at: usize, otherwise: f64| -> Result<Vec<f64>, EvalError> {
         if has { evaluator.scalar(args[at]) } else { Ok(vec![otherwise; evaluator.node(args[0]).grid.steps]) }
     };

@@ -31,7 +31,7 @@ impl<'p> Evaluator<'p> {
             }
             let bytes: usize = series.histograms.iter().map(|h| histogram_bytes(&h.histogram)).sum();
             let _held = evaluator.budget.reserve(0, bytes as u64)?;
-            let histograms = detected(series.histograms, seeks(node, (after_ms, to_ms), series));
+            let histograms = detected(series.histograms, seeks(node, after_ms, to_ms, series));
             each(evaluator, SeriesView { histograms: &histograms, ..series })
         })
     }
@@ -40,7 +40,7 @@ impl<'p> Evaluator<'p> {
 /// Returns the starts of the windows that a selector reaches by skipping samples, in order. `span` covers all its windows.
 ///
 /// Prometheus does not compare a histogram with one from before such a jump. It does compare across a gap without samples.
-fn seeks(node: &Node, (after_ms, to_ms): (Timestamp, Timestamp), series: SeriesView<'_>) -> Vec<Timestamp> {
+fn seeks(node: &Node, after_ms: Timestamp, to_ms: Timestamp, series: SeriesView<'_>) -> Vec<Timestamp> {
     let is_fixed = matches!(node.kind, NodeKind::Vector { shift, .. } | NodeKind::Matrix { shift, .. } if shift.at_ms.is_some());
     let grid = node.grid;
     let first_end_ms = to_ms.saturating_sub(grid.last_ms().saturating_sub(grid.start_ms));

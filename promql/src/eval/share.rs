@@ -54,7 +54,7 @@ impl Fragment {
         let mut seen = Vec::new();
         for (number, export) in self.exports.iter().enumerate() {
             let mut is_wanted = true;
-            let outcome = evaluator.share_seen((self.grid_of(*export), &mut seen), number, *export, &mut |piece| {
+            let outcome = evaluator.share_seen(self.grid_of(*export), &mut seen, number, *export, &mut |piece| {
                 let sent = send(Frame(piece));
                 is_wanted &= sent.is_ok();
                 sent
@@ -85,7 +85,8 @@ impl<'p> Evaluator<'p> {
     /// As [`Self::share`]; notes what that looked at.
     fn share_seen(
         &mut self,
-        (grid, seen): (Option<Grid>, &mut Vec<Seen>),
+        grid: Option<Grid>,
+        seen: &mut Vec<Seen>,
         export: usize,
         what: Export,
         send: Pieces<'_>,
@@ -100,7 +101,7 @@ impl<'p> Evaluator<'p> {
 
     fn share(&mut self, export: usize, what: Export, send: Pieces<'_>) -> Result<(), EvalError> {
         match what {
-            Export::Series(id) => self.stream(id, &mut |evaluator, block| send_rows((export, evaluator.budget), block, send)),
+            Export::Series(id) => self.stream(id, &mut |evaluator, block| send_rows(export, evaluator.budget, block, send)),
             Export::Raw(select) => self.samples(export, select, send),
             Export::Partial(id) => self.partial(export, id, send),
         }
@@ -127,7 +128,7 @@ impl<'p> Evaluator<'p> {
         match &node.kind {
             NodeKind::Aggregate { op, input, grouping, without, .. } => match op {
                 AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk | AggregateOp::CountValues => {
-                    self.stream(id, &mut |evaluator, block| send_rows((export, evaluator.budget), block, send))
+                    self.stream(id, &mut |evaluator, block| send_rows(export, evaluator.budget, block, send))
                 }
                 AggregateOp::Quantile => {
                     let grouping = Grouping { names: grouping, without: *without };
@@ -141,18 +142,18 @@ impl<'p> Evaluator<'p> {
                             }
                             meta.labels = last.clone();
                         }
-                        send_rows((export, evaluator.budget), block, send)
+                        send_rows(export, evaluator.budget, block, send)
                     })
                 }
                 _ => self.states(export, node, send),
             },
             NodeKind::Call { function: Function::Scalar, args } => {
                 let block = self.first_two(args[0])?;
-                send_rows((export, self.budget), block, send)
+                send_rows(export, self.budget, block, send)
             }
             NodeKind::Call { function: Function::AbsentOverTime, args } => {
                 let present = range::presence(self, node, args[0])?;
-                send_rows((export, self.budget), presence(present), send)
+                send_rows(export, self.budget, presence(present), send)
             }
             NodeKind::Call { function: Function::Absent, args } => {
                 let mut present = vec![false; node.grid.steps];
@@ -162,7 +163,7 @@ impl<'p> Evaluator<'p> {
                     }
                     Ok(())
                 })?;
-                send_rows((export, self.budget), presence(present), send)
+                send_rows(export, self.budget, presence(present), send)
             }
             _ => unreachable!("only aggregations and summaries have partial results"),
         }
@@ -225,7 +226,7 @@ fn without_empty_rows(block: Block, budget: &Budget) -> Result<Block, EvalError>
 }
 
 /// Sends a block in pieces of a size that a message takes.
-fn send_rows((export, budget): (usize, &Budget), block: Block, send: Pieces<'_>) -> Result<(), EvalError> {
+fn send_rows(export: usize, budget: &Budget, block: Block, send: Pieces<'_>) -> Result<(), EvalError> {
     let block = without_empty_rows(block, budget)?.retained(budget)?;
     if block.is_empty() {
         return Ok(());

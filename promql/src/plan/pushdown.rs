@@ -109,7 +109,7 @@ impl Judge<'_> {
             NodeKind::Matrix { input: RangeInput::Subquery(inner), .. } => self.of(*inner),
             NodeKind::StepInvariant(inner) | NodeKind::Negate(inner) => self.of(*inner),
             NodeKind::Call { function, args } => self.call(node, *function, args),
-            NodeKind::Binary { op, left, right, matching, .. } => self.binary(node, *op, (*left, *right), matching.as_ref()),
+            NodeKind::Binary { op, left, right, matching, .. } => self.binary(node, *op, *left, *right, matching.as_ref()),
             NodeKind::Aggregate { .. } => self.aggregate(node),
         }
     }
@@ -136,7 +136,7 @@ impl Judge<'_> {
         }
     }
 
-    fn binary(&self, node: &Node, op: BinaryOp, (left, right): (NodeId, NodeId), matching: Option<&VectorMatching>) -> Site {
+    fn binary(&self, node: &Node, op: BinaryOp, left: NodeId, right: NodeId, matching: Option<&VectorMatching>) -> Site {
         let (of_left, of_right) = (self.of(left), self.of(right));
         if of_left == Site::Constant && of_right == Site::Constant {
             return Site::Constant;

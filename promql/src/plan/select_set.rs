@@ -16,7 +16,7 @@ pub(crate) struct SelectSet {
 
 impl SelectSet {
     /// Notes that samples in `(start_ms, end_ms]` are needed, or the newest of them.
-    pub(crate) fn add(&mut self, matchers: &[Matcher], (start_ms, end_ms): (Timestamp, Timestamp), newest_only: bool) -> SelectId {
+    pub(crate) fn add(&mut self, matchers: &[Matcher], start_ms: Timestamp, end_ms: Timestamp, newest_only: bool) -> SelectId {
         let hash = self.hasher.hash_one(matchers.iter().map(|m| (&m.name, m.op, &m.value)).collect::<Vec<_>>());
         let candidates = self.by_hash.entry(hash).or_default();
         let touches = |s: &Select| start_ms <= s.end_ms && s.start_ms <= end_ms && s.matchers == matchers;
@@ -47,10 +47,10 @@ mod tests {
     fn reads_that_touch_are_merged_and_distant_ones_are_not() {
         let m = [Matcher::equal("a", "1")];
         let mut set = SelectSet::default();
-        assert_eq!(set.add(&m, (100, 200), false), SelectId(0));
-        assert_eq!(set.add(&m, (150, 300), false), SelectId(0));
-        assert_eq!(set.add(&m, (-9_000, -8_000), false), SelectId(1));
-        assert_eq!(set.add(&[Matcher::equal("a", "2")], (100, 200), false), SelectId(2));
+        assert_eq!(set.add(&m, 100, 200, false), SelectId(0));
+        assert_eq!(set.add(&m, 150, 300, false), SelectId(0));
+        assert_eq!(set.add(&m, -9_000, -8_000, false), SelectId(1));
+        assert_eq!(set.add(&[Matcher::equal("a", "2")], 100, 200, false), SelectId(2));
         let selects = set.finish();
         assert_eq!((selects[0].start_ms, selects[0].end_ms), (100, 300));
         assert_eq!(selects.len(), 3);
@@ -62,7 +62,7 @@ mod tests {
         let newest_only = |reads: &[(i64, i64, bool)]| {
             let mut set = SelectSet::default();
             for (start_ms, end_ms, newest_only) in reads {
-                set.add(&m, (*start_ms, *end_ms), *newest_only);
+                set.add(&m, *start_ms, *end_ms, *newest_only);
             }
             set.finish()[0].newest_only
         };

@@ -19,7 +19,8 @@ use std::io;
 pub(super) fn supersedes(
     engine: &dyn LogEngine,
     codec: &Codec,
-    (purged, last): (Option<LogId>, Option<LogId>),
+    purged: Option<LogId>,
+    last: Option<LogId>,
     checkpoint: LogId,
 ) -> io::Result<bool> {
     let index = checkpoint.index;

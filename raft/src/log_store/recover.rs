@@ -124,7 +124,7 @@ fn usable_end(engine: &dyn LogEngine, codec: &Codec, checkpoint: Option<LogPoint
             last = last.max(Some(codec.decode_entry(index, value)?.log_id));
         }
         if let Some(id) = durable
-            && checkpoint::supersedes(engine, codec, (purged, last), id)?
+            && checkpoint::supersedes(engine, codec, purged, last, id)?
         {
             return Ok(Some(End { last: durable, is_checkpoint: true, is_broken: false }));
         }

@@ -216,11 +216,13 @@ impl fmt::Debug for LogStore {
 
 impl LogStore {
     pub(crate) fn open(
-        (shard, replica): (ShardId, model::ReplicaId),
+        shard: ShardId,
+        replica: model::ReplicaId,
         engine: Arc<dyn LogEngine>,
         writer: Arc<LogWriter>,
         budget: Arc<TailBudget>,
-        (guard, seal): (Option<PurgeGuard>, model::seal::Seal),
+        guard: Option<PurgeGuard>,
+        seal: model::seal::Seal,
     ) -> io::Result<Self> {
         let log = ReplicaLog::open(Codec { seal, shard, replica }, engine, writer, budget)?;
         log.renew_state()?;
@@ -236,7 +238,7 @@ impl LogStore {
         let (log, durable) = (&self.log, log_id_of(durable));
         let mut state = log.state.lock();
         state.restored = Some(durable);
-        if !checkpoint::supersedes(&*log.engine, &log.codec, (state.purged, state.last), durable)? {
+        if !checkpoint::supersedes(&*log.engine, &log.codec, state.purged, state.last, durable)? {
             return Ok(());
         }
         log.writer.enqueue(log.codec.replica, checkpoint::begin_behind(&log.codec, durable)?.into())?;

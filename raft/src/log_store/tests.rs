@@ -39,7 +39,8 @@ fn open(engine: &Arc<dyn LogEngine>, tail_bytes: usize) -> Opened {
     });
     let writer = LogWriter::start(Arc::clone(engine), 1 << 20, fatal, Arc::new(SystemClock::default())).unwrap();
     let store =
-        LogStore::open(REPLICA, Arc::clone(engine), Arc::clone(&writer), TailBudget::new(tail_bytes), (None, Seal::identity())).unwrap();
+        LogStore::open(REPLICA.0, REPLICA.1, Arc::clone(engine), Arc::clone(&writer), TailBudget::new(tail_bytes), None, Seal::identity())
+            .unwrap();
     Opened { store, writer, fatal_count }
 }
 
@@ -227,9 +228,16 @@ async fn replicas_do_not_see_each_other_and_a_destroyed_one_is_gone() {
     let directory = tempfile::tempdir().unwrap();
     let engine: Arc<dyn LogEngine> = Arc::new(RocksEngine::open(directory.path(), RocksOptions::default()).unwrap());
     let mut opened = open(&engine, 1 << 20);
-    let next = (ShardId(1), ReplicaId(2));
-    let mut other =
-        LogStore::open(next, Arc::clone(&engine), Arc::clone(&opened.writer), TailBudget::new(0), (None, Seal::identity())).unwrap();
+    let mut other = LogStore::open(
+        ShardId(1),
+        ReplicaId(2),
+        Arc::clone(&engine),
+        Arc::clone(&opened.writer),
+        TailBudget::new(0),
+        None,
+        Seal::identity(),
+    )
+    .unwrap();
     opened.store.save_vote(&Vote::new(1, 1)).await.unwrap();
     opened.store.blocking_append((0..3).map(|index| entry(1, index, b"a"))).await.unwrap();
     other.save_vote(&Vote::new(1, 2)).await.unwrap();
@@ -311,7 +319,7 @@ async fn pitfall_04_purge_beyond_the_synced_checkpoint_is_refused() {
     let opened = open(&engine, 1 << 20);
     let guard: PurgeGuard = Arc::new(|| Some(5));
     let mut store =
-        LogStore::open((ShardId(2), ReplicaId(2)), engine, Arc::clone(&opened.writer), TailBudget::new(0), (Some(guard), Seal::identity()))
+        LogStore::open(ShardId(2), ReplicaId(2), engine, Arc::clone(&opened.writer), TailBudget::new(0), Some(guard), Seal::identity())
             .unwrap();
     store.blocking_append((0..10).map(|index| entry(1, index, b"x"))).await.unwrap();
     assert!(store.purge(id(1, 6)).await.is_err());
@@ -390,9 +398,16 @@ async fn pitfall_10_log_that_ends_before_its_ledger_knows_of_its_loss_for_ever()
         let engine: Arc<dyn LogEngine> = Arc::new(RocksEngine::open(directory.path(), RocksOptions::default()).unwrap());
         assert_eq!(engine.loss(), Some(&first));
         let opened = open(&engine, 0);
-        let second = (ShardId(2), ReplicaId(2));
-        let mut fresh =
-            LogStore::open(second, Arc::clone(&engine), Arc::clone(&opened.writer), TailBudget::new(0), (None, Seal::identity())).unwrap();
+        let mut fresh = LogStore::open(
+            ShardId(2),
+            ReplicaId(2),
+            Arc::clone(&engine),
+            Arc::clone(&opened.writer),
+            TailBudget::new(0),
+            None,
+            Seal::identity(),
+        )
+        .unwrap();
         for term in 1..50 {
             fresh.save_vote(&Vote::new(round * 100 + term, 2)).await.unwrap();
         }
@@ -467,19 +482,20 @@ async fn tails_of_all_replicas_share_one_bound() {
     let opened = open(&engine, 0);
     let budget = TailBudget::new(100_000);
     let mut first = LogStore::open(
-        (ShardId(2), ReplicaId(2)),
+        ShardId(2),
+        ReplicaId(2),
         Arc::clone(&engine),
         Arc::clone(&opened.writer),
         Arc::clone(&budget),
-        (None, Seal::identity()),
+        None,
+        Seal::identity(),
     )
     .unwrap();
     first.blocking_append((0..90).map(|index| entry(1, index, &[0; 1000]))).await.unwrap();
     let in_tail = |store: &LogStore| store.log.state.lock().tail.first();
     assert_eq!(in_tail(&first), Some(2), "88 entries of 1,128 bytes fit");
     let _second =
-        LogStore::open((ShardId(3), ReplicaId(3)), Arc::clone(&engine), Arc::clone(&opened.writer), budget, (None, Seal::identity()))
-            .unwrap();
+        LogStore::open(ShardId(3), ReplicaId(3), Arc::clone(&engine), Arc::clone(&opened.writer), budget, None, Seal::identity()).unwrap();
     assert_eq!(in_tail(&first), Some(46), "half the share is left");
 }
 

@@ -77,7 +77,8 @@ impl Arrival {
         &self,
         origin: Origin,
         held: SnapshotTrailer,
-        (machine, meta): (Arc<dyn StateMachine>, Durable),
+        machine: Arc<dyn StateMachine>,
+        meta: Durable,
     ) -> Result<u64, String> {
         let used = Instant::now();
         self.change(move |state| {
@@ -160,7 +161,7 @@ mod tests {
 
     async fn begin(arrival: &Arrival, machine: &Arc<KvMachine>, held: SnapshotTrailer) -> Result<u64, String> {
         let meta = Durable { point: LogPoint { term: 1, leader: ReplicaId(1), index: 9 }, membership: Bytes::new() };
-        arrival.begin(ORIGIN, held, (Arc::<KvMachine>::clone(machine), meta)).await
+        arrival.begin(ORIGIN, held, Arc::<KvMachine>::clone(machine), meta).await
     }
 
     #[tokio::test]

@@ -103,7 +103,7 @@ async fn take(receivers: &Receivers, announced: &Announced, mut blocks: Blocks) 
     }
     check_room(group)?;
     let durable = Durable { point, membership: convert::stored_membership_to_bytes(&meta.last_membership) };
-    let turn = arrival.begin(*origin, *held, (Arc::clone(state_machine), durable)).await?;
+    let turn = arrival.begin(*origin, *held, Arc::clone(state_machine), durable).await?;
     let trailer = loop {
         match next(&mut blocks).await? {
             Body::Data(data) => {
@@ -116,7 +116,7 @@ async fn take(receivers: &Receivers, announced: &Announced, mut blocks: Blocks) 
         }
     };
     // It needs its sender no more: should the connection break now, nothing of it is to be sent again.
-    let installed = tokio::spawn(install(group.clone(), (turn, trailer), *vote, meta.clone()));
+    let installed = tokio::spawn(install(group.clone(), turn, trailer, *vote, meta.clone()));
     installed.await.map_err(|error| error.to_string())?
 }
 
@@ -127,7 +127,7 @@ fn check_room(group: &Group) -> Result<(), String> {
 }
 
 /// Puts in force what has arrived whole.
-async fn install(group: Group, (turn, trailer): (u64, SnapshotTrailer), vote: Vote, meta: SnapshotMeta) -> Result<Vote, String> {
+async fn install(group: Group, turn: u64, trailer: SnapshotTrailer, vote: Vote, meta: SnapshotMeta) -> Result<Vote, String> {
     let Inner { arrival, raft, .. } = &*group.inner;
     let _flip = arrival.flip().await;
     let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(arrival.finish(turn, trailer).await?) };

@@ -103,7 +103,7 @@ async fn pass(senders: &Senders, transport: &Arc<dyn Transport>, request: &Outgo
         }
     };
     loop {
-        let error = match transfer(senders, transport, request, (&header, &held)).await {
+        let error = match transfer(senders, transport, request, &header, &held).await {
             Ok(vote) => return Ok(vote),
             Err(Failure::Ended(error)) => return Err(error),
             Err(Failure::Broken(error)) => error,
@@ -140,7 +140,8 @@ async fn transfer(
     senders: &Senders,
     transport: &Arc<dyn Transport>,
     request: &Outgoing,
-    (header, held): (&SnapshotHeader, &SnapshotTrailer),
+    header: &SnapshotHeader,
+    held: &SnapshotTrailer,
 ) -> Result<Vote, Failure> {
     let (store, receiver, transfers) = (request.store, request.ids.1, &request.transfers);
     // Another checkpoint may be readable where this one is not.

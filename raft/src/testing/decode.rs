@@ -1,7 +1,6 @@
 //! What stands in a log engine, decoded: for those who watch a replica from outside. Only for logs that are not encrypted.
 
 use crate::log_store::{Codec, StateTag};
-use crate::transport::convert;
 use crate::types::{Payload, point_of};
 use bytes::Bytes;
 use model::seal::Seal;
@@ -75,14 +74,4 @@ impl Decoder {
     pub fn point(&self, tag: StateTag, value: &Bytes) -> io::Result<Option<LogPoint>> {
         Ok(self.0.decode_log_id(tag, value)?.map(point_of))
     }
-}
-
-/// The voters of [`crate::Durable::membership`], in sets as [`Content::Voters`].
-///
-/// # Errors
-/// The bytes are no membership.
-pub fn voters_of(membership: &[u8]) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
-    let stored = convert::stored_membership_from_bytes(&Bytes::copy_from_slice(membership))?;
-    let sets = stored.membership().get_joint_config().iter();
-    Ok(sets.map(|set| set.iter().map(|id| ReplicaId(*id)).collect()).collect())
 }

@@ -68,7 +68,7 @@ pub(super) fn unreachable(error: &TransportError) -> RPCError<TypeConfig> {
 }
 
 /// Sends `input` over the exchange and yields the answers in order; ends at the first error. Sends only while it is polled.
-pub(super) fn run<S>((requests, answers): (Requests, Answers), window: Arc<Window>, input: S) -> BoxStream<'static, AppendResult>
+pub(super) fn run<S>(requests: Requests, answers: Answers, window: Arc<Window>, input: S) -> BoxStream<'static, AppendResult>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {

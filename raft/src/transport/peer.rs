@@ -154,7 +154,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let (requests, answers) = opened.flatten().map_err(|error| unreachable(&error))?;
             let window = self.factory.mux.window(self.store);
             let requests = requests.with_patience(self.patience(&option));
-            Ok(append::run((requests, answers), window, input) as BoxStream<'s, AppendResult>)
+            Ok(append::run(requests, answers, window, input) as BoxStream<'s, AppendResult>)
         };
         opened.boxed()
     }

@@ -166,13 +166,13 @@ impl Requests {
         for Answered { number, status, body } in answers {
             let Some((store, waiting)) = self.waiting.remove(&number) else { continue };
             watch.with(|watcher| watcher.trace.line(|| format!("store {store} answered {number} with {status}, {} bytes", body.len())));
-            if let Err(violation) = self.judge((store, now), waiting, status, &body) {
+            if let Err(violation) = self.judge(store, now, waiting, status, &body) {
                 watch.fail(format!("request {number} to store {store}: {violation}"));
             }
         }
     }
 
-    fn judge(&mut self, (store, now): (StoreId, Duration), waiting: Waiting, status: u16, body: &[u8]) -> Result<(), String> {
+    fn judge(&mut self, store: StoreId, now: Duration, waiting: Waiting, status: u16, body: &[u8]) -> Result<(), String> {
         let text = || String::from_utf8_lossy(&body[..body.len().min(300)]).into_owned();
         match (waiting, status) {
             (Waiting::Write { samples, .. }, 200) if wire::imported(body) != Some(samples.len() as u64) => {

@@ -32,11 +32,11 @@ pub(crate) fn counted(series: &[&Labels], limit: usize) -> Cardinality {
 }
 
 /// What a shard with these series tells.
-fn told(series: &[&Labels], asked: (usize, usize)) -> Vec<u8> {
+fn told(series: &[&Labels], limit: usize, shards: usize) -> Vec<u8> {
     let mut pairs: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     series.iter().flat_map(|labels| labels.iter()).for_each(|pair| *pairs.entry(pair).or_default() += 1);
     let pairs = pairs.into_iter().map(|((name, value), series)| (name, value, series));
-    write(pairs, series.len() as u64, HeadCounts::default(), asked)
+    write(pairs, series.len() as u64, HeadCounts::default(), limit, shards)
 }
 
 proptest! {
@@ -53,7 +53,7 @@ proptest! {
         let expected = counted(&all, limit);
         for shards in [1, 2, 4] {
             let of_shard = |shard| series.iter().zip(&labels).filter(|((s, ..), _)| s % shards == shard).map(|(_, l)| l).collect::<Vec<_>>();
-            let told: Vec<Vec<u8>> = (0..shards).map(|shard| told(&of_shard(shard), (limit, shards))).collect();
+            let told: Vec<Vec<u8>> = (0..shards).map(|shard| told(&of_shard(shard), limit, shards)).collect();
             let merged = Cardinality::merge(told.iter().map(Vec::as_slice), limit).unwrap();
             prop_assert_eq!(&merged, &expected, "{} shards", shards);
         }
@@ -71,7 +71,7 @@ fn what_shards_tell_is_fixed_and_cut_bytes_are_errors() {
     let labels = [Labels::from_pairs([("__name__", "up"), ("job", "a")]), Labels::from_pairs([("__name__", "up"), ("job", "b")])];
     let head = HeadCounts { chunks: 3, times_ms: Some((-1, 300)) };
     let pairs = [("job", "a", 1), ("job", "b", 1), ("__name__", "up", 2)];
-    let bytes = write(pairs.into_iter(), 2, head, (1, 1));
+    let bytes = write(pairs.into_iter(), 2, head, 1, 1);
     let golden = [
         &[FORMAT, 2, 3, 1, 1, 0xd8, 4, 2][..],
         &[8, b'_', b'_', b'n', b'a', b'm', b'e', b'_', b'_', 4, 1],

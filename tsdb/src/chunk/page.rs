@@ -33,6 +33,23 @@ pub struct PageInput<'a> {
     pub starts: &'a [Timestamp],
 }
 
+impl PageInput<'_> {
+    /// Calls `visit` with `records` as columns. They must be all floats or all histograms.
+    pub(crate) fn with_records<T>(records: &[Record], visit: impl FnOnce(PageInput<'_>) -> T) -> T {
+        let times: Vec<Timestamp> = records.iter().map(|record| record.timestamp_ms).collect();
+        let starts: Vec<Timestamp> = records.iter().map(|record| record.start_ms).collect();
+        let (mut floats, mut histograms) = (Vec::new(), Vec::new());
+        for record in records {
+            match &record.value {
+                Value::Float(value) => floats.push(*value),
+                Value::Histogram(histogram) => histograms.push(Arc::clone(histogram)),
+            }
+        }
+        let values = if histograms.is_empty() { PageValues::Floats(&floats) } else { PageValues::Histograms(&histograms) };
+        visit(PageInput { times: &times, values, starts: &starts })
+    }
+}
+
 /// Floats and histograms never share a page.
 #[derive(Clone, Copy, Debug)]
 pub enum PageValues<'a> {

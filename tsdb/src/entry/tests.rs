@@ -25,7 +25,8 @@ fn write_entry() -> Vec<u8> {
     put_part(
         &mut out,
         &key,
-        (None, &Continuing::default()),
+        None,
+        &Continuing::default(),
         Origin::RemoteWrite,
         PartContent { created: &created, columns: &columns, metadata: &[] },
     );
@@ -99,7 +100,8 @@ fn encoding_of_parts_of_one_of_several_senders_is_frozen() {
     put_part(
         &mut out,
         &key,
-        (None, &Continuing::default()),
+        None,
+        &Continuing::default(),
         origin,
         PartContent { created: &[], columns: &ColumnsBuilder::default(), metadata: &[] },
     );
@@ -149,7 +151,7 @@ fn unknown_formats_and_kinds_are_refused_never_skipped() {
 
 type DecodedRow = (SeriesRef, u32, Vec<(i64, u64)>, Vec<String>);
 
-fn rows_of(part: &mut Part<'_>) -> Vec<DecodedRow> {
+fn rows_of(part: &mut EntryPart<'_>) -> Vec<DecodedRow> {
     let mut rows = Vec::new();
     while let Some(row) = part.rows.next_row().unwrap() {
         let samples = (0..row.samples).map(|_| part.rows.next_sample().unwrap()).map(|s| (s.timestamp_ms, s.value.to_bits()));
@@ -193,7 +195,7 @@ proptest! {
                 }
             }
             let content = PartContent { created: &created, columns: &columns, metadata: &metadata };
-            put_part(&mut out, &PartKey { batch_id: n as u128, hash: 1, generation: 2 }, (None, &Continuing::default()), Origin::Rule, content);
+            put_part(&mut out, &PartKey { batch_id: n as u128, hash: 1, generation: 2 }, None, &Continuing::default(), Origin::Rule, content);
         }
         let Entry::Write { time_ms: -5, resolver_term: 9, parts: mut decoded } = Entry::decode(&out).unwrap() else { panic!("kind") };
         for (n, rows) in parts.iter().enumerate() {

@@ -121,7 +121,7 @@ impl Destination {
         (self.cursor_ms, self.next_ms) = (to_ms, self.next_ms.and_then(|t| stored.next_ms(t.max(to_ms.saturating_add(1)))));
     }
 
-    fn note(&mut self, (sid, t): (u32, Timestamp), is_in_order: bool, time_ms: Timestamp) {
+    fn note(&mut self, sid: u32, t: Timestamp, is_in_order: bool, time_ms: Timestamp) {
         if t > self.cursor_ms {
             self.next_ms = earlier(self.next_ms, Some(t));
         } else if self.behind.covers(sid, t) {
@@ -151,13 +151,13 @@ impl Forwarding {
         t < self.watched_before_ms
     }
 
-    pub(crate) fn note(&mut self, sample: (u32, Timestamp), is_in_order: bool, time_ms: Timestamp) {
-        self.destinations.values_mut().for_each(|destination| destination.note(sample, is_in_order, time_ms));
+    pub(crate) fn note(&mut self, sid: u32, t: Timestamp, is_in_order: bool, time_ms: Timestamp) {
+        self.destinations.values_mut().for_each(|destination| destination.note(sid, t, is_in_order, time_ms));
         self.update_watch();
     }
 
     /// Imported samples are sent if they are ahead of a cursor. Those between the start of a destination and its cursor are reported.
-    pub(crate) fn note_import(&mut self, (first_ms, last_ms): (Timestamp, Timestamp), at_ms: Timestamp) {
+    pub(crate) fn note_import(&mut self, first_ms: Timestamp, last_ms: Timestamp, at_ms: Timestamp) {
         for Destination { from_ms, cursor_ms, next_ms, totals, .. } in self.destinations.values_mut() {
             if last_ms > *cursor_ms {
                 *next_ms = earlier(*next_ms, Some(first_ms.max(*cursor_ms + 1)));

@@ -15,11 +15,11 @@ pub(crate) struct CountedPairs {
 
 impl CountedPairs {
     /// What the shard tells of them, or of those of one label; see [`cardinality::write`].
-    pub(crate) fn tell(&self, head: HeadCounts, label: Option<&str>, asked: (usize, usize)) -> Vec<u8> {
+    pub(crate) fn tell(&self, head: HeadCounts, label: Option<&str>, limit: usize, shards: usize) -> Vec<u8> {
         let pairs = self.pairs.iter().zip(&self.series).filter(|(_, series)| **series > 0);
         let pairs = pairs.filter_map(|(pair, series)| pair.as_ref().map(|(name, value)| (name.as_ref(), value.as_ref(), *series)));
         let pairs = pairs.filter(|(name, ..)| label.is_none_or(|label| label == *name));
-        cardinality::write(pairs, self.all, head, asked)
+        cardinality::write(pairs, self.all, head, limit, shards)
     }
 }
 
@@ -42,11 +42,6 @@ impl Index {
         // A prime step does not fall into the rhythm in which a sender repeats its metrics.
         let ranks = (0..count.min(newest)).map(|n| all - 1 - if newest <= count { n } else { n * 2_654_435_761 % newest });
         ranks.filter_map(|rank| self.all.select(u32::try_from(rank).ok()?)).collect()
-    }
-
-    /// Series that carry a label pair; O(1).
-    pub(crate) fn series_of(&self, name: &str, value: &str) -> u64 {
-        self.posting(name, value).map_or(0, Posting::len)
     }
 
     /// Distinct values of a label; O(1).

@@ -42,12 +42,12 @@ proptest! {
         }
         let labels: Vec<&Labels> = live.values().map(|(labels, _)| labels).collect();
         for limit in [0, 2, 100] {
-            let told = index.counted().tell(HeadCounts::default(), None, (limit, 1));
+            let told = index.counted().tell(HeadCounts::default(), None, limit, 1);
             prop_assert_eq!(Cardinality::merge([told.as_slice()], limit).unwrap(), counted(&labels, limit));
         }
         for (name, value) in [("__name__", "m"), ("x", "a"), ("x", "zz"), ("y", "")] {
             let series = labels.iter().filter(|l| !value.is_empty() && l.get(name) == Some(value)).count();
-            prop_assert_eq!(index.series_of(name, value), series as u64);
+            prop_assert_eq!(index.posting(name, value).map_or(0, Posting::len), series as u64);
         }
         for (sid, (_, pairs)) in &live {
             index.remove(*sid, Pairs(pairs));

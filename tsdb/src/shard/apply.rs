@@ -2,7 +2,7 @@
 
 use super::write::{Writer, Written};
 use super::{Shard, SinceCheckpoint};
-use crate::entry::{Entry, EntryError, Origin, Part, Parts, RulesVersion, Twin, expand};
+use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
 use crate::metrics;
@@ -188,13 +188,13 @@ impl Shard {
             Entry::Write { time_ms, resolver_term, parts } => {
                 replicated.advance(time_ms);
                 self.count_moved(replicated);
-                response.parts = self.write_parts(replicated, (point, resolver_term), parts)?;
+                response.parts = self.write_parts(replicated, point, resolver_term, parts)?;
                 accepted = response.parts.iter().map(|part| u64::from(part.accepted)).sum();
             }
             Entry::Import { time_ms, key, quota, batch } => {
                 replicated.advance(time_ms);
                 self.count_moved(replicated);
-                response.parts.push(self.import(replicated, point.index, (key, quota), &batch)?);
+                response.parts.push(self.import(replicated, point.index, key, quota, &batch)?);
             }
             Entry::SetLimits(limits) => {
                 replicated.set_limits(limits);
@@ -254,7 +254,8 @@ impl Shard {
     fn write_parts(
         &self,
         replicated: &mut Replicated,
-        (point, resolver_term): (LogPoint, u64),
+        point: LogPoint,
+        resolver_term: u64,
         mut parts: Parts<'_>,
     ) -> Result<Vec<PartVerdict>, Fault> {
         let parts = std::iter::from_fn(|| parts.next_part().transpose()).collect::<Result<Vec<_>, _>>()?;
@@ -272,7 +273,7 @@ impl Shard {
         Ok(verdicts)
     }
 
-    fn part(&self, replicated: &mut Replicated, log_index: u64, part: Part<'_>) -> Result<PartVerdict, Fault> {
+    fn part(&self, replicated: &mut Replicated, log_index: u64, part: EntryPart<'_>) -> Result<PartVerdict, Fault> {
         if let Some(verdict) = replicated.ring.get(&part.key).filter(|_| !planted::is(Bug::BatchRingDropped)) {
             return Ok(verdict.clone());
         }
@@ -283,7 +284,7 @@ impl Shard {
             }
             Origin::RemoteWrite | Origin::SelfMetrics | Origin::Rule | Origin::Scrape => true,
         };
-        let Part { key, origin, left_out, rejected, continuing, created, rows, metadata } = part;
+        let EntryPart { key, origin, left_out, rejected, continuing, created, rows, metadata } = part;
         // The leader believed otherwise when it left the rows out: they have to come.
         if left_out.is_some_and(|left_out| is_taken || left_out.seen_rev != replicated.map.seen_rev) {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });

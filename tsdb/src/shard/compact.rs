@@ -5,7 +5,7 @@ use super::{Shard, TOMBSTONES_MAX};
 use crate::error::StoreError;
 use crate::state::{Tombstone, Tombstones};
 use crate::store::rewrite::Rewritten;
-use crate::store::{Day, Part, PartKind, RewritePlan};
+use crate::store::{Day, PartKind, RewritePlan, StoredPart};
 use model::Timestamp;
 use model::planted::{self, Bug};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl Shard {
         self.checkpoint()?;
         let _alone = self.checkpointing.lock();
         // An index is made anew by the rewrite.
-        let damaged: Vec<Part> = self.store().view().quarantined().filter(|part| part.kind.has_samples()).copied().collect();
+        let damaged: Vec<StoredPart> = self.store().view().quarantined().filter(|part| part.kind.has_samples()).copied().collect();
         let mut left = self.release_cold_days(stop);
         for day in self.touched_days(|tombstone| tombstone.log_index <= until) {
             if let Some(part) = damaged.iter().find(|part| part.day == day) {
@@ -72,7 +72,7 @@ impl Shard {
     fn cold_day_with_deleted(&self, until: u64) -> Option<Day> {
         let (view, (tombstones, _)) = (self.store().view(), self.hidden());
         let (tombstones, is_cold) = (tombstones.up_to(until), self.cold_or_durably_cold());
-        let is_touched = |part: &&Part| part.kind.has_samples() && is_cold(part.day) && tombstones.iter().any(|of| touches(of, part));
+        let is_touched = |part: &&StoredPart| part.kind.has_samples() && is_cold(part.day) && tombstones.iter().any(|of| touches(of, part));
         let state = self.replicated.lock();
         let of_object = tombstones.iter().find_map(|tombstone| state.cold.day_behind(tombstone));
         of_object.or_else(|| view.parts().iter().find(is_touched).map(|part| part.day))
@@ -130,7 +130,7 @@ impl Shard {
             return Some(self.whole_day(day));
         }
         let merge = days.iter().find_map(|day| {
-            let flushes: Vec<&Part> = of_day(*day).into_iter().filter(|part| part.kind == PartKind::Flush).collect();
+            let flushes: Vec<&StoredPart> = of_day(*day).into_iter().filter(|part| part.kind == PartKind::Flush).collect();
             let is_due = if is_growing(*day) {
                 flushes.len() >= self.config.flush_parts_max.saturating_mul(IMPORT_FLUSHES_FACTOR)
             } else {
@@ -170,7 +170,7 @@ impl Shard {
         let tombstones = self.tombstones_of(view.point().map_or(0, |point| point.index));
         let is_cold = self.cold_or_durably_cold();
         let is_touched =
-            |part: &&Part| !is_cold(part.day) && tombstones.iter().any(|tombstone| is_meant(tombstone) && touches(tombstone, part));
+            |part: &&StoredPart| !is_cold(part.day) && tombstones.iter().any(|tombstone| is_meant(tombstone) && touches(tombstone, part));
         let mut days: Vec<Day> = view.parts().iter().filter(is_touched).map(|part| part.day).collect();
         days.dedup();
         days
@@ -217,19 +217,19 @@ impl Shard {
 
 /// Whether a part may hold something that a delete takes away. An index may: it lists series until the whole day is rewritten, also where
 /// their samples have gone otherwise, with a damaged part that another replica replaced.
-fn touches(tombstone: &Tombstone, part: &Part) -> bool {
+fn touches(tombstone: &Tombstone, part: &StoredPart) -> bool {
     part.min_log_index < tombstone.log_index && part.overlaps(tombstone.first_ms, tombstone.last_ms)
 }
 
 /// Whether several flushes hold samples of so many hours that their pages become long ones.
-fn fill_long_pages(flushes: &[&Part]) -> bool {
+fn fill_long_pages(flushes: &[&StoredPart]) -> bool {
     let first = flushes.iter().map(|part| part.first_ms).min();
     let last = flushes.iter().map(|part| part.last_ms).max();
     flushes.len() > 1 && first.zip(last).is_some_and(|(first, last)| last.saturating_sub(first) >= LONG_PAGE_MS)
 }
 
 /// Whether a day that is over is not in its last form, and what is beside it is worth another rewrite.
-fn wants_last_rewrite(parts: &[&Part]) -> bool {
+fn wants_last_rewrite(parts: &[&StoredPart]) -> bool {
     let bytes = |is_last: bool| parts.iter().filter(|part| (part.kind == PartKind::Day) == is_last).map(|part| part.bytes).sum::<u64>();
     let (last, beside) = (bytes(true), bytes(false));
     beside > 0 && beside >= last / LATE_SHARE

@@ -17,7 +17,7 @@ use crate::head::Head;
 use crate::postings::Index;
 use crate::select::Source;
 use crate::state::Replicated;
-use crate::store::Part;
+use crate::store::StoredPart;
 use bytes::Bytes;
 use model::Timestamp;
 use roaring::RoaringBitmap;
@@ -125,7 +125,7 @@ impl Shard {
         }
         // The head comes first: chunks leave it only after the manifest lists them.
         found.sids -= self.split_head(dropped_before_ms).0;
-        let is_new = |part: &Part| part.id >= found.next_part && part.day.first_ms() >= dropped_before_ms;
+        let is_new = |part: &StoredPart| part.id >= found.next_part && part.day.first_ms() >= dropped_before_ms;
         let indexed = self.store().view().indexed(is_new).inspect_err(|_| self.cleanup.lock().is_searched = false)?;
         found.sids -= indexed;
         found.dropped_before_ms = dropped_before_ms;

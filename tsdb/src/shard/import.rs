@@ -49,7 +49,8 @@ impl Shard {
         &self,
         state: &mut Replicated,
         log_index: u64,
-        (key, quota): (PartKey, Option<Budget>),
+        key: PartKey,
+        quota: Option<Budget>,
         batch: &Batch<'_>,
     ) -> Result<PartVerdict, Fault> {
         if let Some(verdict) = state.ring.get(&key) {
@@ -92,7 +93,7 @@ impl Shard {
     fn is_placed_here(&self, state: &Replicated, series: &BatchSeries<'_>, routed_by: u64) -> bool {
         let (first_ms, last_ms) = series.range();
         let mut later = state.map.generations.iter().filter(|generation| first_ms < generation.from_ms && generation.from_ms <= last_ms);
-        state.map.takes(self.id, (series.placement, routed_by), first_ms)
+        state.map.takes(self.id, series.placement, routed_by, first_ms)
             && later.all(|generation| is_on(generation, self.id, series.placement))
     }
 }
@@ -159,7 +160,7 @@ impl<'a> Importer<'a> {
         let deleted = if existing.is_empty() { Deleted::default() } else { state.tombstones.of(&labels) };
         let (sid, mut pages) = (existing.sid.unwrap_or(state.next_sid), Vec::with_capacity(series.pages.len()));
         for page in &series.pages {
-            let present = existing.within((page.first_ms, page.last_ms), &deleted, &mut self.coder, self.content_of)?;
+            let present = existing.within(page.first_ms, page.last_ms, &deleted, &mut self.coder, self.content_of)?;
             if present.is_empty()
                 && comparison.duplicates.is_empty()
                 && self.admitted_ms.contains(&page.first_ms)
@@ -167,8 +168,8 @@ impl<'a> Importer<'a> {
             {
                 pages.push(EncodedPage::copy_of(page));
             } else {
-                let is_unknown = |t| replica::is_source_unknown(state, (series, sid), t);
-                self.keep_absent(page, present, (comparison, &is_unknown), &labels, &mut pages)?;
+                let is_unknown = |t| replica::is_source_unknown(state, series, sid, t);
+                self.keep_absent(page, present, comparison, &is_unknown, &labels, &mut pages)?;
             }
         }
         self.replay += REPLAY_PER_SERIES + REPLAY_PER_PAGE * series.pages.len() as u32;
@@ -176,11 +177,11 @@ impl<'a> Importer<'a> {
             self.pending.add_series(series.labels);
         }
         let accepted = self.verdict.accepted;
-        let hours = self.hours_of(state, (series, sid), &pages)?;
+        let hours = self.hours_of(state, series, sid, &pages)?;
         let range_ms = pages.first().zip(pages.last()).map(|(first, last)| (first.first_ms, last.last_ms));
-        self.store(state, (series, existing.slot), labels, pages)?;
+        self.store(state, series, existing.slot, labels, pages)?;
         if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
-            self.note_source(state, (series, sid), hours, &comparison.foreign);
+            self.note_source(state, series, sid, hours, &comparison.foreign);
             if series.ha_replica.is_none() && state.rules_version >= RulesVersion::V3 {
                 self.unnamed.push((sid, range_ms));
             }
@@ -195,7 +196,8 @@ impl<'a> Importer<'a> {
         &mut self,
         page: &BatchPage<'_>,
         present: &[(Timestamp, Content)],
-        (comparison, is_unknown): (&Comparison, &dyn Fn(Timestamp) -> bool),
+        comparison: &Comparison,
+        is_unknown: &dyn Fn(Timestamp) -> bool,
         labels: &Labels,
         pages: &mut Vec<EncodedPage>,
     ) -> Result<(), Fault> {
@@ -247,7 +249,8 @@ impl<'a> Importer<'a> {
     fn store(
         &mut self,
         state: &mut Replicated,
-        (series, slot): (&BatchSeries<'_>, Option<u32>),
+        series: &BatchSeries<'_>,
+        slot: Option<u32>,
         labels: Labels,
         pages: Vec<EncodedPage>,
     ) -> Result<(), Fault> {
@@ -363,7 +366,7 @@ impl<'a> Importer<'a> {
                 *meter.stored.entry(day.0).or_default() += samples;
             }
             state.version_days(first_ms, last_ms, log_index);
-            state.forwarding.note_import((first_ms, last_ms), state.time_ms);
+            state.forwarding.note_import(first_ms, last_ms, state.time_ms);
             shard.changes.lock().note(first_ms, last_ms, log_index);
             shard.imports.lock().note_day(day, state.time_ms, log_index);
         }

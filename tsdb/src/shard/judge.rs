@@ -46,7 +46,8 @@ pub(crate) fn newest_of(line: &Line) -> Newest {
 pub(crate) fn judge<E>(
     rules: Rules<'_>,
     newest: Newest,
-    (t, content): (Timestamp, Content),
+    t: Timestamp,
+    content: Content,
     find: impl FnOnce() -> Result<Option<Content>, E>,
 ) -> Result<Decision, E> {
     let Rules { version, now_ms, limits, dropped_before_ms, ahead_until_ms } = rules;

@@ -7,7 +7,7 @@
 use super::Shard;
 use super::apply::Fault;
 use super::write::metric_number;
-use crate::entry::{Created, Part};
+use crate::entry::{Created, EntryPart};
 use crate::error::StoreError;
 use crate::head::{Head, Line, NewestSample, Series};
 use crate::postings::Pairs;
@@ -37,7 +37,7 @@ struct Returning {
 impl Shard {
     /// Of the series that an entry names by their labels, brings back those that the shard had before, under the ids they always had.
     /// Whoever is not in the head afterwards is new.
-    pub(super) fn return_created(&self, state: &Replicated, parts: &[Part<'_>]) -> Result<(), Fault> {
+    pub(super) fn return_created(&self, state: &Replicated, parts: &[EntryPart<'_>]) -> Result<(), Fault> {
         let created: Vec<&Created<'_>> = parts.iter().flat_map(|part| &part.created).collect();
         self.return_named(state, &created)
     }
@@ -57,7 +57,7 @@ impl Shard {
                 };
                 let labels = labels_of(labels)?;
                 let metric = metric_number(labels.metric_name(), state.map.placement_key);
-                self.put_back(&mut head, (ended.sid, metric, &labels), Identity { fp128, placement }, ended.line());
+                self.put_back(&mut head, ended.sid, metric, &labels, Identity { fp128, placement }, ended.line());
             }
         }
         if unknown.is_empty() {
@@ -98,7 +98,7 @@ impl Shard {
             let mut head = self.head.write();
             for Returning { sid, identity, record, line } in section {
                 let line = line.take().unwrap_or_else(|| line_of(record, newest.get(&*sid).copied()));
-                self.put_back(&mut head, (*sid, record.metric, &record.labels), *identity, line);
+                self.put_back(&mut head, *sid, record.metric, &record.labels, *identity, line);
             }
         }
         Ok(())
@@ -119,7 +119,7 @@ impl Shard {
         Ok(series)
     }
 
-    fn put_back(&self, head: &mut Head, (sid, metric, labels): (u32, u32, &Labels), identity: Identity, line: Line) {
+    fn put_back(&self, head: &mut Head, sid: u32, metric: u32, labels: &Labels, identity: Identity, line: Line) {
         if head.slot_of_sid(sid).is_some() {
             return;
         }

@@ -1,7 +1,7 @@
 //! Measures the scrape interval of an HA cluster on its standby replica, for the case that the elected one fails after its first scrape.
 
 use super::Shard;
-use crate::entry::{Part, SeriesRef, Twin};
+use crate::entry::{EntryPart, SeriesRef, Twin};
 use crate::error::Corruption;
 use crate::record::Item;
 use crate::state::{Probe, Replicated};
@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 impl Shard {
     /// Shows the samples of a standby replica's part to the cluster's interval estimate. Does nothing once there is an estimate.
-    pub(super) fn observe_standby(&self, state: &mut Replicated, twin: Twin<'_>, part: &Part<'_>) -> Result<(), Corruption> {
+    pub(super) fn observe_standby(&self, state: &mut Replicated, twin: Twin<'_>, part: &EntryPart<'_>) -> Result<(), Corruption> {
         let now_ms = state.time_ms;
         if !state.elections.needs_standby_samples(twin) {
             return Ok(());

@@ -184,7 +184,7 @@ impl<'a> Writer<'a> {
         if state.map.always_places(self.shard.id, placement) || planted::is(Bug::RowsBeyondFence) {
             return Ok(false);
         }
-        let (mut ahead, is_here) = (rows.clone(), |t| state.map.takes(self.shard.id, (placement, self.routed_by), t));
+        let (mut ahead, is_here) = (rows.clone(), |t| state.map.takes(self.shard.id, placement, self.routed_by, t));
         for _ in 0..row.samples {
             let sample = ahead.next_sample().map_err(EntryError::from)?;
             if !is_here(sample.timestamp_ms) {
@@ -235,11 +235,11 @@ impl<'a> Writer<'a> {
         self.shard.told.families(state);
     }
 
-    fn count(&mut self, state: &mut Replicated, (head, slot): (&Head, u32), timestamp_ms: Timestamp, decision: Decision) {
+    fn count(&mut self, state: &mut Replicated, head: &Head, slot: u32, timestamp_ms: Timestamp, decision: Decision) {
         if state.forwarding.watches(timestamp_ms)
             && let Some(series) = head.series(slot)
         {
-            state.forwarding.note((series.sid, timestamp_ms), decision == Decision::Append, state.time_ms);
+            state.forwarding.note(series.sid, timestamp_ms, decision == Decision::Append, state.time_ms);
         }
         self.verdict.accepted += 1;
         self.written = Some(join(self.written, timestamp_ms, timestamp_ms));
@@ -262,7 +262,7 @@ impl<'a> Writer<'a> {
             && let minute = minute_of(timestamp_ms)
             && state.import_sources.of(sid, hour).iter().any(|source| Some(source.replica) != self.replica && source.foreign & minute == 0)
         {
-            Arc::make_mut(&mut state.import_sources).add_samples((sid, hour), minute, self.replica, self.log_index);
+            Arc::make_mut(&mut state.import_sources).add_samples(sid, hour, minute, self.replica, self.log_index);
             self.has_changed_sources = true;
         }
     }
@@ -275,7 +275,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Takes note of a sample that is the newest of its series now; `before_ms` is the time of the one that was.
-    fn appended(&mut self, state: &mut Replicated, head: &mut Head, slot: u32, (before_ms, now_ms): (Option<Timestamp>, Timestamp)) {
+    fn appended(&mut self, state: &mut Replicated, head: &mut Head, slot: u32, before_ms: Option<Timestamp>, now_ms: Timestamp) {
         head.note_appended(slot, now_ms);
         // Replicas need not agree on a sample of a day that retention has dropped.
         if let Some(before_ms) = before_ms.filter(|before_ms| *before_ms >= state.dropped_before_ms) {
@@ -332,70 +332,70 @@ impl<'a> Writer<'a> {
                     continue;
                 }
                 if newest_content(state, line).is_some_and(Content::is_histogram) {
-                    self.record(state, head, (slot, row.ordinal), Record::float(sample))?;
+                    self.record(state, head, slot, row.ordinal, Record::float(sample))?;
                     continue;
                 }
             }
             let find = || self.shard.find(state, head, slot, sample.timestamp_ms, &mut self.scratch);
-            let of_sample = (sample.timestamp_ms, Content::Float(sample.value.to_bits()));
-            let decision = judge(state.rules(), known_newest(state, line), of_sample, find)?;
+            let content = Content::Float(sample.value.to_bits());
+            let decision = judge(state.rules(), known_newest(state, line), sample.timestamp_ms, content, find)?;
             match decision {
                 Decision::Append => {
                     let before_ms = line.latest_ms();
-                    if self.refuses_wake(state, head, (slot, row.ordinal), (before_ms, sample.timestamp_ms)) {
+                    if self.refuses_wake(state, head, slot, row.ordinal, (before_ms, sample.timestamp_ms)) {
                         continue;
                     }
                     head.append(slot, sample, self.log_index);
-                    self.appended(state, head, slot, (before_ms, sample.timestamp_ms));
+                    self.appended(state, head, slot, before_ms, sample.timestamp_ms);
                 }
                 Decision::Insert => head.change(slot, |line| line.insert(sample, self.log_index)),
                 Decision::Unchanged => self.verdict.unchanged += 1,
-                Decision::Refuse(kind) => self.refuse(head, (slot, row.ordinal), kind, sample.timestamp_ms),
+                Decision::Refuse(kind) => self.refuse(head, slot, row.ordinal, kind, sample.timestamp_ms),
             }
             if matches!(decision, Decision::Append | Decision::Insert) {
-                self.count(state, (head, slot), sample.timestamp_ms, decision);
+                self.count(state, head, slot, sample.timestamp_ms, decision);
                 self.note_source(state, head, slot, sample.timestamp_ms);
             }
         }
         for _ in 0..row.records {
             match rows.next_record().map_err(EntryError::from)? {
-                Item::Sample(record) => self.record(state, head, (slot, row.ordinal), record)?,
+                Item::Sample(record) => self.record(state, head, slot, row.ordinal, record)?,
                 Item::Exemplar(exemplar) => self.exemplar(state, head, slot, &exemplar),
             }
         }
         Ok(())
     }
 
-    fn refuse(&mut self, head: &Head, (slot, ordinal): (u32, u32), kind: Refusal, timestamp_ms: Timestamp) {
+    fn refuse(&mut self, head: &Head, slot: u32, ordinal: u32, kind: Refusal, timestamp_ms: Timestamp) {
         let shard = self.shard;
         self.verdict.refuse(kind, || FirstError { ordinal, kind, labels: shard.labels_in_head(head, slot).to_string(), timestamp_ms });
     }
 
     /// Writes a histogram, a float with a start, or a stale marker that follows a histogram.
-    fn record(&mut self, state: &mut Replicated, head: &mut Head, (slot, ordinal): (u32, u32), record: Record) -> Result<(), Fault> {
+    fn record(&mut self, state: &mut Replicated, head: &mut Head, slot: u32, ordinal: u32, record: Record) -> Result<(), Fault> {
         let Some(line) = head.line(slot) else { return Ok(()) };
         let timestamp_ms = record.timestamp_ms;
         let record = as_stored(record, newest_content(state, line));
         let content = record.value.content();
         let find = || self.shard.find(state, head, slot, timestamp_ms, &mut self.scratch);
-        let decision = judge(state.rules(), known_newest(state, line), (timestamp_ms, content), find)?;
+        let decision = judge(state.rules(), known_newest(state, line), timestamp_ms, content, find)?;
         let before_ms = line.latest_ms();
         match decision {
-            Decision::Append if self.refuses_wake(state, head, (slot, ordinal), (before_ms, timestamp_ms)) => return Ok(()),
+            Decision::Append if self.refuses_wake(state, head, slot, ordinal, (before_ms, timestamp_ms)) => return Ok(()),
             Decision::Append => head.change(slot, |line| line.append_record(&record, self.log_index)),
             Decision::Insert => head.change(slot, |line| line.insert_record(record, self.log_index)),
             Decision::Unchanged => self.verdict.unchanged += 1,
             Decision::Refuse(kind) => {
-                self.refuse(head, (slot, ordinal), kind, timestamp_ms);
+                self.refuse(head, slot, ordinal, kind, timestamp_ms);
                 return Ok(());
             }
         }
         if decision == Decision::Append {
-            self.appended(state, head, slot, (before_ms, timestamp_ms));
+            self.appended(state, head, slot, before_ms, timestamp_ms);
         }
         self.verdict.histograms += u32::from(content.is_histogram());
         if decision != Decision::Unchanged {
-            self.count(state, (head, slot), timestamp_ms, decision);
+            self.count(state, head, slot, timestamp_ms, decision);
             self.note_source(state, head, slot, timestamp_ms);
         }
         Ok(())

@@ -76,14 +76,14 @@ impl ImportSources {
 
     /// Records that a series got samples in `minutes` of an hour, from `sender` if that is a replica. Call [`Self::shrink`] at the end of
     /// the entry.
-    pub(crate) fn add_samples(&mut self, (sid, hour): (u32, i64), minutes: Minutes, sender: Option<u64>, log_index: u64) {
+    pub(crate) fn add_samples(&mut self, sid: u32, hour: i64, minutes: Minutes, sender: Option<u64>, log_index: u64) {
         let mut sources = self.of(sid, hour).to_vec();
         sources.iter_mut().filter(|source| Some(source.replica) != sender).for_each(|source| source.foreign |= minutes);
-        self.set((sid, hour), sources, log_index);
+        self.set(sid, hour, sources, log_index);
     }
 
     /// Adds or replaces a source of a series in an hour. Call [`Self::shrink`] at the end of the entry.
-    pub(crate) fn add_source(&mut self, (sid, hour): (u32, i64), source: Source, log_index: u64) {
+    pub(crate) fn add_source(&mut self, sid: u32, hour: i64, source: Source, log_index: u64) {
         let mut sources = self.of(sid, hour).to_vec();
         match sources.iter_mut().find(|known| known.replica == source.replica) {
             Some(known) => *known = source,
@@ -92,10 +92,10 @@ impl ImportSources {
         if sources.len() > REPLICAS_MAX {
             self.unknown.add(Some(sources.remove(0).replica), sid..=sid, times_of(hour));
         }
-        self.set((sid, hour), sources, log_index);
+        self.set(sid, hour, sources, log_index);
     }
 
-    fn set(&mut self, (sid, hour): (u32, i64), sources: Vec<Source>, log_index: u64) {
+    fn set(&mut self, sid: u32, hour: i64, sources: Vec<Source>, log_index: u64) {
         if self.of(sid, hour) != sources {
             let known = self.hours.entry(hour).or_default();
             known.log_index = log_index;
@@ -164,7 +164,7 @@ mod tests {
     fn record_has_golden_bytes() {
         let (mut sources, mut read, mut bytes) = (ImportSources::default(), ImportSources::default(), Vec::new());
         for sid in [3, 5, 4] {
-            sources.add_source((sid, 1), Source { replica: 9, foreign: minute_of(HOUR_MS + 2 * MINUTE_MS) }, 2);
+            sources.add_source(sid, 1, Source { replica: 9, foreign: minute_of(HOUR_MS + 2 * MINUTE_MS) }, 2);
         }
         sources.write(|record| bytes.extend_from_slice(record));
         assert_eq!(bytes, [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 5, 1, 9, 0, 0, 0, 0, 0, 0, 0, 4]);
@@ -175,8 +175,8 @@ mod tests {
     #[test]
     fn the_hour_that_was_imported_longest_ago_is_forgotten() {
         let mut sources = ImportSources::default();
-        sources.add_source((0, 7), ONE, 1);
-        (0..RANGES_MAX as u32).for_each(|n| sources.add_source((2 * n, 6), ONE, 2));
+        sources.add_source(0, 7, ONE, 1);
+        (0..RANGES_MAX as u32).for_each(|n| sources.add_source(2 * n, 6, ONE, 2));
         sources.shrink();
         assert_eq!([7, 6].map(|hour| sources.of(0, hour)), [&[][..], &[ONE]]);
         assert_eq!(
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn the_first_of_too_many_replicas_is_forgotten() {
         let mut sources = ImportSources::default();
-        (0..5).for_each(|replica| sources.add_source((0, 0), Source { replica, foreign: 0 }, 1));
+        (0..5).for_each(|replica| sources.add_source(0, 0, Source { replica, foreign: 0 }, 1));
         assert_eq!(sources.of(0, 0).iter().map(|source| source.replica).collect::<Vec<_>>(), [1, 2, 3, 4]);
         assert_eq!([0, 1].map(|replica| sources.unknown.contains(replica, 0, 0)), [true, false]);
     }
@@ -201,10 +201,10 @@ mod tests {
             let (mut sources, mut model) = (ImportSources::default(), [None; 12]);
             for (sid, is_own, foreign) in changes {
                 if is_own {
-                    sources.add_source((sid, 0), Source { foreign, ..ONE }, 1);
+                    sources.add_source(sid, 0, Source { foreign, ..ONE }, 1);
                     model[sid as usize] = Some(foreign);
                 } else {
-                    sources.add_samples((sid, 0), foreign, None, 1);
+                    sources.add_samples(sid, 0, foreign, None, 1);
                     model[sid as usize] = model[sid as usize].map(|before| before | foreign);
                 }
             }

@@ -63,7 +63,7 @@ impl ShardMap {
     /// Whether `shard` takes a sample at `t` of a series with this placement hash, which a router has placed by the generation `routed_by`.
     ///
     /// A later generation may still be aborted, so the one before it must put the sample here too.
-    pub(crate) fn takes(&self, shard: ShardId, (placement, routed_by): (u64, u64), t: Timestamp) -> bool {
+    pub(crate) fn takes(&self, shard: ShardId, placement: u64, routed_by: u64, t: Timestamp) -> bool {
         let mut begun = self.generations.iter().rev().skip_while(|g| g.from_ms > t);
         let is_here = |generation: &Generation| is_on(generation, shard, placement);
         begun.next().is_some_and(|covering| is_here(covering) && (covering.generation <= routed_by || begun.next().is_none_or(is_here)))

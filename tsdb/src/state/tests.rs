@@ -63,7 +63,7 @@ fn generation(generation: u64, rev: u64, from_ms: i64, shards: &[u64]) -> Genera
 #[test]
 fn c8_list_puts_every_sample_on_exactly_one_shard() {
     let mut map = ShardMap::default();
-    assert!(!map.takes(ShardId(1), (5, u64::MAX), 0), "no list, no sample");
+    assert!(!map.takes(ShardId(1), 5, u64::MAX, 0), "no list, no sample");
     map.open(7, vec![generation(1, 1, i64::MIN, &[1, 2, 3])]);
     assert!(map.keeps_accepted_series());
     map.open(7, vec![generation(1, 1, i64::MIN, &[1, 2, 3])]);
@@ -73,13 +73,13 @@ fn c8_list_puts_every_sample_on_exactly_one_shard() {
     for placement in 0..500u64 {
         let placement = placement.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         for t in [i64::MIN, 0, 999, 1000, i64::MAX] {
-            let at: Vec<u64> = (1..=9).filter(|s| map.takes(ShardId(*s), (placement, u64::MAX), t)).collect();
+            let at: Vec<u64> = (1..=9).filter(|s| map.takes(ShardId(*s), placement, u64::MAX, t)).collect();
             let expected = if t < 1000 { 1 + u64::from(jump_hash(placement, 3)) } else { 1 + u64::from(jump_hash(placement, 5)) };
             assert_eq!(at, [expected]);
         }
     }
     map.open(7, vec![generation(2, 3, 2000, &[1])]);
-    assert!(map.takes(ShardId(1), (0, u64::MAX), 2000) && map.generations.len() == 2);
+    assert!(map.takes(ShardId(1), 0, u64::MAX, 2000) && map.generations.len() == 2);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Writing a checkpoint: pages and parts first, then the flip that makes all of them count.
 
 use super::file::{FileWriter, TempFiles};
-use super::manifest::{Day, Manifest, Part, PartKind, Pending};
+use super::manifest::{Day, Manifest, PartKind, Pending, StoredPart};
 use super::pack::pack;
 use super::part::{PartSeries, PartWriter};
 use super::segment::{IndexBuilder, Segment};
@@ -32,7 +32,7 @@ pub struct CheckpointWriter<'a> {
     pages: u32,
     pages_file: Option<FileWriter>,
     pub(super) files: TempFiles,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<StoredPart>,
     pub(super) next_part: u64,
     pub(super) unfinished: u32,
     removed: BTreeSet<u64>,
@@ -140,7 +140,7 @@ impl<'a> CheckpointWriter<'a> {
         if !self.days.contains_key(&day) {
             let mut known = RoaringBitmap::new();
             // What a segment holds that cannot be read is indexed once more: nothing may keep samples from becoming durable.
-            let is_left_out = |part: &Part| self.removed.contains(&part.id) || self.quarantined.contains(&part.id);
+            let is_left_out = |part: &StoredPart| self.removed.contains(&part.id) || self.quarantined.contains(&part.id);
             for part in self.base.parts.iter().filter(|p| p.kind == PartKind::Index && p.day == day && !is_left_out(p)) {
                 match Segment::open(self.dataset(), *part) {
                     Ok(segment) => known |= segment.all(),
@@ -301,7 +301,7 @@ impl<'a> CheckpointWriter<'a> {
             let max_log_index = of_day().map(|part| part.max_log_index).max().unwrap_or(0);
             let id = self.take_part_number();
             let tally = index.added.write(self.dataset(), day, id, &mut self.files)?;
-            self.parts.push(Part {
+            self.parts.push(StoredPart {
                 id,
                 kind: PartKind::Index,
                 day,
@@ -342,8 +342,8 @@ impl<'a> CheckpointWriter<'a> {
     fn next_manifest(&mut self, point: Option<LogPoint>, extra: &[u8], pages_hash: u32) -> Manifest {
         let is_checkpoint = self.kind == PartKind::Flush;
         let (pages, pages_hash) = if is_checkpoint { (self.pages, pages_hash) } else { (self.base.pages, self.base.pages_hash) };
-        let is_removed = |part: &&Part| self.removed.contains(&part.id);
-        let mut parts: Vec<Part> = self.base.parts.iter().chain(&self.parts).filter(|part| !is_removed(part)).copied().collect();
+        let is_removed = |part: &&StoredPart| self.removed.contains(&part.id);
+        let mut parts: Vec<StoredPart> = self.base.parts.iter().chain(&self.parts).filter(|part| !is_removed(part)).copied().collect();
         parts.sort_unstable_by_key(|part| (part.day, part.id));
         let mut unlisted = self.store.state.lock().unlisted.clone();
         unlisted.extend(self.base.parts.iter().filter(is_removed));

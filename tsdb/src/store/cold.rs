@@ -2,7 +2,7 @@
 
 use super::rewrite::{RECORDS_AT_ONCE, put_labels};
 use super::series::NewRecord;
-use super::{Day, Part, ShardStore, StoreView};
+use super::{Day, ShardStore, StoreView, StoredPart};
 use crate::error::StoreError;
 use crate::select::Source;
 use model::{SeriesId, Timestamp};
@@ -13,7 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 impl ShardStore {
     /// Lists `parts` of a day no more. With `index`, these are all its parts with samples, and the day gets a new index of those listed
     /// series. Durable when it returns.
-    pub(crate) fn release_day(&self, day: Day, parts: &[Part], index: Option<&RoaringBitmap>, stop: &AtomicBool) -> Result<(), StoreError> {
+    pub(crate) fn release_day(
+        &self,
+        day: Day,
+        parts: &[StoredPart],
+        index: Option<&RoaringBitmap>,
+        stop: &AtomicBool,
+    ) -> Result<(), StoreError> {
         if !parts.is_empty() {
             self.remember_ends(day, stop)?;
         }

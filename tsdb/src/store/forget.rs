@@ -1,6 +1,6 @@
 //! Removes series that the shard has forgotten: first from the manifest, and from the database when no view lists them.
 
-use super::manifest::{Manifest, Part};
+use super::manifest::{Manifest, StoredPart};
 use super::segment::Segment;
 use super::series::read_numbers;
 use super::{ShardStore, Step, StoreInner, StoreView};
@@ -28,7 +28,7 @@ impl StoreView {
     }
 
     /// The series of the index segments that `is_wanted` selects. Fails if one is damaged.
-    pub(crate) fn indexed(&self, is_wanted: impl Fn(&Part) -> bool) -> Result<RoaringBitmap, StoreError> {
+    pub(crate) fn indexed(&self, is_wanted: impl Fn(&StoredPart) -> bool) -> Result<RoaringBitmap, StoreError> {
         let mut found = RoaringBitmap::new();
         for part in self.manifest.parts_in(Family::Index, i64::MIN, i64::MAX) {
             let part = part?;

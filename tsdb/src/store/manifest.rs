@@ -63,7 +63,7 @@ impl PartKind {
 
 /// A set of keys that was written once, by one checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct StoredPart {
     /// Replica-local number, below 2^48, never used twice.
     pub id: u64,
     /// What it holds.
@@ -86,7 +86,7 @@ pub struct Part {
     pub hash: u32,
 }
 
-impl Part {
+impl StoredPart {
     /// Whether it may hold something from `start_ms` to `end_ms`, both included.
     #[must_use]
     pub fn overlaps(&self, start_ms: i64, end_ms: i64) -> bool {
@@ -143,9 +143,9 @@ pub(crate) struct Manifest {
     /// Series whose record counts; others may have one, which means nothing.
     pub(crate) series: RoaringBitmap,
     /// Listed parts, sorted by day and number.
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<StoredPart>,
     /// Parts no longer listed, whose keys may still be there.
-    pub(crate) unlisted: Vec<Part>,
+    pub(crate) unlisted: Vec<StoredPart>,
     /// Numbers of listed parts that were found damaged: whoever needs one gets an error.
     pub(crate) quarantined: BTreeSet<u64>,
 }
@@ -188,7 +188,7 @@ impl Manifest {
     }
 
     /// Listed parts of one family that may hold something in a time range; an error in the place of one that is quarantined.
-    pub(crate) fn parts_in(&self, family: Family, start_ms: i64, end_ms: i64) -> impl Iterator<Item = Result<&Part, StoreError>> {
+    pub(crate) fn parts_in(&self, family: Family, start_ms: i64, end_ms: i64) -> impl Iterator<Item = Result<&StoredPart, StoreError>> {
         let from = self.parts.partition_point(|part| part.day.last_ms() < start_ms);
         let days = self.parts.get(from..).unwrap_or_default().iter().take_while(move |part| part.day.first_ms() <= end_ms);
         let parts = days.filter(move |part| part.kind.family() == family && part.overlaps(start_ms, end_ms));
@@ -206,7 +206,7 @@ impl Manifest {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Pending {
     pub(crate) next_part: u64,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<StoredPart>,
 }
 
 impl Pending {
@@ -227,14 +227,14 @@ impl Pending {
     }
 }
 
-fn put_parts(out: &mut Vec<u8>, parts: &[Part]) {
+fn put_parts(out: &mut Vec<u8>, parts: &[StoredPart]) {
     put_varint(out, parts.len() as u64);
     parts.iter().for_each(|part| part.encode(out));
 }
 
-fn take_parts(reader: &mut Reader<'_>) -> Result<Vec<Part>, Unreadable> {
+fn take_parts(reader: &mut Reader<'_>) -> Result<Vec<StoredPart>, Unreadable> {
     const PART_BYTES_MIN: usize = 13;
-    (0..reader.count(PART_BYTES_MIN)?).map(|_| Part::decode(reader)).collect()
+    (0..reader.count(PART_BYTES_MIN)?).map(|_| StoredPart::decode(reader)).collect()
 }
 
 fn put_point(out: &mut Vec<u8>, point: Option<LogPoint>) {
@@ -269,9 +269,9 @@ pub(crate) fn take_bitmap(reader: &mut Reader<'_>) -> Result<RoaringBitmap, Corr
 mod tests {
     use super::*;
 
-    fn part(id: u64) -> Part {
+    fn part(id: u64) -> StoredPart {
         let day = Day(19_000);
-        Part {
+        StoredPart {
             id,
             kind: PartKind::Flush,
             day,
@@ -295,7 +295,7 @@ mod tests {
             pages_hash: 9,
             next_part: 12,
             series: (0..1000).collect(),
-            parts: vec![part(3), Part { kind: PartKind::Index, ..part(4) }],
+            parts: vec![part(3), StoredPart { kind: PartKind::Index, ..part(4) }],
             quarantined: [3].into(),
             unlisted: vec![part(1)],
         };

@@ -3,16 +3,15 @@
 use super::checkpoint::CheckpointWriter;
 use super::file::{FileWriter, Tally};
 use super::group::GroupBuilder;
-use super::manifest::{Day, Part};
+use super::manifest::{Day, StoredPart};
 use super::series::NewRecord;
-use crate::chunk::{PAGE_SAMPLES, PageInput, PageValues};
+use crate::chunk::{PAGE_SAMPLES, PageInput};
 use crate::db::corrupt;
 use crate::error::StoreError;
 use crate::import::BatchPage;
 use crate::keys::{ChunkKey, Family};
 use crate::record::{Record, Value};
 use model::SeriesId;
-use std::sync::Arc;
 
 /// Histograms of a page: they are large.
 const PAGE_HISTOGRAMS: usize = 120;
@@ -140,19 +139,9 @@ impl<'w, 'a> PartWriter<'w, 'a> {
         for run in records.chunk_by(|a, b| is_float(a) == is_float(b)) {
             let most = if run.first().is_some_and(is_float) { PAGE_SAMPLES } else { PAGE_HISTOGRAMS };
             for page in run.chunks(most) {
-                let times: Vec<i64> = page.iter().map(|record| record.timestamp_ms).collect();
-                let starts: Vec<i64> = page.iter().map(|record| record.start_ms).collect();
-                let (mut floats, mut histograms) = (Vec::new(), Vec::new());
-                for record in page {
-                    match &record.value {
-                        Value::Float(value) => floats.push(*value),
-                        Value::Histogram(histogram) => histograms.push(Arc::clone(histogram)),
-                    }
-                }
-                let values = if histograms.is_empty() { PageValues::Floats(&floats) } else { PageValues::Histograms(&histograms) };
                 // Chunks that overlap in time are cut into pages that follow no common order.
                 self.page_first_ms = None;
-                self.page(log_index, PageInput { times: &times, values, starts: &starts })?;
+                PageInput::with_records(page, |input| self.page(log_index, input))?;
             }
         }
         self.page_first_ms = None;
@@ -185,7 +174,7 @@ impl<'w, 'a> PartWriter<'w, 'a> {
         let Some(Tally { keys, bytes, hash }) = written else { return Ok(()) };
         let (min_log_index, max_log_index) = self.log_index.unwrap_or_default();
         let (first_ms, last_ms) = self.range_ms;
-        self.checkpoint.parts.push(Part {
+        self.checkpoint.parts.push(StoredPart {
             id: self.id,
             kind: self.checkpoint.kind,
             day: self.day,

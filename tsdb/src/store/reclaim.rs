@@ -1,6 +1,6 @@
 //! Deleting what neither the manifest nor a view lists.
 
-use super::manifest::{Manifest, Part};
+use super::manifest::{Manifest, StoredPart};
 use super::{Dataset, ShardStore, StoreInner, StoreView};
 use crate::db::KeyRange;
 use crate::error::StoreError;
@@ -48,12 +48,12 @@ impl StoreInner {
         Ok(())
     }
 
-    fn range_of(&self, part: &Part) -> KeyRange {
+    fn range_of(&self, part: &StoredPart) -> KeyRange {
         KeyRange { family: part.kind.family(), day: Some(part.day.0), local: self.dataset.local }
     }
 
     /// Deletes and returns the days of `parts` in which nothing is listed or held. Their files go at once, which needs no free space.
-    fn delete_emptied_days(&self, parts: &[Part]) -> Result<BTreeSet<KeyRange>, StoreError> {
+    fn delete_emptied_days(&self, parts: &[StoredPart]) -> Result<BTreeSet<KeyRange>, StoreError> {
         let mut emptied: BTreeSet<KeyRange> = parts.iter().map(|part| self.range_of(part)).collect();
         if !emptied.is_empty() {
             for part in self.held_manifests().iter().flat_map(|manifest| &manifest.parts) {
@@ -65,7 +65,7 @@ impl StoreInner {
     }
 
     /// Unlisted parts and stale generations that no view holds. A view made later holds the current manifest: it cannot either.
-    fn removable(&self) -> (Vec<Part>, Vec<u32>) {
+    fn removable(&self) -> (Vec<StoredPart>, Vec<u32>) {
         let mut state = self.state.lock();
         if state.is_checkpointing {
             // The parts being ingested are unlisted too.
@@ -80,7 +80,7 @@ impl StoreInner {
     }
 
     /// Deletes a part's keys, walking from metric (or section) to metric: other parts' keys lie between.
-    fn delete_part(&self, part: &Part) -> Result<(), StoreError> {
+    fn delete_part(&self, part: &StoredPart) -> Result<(), StoreError> {
         let engine = self.dataset.engine();
         let family = part.kind.family();
         let (day, local) = (part.day.0, self.dataset.local);

@@ -14,7 +14,7 @@ pub(super) mod cursor;
 
 use super::checkpoint::RECORD_BATCH_BYTES;
 use super::series::{NewRecord, SeriesRecord};
-use super::{CheckpointWriter, Dataset, Day, Part, PartKind, PartSeries, PartWriter, ShardStore, StoreView};
+use super::{CheckpointWriter, Dataset, Day, PartKind, PartSeries, PartWriter, ShardStore, StoreView, StoredPart};
 use crate::chunk::{PageCoder, PageInput, PageValues};
 use crate::db::corrupt;
 use crate::error::StoreError;
@@ -76,7 +76,8 @@ impl ShardStore {
         let mut writer = CheckpointWriter::begin(&self.0, kind)?;
         let view = StoreView::new(std::sync::Arc::clone(&self.0.dataset), std::sync::Arc::clone(&writer.base));
         let (point, extra) = (view.point(), view.extra().to_vec());
-        let inputs: Vec<Part> = view.parts().iter().filter(|part| part.day == plan.day && plan.parts.contains(&part.id)).copied().collect();
+        let inputs: Vec<StoredPart> =
+            view.parts().iter().filter(|part| part.day == plan.day && plan.parts.contains(&part.id)).copied().collect();
         if plan.is_whole_day {
             writer.remove_day(plan.day);
         } else {
@@ -101,7 +102,13 @@ struct Job<'v> {
 }
 
 impl Job<'_> {
-    fn write(&self, writer: &mut CheckpointWriter<'_>, day: Day, inputs: &[Part], stop: &AtomicBool) -> Result<Rewritten, StoreError> {
+    fn write(
+        &self,
+        writer: &mut CheckpointWriter<'_>,
+        day: Day,
+        inputs: &[StoredPart],
+        stop: &AtomicBool,
+    ) -> Result<Rewritten, StoreError> {
         let mut cursors = Vec::with_capacity(inputs.len());
         for input in inputs {
             cursors.push(PartCursor::open(&self.view.dataset, *input)?);

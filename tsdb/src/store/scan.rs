@@ -1,7 +1,7 @@
 //! Reading the pages of listed parts.
 
 use super::group::Group;
-use super::manifest::{Day, Part, PartKind};
+use super::manifest::{Day, PartKind, StoredPart};
 use super::view::StoreView;
 use crate::chunk::{PageCoder, Samples};
 use crate::db::corrupt;
@@ -97,7 +97,7 @@ impl StoreView {
         end_ms: i64,
         visit: impl FnMut(StoredPage<'_>),
     ) -> Result<(), StoreError> {
-        self.scan_days(wanted, (start_ms, end_ms), |_| true, visit)
+        self.scan_days(wanted, start_ms, end_ms, |_| true, visit)
     }
 
     /// As [`StoreView::scan_metrics`], but skips the days whose index lists none of the series. Most series exist on few days.
@@ -109,13 +109,14 @@ impl StoreView {
         visit: impl FnMut(StoredPage<'_>),
     ) -> Result<(), StoreError> {
         let all = wanted.clone().fold(RoaringBitmap::new(), |all, (_, sids)| all | sids);
-        self.scan_days(wanted, (start_ms, end_ms), |day| !self.lacks_all(day, &all), visit)
+        self.scan_days(wanted, start_ms, end_ms, |day| !self.lacks_all(day, &all), visit)
     }
 
     fn scan_days<'s>(
         &self,
         wanted: impl Iterator<Item = (u32, &'s RoaringBitmap)> + Clone,
-        (start_ms, end_ms): (i64, i64),
+        start_ms: i64,
+        end_ms: i64,
         is_read: impl Fn(Day) -> bool,
         mut visit: impl FnMut(StoredPage<'_>),
     ) -> Result<(), StoreError> {
@@ -133,7 +134,7 @@ impl StoreView {
             };
             let (_, iterator) = before.insert((part.day, of_day));
             for (metric, sids) in wanted.clone() {
-                self.scan_part(iterator, (part, metric), sids, &mut walk, &mut visit)?;
+                self.scan_part(iterator, part, metric, sids, &mut walk, &mut visit)?;
             }
         }
         Ok(())
@@ -142,7 +143,8 @@ impl StoreView {
     fn scan_part(
         &self,
         iterator: &mut DBRawIterator<'_>,
-        (part, metric): (&Part, u32),
+        part: &StoredPart,
+        metric: u32,
         sids: &RoaringBitmap,
         walk: &mut Walk,
         visit: &mut dyn FnMut(StoredPage<'_>),
@@ -201,7 +203,7 @@ impl StoreView {
     }
 
     /// Hands over the pages of a group that meet the range, until `visit` says false; gives the last series that was looked at.
-    fn read_group(&self, part: &Part, key: &[u8], sealed: &[u8], walk: &mut Walk, visit: Visit<'_>) -> Result<u32, StoreError> {
+    fn read_group(&self, part: &StoredPart, key: &[u8], sealed: &[u8], walk: &mut Walk, visit: Visit<'_>) -> Result<u32, StoreError> {
         let first_sid = ChunkKey::decode(key).map_err(corrupt(Family::Chunk, key))?.first_sid;
         let number = walk.groups;
         walk.groups += 1;

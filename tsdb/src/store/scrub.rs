@@ -7,7 +7,7 @@
 use super::manifest::Manifest;
 use super::rewrite::cursor::{PartCursor, PartWalk};
 use super::segment::Segment;
-use super::{Part, ShardStore, StoreInner, StoreView};
+use super::{ShardStore, StoreInner, StoreView, StoredPart};
 use crate::chunk::{PageCoder, Samples};
 use crate::db::{DamagedFile, corrupt};
 use crate::error::{Corruption, StoreError};
@@ -20,11 +20,11 @@ impl StoreView {
     ///
     /// # Errors
     /// An error of which [`StoreError::is_damage`] is true tells what is wrong with it; [`StoreError::Cancelled`] once `stop` is set.
-    pub fn verify_part(&self, part: &Part, stop: &AtomicBool) -> Result<(), StoreError> {
+    pub fn verify_part(&self, part: &StoredPart, stop: &AtomicBool) -> Result<(), StoreError> {
         if part.kind.has_samples() { self.verify_pages(part, stop) } else { self.verify_index(part, stop) }
     }
 
-    fn verify_pages(&self, part: &Part, stop: &AtomicBool) -> Result<(), StoreError> {
+    fn verify_pages(&self, part: &StoredPart, stop: &AtomicBool) -> Result<(), StoreError> {
         let mut cursor = PartCursor::open(&self.dataset, *part)?;
         let (mut coder, mut samples) = (PageCoder::default(), Samples::default());
         while let Some((_, sid)) = cursor.series() {
@@ -44,7 +44,7 @@ impl StoreView {
         cursor.finish()
     }
 
-    fn verify_index(&self, part: &Part, stop: &AtomicBool) -> Result<(), StoreError> {
+    fn verify_index(&self, part: &StoredPart, stop: &AtomicBool) -> Result<(), StoreError> {
         let mut walk = PartWalk::new(&self.dataset, *part);
         while walk.advance()? {
             if stop.load(Ordering::Relaxed) {
@@ -58,14 +58,14 @@ impl StoreView {
     }
 
     /// The listed parts that are quarantined.
-    pub fn quarantined(&self) -> impl Iterator<Item = &Part> {
+    pub fn quarantined(&self) -> impl Iterator<Item = &StoredPart> {
         self.manifest.parts.iter().filter(|part| self.manifest.quarantined.contains(&part.id))
     }
 }
 
 impl StoreInner {
     /// Listed parts that may have keys in a file.
-    fn parts_in<'m>(&self, manifest: &'m Manifest, file: &DamagedFile) -> impl Iterator<Item = &'m Part> {
+    fn parts_in<'m>(&self, manifest: &'m Manifest, file: &DamagedFile) -> impl Iterator<Item = &'m StoredPart> {
         let (local, file) = (self.dataset.local, file.clone());
         manifest.parts.iter().filter(move |part| part.kind.family() == file.family && file.meets_day(part.day.0, local))
     }

@@ -1,7 +1,7 @@
 //! Reading what one manifest lists.
 
 use super::dataset::Dataset;
-use super::manifest::{Day, Manifest, Part};
+use super::manifest::{Day, Manifest, StoredPart};
 use super::pack::unpack;
 use super::segment::Segment;
 use super::series::{self, SeriesRecord};
@@ -39,7 +39,7 @@ impl StoreView {
 
     /// The listed parts, by day and number.
     #[must_use]
-    pub fn parts(&self) -> &[Part] {
+    pub fn parts(&self) -> &[StoredPart] {
         &self.manifest.parts
     }
 

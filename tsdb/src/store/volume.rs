@@ -1,7 +1,7 @@
 //! Sums the samples and bytes of each metric from the directories of groups. No page is decoded.
 
 use super::group::{Group, GroupBuilder};
-use super::manifest::{Day, Part};
+use super::manifest::{Day, StoredPart};
 use super::view::StoreView;
 use crate::chunk::{PageInput, PageValues, Samples};
 use crate::db::corrupt;
@@ -24,7 +24,7 @@ pub(crate) struct VolumeCache([Mutex<Option<Measurement>>; 2]);
 #[derive(Clone, Debug)]
 struct Measurement {
     /// Parts never change, so the measurement is valid while the day consists of these.
-    parts: Vec<Part>,
+    parts: Vec<StoredPart>,
     volume: DayVolume,
     /// Where an interrupted measurement continues.
     next_key: Option<Vec<u8>>,
@@ -50,7 +50,7 @@ impl StoreView {
         stop: &AtomicBool,
     ) -> Result<Option<DayVolume>, StoreError> {
         let parts = self.manifest.parts_in(Family::Chunk, day.first_ms(), day.last_ms());
-        let parts = parts.map(Result::<&Part, _>::copied).collect::<Result<Vec<_>, _>>()?;
+        let parts = parts.map(Result::<&StoredPart, _>::copied).collect::<Result<Vec<_>, _>>()?;
         let prefix = [&day.0.to_be_bytes()[..], &self.dataset.local.to_be_bytes()].concat();
         let cache = &self.dataset.volumes.0[usize::from(day.0 % 2)];
         let cached = cache.lock().as_ref().filter(|cached| cached.parts == parts).cloned();

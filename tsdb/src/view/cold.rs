@@ -73,7 +73,7 @@ impl ReadView {
             in_head |= self.in_head_and_range(matchers.as_ref(), range)?;
             stored |= self.store.select(matchers.as_ref(), range.first_ms(), range.to_ms)?;
         }
-        let unseen = self.not_seen_locally(self.touched(&in_head, &stored, range)?, (&in_head, &stored), range)?;
+        let unseen = self.not_seen_locally(self.touched(&in_head, &stored, range)?, &in_head, &stored, range)?;
         self.needs(range, |day| self.partly_deleted(day, &unseen, range))
     }
 
@@ -135,10 +135,11 @@ impl ReadView {
     pub(super) fn without_samples(
         &self,
         sids: RoaringBitmap,
-        (in_head, stored): (&RoaringBitmap, &RoaringBitmap),
+        in_head: &RoaringBitmap,
+        stored: &RoaringBitmap,
         range: TimeRange,
     ) -> Result<RoaringBitmap, ReadError> {
-        let (mut unseen, mut missing) = (self.not_seen_locally(sids, (in_head, stored), range)?, Vec::new());
+        let (mut unseen, mut missing) = (self.not_seen_locally(sids, in_head, stored, range)?, Vec::new());
         for day in self.cold_days(range).map(|cold| cold.object.day) {
             let unsure = self.partly_deleted(day, &unseen, range)?;
             match self.remove_seen(&unsure, &unsure, within(range, day), &mut unseen) {
@@ -153,7 +154,8 @@ impl ReadView {
     fn not_seen_locally(
         &self,
         mut unseen: RoaringBitmap,
-        (in_head, stored): (&RoaringBitmap, &RoaringBitmap),
+        in_head: &RoaringBitmap,
+        stored: &RoaringBitmap,
         range: TimeRange,
     ) -> Result<RoaringBitmap, ReadError> {
         for day in self.cold_days(range).map(|cold| cold.object.day) {

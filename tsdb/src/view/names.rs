@@ -130,7 +130,7 @@ impl ReadView {
 
     /// Those of the series that a delete on the same days meets and that have nothing in the range. Only these are read.
     fn gone(&self, in_head: &RoaringBitmap, stored: &RoaringBitmap, range: TimeRange) -> Result<RoaringBitmap, ReadError> {
-        self.without_samples(self.touched(in_head, stored, range)?, (in_head, stored), range)
+        self.without_samples(self.touched(in_head, stored, range)?, in_head, stored, range)
     }
 
     /// Those of the series that a delete on the same days meets.

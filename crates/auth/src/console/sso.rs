@@ -37,7 +37,8 @@ impl Person {
     /// What is wrong with the token.
     pub fn verify(
         issuers: &Issuers,
-        (issuer, client_id): (&str, &str),
+        issuer: &str,
+        client_id: &str,
         token: &str,
         nonce_secret: &str,
         now_ms: Timestamp,
@@ -87,7 +88,8 @@ impl View<'_> {
         &self,
         person: &Person,
         role: &str,
-        (environment, until_ms): (&Environment<'_>, Timestamp),
+        environment: &Environment<'_>,
+        until_ms: Timestamp,
         entropy: Entropy,
     ) -> Result<Begun, BeginError> {
         let found = self.directory.roles.get(role).filter(|found| found.trusts(&person.identity, environment));
@@ -95,6 +97,6 @@ impl View<'_> {
         // The session dates from the verification, so that revoking the role's sessions also revokes open tickets.
         let until_ms = until_ms.min(person.verified_ms.saturating_add(i64::from(found.session_max_s) * 1000));
         let basis = Basis::Role { role: role.to_owned(), role_id: found.id.clone(), name: person.name.clone() };
-        self.begin(basis, (person.verified_ms, until_ms), entropy)
+        self.begin(basis, person.verified_ms, until_ms, entropy)
     }
 }

@@ -91,11 +91,11 @@ impl World {
     }
 
     fn begin(&self, credentials: &Credentials, byte: u8) -> Begun {
-        self.with(|view| view.begin_session(credentials, (NOW_MS, NOW_MS + DAY_MS), entropy(byte))).unwrap()
+        self.with(|view| view.begin_session(credentials, NOW_MS, NOW_MS + DAY_MS, entropy(byte))).unwrap()
     }
 
     fn begin_as(&self, person: &Person, role: &str) -> Result<Begun, BeginError> {
-        self.with(|view| view.begin_role_session(person, role, (&Environment::at(NOW_MS, None, true), NOW_MS + DAY_MS), entropy(9)))
+        self.with(|view| view.begin_role_session(person, role, &Environment::at(NOW_MS, None, true), NOW_MS + DAY_MS, entropy(9)))
     }
 
     fn present(&self, token: &str, cookie: &str, now_ms: Timestamp) -> Result<String, AuthError> {
@@ -135,7 +135,7 @@ fn person(groups_claim: &str, changes: &Value) -> Result<Person, TokenError> {
     claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
     let message = format!("{}.{}", text::base64_url(br#"{"alg":"ES256"}"#), text::base64_url(claims.to_string().as_bytes()));
     let token = format!("{message}.{}", text::base64_url(pair.sign(&random, message.as_bytes()).unwrap().as_ref()));
-    Person::verify(&issuers, (ISSUER, "ui"), &token, "secret", NOW_MS)
+    Person::verify(&issuers, ISSUER, "ui", &token, "secret", NOW_MS)
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_session_needs_its_token_and_its_cookie_and_expires() {
     }
     assert_eq!(world.sessions.open(shown(&one.token)), None);
     let renewed = with_request(shown(&one.token), shown(&one.cookie), |_, credentials| {
-        world.with(|view| view.begin_session(&credentials, (NOW_MS, NOW_MS + DAY_MS), entropy(3)))
+        world.with(|view| view.begin_session(&credentials, NOW_MS, NOW_MS + DAY_MS, entropy(3)))
     });
     assert_eq!(renewed.unwrap_err(), BeginError::Credentials);
 }

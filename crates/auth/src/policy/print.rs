@@ -15,12 +15,6 @@ impl Policy {
         policy.to_string()
     }
 
-    /// How many statements it has.
-    #[must_use]
-    pub fn statement_count(&self) -> usize {
-        self.statements.len()
-    }
-
     /// Whether it can be attached to what has policies of this kind.
     #[must_use]
     pub fn is_kind(&self, kind: PolicyKind) -> bool {

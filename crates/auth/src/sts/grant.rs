@@ -81,7 +81,7 @@ impl View<'_> {
             return Err(denied);
         }
         let (audience, subject) = (verified.audience, verified.identity.subject);
-        let granted = self.grant((name, role), &request.session, Some(subject.clone()), environment, entropy)?;
+        let granted = self.grant(name, role, &request.session, Some(subject.clone()), environment, entropy)?;
         Ok(Reply::AssumeRoleWithWebIdentity { granted, subject, audience, provider: verified.identity.issuer })
     }
 
@@ -117,7 +117,7 @@ impl View<'_> {
         if matches!(principal.identity, Identity::Session { .. }) && request.duration_s > CHAINED_MAX_S {
             return Err(too_long("The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining"));
         }
-        let granted = self.grant((name, role), request, None, environment, entropy)?;
+        let granted = self.grant(name, role, request, None, environment, entropy)?;
         Ok(Reply::AssumeRole { granted })
     }
 
@@ -149,7 +149,8 @@ impl View<'_> {
 
     fn grant(
         &self,
-        (name, role): (&str, &Role),
+        name: &str,
+        role: &Role,
         request: &AssumeRole,
         subject: Option<String>,
         environment: &Environment<'_>,

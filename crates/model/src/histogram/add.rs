@@ -106,8 +106,8 @@ impl<T: Count> Parts<T> {
         }
         let schemas = (other.schema, self.schema);
         let zero = self.zero_threshold;
-        combine_side(&mut self.positive, (&other.positive_spans, &other.positive_buckets), schemas, zero, sign);
-        combine_side(&mut self.negative, (&other.negative_spans, &other.negative_buckets), schemas, zero, sign);
+        combine_side(&mut self.positive, &other.positive_spans, &other.positive_buckets, schemas, zero, sign);
+        combine_side(&mut self.negative, &other.negative_spans, &other.negative_buckets, schemas, zero, sign);
         Reconciled { counter_reset_collision, custom_bounds: false }
     }
 
@@ -208,7 +208,7 @@ fn widened<T: Count>(zero_count: T, positive: (&[Span], &[T]), negative: (&[Span
 }
 
 /// Adds a side of exponential buckets, except those within the zero bucket.
-fn combine_side<T: Count>(side: &mut Side<T>, (spans, buckets): (&[Span], &[f64]), schemas: (i32, i32), zero_threshold: f64, sign: Sign) {
+fn combine_side<T: Count>(side: &mut Side<T>, spans: &[Span], buckets: &[f64], schemas: (i32, i32), zero_threshold: f64, sign: Sign) {
     let outside = || spans.first().is_none_or(|first| exponential_bound(first.offset, schemas.0) > zero_threshold);
     if schemas.0 == schemas.1 && side.spans == spans && side.counts.len() == buckets.len() && outside() {
         side.add_aligned(buckets.iter().map(|count| sign.of(*count)));

@@ -45,10 +45,10 @@ impl FloatHistogram {
         let mut trimmed = self.clone();
         let mut totals = Totals::default();
         let even = self.uses_custom_buckets().then_some(Spread::Even);
-        let positive = (even.unwrap_or(Spread::Positive), at, keep);
-        let has_positive = trim_side(&mut trimmed.positive_buckets, self.positive(), positive, &mut totals);
-        let negative = (even.unwrap_or(Spread::Negative), at, keep);
-        let has_negative = trim_side(&mut trimmed.negative_buckets, self.negative(), negative, &mut totals);
+        let positive = even.unwrap_or(Spread::Positive);
+        let has_positive = trim_side(&mut trimmed.positive_buckets, self.positive(), positive, at, keep, &mut totals);
+        let negative = even.unwrap_or(Spread::Negative);
+        let has_negative = trim_side(&mut trimmed.negative_buckets, self.negative(), negative, at, keep, &mut totals);
         if self.zero_count > 0.0 {
             let mut zero = self.zero_bucket();
             match (has_negative, has_positive) {
@@ -72,12 +72,7 @@ impl FloatHistogram {
 }
 
 /// Returns whether the side has a populated bucket.
-fn trim_side(
-    counts: &mut [f64],
-    buckets: impl Iterator<Item = Bucket>,
-    (spread, at, keep): (Spread, f64, Keep),
-    totals: &mut Totals,
-) -> bool {
+fn trim_side(counts: &mut [f64], buckets: impl Iterator<Item = Bucket>, spread: Spread, at: f64, keep: Keep, totals: &mut Totals) -> bool {
     let mut populated = false;
     for (count, bucket) in counts.iter_mut().zip(buckets).filter(|(_, bucket)| bucket.count != 0.0) {
         populated = true;

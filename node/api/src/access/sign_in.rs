@@ -48,8 +48,8 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: SignInEndpoint, request: 
 fn begin(node: &ApiHandle, head: &Parts, trail: &mut Trail) -> Result<Response, SignInError> {
     let credentials = credentials_of(head).map_err(|_| SignInError::NoSession)?;
     let now_ms = node.clock().now_ms();
-    let times = (now_ms, latest_end_ms(node, now_ms));
-    let begun = node.gate().with_view(node, &node.meta().get(), |view| view.begin_session(&credentials, times, entropy()))?;
+    let until_ms = latest_end_ms(node, now_ms);
+    let begun = node.gate().with_view(node, &node.meta().get(), |view| view.begin_session(&credentials, now_ms, until_ms, entropy()))?;
     trail.details.issued_key_id = Some(begun.id.clone());
     Ok(session_response(head, &begun, now_ms, false))
 }

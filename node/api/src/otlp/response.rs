@@ -156,7 +156,7 @@ mod tests {
     use crate::http::error::{BodyError, RemoteWriteError};
     use axum::response::IntoResponse;
     use ingest::otlp::OtlpError;
-    use ingest::write::WriteError;
+    use ingest::write::{ForbiddenCause, UnavailableCause, WriteError};
     use std::time::Duration;
 
     /// Each error, with its HTTP status, its gRPC code and whether it may be retried.
@@ -172,10 +172,10 @@ mod tests {
             (Refusal::from(BodyError::Timeout { after: retry_after }).into_response(), 503, 4, true),
             (write(WriteError::RateLimited { limit: 1.0, samples: 2, metadata: 0, retry_after }), 429, 8, true),
             (write(WriteError::NoRoom { retry_after }), 503, 14, true),
-            (write(WriteError::Unavailable { text: text(), retry_after }), 503, 14, true),
+            (write(WriteError::Unavailable { cause: UnavailableCause::WorkerPool(text()), retry_after }), 503, 14, true),
             (health::service_unavailable(false, "starting"), 503, 14, true),
             (Refusal::Busy(text()).into_response(), 503, 14, true),
-            (write(WriteError::Forbidden { text: text() }), 403, 7, false),
+            (write(WriteError::Forbidden { cause: ForbiddenCause::ImportDenied(text()) }), 403, 7, false),
             (Refusal::Denied(text()).into_response(), 403, 7, false),
             (Refusal::Credentials(auth::AuthError::Unrecognized).into_response(), 403, 16, false),
             (crate::amp::ControlError::no_workspace("w").into_response(), 404, 5, false),

@@ -21,7 +21,7 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, head: Part
         Err(error) => return plain_error(&error),
     };
     let format = Format::negotiate(head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or(""));
-    match federate::run(node.query(), workspaces, selectors, (format, external), client(&head)).await {
+    match federate::run(node.query(), workspaces, selectors, format, external, client(&head)).await {
         Ok((body, memory, warnings)) => {
             let response = ([(CONTENT_TYPE, format.content_type())], body).into_response();
             marked(charged(response, memory, node.config().query.timeout), &warnings)

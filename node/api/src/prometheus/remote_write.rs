@@ -18,7 +18,7 @@ use cluster::view::Workspace;
 use exchange::sniff::{Content, sniff};
 use ingest::decode::{DecodeError, Version};
 use ingest::import::Backlog;
-use ingest::write::{Accepted, Reservation, Source, WriteError, Written, reserve, write};
+use ingest::write::{Accepted, ForbiddenCause, Reservation, Source, WriteError, WriteOutcome, Written, reserve, write};
 use model::limits::{REMOTE_WRITE_COMPRESSED_BYTES_MAX, REQUEST_BODY_TIMEOUT};
 use std::sync::Arc;
 
@@ -38,10 +38,10 @@ pub async fn handle(
     };
     let (body, written, result) = match read(node, workspace, &head.headers, body).await {
         Ok((body, reservation)) => {
-            let (written, mut result) = if head.headers.contains_key(forward::BACKLOG_HEADER) {
+            let WriteOutcome { written, mut result, .. } = if head.headers.contains_key(forward::BACKLOG_HEADER) {
                 Box::pin(write_backlog(node, workspace, (granted, trail), version, body.clone(), reservation))
                     .await
-                    .unwrap_or_else(|error| (Written::default(), Err(error)))
+                    .unwrap_or_else(WriteOutcome::failed)
             } else {
                 write(node.ingest(), workspace, &granted.writes, Source::RemoteWrite { version, body: body.clone(), reservation }).await
             };
@@ -68,7 +68,7 @@ pub async fn handle(
     response
 }
 
-/// Tries a live write if the samples are recent enough, and otherwise imports them. The outer error means that no counts are known.
+/// Tries a live write if the samples are recent enough, and otherwise imports them. An error means that no counts are known.
 async fn write_backlog(
     node: &ApiHandle,
     workspace: &Arc<Workspace>,
@@ -76,7 +76,7 @@ async fn write_backlog(
     version: Version,
     body: Bytes,
     mut reservation: Reservation,
-) -> Result<(Written, Result<Accepted, WriteError>), WriteError> {
+) -> Result<WriteOutcome, WriteError> {
     let (id, bytes) = (workspace.record.id.as_str(), body.len());
     let backlog = Backlog::read(node.ingest(), workspace, version, body.clone()).await?;
     let verdict = granted.decide(node, Endpoint::Import(ImportEndpoint::Chunks), Action::ImportSamples, Some(id));
@@ -84,14 +84,14 @@ async fn write_backlog(
     if !backlog.is_too_old {
         let live = write(node.ingest(), workspace, &granted.writes, Source::RemoteWrite { version, body, reservation }).await;
         // An import also takes the samples of a series that has newer ones.
-        if denial.is_some() || !matches!(live.1, Err(WriteError::Rejected { .. })) {
+        if denial.is_some() || !matches!(live.result, Err(WriteError::Rejected { .. })) {
             return Ok(live);
         }
         reservation = reserve(node.ingest(), workspace, bytes).await?;
     }
     trail.imports(node, granted, id, verdict.as_ref());
     if let Some(denial) = denial {
-        return Err(WriteError::Forbidden { text: format!("the samples are too old for a live write, and need an import: {denial}") });
+        return Err(WriteError::Forbidden { cause: ForbiddenCause::ImportDenied(denial.to_string()) });
     }
     let imported = backlog.import(node.ingest(), workspace, &verdict.map(|verdict| verdict.writes).unwrap_or_default()).await;
     drop(reservation);

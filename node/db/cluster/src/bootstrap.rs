@@ -108,7 +108,7 @@ fn is_other_cluster(own_name: &str, their_name: &str) -> bool {
 
 /// Treats the members of a cluster with another name as unreachable, and describes the first of them. The node keeps asking, because the
 /// cause may be an outdated DNS record.
-fn ignore_other_clusters(name: &str, (own, incarnation): (&str, &str), answers: &mut BTreeMap<String, Option<Answer>>) -> Option<String> {
+fn ignore_other_clusters(name: &str, own: &str, incarnation: &str, answers: &mut BTreeMap<String, Option<Answer>>) -> Option<String> {
     let is_foreign = |answer: &mut Answer| {
         let counts_us = answer.founders.get(own).is_some_and(|counted| counted == incarnation);
         answer.initialised && !counts_us && is_other_cluster(name, &answer.cluster_name)
@@ -164,7 +164,7 @@ pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, cal
             let found = probe_all(&own, &heard, identity, peers).await;
             answers.extend(found.into_iter().filter(|(_, answer)| answer.as_ref().is_some_and(is_survivor)));
         }
-        let foreign = ignore_other_clusters(&config.cluster.name, (&own, &identity.incarnation), &mut answers);
+        let foreign = ignore_other_clusters(&config.cluster.name, &own, &identity.incarnation, &mut answers);
         if let Some(reason) = foreign.as_ref().filter(|reason| logged.as_ref() != Some(reason)) {
             tracing::error!("{reason}");
             logged = Some(reason.clone());
@@ -333,7 +333,7 @@ mod tests {
     fn c12_members_of_a_cluster_with_another_name_are_not_joined() {
         let named = |name: &str, answer: Option<Answer>| Some(Answer { cluster_name: name.into(), ..answer.unwrap() });
         let decided = |mut answers| {
-            let refusal = ignore_other_clusters("staging", ("b", "ib"), &mut answers);
+            let refusal = ignore_other_clusters("staging", "b", "ib", &mut answers);
             (refusal.is_some(), decide("b", "ib", &nodes(), &answers))
         };
         let member = |name| named(name, founder("ia", ["ia", "old", "ic"]));

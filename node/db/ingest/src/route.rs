@@ -10,7 +10,7 @@ pub(crate) use merge::Merger;
 pub use outcome::{PartOutcome, RouteError};
 pub use remote::serve;
 
-use super::split::Part;
+use super::split::ShardWrite;
 use crate::{IngestHandle, metrics};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
@@ -21,7 +21,7 @@ use rand::RngExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::runner::{Outcome, Part as ShardPart};
+use storage::shard::runner::{Outcome, QueuedWrite};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
 use tsdb::verdict::PartVerdict;
@@ -62,15 +62,15 @@ struct Open {
 /// Writes the parts of one request, until `deadline`; `outcomes[i]` belongs to `parts[i]`.
 ///
 /// Cancelling the future leaves parts that may or may not be applied; a retry of the same bytes is safe.
-pub async fn write(node: &IngestHandle, workspace: &str, parts: &[Part], deadline: Instant) -> Vec<PartOutcome> {
+pub async fn write(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
-    send(node, workspace, (request_id, Kind::Write), parts, deadline).await
+    send(node, workspace, request_id, Kind::Write, parts, deadline).await
 }
 
 /// As [`write()`], for the parts of a scrape. A sample for a slot that another node has written counts as stored.
-pub(crate) async fn write_scrape(node: &IngestHandle, workspace: &str, parts: &[Part], deadline: Instant) -> Vec<PartOutcome> {
+pub(crate) async fn write_scrape(node: &IngestHandle, workspace: &str, parts: &[ShardWrite], deadline: Instant) -> Vec<PartOutcome> {
     let request_id: u128 = rand::rng().random();
-    let mut outcomes = send(node, workspace, (request_id, Kind::Scrape), parts, deadline).await;
+    let mut outcomes = send(node, workspace, request_id, Kind::Scrape, parts, deadline).await;
     outcomes.iter_mut().for_each(PartOutcome::accept_duplicates);
     outcomes
 }
@@ -79,23 +79,25 @@ pub(crate) async fn write_scrape(node: &IngestHandle, workspace: &str, parts: &[
 pub(crate) async fn import(
     node: &IngestHandle,
     workspace: &str,
-    (batch_id, is_restore): (u128, bool),
-    part: &Part,
+    batch_id: u128,
+    is_restore: bool,
+    part: &ShardWrite,
     deadline: Instant,
 ) -> PartOutcome {
     let kind = if is_restore { Kind::Restore } else { Kind::Import };
-    send(node, workspace, (batch_id, kind), std::slice::from_ref(part), deadline).await.remove(0)
+    send(node, workspace, batch_id, kind, std::slice::from_ref(part), deadline).await.remove(0)
 }
 
 async fn send(
     node: &IngestHandle,
     workspace: &str,
-    (request_id, kind): (u128, Kind),
-    parts: &[Part],
+    request_id: u128,
+    kind: Kind,
+    parts: &[ShardWrite],
     deadline: Instant,
 ) -> Vec<PartOutcome> {
     let mut outcomes: Vec<Option<PartOutcome>> = vec![None; parts.len()];
-    let open_part = |(index, part): (usize, &Part)| Open {
+    let open_part = |(index, part): (usize, &ShardWrite)| Open {
         index,
         shard: part.shard,
         batch_id: request_id.wrapping_add(index as u128),
@@ -197,7 +199,7 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
     let local = join_all(local.into_iter().map(|part| async move {
         let Open { batch_id, generation, ref rows, ref twin, .. } = part;
         let (is_restore, is_scrape) = (part.kind == Kind::Restore, part.kind == Kind::Scrape);
-        let of_shard = ShardPart { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape };
+        let of_shard = QueuedWrite { batch_id, generation, rows: rows.clone(), twin: twin.clone(), is_restore, is_scrape };
         let outcome = write_local(node, part.shard, of_shard, part.kind.is_import(), left).await;
         (part, outcome)
     }));
@@ -209,7 +211,7 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
 }
 
 /// Writes a part, or an imported batch, through this node's own replica.
-fn write_local(node: &IngestHandle, shard: ShardId, part: ShardPart, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
+fn write_local(node: &IngestHandle, shard: ShardId, part: QueuedWrite, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
     Box::pin(async move {
         let Some(local) = node.shards().get(shard) else {
             return Outcome::Unavailable(format!("shard {shard} has no replica on this node"));

@@ -244,6 +244,6 @@ pub fn write_batch<'a>(
             return Ok(Accepted::Stored);
         }
         let _reservation = reserve(node, workspace, batch.split_bytes(false)).await?;
-        crate::write(node, workspace, &Scope::default(), Source::Scrape(Arc::clone(batch))).await.1
+        crate::write(node, workspace, &Scope::default(), Source::Scrape(Arc::clone(batch))).await.result
     })
 }

@@ -78,7 +78,7 @@ fn stale_markers(before: &[OwnSample], current: &[OwnSample], timestamp_ms: Time
 
 /// Writes samples of the cluster's own into a workspace, and returns whether all are stored. The others are not repeated.
 pub async fn write(node: &IngestHandle, workspace: &Arc<Workspace>, own: Vec<OwnSample>) -> bool {
-    let (_, result) = crate::write(node, workspace, &Scope::default(), Source::Internal(own)).await;
+    let result = crate::write(node, workspace, &Scope::default(), Source::Internal(own)).await.result;
     result.inspect_err(|error| tracing::debug!(%error, "own metrics not written")).is_ok()
 }
 

@@ -23,7 +23,7 @@ use labels::{as_stored, family_of, may_write, metric_name, unfit};
 pub(crate) use labels::{bytes_of, texts_of};
 use model::Sample;
 use parking_lot::Mutex;
-pub use parts::Part;
+pub use parts::ShardWrite;
 use parts::{Adding, Identified, OpenParts};
 use relabel::Relabelled;
 pub use request::{Contents, Findings, RELABEL, SplitRequest, SplitRules};
@@ -229,7 +229,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
                 self.request.drop_series(Contents { samples, histograms, exemplars });
             }
             Relabelled::Unchanged => {
-                if self.labelled(scratch, ordinal, (labels, label_count), &body, metadata.is_some())?
+                if self.labelled(scratch, ordinal, labels, label_count, &body, metadata.is_some())?
                     && let Some((metadata, name)) = metadata.zip(metric_name(labels))
                 {
                     self.family(family_of(name, metadata.kind), metadata);
@@ -242,7 +242,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
                     // The metadata belongs to the new name, which a cache entry does not hold.
                     self.lookup.iter_mut().for_each(Lookup::forget_missed);
                 }
-                if self.labelled(scratch, ordinal, (&mut after, count), &body, metadata.is_some())?
+                if self.labelled(scratch, ordinal, &mut after, count, &body, metadata.is_some())?
                     && let Some((metadata, name)) = metadata.zip(metric_name(&after))
                     && let Ok(family) = std::str::from_utf8(family_of(name, metadata.kind))
                 {
@@ -258,11 +258,12 @@ impl<'g, 'b> Splitting<'g, 'b> {
         &mut self,
         scratch: &mut Scratch,
         ordinal: u32,
-        (labels, label_count): (&mut Vec<LabelBytes<'_>>, usize),
+        labels: &mut Vec<LabelBytes<'_>>,
+        label_count: usize,
         body: &SeriesBody<'b>,
         has_metadata: bool,
     ) -> Result<bool, DecodeError> {
-        let Some(twin) = self.admit(ordinal, (labels, label_count), body.sample_count()) else { return Ok(false) };
+        let Some(twin) = self.admit(ordinal, labels, label_count, body.sample_count()) else { return Ok(false) };
         if self.version == Version::V2
             && let Some(text) = unfit(body, has_metadata)
         {
@@ -294,7 +295,7 @@ impl<'g, 'b> Splitting<'g, 'b> {
 
     /// Validates the labels, removes the HA replica label and applies the sender's policy. Returns the number of the HA replica, or `None`
     /// if the series is rejected.
-    fn admit(&mut self, ordinal: u32, (labels, label_count): (&mut Vec<LabelBytes<'_>>, usize), samples: u32) -> Option<u32> {
+    fn admit(&mut self, ordinal: u32, labels: &mut Vec<LabelBytes<'_>>, label_count: usize, samples: u32) -> Option<u32> {
         if let Err(refusal) = admit_labels(labels, label_count, self.rules.admit) {
             self.request.refuse(ordinal, refusal, samples, labels);
             return None;

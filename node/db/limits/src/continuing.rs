@@ -18,7 +18,7 @@ use std::time::Duration;
 use storage::read::fragment_service::{KnownMap, ready};
 use storage::shard::LocalShard;
 use storage::shard::desk::ACTIVE_MS;
-use storage::shard::runner::{Lookup, Part};
+use storage::shard::runner::{Lookup, QueuedWrite};
 use tokio::time::Instant;
 use tsdb::entry::RulesVersion;
 
@@ -37,7 +37,7 @@ pub struct LookupError {
 ///
 /// # Errors
 /// See [`LookupError`].
-pub async fn look_up(node: &LimitsHandle, local: &LocalShard, part: &Part) -> Result<Option<Lookup>, LookupError> {
+pub async fn look_up(node: &LimitsHandle, local: &LocalShard, part: &QueuedWrite) -> Result<Option<Lookup>, LookupError> {
     let has_limits = || node.meta().workspace(local.workspace.as_str()).is_some_and(|workspace| is_limited(&workspace.record));
     let may_reject = local.allowance.may_reject(part.rows.len()) || has_limits();
     if !may_reject || local.shard.rules_version() < RulesVersion::V3 || !local.group.is_leader() {

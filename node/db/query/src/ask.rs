@@ -17,7 +17,7 @@ use storage::read::execute::{ExecuteSpec, Execution, Report, Streamed};
 use storage::read::fragment_service::ReadError;
 use storage::read::memory::Claim;
 use storage::read::route::Route;
-use storage::read::scatter::{error_of, wait_for, wait_to_retry};
+use storage::read::scatter::{client_of, error_of, wait_for, wait_to_retry};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 
@@ -156,10 +156,7 @@ impl Question {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Response, ReadError>> {
         Box::pin(async move {
-            let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-            let address = node.meta().get().stores.get(&store.0).map(|s| s.report.rpc_address.clone());
-            let address = address.ok_or_else(|| unavailable(format!("store {store} is not known")))?;
-            let mut client = node.peers().client(&address).map_err(|e| unavailable(e.to_string()))?;
+            let mut client = client_of(node, shard, store)?;
             let left = deadline.saturating_duration_since(Instant::now());
             let message = self.message(node, shard, left);
             let response = async {

@@ -53,7 +53,8 @@ pub async fn run(
     node: &Arc<QueryHandle>,
     workspaces: &Federation,
     matcher_sets: Vec<Vec<Matcher>>,
-    (format, external): (Format, Labels),
+    format: Format,
+    external: Labels,
     client: Client,
 ) -> Result<(Vec<u8>, Claim, Vec<String>), RemoteReadError> {
     let end_ms = node.time().latest();

@@ -160,7 +160,7 @@ async fn run_charged(
     let Answered { result, shards, is_partial } = answer;
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
     let downloaded = attempts.downloaded();
-    log::note(node, workspaces, &request, (result.stats.samples_queryable, downloaded), &timings);
+    log::note(node, workspaces, &request, result.stats.samples_queryable, downloaded, &timings);
     let cost_warnings = crate::cost_plan::warnings(workspaces, plan.fragments(), node.clock().now_ms());
     Ok(Answer { result, shards, is_partial, gaps, cost_warnings, plan: explained, timings, downloaded, memory })
 }

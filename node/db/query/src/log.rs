@@ -74,7 +74,8 @@ pub(super) fn note(
     node: &QueryHandle,
     workspaces: &Federation,
     request: &QueryRequest,
-    (samples, downloaded): (u64, Downloaded),
+    samples: u64,
+    downloaded: Downloaded,
     timings: &Timings,
 ) {
     for member in workspaces.members() {

@@ -183,7 +183,7 @@ impl Drop for Session {
         self.attempts.finish(&self.node, &self.workspaces);
         let queued = self.attempts.queued();
         let timings = Timings { queued, prepared: Duration::ZERO, evaluated: self.began.elapsed() - queued };
-        log::note(&self.node, &self.workspaces, &self.request, (*self.samples_read.get_mut(), self.attempts.downloaded()), &timings);
+        log::note(&self.node, &self.workspaces, &self.request, *self.samples_read.get_mut(), self.attempts.downloaded(), &timings);
     }
 }
 

@@ -195,7 +195,8 @@ pub async fn newest_on(
     node: &Arc<StorageHandle>,
     local: &LocalShard,
     store: StoreId,
-    (day, series): (Day, &[u32]),
+    day: Day,
+    series: &[u32],
     deadline: Instant,
 ) -> Result<Vec<(u32, Timestamp)>, String> {
     let (workspace, kind) = (local.workspace.as_str(), admin_request::Kind::NewestSample);

@@ -15,31 +15,34 @@ use std::ops::Range;
 pub(super) fn evaluate(
     evaluator: &mut Evaluator<'_>,
     node: &Node,
-    (op, input): (AggregateOp, NodeId),
+    op: AggregateOp,
+    input: NodeId,
     k: &[f64],
     grouping: Grouping<'_>,
 ) -> Result<Block, EvalError> {
     if evaluator.is_ordered(input) {
         let block = evaluator.vector_in_order(input)?;
-        return choose(evaluator, (node, op), (block, true), k, grouping);
+        return choose(evaluator, node, op, block, true, k, grouping);
     }
     // The best of all series are among the best of their part.
     let best = evaluator.fold_input(input, |evaluator, best: &mut Vec<Block>| {
         evaluator.any_order = Some(input);
         let block = Block::concat(k.len(), evaluator.blocks(input)?);
-        best.push(choose(evaluator, (node, op), (block, false), k, grouping)?.hold(evaluator.budget)?);
+        best.push(choose(evaluator, node, op, block, false, k, grouping)?.hold(evaluator.budget)?);
         Ok(())
     })?;
     let best: Vec<Block> = best.into_iter().flatten().collect();
     let (is_final, block) = (best.len() == 1, Block::concat(k.len(), best));
-    if is_final { Ok(block) } else { choose(evaluator, (node, op), (block, false), k, grouping) }
+    if is_final { Ok(block) } else { choose(evaluator, node, op, block, false, k, grouping) }
 }
 
 /// Returns the best series of a block, whose rows are in the order of the input if `is_ordered`.
 fn choose(
     evaluator: &mut Evaluator<'_>,
-    (node, op): (&Node, AggregateOp),
-    (mut block, is_ordered): (Block, bool),
+    node: &Node,
+    op: AggregateOp,
+    mut block: Block,
+    is_ordered: bool,
     k: &[f64],
     grouping: Grouping<'_>,
 ) -> Result<Block, EvalError> {

@@ -90,7 +90,7 @@ fn operands<'a>(left: Row<'a>, right: Row<'a>, step: usize) -> Option<(Operand<'
 
 /// Sets the results at the steps of `at` at which a side is a histogram; `out` has what became of the floats. Clears the
 /// steps whose operands cannot be combined from `at`.
-pub(super) fn pairs(operation: Operation, (left, right): (Row<'_>, Row<'_>), at: &mut [u64], out: &mut RowMut<'_>, notes: &mut Notes) {
+pub(super) fn pairs(operation: Operation, left: Row<'_>, right: Row<'_>, at: &mut [u64], out: &mut RowMut<'_>, notes: &mut Notes) {
     let mut steps: Vec<usize> = left.histograms.iter().chain(right.histograms).map(|(step, _)| *step).collect();
     steps.sort_unstable();
     steps.dedup();

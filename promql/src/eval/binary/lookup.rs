@@ -63,7 +63,7 @@ pub(super) fn join(
     }
     let work: Vec<_> = std::mem::take(many).into_iter().zip(found).collect();
     let cost = rows.saturating_mul(one.steps() + SERIES_COST);
-    *many = budget.workers().map_items(work, cost, |(block, (matches, _held))| apply((operation, swapped), block, matches, one, budget))?;
+    *many = budget.workers().map_items(work, cost, |(block, (matches, _held))| apply(operation, swapped, block, matches, one, budget))?;
     Ok(true)
 }
 
@@ -78,7 +78,8 @@ pub(super) fn partners(one: &Block, grouping: Grouping<'_>) -> Option<FastMap<Bo
 }
 
 fn apply(
-    (operation, swapped): (Operation, bool),
+    operation: Operation,
+    swapped: bool,
     mut block: Block,
     matches: Vec<Option<Match>>,
     one: &Block,
@@ -89,7 +90,7 @@ fn apply(
     for (row, found) in matches.into_iter().enumerate() {
         let Some(Match { partner, result, .. }) = found else { continue };
         let mut values = block.tile.row_mut(row);
-        apply_to_row((operation, swapped), &mut values, one.row(partner));
+        apply_to_row(operation, swapped, &mut values, one.row(partner));
         has_result[row] = !values.as_row().is_empty();
         block.series[row] = result;
     }
@@ -98,7 +99,7 @@ fn apply(
 }
 
 /// Replaces the floats of a row of the "many" side with its results.
-pub(super) fn apply_to_row((operation, swapped): (Operation, bool), row: &mut RowMut<'_>, partner: Row<'_>) {
+pub(super) fn apply_to_row(operation: Operation, swapped: bool, row: &mut RowMut<'_>, partner: Row<'_>) {
     row.mask(partner.valid);
-    operation.apply(row, (partner.first, partner.values), swapped);
+    operation.apply(row, partner.first, partner.values, swapped);
 }

@@ -52,7 +52,8 @@ impl Earliest {
 pub(super) fn combine(
     evaluator: &Evaluator<'_>,
     operation: Operation,
-    (left, right): (Block, Block),
+    left: Block,
+    right: Block,
     by: &VectorMatching,
     notes: &mut Notes,
 ) -> Result<Block, EvalError> {
@@ -78,7 +79,7 @@ pub(super) fn combine(
         let block = Block::reserved(join.many.steps(), join.many.extents(), evaluator.budget)?;
         let mut out = Output { operation, swapped, block, places: Vec::new(), notes };
         join.pairs(evaluator, &of_many, &ones, &mut out, &mut earliest)?;
-        join.fill_missing(evaluator, (&of_many, &of_one), &mut out, &mut earliest)?;
+        join.fill_missing(evaluator, &of_many, &of_one, &mut out, &mut earliest)?;
         if out.block.steps() > 1 || out.places.is_sorted() {
             out.block.hold(evaluator.budget)?
         } else {
@@ -164,7 +165,7 @@ impl Join<'_> {
             let mut result = self.many.tile.row_mut(row);
             result.valid.copy_from_slice(&both);
             let partner = self.one.row(*other);
-            self.operation.apply(&mut result, (partner.first, partner.values), self.swapped);
+            self.operation.apply(&mut result, partner.first, partner.values, self.swapped);
             is_result.push(!result.as_row().is_empty());
             self.many.series[row] = meta;
         }
@@ -221,7 +222,7 @@ impl Join<'_> {
                     continue;
                 }
                 let meta = self.result_meta(&self.many.series[row].labels, &self.one.series[*other].labels);
-                let matched = out.push(row, meta.clone(), (self.many.row(row), self.one.row(*other)), both);
+                let matched = out.push(row, meta.clone(), self.many.row(row), self.one.row(*other), both);
                 self.note_match(*signature, &meta, &matched, earliest);
             }
         }
@@ -232,7 +233,8 @@ impl Join<'_> {
     fn fill_missing(
         &mut self,
         evaluator: &Evaluator<'_>,
-        (of_many, of_one): (&[usize], &[usize]),
+        of_many: &[usize],
+        of_one: &[usize],
         out: &mut Output<'_>,
         earliest: &mut Earliest,
     ) -> Result<(), EvalError> {
@@ -257,9 +259,9 @@ impl Join<'_> {
                     true => self.result_meta(&series.labels, &stand_in),
                     false => self.result_meta(&stand_in, &series.labels),
                 };
-                let rows = if is_one_missing { (self.many.row(row), filled.row()) } else { (filled.row(), self.one.row(row)) };
+                let (many, one) = if is_one_missing { (self.many.row(row), filled.row()) } else { (filled.row(), self.one.row(row)) };
                 let place = if is_one_missing { row } else { self.many.len() + row };
-                let matched = out.push(place, meta.clone(), rows, alone);
+                let matched = out.push(place, meta.clone(), many, one, alone);
                 self.note_match(*signature, &meta, &matched, earliest);
             }
         }
@@ -353,7 +355,7 @@ struct Output<'a> {
 impl Output<'_> {
     /// Adds the result of a row of each side, (many, one), at the steps whose bits are set. Returns the steps that count as a match:
     /// those at which the operator accepts the operands.
-    fn push(&mut self, place: usize, meta: SeriesMeta, (many, one): (Row<'_>, Row<'_>), mut at: Vec<u64>) -> Vec<u64> {
+    fn push(&mut self, place: usize, meta: SeriesMeta, many: Row<'_>, one: Row<'_>, mut at: Vec<u64>) -> Vec<u64> {
         let operation = self.operation;
         let keeps_left_value = self.swapped && operation.op.is_comparison() && !operation.return_bool;
         let (left, right) = if self.swapped { (one, many) } else { (many, one) };
@@ -366,8 +368,8 @@ impl Output<'_> {
                 self.notes.add_floats();
                 at.iter_mut().zip(out.valid.iter()).for_each(|(at, floats)| *at &= !floats);
             }
-            operation.apply(out, (other.first, other.values), swapped);
-            histogram::pairs(operation, (left, right), &mut at, out, self.notes);
+            operation.apply(out, other.first, other.values, swapped);
+            histogram::pairs(operation, left, right, &mut at, out, self.notes);
         });
         self.places.extend(is_pushed.then_some(place));
         at

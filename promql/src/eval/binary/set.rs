@@ -8,16 +8,16 @@ use crate::eval::block::Block;
 use crate::eval::labels::join_equal;
 
 /// Combines the series of both sides.
-pub(super) fn combine(op: BinaryOp, (left, right): (Block, Block), by: &VectorMatching, budget: &Budget) -> Result<Block, EvalError> {
+pub(super) fn combine(op: BinaryOp, left: Block, right: Block, by: &VectorMatching, budget: &Budget) -> Result<Block, EvalError> {
     let words = left.steps().div_ceil(64) + size_of::<Vec<u64>>() / 8;
     let _numbers = budget.reserve(0, signature_bytes(&left) + signature_bytes(&right))?;
     let (of_left, of_right, count) = signatures(&left, &right, by);
     let _masks = budget.reserve(0, (count * words * 8) as u64)?;
     match op {
-        BinaryOp::And => masked((left, &of_left), &presence(&right, &of_right, count), budget, |mask| mask),
-        BinaryOp::Unless => masked((left, &of_left), &presence(&right, &of_right, count), budget, |mask| !mask),
+        BinaryOp::And => masked(left, &of_left, &presence(&right, &of_right, count), budget, |mask| mask),
+        BinaryOp::Unless => masked(left, &of_left, &presence(&right, &of_right, count), budget, |mask| !mask),
         _ => {
-            let others = masked((right, &of_right), &presence(&left, &of_left, count), budget, |mask| !mask)?;
+            let others = masked(right, &of_right, &presence(&left, &of_left, count), budget, |mask| !mask)?;
             let mut all = left;
             all.append(others);
             join_equal(all, budget)
@@ -36,7 +36,8 @@ fn presence(block: &Block, signatures: &[usize], count: usize) -> Vec<Vec<u64>> 
 
 /// The series of `block` where the mask of their signature allows.
 fn masked(
-    (mut block, signatures): (Block, &[usize]),
+    mut block: Block,
+    signatures: &[usize],
     masks: &[Vec<u64>],
     budget: &Budget,
     allows: impl Fn(u64) -> u64,

@@ -151,7 +151,7 @@ impl<'p> StreamedJoin<'p> {
             }
             match &found {
                 Some((partner, result)) => {
-                    apply_to_row((self.operation, swapped), &mut block.tile.row_mut(row), partners.block.row(*partner));
+                    apply_to_row(self.operation, swapped, &mut block.tile.row_mut(row), partners.block.row(*partner));
                     block.series[row] = result.clone();
                 }
                 None => block.tile.row_mut(row).valid.fill(0),

@@ -188,7 +188,7 @@ impl Histograms {
                 natives.push(row);
             }
             if block.row(row).count() > 0 {
-                add_bucket(evaluator, node.span, (row, meta), &mut numbers, &mut classics);
+                add_bucket(evaluator, node.span, row, meta, &mut numbers, &mut classics);
             }
         }
         for classic in &mut classics {
@@ -288,7 +288,8 @@ impl Histograms {
 fn add_bucket(
     evaluator: &mut Evaluator<'_>,
     span: Span,
-    (row, meta): (usize, &SeriesMeta),
+    row: usize,
+    meta: &SeriesMeta,
     numbers: &mut HashMap<Labels, usize>,
     classics: &mut Vec<Classic>,
 ) {

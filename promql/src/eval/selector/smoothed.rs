@@ -38,7 +38,7 @@ pub(super) fn stream<'p>(evaluator: &mut Evaluator<'p>, node: &'p Node, sink: Si
             for step in 0..node.grid.steps {
                 let at_ms = shift.apply(node.grid.time(step));
                 let around = samples.between(at_ms.saturating_sub(lookback_ms), at_ms.saturating_add(lookback_ms));
-                interpolate(around, at_ms, (step, row), &mut notes);
+                interpolate(around, at_ms, step, row, &mut notes);
             }
         });
         notes.report(evaluator, node, series.labels);
@@ -61,7 +61,7 @@ impl Notes {
 }
 
 /// Sets what a step has, of the samples up to a lookback before and after its time.
-fn interpolate(samples: Samples<'_>, at_ms: i64, (step, row): (usize, &mut RowMut<'_>), notes: &mut Notes) {
+fn interpolate(samples: Samples<'_>, at_ms: i64, step: usize, row: &mut RowMut<'_>, notes: &mut Notes) {
     if !samples.times.is_empty() && !samples.histograms.is_empty() {
         notes.mixed_types = true;
     } else if let Some(value) = float_at(samples, at_ms) {

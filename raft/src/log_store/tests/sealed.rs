@@ -11,7 +11,7 @@ fn keys(boot: u64, known: impl IntoIterator<Item = u64>) -> Seal {
 
 fn open_sealed(engine: &Arc<dyn LogEngine>, seal: Seal) -> std::io::Result<(LogStore, Arc<LogWriter>)> {
     let writer = LogWriter::start(Arc::clone(engine), 1 << 20, FatalHandler::default(), Arc::new(SystemClock::default()))?;
-    Ok((LogStore::open(REPLICA, Arc::clone(engine), Arc::clone(&writer), TailBudget::new(0), (None, seal))?, writer))
+    Ok((LogStore::open(REPLICA.0, REPLICA.1, Arc::clone(engine), Arc::clone(&writer), TailBudget::new(0), None, seal)?, writer))
 }
 
 fn sealed_entry(index: u64) -> Entry {

@@ -6,7 +6,7 @@ use crate::error::StoreError;
 use crate::metrics;
 use crate::shard::Shard;
 use crate::state::Cold;
-use crate::store::{Day, Part, StoreView};
+use crate::store::{Day, StoreView, StoredPart};
 use roaring::RoaringBitmap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Shard {
             return Ok(());
         }
         let of_day = view.parts().iter().filter(|part| part.day == day && part.kind.has_samples());
-        let (needless, kept): (Vec<Part>, Vec<Part>) = of_day.partition(|part| is_needless(durable, part));
+        let (needless, kept): (Vec<StoredPart>, Vec<StoredPart>) = of_day.partition(|part| is_needless(durable, part));
         // The index must list every series of a part that stays.
         let series = durable.to_index.get(&day).filter(|_| kept.is_empty());
         let to_index = match series {
@@ -114,7 +114,7 @@ impl Shard {
 }
 
 /// Whether a part has samples of a cold day, but none that the current attempt to thaw it has brought.
-fn is_needless(cold: &Cold, part: &Part) -> bool {
+fn is_needless(cold: &Cold, part: &StoredPart) -> bool {
     let is_from_before = || cold.thaw_began.get(&part.day).is_some_and(|began| part.max_log_index < *began);
     part.kind.has_samples() && cold.state.days.get(&part.day).is_some_and(|day| day.thawed.is_none() || is_from_before())
 }

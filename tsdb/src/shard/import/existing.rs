@@ -121,7 +121,8 @@ impl<'a> Existing<'a> {
     /// part comes twice.
     pub(super) fn within(
         &mut self,
-        (from_ms, to_ms): (Timestamp, Timestamp),
+        from_ms: Timestamp,
+        to_ms: Timestamp,
         deleted: &Deleted,
         coder: &mut PageCoder,
         content_of: fn(&Value) -> Content,

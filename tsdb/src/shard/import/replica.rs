@@ -30,7 +30,7 @@ pub(super) fn elect(state: &mut Replicated, series: &BatchSeries<'_>, last_ms: T
 }
 
 /// Whether the stored samples around a timestamp may be of the series' own replica, although that is not recorded.
-pub(super) fn is_source_unknown(state: &Replicated, (series, sid): (&BatchSeries<'_>, u32), timestamp_ms: Timestamp) -> bool {
+pub(super) fn is_source_unknown(state: &Replicated, series: &BatchSeries<'_>, sid: u32, timestamp_ms: Timestamp) -> bool {
     let (Some(replica), sources) = (replica_of(series), &state.import_sources) else { return false };
     sources.unknown.contains(replica, sid, timestamp_ms)
         || sources.of(sid, hour_of(timestamp_ms)).iter().any(|source| !HaReplica::are_comparable(source.replica, replica))
@@ -70,7 +70,7 @@ impl Importer<'_> {
         let deleted = state.tombstones.of(&labels_of(series.labels)?);
         let (first_ms, last_ms) = extended(series, REACH_MS);
         // Each replica of the shard removes the parts of a dropped or cold day at its own time.
-        let found = around.within((first_ms.max(state.dropped_before_ms), last_ms), &deleted, &mut self.coder, self.content_of)?;
+        let found = around.within(first_ms.max(state.dropped_before_ms), last_ms, &deleted, &mut self.coder, self.content_of)?;
         self.replay += REPLAY_PER_TIMESTAMP * found.len() as u32;
         let (mut stored, mut foreign) = (Vec::new(), Hours::new());
         for samples in found.chunk_by(|a, b| hour_of(a.0) == hour_of(b.0)) {
@@ -100,7 +100,8 @@ impl Importer<'_> {
     pub(super) fn hours_of(
         &mut self,
         state: &Replicated,
-        (series, sid): (&BatchSeries<'_>, u32),
+        series: &BatchSeries<'_>,
+        sid: u32,
         pages: &[EncodedPage],
     ) -> Result<Hours, Fault> {
         let Some((first, last)) = pages.first().zip(pages.last()) else { return Ok(Hours::new()) };
@@ -123,15 +124,15 @@ impl Importer<'_> {
     }
 
     /// Records which replica the samples are from that the series `sid` got in `added`.
-    pub(super) fn note_source(&self, state: &mut Replicated, (series, sid): (&BatchSeries<'_>, u32), added: Hours, foreign: &Hours) {
+    pub(super) fn note_source(&self, state: &mut Replicated, series: &BatchSeries<'_>, sid: u32, added: Hours, foreign: &Hours) {
         for (hour, minutes) in added {
             let sources = Arc::make_mut(&mut state.import_sources);
             if minutes != 0 {
-                sources.add_samples((sid, hour), minutes, replica_of(series), self.log_index);
+                sources.add_samples(sid, hour, minutes, replica_of(series), self.log_index);
             }
             if let Some(replica) = replica_of(series) {
                 let foreign = foreign.get(&hour).copied().unwrap_or(0);
-                sources.add_source((sid, hour), ImportSource { replica, foreign }, self.log_index);
+                sources.add_source(sid, hour, ImportSource { replica, foreign }, self.log_index);
             }
         }
     }

@@ -41,7 +41,7 @@ fn write_rejecting(replica: &mut Replica, origin: Origin<'_>, batch_id: u128, ro
 }
 
 /// Writes a part whose first `continuing` rows are continuing.
-fn write_continuing(replica: &mut Replica, (continuing, moving_series): (u32, u64), rows: &[(Labels, i64, f64)]) -> PartVerdict {
+fn write_continuing(replica: &mut Replica, continuing: u32, moving_series: u64, rows: &[(Labels, i64, f64)]) -> PartVerdict {
     let (mut builder, rows) = (EntryBuilder::new(T0, 1), encode_rows(rows));
     let input = PartInput { batch_id: replica.log.len() as u128, generation: 1, origin: Origin::RemoteWrite, rows: &rows };
     let continuing = Continuing { ordinals: (0..continuing).collect(), moving_series };
@@ -171,13 +171,13 @@ fn early_eviction_frees_the_memory_of_what_grew_and_loses_no_sample() {
 #[test]
 fn c9_new_series_leave_room_for_moving_ones_and_no_limit_refuses_those() {
     let mut replica = limited(RulesVersion::V3, 10);
-    assert_eq!(write_continuing(&mut replica, (0, 8), &rows(100..101, T0)).accepted, 1);
-    assert_eq!(write_continuing(&mut replica, (5, 8), &rows(0..5, T0)).accepted, 5);
+    assert_eq!(write_continuing(&mut replica, 0, 8, &rows(100..101, T0)).accepted, 1);
+    assert_eq!(write_continuing(&mut replica, 5, 8, &rows(0..5, T0)).accepted, 5);
     let mut replica = assert_replicas_agree(replica);
-    assert_eq!(write_continuing(&mut replica, (0, 8), &rows(101..110, T0)).accepted, 1);
-    assert_eq!(write_continuing(&mut replica, (4, 8), &rows(5..20, T0)).accepted, 4);
+    assert_eq!(write_continuing(&mut replica, 0, 8, &rows(101..110, T0)).accepted, 1);
+    assert_eq!(write_continuing(&mut replica, 4, 8, &rows(5..20, T0)).accepted, 4);
     import(&mut replica, T0, None, &rows(200..202, T0 - 4 * HOUR));
-    assert_eq!(write_continuing(&mut replica, (1, 8), &rows(200..202, T0)).accepted, 1);
+    assert_eq!(write_continuing(&mut replica, 1, 8, &rows(200..202, T0)).accepted, 1);
     assert_eq!(assert_replicas_agree(replica).shard.usage().active, 12);
 }
 
@@ -254,6 +254,6 @@ fn the_records_of_level_9_keep_their_bytes() {
     let rejected = [&[0x20, 0, 1, 0, 0, 1, 0, 3, 0, 0, 7][..], br#"{a="b"}"#, b"\x05Why. "].concat();
     assert!(replica.log.last().unwrap()[50..].starts_with(&rejected));
     assert_eq!(entry::evict_moved(1, 2)[..], [2, 18, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
-    write_continuing(&mut replica, (2, 7), &rows(0..3, T0));
+    write_continuing(&mut replica, 2, 7, &rows(0..3, T0));
     assert!(replica.log.last().unwrap()[50..].starts_with(&[0x21, 7, 2, 0, 1]));
 }

@@ -173,7 +173,7 @@ fn c1_replicas_count_the_same_young_series_whichever_left_their_heads() {
     let full = replica.full_replay();
     assert_eq!((replica.shard.series_in_head(), full.shard.series_in_head()), (1, 2), "one has written a checkpoint");
     let counted = |replica: &Replica| {
-        let told = replica.shard.cardinality_of(&[Vec::new()], now - 2 * HOUR, None, (10, 1), None);
+        let told = replica.shard.cardinality_of(&[Vec::new()], now - 2 * HOUR, None, 10, 1, None);
         Cardinality::merge([told.as_slice()], 10).unwrap().series
     };
     assert_eq!((counted(&replica), counted(&full)), (1, 1));

@@ -431,7 +431,7 @@ fn rewrite_that_is_stopped_changes_nothing_and_the_next_one_goes_through() {
 }
 
 /// Changes one byte in every value of a part.
-pub(super) fn damage(shard: &Shard, part: &crate::store::Part) {
+pub(super) fn damage(shard: &Shard, part: &crate::store::StoredPart) {
     crate::store::damage_part(&shard.store(), part, |value| {
         let middle = value.len() / 2;
         value[middle] ^= 4;

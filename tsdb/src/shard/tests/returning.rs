@@ -4,7 +4,7 @@ use super::blocks::sent;
 use super::life::{damage, delete, scrub};
 use super::records::record_rows;
 use super::*;
-use crate::store::{Day, Part};
+use crate::store::{Day, StoredPart};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -118,7 +118,7 @@ fn c14_newest_sample_deleted_while_its_series_was_away_is_gone_when_it_returns()
 }
 
 /// Damages parts of a replica, and replaces those with samples by what another one tells, as its node does.
-fn repair(replica: &Replica, other: &Replica, parts: &[Part]) {
+fn repair(replica: &Replica, other: &Replica, parts: &[StoredPart]) {
     let shard = &replica.shard;
     parts.iter().for_each(|part| damage(shard, part));
     assert_eq!(scrub(shard), parts.len());

@@ -53,17 +53,16 @@ fn c6_every_case_has_its_verdict() {
         let newest = newest.map(|(t, bits): (i64, Option<u64>)| (t, bits.map(Content::Float)));
         let found_content = found.map(Content::Float);
         let rules = Rules { version: RulesVersion::NEWEST, now_ms: T0, limits: &limits, dropped_before_ms: 0, ahead_until_ms: None };
-        let sample = (timestamp_ms, Content::Float(bits));
-        let decision = judge(rules, newest, sample, || Ok::<_, Infallible>(found_content)).unwrap();
+        let decision = judge(rules, newest, timestamp_ms, Content::Float(bits), || Ok::<_, Infallible>(found_content)).unwrap();
         assert_eq!(decision, expected, "W {window} newest {newest:?} t {timestamp_ms} bits {bits:x} found {found:?}");
     }
     let unlimited = Limits { late_window_ms: i64::MAX, ..Limits::default() };
     let zero = Content::Float(0);
     let rules = Rules { version: RulesVersion::NEWEST, now_ms: i64::MIN, limits: &unlimited, dropped_before_ms: 0, ahead_until_ms: None };
-    assert_eq!(judge(rules, None, (i64::MIN, zero), || Ok::<_, Infallible>(None)).unwrap(), Refuse(TooOld));
+    assert_eq!(judge(rules, None, i64::MIN, zero, || Ok::<_, Infallible>(None)).unwrap(), Refuse(TooOld));
     let rules = Rules { version: RulesVersion::NEWEST, now_ms: T0, limits: &unlimited, dropped_before_ms: T0 - 5, ahead_until_ms: None };
     for (ago, expected) in [(6, Refuse(TooOld)), (5, Append)] {
-        let decision = judge(rules, None, (T0 - ago, zero), || Ok::<_, Infallible>(None)).unwrap();
+        let decision = judge(rules, None, T0 - ago, zero, || Ok::<_, Infallible>(None)).unwrap();
         assert_eq!(decision, expected, "dropped days take nothing");
     }
 }

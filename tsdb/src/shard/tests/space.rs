@@ -24,7 +24,7 @@ fn flush(replica: &mut Replica, steps: std::ops::Range<i64>, count: i64) {
     replica.shard.checkpoint().unwrap();
 }
 
-fn parts(replica: &Replica) -> Vec<crate::store::Part> {
+fn parts(replica: &Replica) -> Vec<crate::store::StoredPart> {
     replica.shard.store().view().parts().iter().filter(|part| part.kind.has_samples()).copied().collect()
 }
 

@@ -63,7 +63,7 @@ impl<'a> Writer<'a> {
                     }
                 }
             };
-            match self.first_record(state, head, (at, row.ordinal), &record)? {
+            match self.first_record(state, head, at, row.ordinal, &record)? {
                 First::Begins(slot) => {
                     for exemplar in self.early_exemplars.remove(&at).unwrap_or_default() {
                         self.exemplar(state, head, slot, &exemplar);
@@ -78,16 +78,10 @@ impl<'a> Writer<'a> {
     }
 
     /// Judges a sample of a series that is not there, and creates it if it may.
-    fn first_record(
-        &mut self,
-        state: &mut Replicated,
-        head: &mut Head,
-        (at, ordinal): (usize, u32),
-        record: &Record,
-    ) -> Result<First, Fault> {
+    fn first_record(&mut self, state: &mut Replicated, head: &mut Head, at: usize, ordinal: u32, record: &Record) -> Result<First, Fault> {
         let (created, timestamp_ms) = (self.created[at], record.timestamp_ms);
         let content = record.value.content();
-        let decision = judge(state.rules(), None, (timestamp_ms, content), || Ok::<_, Fault>(None))?;
+        let decision = judge(state.rules(), None, timestamp_ms, content, || Ok::<_, Fault>(None))?;
         let labels = rows::labels_of(created.labels)?;
         if let Decision::Refuse(kind) = decision {
             self.verdict.refuse(kind, || FirstError { ordinal, kind, labels: labels.to_string(), timestamp_ms });
@@ -115,13 +109,13 @@ impl<'a> Writer<'a> {
         }
         self.targets.created[at] = Some(slot);
         self.verdict.histograms += u32::from(content.is_histogram());
-        self.count(state, (head, slot), timestamp_ms, decision);
+        self.count(state, head, slot, timestamp_ms, decision);
         Ok(First::Begins(slot))
     }
 
     /// Refuses a sample that would make an inactive series active beyond a limit, and returns whether it did.
     #[inline]
-    pub(super) fn refuses_wake(&mut self, state: &mut Replicated, head: &Head, (slot, ordinal): (u32, u32), times: Appended) -> bool {
+    pub(super) fn refuses_wake(&mut self, state: &mut Replicated, head: &Head, slot: u32, ordinal: u32, times: Appended) -> bool {
         let (before_ms, now_ms) = times;
         if !state.wakes(before_ms, now_ms) {
             return false;

@@ -7,7 +7,7 @@ use crate::keys::{ChunkKey, Family};
 use crate::store::dataset::Dataset;
 use crate::store::file::Tally;
 use crate::store::group::Group;
-use crate::store::manifest::Part;
+use crate::store::manifest::StoredPart;
 use rocksdb::DBRawIterator;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use std::ops::Range;
 /// metric (or section to section).
 pub(crate) struct PartWalk<'a> {
     dataset: &'a Dataset,
-    part: Part,
+    part: StoredPart,
     family: Family,
     iterator: DBRawIterator<'a>,
     tally: Tally,
@@ -24,7 +24,7 @@ pub(crate) struct PartWalk<'a> {
 }
 
 impl<'a> PartWalk<'a> {
-    pub(crate) fn new(dataset: &'a Dataset, part: Part) -> Self {
+    pub(crate) fn new(dataset: &'a Dataset, part: StoredPart) -> Self {
         let prefix = [&part.day.0.to_be_bytes()[..], &dataset.local.to_be_bytes()].concat();
         let family = part.kind.family();
         Self { dataset, part, family, iterator: dataset.iterate(family, &prefix, false), tally: Tally::default(), is_begun: false }
@@ -67,7 +67,7 @@ impl<'a> PartWalk<'a> {
 
     /// Checks, at the end, that everything listed was there.
     pub(crate) fn finish(self) -> Result<(), StoreError> {
-        let Part { id, day, keys, hash, .. } = self.part;
+        let StoredPart { id, day, keys, hash, .. } = self.part;
         if (keys, hash) == (self.tally.keys, self.tally.hash) {
             return Ok(());
         }
@@ -97,7 +97,7 @@ pub(crate) struct PartCursor<'a> {
 
 impl<'a> PartCursor<'a> {
     /// Stands on the first page.
-    pub(crate) fn open(dataset: &'a Dataset, part: Part) -> Result<Self, StoreError> {
+    pub(crate) fn open(dataset: &'a Dataset, part: StoredPart) -> Result<Self, StoreError> {
         let walk = PartWalk::new(dataset, part);
         let mut cursor = Self { walk, metric: 0, bytes: Vec::new(), group: VecDeque::new(), times: Vec::new() };
         cursor.fill()?;

@@ -10,7 +10,7 @@ use crate::error::{Corruption, StoreError};
 use crate::keys::{Family, IndexKey};
 use crate::select::{How, Postings, Source, Values, Visit, combine};
 use crate::store::dataset::Dataset;
-use crate::store::manifest::Part;
+use crate::store::manifest::StoredPart;
 use crate::store::pack::unpack;
 use crate::wire::Reader;
 use model::Matcher;
@@ -25,12 +25,12 @@ type VisitNumbered<'v> = &'v mut dyn FnMut(&str, u64) -> Result<ControlFlow<()>,
 #[derive(Debug)]
 pub(crate) struct Segment<'a> {
     dataset: &'a Dataset,
-    part: Part,
+    part: StoredPart,
     directory: Arc<Directory>,
 }
 
 impl<'a> Segment<'a> {
-    pub(crate) fn open(dataset: &'a Dataset, part: Part) -> Result<Self, StoreError> {
+    pub(crate) fn open(dataset: &'a Dataset, part: StoredPart) -> Result<Self, StoreError> {
         let directory = match dataset.segments.get(part.id) {
             Some(directory) => directory,
             None => {
@@ -42,14 +42,14 @@ impl<'a> Segment<'a> {
         Ok(Self { dataset, part, directory })
     }
 
-    fn read_directory(dataset: &Dataset, part: &Part) -> Result<Arc<Directory>, StoreError> {
+    fn read_directory(dataset: &Dataset, part: &StoredPart) -> Result<Arc<Directory>, StoreError> {
         let key = IndexKey { day: part.day.0, local: dataset.local, section: 0, part: part.id, page: 0 }.encode();
         let read = dataset.get(Family::Index, &key, Directory::decode)?;
         Ok(Arc::new(read.ok_or(StoreError::Missing { family: Family::Index.name(), key: key.to_vec() })?))
     }
 
     /// Adds the series of a segment to `found`, without keeping its directory in memory.
-    pub(crate) fn add_series(dataset: &'a Dataset, part: &Part, found: &mut RoaringBitmap) -> Result<(), StoreError> {
+    pub(crate) fn add_series(dataset: &'a Dataset, part: &StoredPart, found: &mut RoaringBitmap) -> Result<(), StoreError> {
         let directory = dataset.segments.get(part.id).map_or_else(|| Self::read_directory(dataset, part), Ok)?;
         *found |= Self { dataset, part: *part, directory }.all();
         Ok(())

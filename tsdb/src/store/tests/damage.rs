@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use rocksdb::WriteBatch;
 
 /// Changes every value of a part.
-pub(crate) fn damage_part(store: &ShardStore, part: &Part, change: impl Fn(&mut Vec<u8>)) {
+pub(crate) fn damage_part(store: &ShardStore, part: &StoredPart, change: impl Fn(&mut Vec<u8>)) {
     damage_where(store, part.kind.family(), |key| ChunkKey::decode(key).unwrap().part == part.id, change);
     store.0.dataset.forget_segment(part.id);
 }

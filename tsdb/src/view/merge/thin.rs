@@ -167,7 +167,7 @@ impl Merger {
         self.missing.clear();
         let pages = stored.of(head.sid);
         let corrupt = |source| ReadError::Chunk { sid: head.sid, source };
-        pages.enumerate().try_for_each(|(at, page)| self.add_gist(stored, (at, page), deleted)).map_err(corrupt)?;
+        pages.enumerate().try_for_each(|(at, page)| self.add_gist(stored, at, page, deleted)).map_err(corrupt)?;
         self.finish(head, deleted, range)?;
         self.find_places();
         Ok(())
@@ -197,7 +197,7 @@ impl Merger {
     }
 
     /// Adds a page, the one at `at` of its series, or what stands for it.
-    fn add_gist(&mut self, stored: &mut StoredPages, (at, page): (usize, usize), deleted: &Deleted) -> Result<(), Corruption> {
+    fn add_gist(&mut self, stored: &mut StoredPages, at: usize, page: usize, deleted: &Deleted) -> Result<(), Corruption> {
         let Page { log_index, column, .. } = stored.pages[page];
         let span = stored.span(page);
         let may_thin = self.is_alone[at] && stored.is_reducible(page) && deleted.spares(log_index, span);

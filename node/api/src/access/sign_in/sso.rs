@@ -83,8 +83,8 @@ async fn sign_in(node: &ApiHandle, provider: &Provider, head: &Parts, body: Body
         [] => Err(SignInError::NoRole { name: person.name.clone(), groups: groups_of(&person) }),
         [role] => {
             trail.details.add_target("role", role);
-            let times = (&environment, latest_end_ms(node, environment.now_ms));
-            let begun = gate.with_view(node, &meta, |view| view.begin_role_session(&person, role, times, entropy()))?;
+            let until_ms = latest_end_ms(node, environment.now_ms);
+            let begun = gate.with_view(node, &meta, |view| view.begin_role_session(&person, role, &environment, until_ms, entropy()))?;
             trail.concerns(&Resource::Named(gate.home().role(role)));
             trail.who = Who::known(&begun.principal, gate.home());
             trail.details.issued_key_id = Some(begun.id.clone());
@@ -101,8 +101,9 @@ async fn sign_in(node: &ApiHandle, provider: &Provider, head: &Parts, body: Body
 
 async fn identify(node: &ApiHandle, provider: &Provider, authorization: &Authorization) -> Result<Person, SignInError> {
     let tokens = provider.exchange(authorization).await?;
-    let (issuers, client) = (node.gate().issuers(), (provider.config.issuer.as_str(), provider.config.client_id.as_str()));
-    let verify = || Person::verify(&issuers.current(), client, &tokens.id, &authorization.nonce_secret, node.clock().now_ms());
+    let issuers = node.gate().issuers();
+    let (issuer, client_id) = (&provider.config.issuer, &provider.config.client_id);
+    let verify = || Person::verify(&issuers.current(), issuer, client_id, &tokens.id, &authorization.nonce_secret, node.clock().now_ms());
     let verified = match verify() {
         Err(TokenError::UnknownKey { issuer } | TokenError::NoKeys { issuer }) => match issuers.renew(&issuer).await {
             Renewal::Current => verify(),

@@ -1,5 +1,6 @@
 use super::*;
 use ingest::decode::Fault;
+use ingest::write::{RejectedCause, UnavailableCause};
 
 #[test]
 fn every_type_has_prometheuss_status_but_for_unavailable() {
@@ -31,13 +32,13 @@ fn c7_only_what_may_be_repeated_carries_retry_after() {
         (BodyError::Timeout { after: half_second }.into(), 408, None),
         (Refused::from(DecodeError::TooLarge { actual: 2, limit: 1 }).into(), 413, None),
         (Refused::from(protobuf).into(), 400, None),
-        (Refused::Rejected { text: "x".into() }.into(), 400, None),
+        (Refused::Rejected { cause: RejectedCause::WorkspaceReplaced }.into(), 400, None),
         (
             Refused::RateLimited { limit: 6666.66, samples: 499, metadata: 0, retry_after: Duration::from_millis(1001) }.into(),
             429,
             Some("2"),
         ),
-        (Refused::Unavailable { text: "no leader".into(), retry_after: half_second }.into(), 503, Some("1")),
+        (Refused::Unavailable { cause: UnavailableCause::StaleMap, retry_after: half_second }.into(), 503, Some("1")),
     ];
     for (error, status, retry_after) in table {
         let text = error.to_string();

@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use ingest::admit::AdmitLimits;
 use ingest::decode::BodyLimits;
 use ingest::split::{SplitRules, Splitter};
-use ingest::write::WriteError as Refused;
+use ingest::write::{RejectedCause, WriteError as Refused};
 use model::{Generation, GenerationList, ShardId};
 use prost::Message;
 use proto::prometheus::{Exemplar, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
@@ -31,7 +31,7 @@ fn judge(headers: &[(&str, &str)], body: &[u8]) -> Result<(), RemoteWriteError> 
     let admit = AdmitLimits::new(NOW_MS - RETENTION_MS);
     let rules = SplitRules::new(&admit, &generations, 1);
     let request = Splitter::default().split(version, body, &BodyLimits::default(), &rules).map_err(Refused::from)?;
-    if request.rejected.is_empty() { Ok(()) } else { Err(Refused::Rejected { text: request.rejected.body() }.into()) }
+    if request.rejected.is_empty() { Ok(()) } else { Err(Refused::Rejected { cause: RejectedCause::Series(request.rejected) }.into()) }
 }
 
 fn snappy(body: &[u8]) -> Vec<u8> {

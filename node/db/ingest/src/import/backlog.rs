@@ -6,7 +6,7 @@ use super::{BODY_BYTES_MAX, ImportError, Importer, STALL_MAX, Summary};
 use crate::admit::series_text;
 use crate::decode::{self, BodyLimits, DecodeError, SeriesReader, SnappyBuffer, Version, WriteRequestReader, claimed_bytes};
 use crate::split::texts_of;
-use crate::write::{Accepted, WriteError, Written, reserve};
+use crate::write::{Accepted, ForbiddenCause, RefusedBacklog, RejectedCause, UnavailableCause, WriteError, WriteOutcome, Written, reserve};
 use crate::{IngestHandle, route};
 use base::scope::Scope;
 use bytes::Bytes;
@@ -14,7 +14,6 @@ use cluster::view::Workspace;
 use futures::future::BoxFuture;
 use model::{Sample, Timestamp};
 use std::sync::Arc;
-use std::time::Duration;
 use tsdb::chunk::Samples;
 use tsdb::import::Run;
 use tsdb::record::{Record, Value};
@@ -42,12 +41,12 @@ impl Backlog {
     pub async fn read(node: &IngestHandle, workspace: &Workspace, version: Version, body: Bytes) -> Result<Self, WriteError> {
         let memory = reserve(node, workspace, claimed_bytes(&body).min(BODY_BYTES_MAX)).await?;
         let window_ms = workspace.record.limits.late_window_ms.max(workspace.record.limits.out_of_order_window_ms);
-        let live_from_ms = node.time().now().map_err(unavailable)?.saturating_sub(window_ms) + MARGIN_MS;
+        let live_from_ms = node.time().now().map_err(UnavailableCause::NoTime)?.saturating_sub(window_ms) + MARGIN_MS;
         let survey = move || {
             let _memory = memory;
             Self::survey(version, body, live_from_ms)
         };
-        Ok(node.writes().run(survey).await.map_err(unavailable)??)
+        Ok(node.writes().run(survey).await??)
     }
 
     fn survey(version: Version, body: Bytes, live_from_ms: Timestamp) -> Result<Self, DecodeError> {
@@ -64,12 +63,7 @@ impl Backlog {
     }
 
     /// Imports its samples, without exemplars and metadata. The result is that of [`crate::write::write`].
-    pub fn import<'a>(
-        self,
-        node: &'a IngestHandle,
-        workspace: &'a Workspace,
-        scope: &'a Scope,
-    ) -> BoxFuture<'a, (Written, Result<Accepted, WriteError>)> {
+    pub fn import<'a>(self, node: &'a IngestHandle, workspace: &'a Workspace, scope: &'a Scope) -> BoxFuture<'a, WriteOutcome> {
         Box::pin(async move {
             // A summary does not tell floats from histograms, so each kind is an import of its own.
             let run = async |of_histograms: bool| {
@@ -82,28 +76,26 @@ impl Backlog {
             };
             match async { Ok((run(false).await?, run(true).await?)) }.await {
                 Ok((floats, histograms)) => conclude(floats, histograms),
-                Err(error @ ImportError::Forbidden { .. }) => (Written::default(), Err(WriteError::Forbidden { text: error.to_string() })),
-                Err(error) => (Written::default(), Err(unavailable(error))),
+                Err(error @ ImportError::Forbidden { .. }) => {
+                    WriteOutcome::failed(WriteError::Forbidden { cause: ForbiddenCause::Import(Box::new(error)) })
+                }
+                Err(error) => WriteOutcome::failed(UnavailableCause::Import(Box::new(error)).into()),
             }
         })
     }
 }
 
-fn unavailable(reason: impl std::fmt::Display) -> WriteError {
-    WriteError::Unavailable { text: reason.to_string(), retry_after: Duration::from_secs(1) }
-}
-
-fn conclude(mut summary: Summary, of_histograms: Summary) -> (Written, Result<Accepted, WriteError>) {
+fn conclude(mut summary: Summary, of_histograms: Summary) -> WriteOutcome {
     let [samples, histograms] = [&summary, &of_histograms].map(|one| one.stored + one.present + one.deduplicated + one.dropped);
     summary.add(of_histograms);
     let rejected = summary.conflicting + summary.refused.values().sum::<u64>();
-    let text = format!("{rejected} samples refused, the others are stored: {}", Vec::from_iter(summary.examples.into_values()).join("; "));
+    let refused = RefusedBacklog { samples: rejected, examples: summary.examples.into_values().collect() };
     let result = match rejected {
         0 => Ok(Accepted::Stored),
-        _ if summary.is_limited_for_now => Err(unavailable(text)),
-        _ => Err(WriteError::Rejected { text }),
+        _ if summary.is_limited_for_now => Err(UnavailableCause::Backlog(refused).into()),
+        _ => Err(WriteError::Rejected { cause: RejectedCause::Backlog(refused) }),
     };
-    (Written { samples, histograms, exemplars: 0, rejected }, result)
+    WriteOutcome::new(Written { samples, histograms, exemplars: 0, rejected }, result)
 }
 
 /// The floats or the histograms of a request. Each step decompresses it again, and most requests need only one.

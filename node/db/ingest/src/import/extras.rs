@@ -3,7 +3,7 @@
 use super::ImportError;
 use crate::IngestHandle;
 use crate::route::{self, PartOutcome};
-use crate::split::Part;
+use crate::split::ShardWrite;
 use base::task;
 use cluster::view::Workspace;
 use model::hash::{fp128, placement_hash};
@@ -41,7 +41,7 @@ pub async fn write_extras(node: &IngestHandle, workspace: &Arc<Workspace>, extra
     Ok(())
 }
 
-fn parts(workspace: &Workspace, extras: &Extras) -> Result<Vec<Part>, ImportError> {
+fn parts(workspace: &Workspace, extras: &Extras) -> Result<Vec<ShardWrite>, ImportError> {
     let (generations, key) = (workspace.generations.as_ref().map_err(ImportError::unavailable)?, workspace.record.placement_key);
     let mut open: BTreeMap<(u64, ShardId), RowsBuilder> = BTreeMap::new();
     for (ordinal, (series, Sample { timestamp_ms, value }, labels)) in (0..).zip(&extras.exemplars) {
@@ -58,7 +58,7 @@ fn parts(workspace: &Workspace, extras: &Extras) -> Result<Vec<Part>, ImportErro
             open.entry((place.generation, place.shard)).or_default().metadata(&metadata);
         }
     }
-    let part = |((generation, shard), rows): (_, RowsBuilder)| Part {
+    let part = |((generation, shard), rows): (_, RowsBuilder)| ShardWrite {
         follows: false,
         shard,
         generation,

@@ -3,7 +3,7 @@
 use super::encode::Routed;
 use super::{ImportError, RETRY_PAUSE, Summary};
 use crate::route::{self, PartOutcome};
-use crate::split::Part;
+use crate::split::ShardWrite;
 use crate::{IngestHandle, metrics};
 use futures::future::try_join_all;
 use model::ShardId;
@@ -54,8 +54,15 @@ async fn in_order(
 /// Returns the final result of a batch, or `None` if it is outdated. All attempts have the same ID, so the shard applies at most one.
 async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: Instant) -> Result<Option<PartVerdict>, ImportError> {
     let Routed { shard, generation, batch, workspace } = routed;
-    let part =
-        Part { shard: *shard, generation: *generation, follows: false, rows: batch.clone(), row_count: 0, sample_count: 0, twin: None };
+    let part = ShardWrite {
+        shard: *shard,
+        generation: *generation,
+        follows: false,
+        rows: batch.clone(),
+        row_count: 0,
+        sample_count: 0,
+        twin: None,
+    };
     let (id, batch_id): (_, u128) = (&workspace.record.id, rand::rng().random());
     loop {
         let current = node.meta().workspace(id).ok_or(ImportError::NoWorkspace)?;
@@ -63,7 +70,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
         if now.service.retention_rules != then.service.retention_rules || now.generations != then.generations {
             return Ok(None);
         }
-        let reason = match route::import(node, id, (batch_id, is_restore), &part, deadline.min(Instant::now() + route::BUDGET)).await {
+        let reason = match route::import(node, id, batch_id, is_restore, &part, deadline.min(Instant::now() + route::BUDGET)).await {
             PartOutcome::Final(verdict) => return Ok(Some(verdict)),
             PartOutcome::StaleMap(_) => return Ok(None),
             PartOutcome::Unfinished(error) => error.to_string(),

@@ -11,7 +11,7 @@ use proto::node::write_part_reply::Outcome as Wire;
 use proto::node::{Twin as WireTwin, WritePart, WritePartReply, WriteReply, WriteRequest};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::runner::{Outcome, Part};
+use storage::shard::runner::{Outcome, QueuedWrite};
 use storage::shard::twin::Twin;
 use tokio::time::Instant;
 use tsdb::rows::packed::{self, Unpacked};
@@ -144,7 +144,7 @@ async fn write_part(node: &IngestHandle, part: WritePart, left: Duration) -> Out
         return Outcome::Unavailable("batch id is not 16 bytes".to_owned());
     };
     let twin = twin.map(|twin| Arc::new(Twin { cluster: twin.cluster.into(), replica: twin.replica.into() }));
-    write_local(node, ShardId(shard), Part { batch_id, generation, rows, twin, is_restore, is_scrape }, is_import, left).await
+    write_local(node, ShardId(shard), QueuedWrite { batch_id, generation, rows, twin, is_restore, is_scrape }, is_import, left).await
 }
 
 /// Replaces packed rows with plain ones, and returns the series IDs for the reply. Returns `None` if that is not possible.

@@ -146,8 +146,8 @@ impl<'a> Scan<'a> {
                 Some(number) => number,
                 None if self.leaves_reactor() => return,
                 None => {
-                    let resolved = self.resolver.report(name, &mut self.labels);
-                    self.insert(key, 0, resolved, true)
+                    let (fate, stored) = self.resolver.report(name, &mut self.labels);
+                    self.insert(key, 0, fate, stored, true)
                 }
             };
             self.enter(number);
@@ -211,7 +211,7 @@ impl<'a> Scan<'a> {
         by_key.find(key, |number| key_of(number) == key).map(|number| *number as usize)
     }
 
-    fn insert(&mut self, key: u64, text_bytes: usize, (fate, stored): (Fate, Stored), is_report: bool) -> usize {
+    fn insert(&mut self, key: u64, text_bytes: usize, fate: Fate, stored: Stored, is_report: bool) -> usize {
         self.resolved_bytes += stored.labels.bytes as usize + SERIES_BYTES;
         self.new.push(Series { key, stored, text_bytes: text_bytes as u32, fate, is_tracked: false, is_report });
         self.presence.push(Presence::Absent);
@@ -308,8 +308,8 @@ impl Sink for Scan<'_> {
         if self.leaves_reactor() {
             return Err(BodyError::Internal { cause: "it needs a worker thread".to_owned() });
         }
-        let resolved = self.resolver.scraped(labels, &mut self.labels)?;
-        Ok(self.insert(key, text_bytes, resolved, false))
+        let (fate, stored) = self.resolver.scraped(labels, &mut self.labels)?;
+        Ok(self.insert(key, text_bytes, fate, stored, false))
     }
 
     #[inline]

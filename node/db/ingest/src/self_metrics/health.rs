@@ -10,35 +10,46 @@ use meta::placement::{is_replaced, target_of};
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
 use std::fmt::Write;
 
-/// A name and a help text.
-type Gauge = (&'static str, &'static str);
+struct Gauge {
+    name: &'static str,
+    help: &'static str,
+}
 
-const GROUPS: Gauge = (
-    "flotilla_cluster_groups",
-    "Raft groups of the cluster as seen by this node, by `state`: `healthy`, `under_replicated` or `without_quorum`.",
-);
-const REACHABLE: Gauge = ("flotilla_cluster_node_reachable", "1 if the node with this `node_id` and `node_name` answers this node.");
-const IMPAIRED: Gauge =
-    ("flotilla_cluster_node_impaired", "1 for each impaired node as seen by this node, with its `node_id`, `node_name` and `cause`.");
-const LEADERLESS: Gauge = ("flotilla_raft_leaderless_replicas", "Replicas on this node that know no leader, unless they are joining.");
-const CLOCK_OFFSET: Gauge =
-    ("flotilla_clock_offset_seconds", "This node's clock minus the median of the nodes. Absent while it reaches no majority.");
-const CLOCK_JUMP: Gauge =
-    ("flotilla_clock_jump_seconds", "The provisional jump of cluster time: positive if forward, negative if back, 0 if there is none.");
-const DISK_RESERVE: Gauge = ("flotilla_disk_reserve_bytes", "The value of `--storage.min-free`.");
-const BACKUP_INTERVAL: Gauge = ("flotilla_backup_interval_seconds", "The value of `--backup.interval`, which is 0 without a schedule.");
-const LIMIT: Gauge = (
-    "flotilla_configured_limit",
-    "The limits `max_series` and `ingestion_rate` where they are set, by `workspace` and `limit`. Only the leader of the meta group \
+const GROUPS: Gauge = Gauge {
+    name: "flotilla_cluster_groups",
+    help: "Raft groups of the cluster as seen by this node, by `state`: `healthy`, `under_replicated` or `without_quorum`.",
+};
+const REACHABLE: Gauge =
+    Gauge { name: "flotilla_cluster_node_reachable", help: "1 if the node with this `node_id` and `node_name` answers this node." };
+const IMPAIRED: Gauge = Gauge {
+    name: "flotilla_cluster_node_impaired",
+    help: "1 for each impaired node as seen by this node, with its `node_id`, `node_name` and `cause`.",
+};
+const LEADERLESS: Gauge =
+    Gauge { name: "flotilla_raft_leaderless_replicas", help: "Replicas on this node that know no leader, unless they are joining." };
+const CLOCK_OFFSET: Gauge = Gauge {
+    name: "flotilla_clock_offset_seconds",
+    help: "This node's clock minus the median of the nodes. Absent while it reaches no majority.",
+};
+const CLOCK_JUMP: Gauge = Gauge {
+    name: "flotilla_clock_jump_seconds",
+    help: "The provisional jump of cluster time: positive if forward, negative if back, 0 if there is none.",
+};
+const DISK_RESERVE: Gauge = Gauge { name: "flotilla_disk_reserve_bytes", help: "The value of `--storage.min-free`." };
+const BACKUP_INTERVAL: Gauge =
+    Gauge { name: "flotilla_backup_interval_seconds", help: "The value of `--backup.interval`, which is 0 without a schedule." };
+const LIMIT: Gauge = Gauge {
+    name: "flotilla_configured_limit",
+    help: "The limits `max_series` and `ingestion_rate` where they are set, by `workspace` and `limit`. Only the leader of the meta group \
          reports it.",
-);
+};
 
 const HEALTHY: &str = "healthy";
 const UNDER_REPLICATED: &str = "under_replicated";
 const WITHOUT_QUORUM: &str = "without_quorum";
 
 pub(crate) fn describe() {
-    for (name, help) in [GROUPS, REACHABLE, IMPAIRED, LEADERLESS, CLOCK_OFFSET, CLOCK_JUMP, DISK_RESERVE, BACKUP_INTERVAL, LIMIT] {
+    for Gauge { name, help } in [GROUPS, REACHABLE, IMPAIRED, LEADERLESS, CLOCK_OFFSET, CLOCK_JUMP, DISK_RESERVE, BACKUP_INTERVAL, LIMIT] {
         metrics::describe_gauge!(name, help);
     }
 }
@@ -110,7 +121,7 @@ fn labels(pairs: &[(&str, &str)]) -> String {
     format!("{{{}}}", pairs.join(","))
 }
 
-fn family(text: &mut String, (name, help): Gauge, samples: impl IntoIterator<Item = (String, f64)>) {
+fn family(text: &mut String, Gauge { name, help }: Gauge, samples: impl IntoIterator<Item = (String, f64)>) {
     let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge");
     for (labels, value) in samples {
         let _ = writeln!(text, "{name}{labels} {value}");

@@ -21,7 +21,7 @@ const PART_BYTES_MAX: usize = 5 << 19;
 
 /// The rows of one shard, of one sender.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct ShardWrite {
     /// The shard.
     pub shard: ShardId,
     /// The newest generation that put samples there.
@@ -170,7 +170,7 @@ impl<'a> OpenParts<'a> {
         *slots[placement.slot as usize].get_or_insert_with(|| begin(self.part_bytes))
     }
 
-    pub(super) fn finish(self, twins: &Twins) -> Vec<Part> {
+    pub(super) fn finish(self, twins: &Twins) -> Vec<ShardWrite> {
         let mut seen = HashSet::new();
         let finish = |OpenPart { shard, generation, twin, rows, .. }: OpenPart| {
             let (row_count, sample_count, rows) = (rows.rows(), rows.samples(), rows.finish());
@@ -180,7 +180,7 @@ impl<'a> OpenParts<'a> {
                 follows = series.iter().any(|one| seen.contains(one));
                 seen.extend(series);
             }
-            Part { shard, generation, follows, rows, row_count, sample_count, twin: twins.get(twin).cloned() }
+            ShardWrite { shard, generation, follows, rows, row_count, sample_count, twin: twins.get(twin).cloned() }
         };
         self.open.into_iter().map(finish).collect()
     }

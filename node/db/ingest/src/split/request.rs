@@ -1,6 +1,6 @@
 //! What decides a split, and what comes of it.
 
-use super::parts::Part;
+use super::parts::ShardWrite;
 use crate::admit::{AdmitLimits, Refusal};
 use crate::decode::LabelBytes;
 use crate::known::{KnownSeries, Learned};
@@ -73,7 +73,7 @@ pub struct Findings {
 #[derive(Clone, Debug, Default)]
 pub struct SplitRequest {
     /// One part for each shard that gets a sample or metadata; several if they are large.
-    pub parts: Vec<Part>,
+    pub parts: Vec<ShardWrite>,
     /// What was refused here; shards may refuse more.
     pub rejected: Rejections,
     /// Samples refused or dropped here, by [`Refusal::reason`] or [`RELABEL`].

@@ -6,7 +6,7 @@ use super::{Contents, SplitRequest, SplitRules, Splitting};
 use crate::admit::admit_labels;
 use crate::decode::{LabelBytes, Version};
 use crate::scrape::{Batch, Fate, LabelReader, Row};
-use crate::write::WriteError;
+use crate::write::{RejectedCause, WriteError};
 use std::sync::Arc;
 use tsdb::record::Record;
 use tsdb::rows::walk_labels;
@@ -20,7 +20,7 @@ impl Batch {
     /// [`WriteError::Rejected`] if the batch was made for another workspace.
     pub fn split(&self, rules: &SplitRules<'_>, has_all_labels: bool) -> Result<SplitRequest, WriteError> {
         if self.hash_key != rules.hash_key && self.samples() > 0 {
-            return Err(WriteError::Rejected { text: "the workspace was replaced after the scrape".to_owned() });
+            return Err(WriteError::Rejected { cause: RejectedCause::WorkspaceReplaced });
         }
         // Parts begin with room for half of this. An eighth more covers the differences between shards.
         let bytes = self.split_bytes(has_all_labels) / 4 * 9;
@@ -36,7 +36,7 @@ impl Batch {
         }
         let mut labels = LabelReader::new(&self.labels);
         for (row, ordinal) in self.reports.iter().chain(&self.rows).zip(0..) {
-            self.add(&mut splitting, &mut labels, (ordinal, row), has_all_labels);
+            self.add(&mut splitting, &mut labels, ordinal, row, has_all_labels);
         }
         if self.discarded != Contents::default() {
             splitting.request.drop_series(self.discarded);
@@ -46,7 +46,7 @@ impl Batch {
     }
 
     #[inline]
-    fn add(&self, splitting: &mut Splitting<'_, '_>, labels: &mut LabelReader<'_>, (ordinal, row): (u32, &Row), has_all_labels: bool) {
+    fn add(&self, splitting: &mut Splitting<'_, '_>, labels: &mut LabelReader<'_>, ordinal: u32, row: &Row, has_all_labels: bool) {
         let exemplars = &self.exemplars[row.exemplars.start as usize..row.exemplars.end as usize];
         let is_refused = row.fate == Fate::Refused;
         let region = if has_all_labels || row.is_new || is_refused { labels.get(row.series.labels) } else { &[] };

@@ -238,7 +238,7 @@ impl Sink<'_> {
 
     fn admit_and_add(&mut self, labels: &mut Vec<LabelBytes<'_>>, observation: &Observation<'_>) -> Added {
         let (splitting, count) = (&mut self.splitting, labels.len());
-        let Some(twin) = splitting.admit(self.ordinal, (labels, count), 1) else {
+        let Some(twin) = splitting.admit(self.ordinal, labels, count, 1) else {
             splitting.request.exemplars_dropped += observation.exemplars.len() as u32;
             return Added::No;
         };
@@ -261,7 +261,7 @@ impl Sink<'_> {
     }
 
     /// Adds metadata for the family of the series `name`; `name` is the family itself unless `is_series_name`.
-    pub(crate) fn describe(&mut self, (name, is_series_name): (&[u8], bool), kind: MetricKind, help: &str, unit: &str) {
+    pub(crate) fn describe(&mut self, name: &[u8], is_series_name: bool, kind: MetricKind, help: &str, unit: &str) {
         let family = if is_series_name { super::family_of(name, kind) } else { name };
         let Ok(family) = std::str::from_utf8(family) else { return };
         let Some(metadata) = (FamilyMetadata { family, kind, help, unit }).bounded() else { return };

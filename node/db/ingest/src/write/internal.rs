@@ -1,8 +1,8 @@
 //! Splits samples that the cluster produces itself, which need no decoding.
 
-use super::{RETRY_AFTER, WriteError};
+use super::{UnavailableCause, WriteError};
 use crate::admit::AdmitLimits;
-use crate::split::{Part, RuleSample, SplitRequest, split_rule_samples};
+use crate::split::{RuleSample, ShardWrite, SplitRequest, split_rule_samples};
 use cluster::view::Workspace;
 use model::hash::{fp128, placement_hash};
 use model::{Labels, Sample};
@@ -28,12 +28,12 @@ pub(super) fn split_rules(workspace: &Workspace, samples: &[RuleSample], admit: 
     let admit = &AdmitLimits { allows_tenant_id: true, ..*admit };
     match &workspace.generations {
         Ok(generations) => Ok(split_rule_samples(samples, generations, workspace.record.placement_key, admit)),
-        Err(error) => Err(WriteError::Unavailable { text: error.to_string(), retry_after: RETRY_AFTER }),
+        Err(error) => Err(UnavailableCause::ShardMap(*error).into()),
     }
 }
 
 /// One part per shard, as a write request of the same series would give.
-fn parts(workspace: &Workspace, own: &[OwnSample]) -> Vec<Part> {
+fn parts(workspace: &Workspace, own: &[OwnSample]) -> Vec<ShardWrite> {
     let Ok(generations) = &workspace.generations else { return Vec::new() };
     let key = workspace.record.placement_key;
     let mut open: BTreeMap<(u64, u64), RowsBuilder> = BTreeMap::new();
@@ -50,7 +50,7 @@ fn parts(workspace: &Workspace, own: &[OwnSample]) -> Vec<Part> {
         rows.sample(one.sample);
     }
     open.into_iter()
-        .map(|((generation, shard), rows)| Part {
+        .map(|((generation, shard), rows)| ShardWrite {
             shard: model::ShardId(shard),
             generation,
             follows: false,

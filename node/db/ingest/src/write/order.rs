@@ -1,26 +1,26 @@
 //! Sends the parts of a large request in turns, so that the samples of a series reach their shard in the order of the request.
 
 use crate::route::{PartOutcome, RouteError};
-use crate::split::Part;
+use crate::split::ShardWrite;
 use model::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The progress of one request. A part that [follows](Part::follows) waits until all earlier parts of its shard have a final result.
+/// The progress of one request. A part that [follows](ShardWrite::follows) waits until all earlier parts of its shard have a final result.
 #[derive(Debug)]
 pub(super) struct Turns<'a> {
-    parts: &'a [Part],
+    parts: &'a [ShardWrite],
     outcomes: Vec<Option<PartOutcome>>,
     /// The positions of the parts of the current turn.
     sent: Vec<usize>,
 }
 
 impl<'a> Turns<'a> {
-    pub(super) fn new(parts: &'a [Part]) -> Self {
+    pub(super) fn new(parts: &'a [ShardWrite]) -> Self {
         Self { parts, outcomes: vec![None; parts.len()], sent: Vec::new() }
     }
 
     /// Returns the parts to send together, or `None` if no more can be sent.
-    pub(super) fn next_parts(&mut self) -> Option<Vec<Part>> {
+    pub(super) fn next_parts(&mut self) -> Option<Vec<ShardWrite>> {
         let mut waiting = BTreeSet::new();
         self.sent.clear();
         for (index, (part, outcome)) in self.parts.iter().zip(&self.outcomes).enumerate() {
@@ -42,7 +42,7 @@ impl<'a> Turns<'a> {
     /// Returns the outcomes of all parts. One that was not sent is unfinished, as is an earlier one of its shard.
     pub(super) fn finish(self) -> Vec<PartOutcome> {
         let mut errors: BTreeMap<ShardId, RouteError> = BTreeMap::new();
-        let conclude = |(part, outcome): (&Part, Option<PartOutcome>)| {
+        let conclude = |(part, outcome): (&ShardWrite, Option<PartOutcome>)| {
             if let Some(PartOutcome::Unfinished(error)) = &outcome {
                 errors.insert(part.shard, error.clone());
             }
@@ -62,9 +62,9 @@ mod tests {
     fn c7_a_part_with_later_samples_of_a_series_is_sent_only_after_the_earlier_ones_are_final() {
         let part = |(number, (shard, follows)): (u32, (u64, bool))| {
             let rows = bytes::Bytes::new();
-            Part { shard: ShardId(shard), generation: 1, follows, rows, row_count: number, sample_count: 0, twin: None }
+            ShardWrite { shard: ShardId(shard), generation: 1, follows, rows, row_count: number, sample_count: 0, twin: None }
         };
-        let parts: Vec<Part> = (0..).zip([(7, false), (8, false), (7, true), (8, true), (7, false), (7, true)]).map(part).collect();
+        let parts: Vec<ShardWrite> = (0..).zip([(7, false), (8, false), (7, true), (8, true), (7, false), (7, true)]).map(part).collect();
         let (done, failed) = (PartOutcome::Final(PartVerdict::default()), PartOutcome::Unfinished(RouteError::QueueFull(ShardId(8))));
         let (mut turns, mut sent) = (Turns::new(&parts), Vec::new());
         while let Some(next) = turns.next_parts() {

@@ -65,9 +65,7 @@ impl Room {
             self.grow(node, limit - reserved).await?;
             let (input, is_small) = (input.clone(), input.len().max(limit) <= INLINE_BYTES);
             let work = move || convert(&input, limit);
-            let unavailable =
-                |error: base::compute::ComputeError| WriteError::Unavailable { text: error.to_string(), retry_after: RETRY_AFTER };
-            match if is_small { work() } else { node.writes().run(work).await.map_err(unavailable)? } {
+            match if is_small { work() } else { node.writes().run(work).await? } {
                 Err(OtlpError::TooLarge { .. }) if limit < REMOTE_WRITE_DECODED_BYTES_MAX => {
                     (reserved, limit) = (limit, (GROWTH * limit).clamp(BUDGET_BYTES_MIN, REMOTE_WRITE_DECODED_BYTES_MAX));
                 }

@@ -1,11 +1,34 @@
 //! The result of a write, from the outcomes of its parts (`invariants.md` C7).
 
-use super::{RETRY_AFTER, WriteError};
+use super::{RejectedCause, UnavailableCause, WriteError};
 use crate::metrics;
 use crate::route::{PartOutcome, RouteError};
-use crate::split::Contents;
+use crate::split::{Contents, Findings};
 use crate::verdict::Rejections;
 use tsdb::verdict::{PartVerdict, SeriesLimit};
+
+/// The result of a write, together with what it stored: the valid samples of a rejected write stay.
+#[derive(Debug)]
+pub struct WriteOutcome {
+    /// All zero if the write failed as a whole, or must be repeated.
+    pub written: Written,
+    /// What the sender is told.
+    pub result: Result<Accepted, WriteError>,
+    /// Empty for sources other than OTLP.
+    pub(super) findings: Findings,
+}
+
+impl WriteOutcome {
+    pub(crate) fn new(written: Written, result: Result<Accepted, WriteError>) -> Self {
+        Self { written, result, findings: Findings::default() }
+    }
+
+    /// Returns the outcome of a write for which no counts are known.
+    #[must_use]
+    pub fn failed(error: WriteError) -> Self {
+        Self::new(Written::default(), Err(error))
+    }
+}
 
 /// How a write succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +71,7 @@ impl Written {
 /// Combines the outcomes of all parts.
 ///
 /// With a part whose outcome is not known nothing is counted: the sender repeats all of it.
-pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[PartOutcome]) -> (Written, Result<Accepted, WriteError>) {
+pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[PartOutcome]) -> WriteOutcome {
     let mut unfinished = None;
     let mut written = Written::default();
     let (mut stored, mut deduplicated) = (0, 0);
@@ -66,13 +89,13 @@ pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[Pa
                     rejected.push(error.ordinal, verdict.rejected_total(), || error.message());
                 }
             }
-            PartOutcome::Unfinished(error) => unfinished = Some(error.to_string()),
-            PartOutcome::NeedsLabels => unfinished = Some("a shard did not accept the labels of a series".to_owned()),
-            PartOutcome::StaleMap(_) => unfinished = Some("the shard map is being updated".to_owned()),
+            PartOutcome::Unfinished(error) => unfinished = Some(UnavailableCause::Route(error.clone())),
+            PartOutcome::NeedsLabels => unfinished = Some(UnavailableCause::NeedsLabels),
+            PartOutcome::StaleMap(_) => unfinished = Some(UnavailableCause::StaleMap),
         }
     }
-    if let Some(text) = unfinished {
-        return (Written::default(), Err(WriteError::Unavailable { text, retry_after: RETRY_AFTER }));
+    if let Some(cause) = unfinished {
+        return WriteOutcome::failed(cause.into());
     }
     if deduplicated > 0 {
         metrics::count_deduplicated(workspace, deduplicated);
@@ -80,9 +103,9 @@ pub(super) fn conclude(workspace: &str, mut rejected: Rejections, outcomes: &[Pa
     outcomes.iter().for_each(|outcome| count_refused(workspace, outcome));
     if !rejected.is_empty() {
         written.rejected = rejected.samples().into();
-        return (written, Err(WriteError::Rejected { text: rejected.body() }));
+        return WriteOutcome::new(written, Err(WriteError::Rejected { cause: RejectedCause::Series(rejected) }));
     }
-    (written, Ok(if stored == 0 && deduplicated > 0 { Accepted::Deduplicated } else { Accepted::Stored }))
+    WriteOutcome::new(written, Ok(if stored == 0 && deduplicated > 0 { Accepted::Deduplicated } else { Accepted::Stored }))
 }
 
 /// Returns an outcome that makes the sender repeat the write, if a shard had no memory for some of its new series.

@@ -14,7 +14,7 @@ fn rejected_by_shard(ordinal: u32) -> PartOutcome {
 fn c7_any_part_without_a_final_outcome_makes_the_request_503() {
     let unfinished = PartOutcome::Unfinished(route::RouteError::NoLeader(ShardId(1)));
     let accepted = PartOutcome::Final(PartVerdict { accepted: 3, ..PartVerdict::default() });
-    let (written, result) = conclude("w", Rejections::default(), &[rejected_by_shard(1), accepted, unfinished]);
+    let WriteOutcome { written, result, .. } = conclude("w", Rejections::default(), &[rejected_by_shard(1), accepted, unfinished]);
     assert!(matches!(result, Err(WriteError::Unavailable { .. })));
     assert_eq!(written, Written::default(), "all of it comes again");
 }
@@ -38,12 +38,14 @@ fn c7_the_first_error_in_request_order_decides_the_400() {
     let mut rejected = Rejections::default();
     rejected.push(5, 1, || "edge".into());
     let outcomes = [rejected_by_shard(9), rejected_by_shard(2)];
-    let (_, Err(WriteError::Rejected { text })) = conclude("w", rejected, &outcomes) else { panic!() };
+    let Err(WriteError::Rejected { cause }) = conclude("w", rejected, &outcomes).result else { panic!() };
+    let text = cause.to_string();
     assert!(text.starts_with("duplicate sample for timestamp"), "{text}");
     assert!(text.contains("n=\"2\""), "{text}");
     let verdict = PartVerdict { accepted: 3, unchanged: 4, histograms: 2, exemplars: 1, ..PartVerdict::default() };
     let written = Written { samples: 5, histograms: 2, exemplars: 1, rejected: 0 };
-    assert_eq!(conclude("w", Rejections::default(), &[PartOutcome::Final(verdict)]), (written, Ok(Accepted::Stored)));
+    let outcome = conclude("w", Rejections::default(), &[PartOutcome::Final(verdict)]);
+    assert_eq!((outcome.written, outcome.result), (written, Ok(Accepted::Stored)));
 }
 
 #[test]
@@ -52,10 +54,11 @@ fn c7_only_where_all_of_it_was_deduplicated_the_answer_is_202() {
     let taken = PartOutcome::Final(PartVerdict { unchanged: 1, ..PartVerdict::default() });
     let written = Written { samples: 3, histograms: 1, exemplars: 2, rejected: 0 };
     let told = |outcomes: &[PartOutcome]| conclude("w", Rejections::default(), outcomes);
-    assert_eq!(told(std::slice::from_ref(&passed_over)), (written, Ok(Accepted::Deduplicated)));
-    assert_eq!(told(&[passed_over.clone(), taken]).1, Ok(Accepted::Stored));
-    assert_eq!(told(&[]).1, Ok(Accepted::Stored));
-    let (_, refused) = told(&[passed_over, rejected_by_shard(1)]);
+    let outcome = told(std::slice::from_ref(&passed_over));
+    assert_eq!((outcome.written, outcome.result), (written, Ok(Accepted::Deduplicated)));
+    assert_eq!(told(&[passed_over.clone(), taken]).result, Ok(Accepted::Stored));
+    assert_eq!(told(&[]).result, Ok(Accepted::Stored));
+    let refused = told(&[passed_over, rejected_by_shard(1)]).result;
     assert!(matches!(refused, Err(WriteError::Rejected { .. })));
 }
 
@@ -67,15 +70,16 @@ fn c9_series_beyond_a_limit_are_a_400_and_the_others_are_stored() {
     let verdict = PartVerdict { accepted: 3, excess: Some(Box::new(excess)), ..PartVerdict::default() };
     let outcomes = [PartOutcome::Final(verdict), rejected_by_shard(2)];
     assert_eq!(rejected_by_limits(&outcomes), BTreeSet::from([1, 4]));
-    let (written, result) = conclude("w", Rejections::default(), &outcomes);
-    let Err(WriteError::Rejected { text }) = result else { panic!("{result:?}") };
+    let WriteOutcome { written, result, .. } = conclude("w", Rejections::default(), &outcomes);
+    let Err(WriteError::Rejected { cause }) = result else { panic!("{result:?}") };
+    let text = cause.to_string();
     assert!(text.starts_with("per-user series limit of 30 exceeded, "), "{text}");
     assert_eq!((text.lines().count(), written.samples), (2, 3));
 }
 
 #[test]
 fn c7_all_parts_of_a_shard_go_again_with_labels_however_many_there_are_then() {
-    let part = |shard, rows: &'static str| Part {
+    let part = |shard, rows: &'static str| ShardWrite {
         shard: ShardId(shard),
         generation: 1,
         follows: false,

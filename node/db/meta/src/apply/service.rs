@@ -128,7 +128,7 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             workspace.service.policy = None;
         }
         ServiceCommand::PutDefinition { namespace, data, is_new, tags } => {
-            put_definition(workspace, namespace, (data, tags), is_new, now_ms)?
+            put_definition(workspace, namespace, data, tags, is_new, now_ms)?
         }
         ServiceCommand::SwapNamespace { name, expected, data } => swap_namespace(workspace, name, expected, data, now_ms)?,
         ServiceCommand::Batch { commands } => commands.into_iter().try_for_each(|one| change(workspace, one, now_ms, revision))?,
@@ -217,7 +217,7 @@ fn swap_namespace(
         return Err(Refusal::NamespaceChanged);
     }
     match data {
-        Some(data) => put_definition(workspace, Some(name), (data, BTreeMap::new()), expected.is_none(), now_ms),
+        Some(data) => put_definition(workspace, Some(name), data, BTreeMap::new(), expected.is_none(), now_ms),
         None => remove_namespace(workspace, &name),
     }
 }
@@ -230,7 +230,8 @@ fn remove_namespace(workspace: &mut WorkspaceRecord, name: &str) -> Result<(), R
 fn put_definition(
     workspace: &mut WorkspaceRecord,
     namespace: Option<String>,
-    (data, tags): (String, BTreeMap<String, String>),
+    data: String,
+    tags: BTreeMap<String, String>,
     is_new: bool,
     now_ms: i64,
 ) -> Result<(), Refusal> {

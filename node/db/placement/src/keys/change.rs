@@ -54,7 +54,7 @@ pub fn rotate<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture<'a, Resul
         let mut keys = node.keys().open_keys(&record).await?;
         keys.push(random_key());
         let made_ms = node.time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
-        replace(node, &record, &keys, (record.service.kms_key_arn.clone(), made_ms)).await
+        replace(node, &record, &keys, record.service.kms_key_arn.clone(), made_ms).await
     })
 }
 
@@ -67,7 +67,7 @@ pub fn rewrap<'a>(node: &'a StorageHandle, id: &'a str, arn: Option<String>) -> 
     Box::pin(async move {
         let record = known(node, id).await?;
         let keys = node.keys().open_keys(&record).await?;
-        replace(node, &record, &keys, (arn, record.key_made_ms())).await
+        replace(node, &record, &keys, arn, record.key_made_ms()).await
     })
 }
 
@@ -85,7 +85,8 @@ async fn replace(
     node: &StorageHandle,
     record: &WorkspaceRecord,
     keys: &[DataKey],
-    (kms_key_arn, made_ms): (Option<String>, i64),
+    kms_key_arn: Option<String>,
+    made_ms: i64,
 ) -> Result<WorkspaceRecord, KeyChangeError> {
     let (Some(newest), Some(replaces)) = (keys.last(), record.wrapped_key.clone()) else { return Err(ProviderError::NotEncrypted.into()) };
     let id = record.id.clone();

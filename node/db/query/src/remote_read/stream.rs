@@ -59,7 +59,7 @@ pub(super) async fn start(
     let (report, outcome) = oneshot::channel();
     let read = async move {
         let result = tokio::select! {
-            result = produce_in_turn(&mut session, (&selections, &external), &sender) => result,
+            result = produce_in_turn(&mut session, &selections, &external, &sender) => result,
             () = sender.closed() => return,
         };
         drop(session);
@@ -74,10 +74,15 @@ pub(super) async fn start(
     Ok(frames)
 }
 
-async fn produce_in_turn(session: &mut Session, request: (&[Selection], &Labels), sender: &mpsc::Sender<Bytes>) -> Result<(), QueryError> {
+async fn produce_in_turn(
+    session: &mut Session,
+    selections: &[Selection],
+    external: &Labels,
+    sender: &mpsc::Sender<Bytes>,
+) -> Result<(), QueryError> {
     loop {
         let claim = session.next_attempt().await?;
-        let outcome = claim.attempt(Box::pin(produce(session, &claim, request, sender))).await;
+        let outcome = claim.attempt(Box::pin(produce(session, &claim, selections, external, sender))).await;
         if let Some(result) = outcome {
             return result;
         }
@@ -95,7 +100,8 @@ async fn send(session: &Session, claim: &Claim, frames: Vec<u8>, sender: &mpsc::
 async fn produce(
     session: &Session,
     claim: &Claim,
-    (selections, external): (&[Selection], &Labels),
+    selections: &[Selection],
+    external: &Labels,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<(), QueryError> {
     let (mut deadline, mut is_pinned) = (session.deadline(), false);

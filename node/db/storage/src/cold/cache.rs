@@ -196,7 +196,8 @@ impl BlockCache {
     pub(super) fn read<T>(
         &self,
         owner: &Owner,
-        (key, held): (Key, &Held),
+        key: Key,
+        held: &Held,
         is_wanted: impl Fn(&RangeInclusive<u32>) -> bool,
         take: impl FnOnce(&[&[u8]]) -> T,
     ) -> Option<T> {
@@ -225,7 +226,7 @@ impl BlockCache {
     /// Reads a directory from its entry, and keeps it in memory. Blocks.
     pub(super) fn read_directory(&self, owner: &Owner, object: ObjectId, held: &Held) -> Option<Arc<Directory>> {
         let directory =
-            Arc::new(self.read(owner, ((object, DIRECTORY), held), |_| true, |all| all.first().copied().map(Directory::from_bytes))??);
+            Arc::new(self.read(owner, (object, DIRECTORY), held, |_| true, |all| all.first().copied().map(Directory::from_bytes))??);
         self.0.directories.lock().insert(object, Arc::clone(&directory), directory.heap_bytes());
         Some(directory)
     }

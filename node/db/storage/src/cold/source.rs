@@ -87,7 +87,7 @@ impl Source {
             for (block, held) in chunk.iter().zip(cached.map_or_else(|| fetch(chunk), Ok)?) {
                 let mut read = |held: &Held| {
                     let take = |all: &[&[u8]]| all.iter().try_for_each(|one| extract::visit(one, &|sid| sids.contains(sid), &mut *visit));
-                    self.cache.read(&self.owner, (key(block), held), |ids| sids.range(ids.clone()).next().is_some(), take)
+                    self.cache.read(&self.owner, key(block), held, |ids| sids.range(ids.clone()).next().is_some(), take)
                 };
                 let visited = match read(&held) {
                     Some(visited) => visited,

@@ -179,7 +179,7 @@ fn read(local: &LocalShard, view: &ReadView, spec: &ReadSpec, cancelled: &Atomic
             let duplicates = spec.duplicates.get(&local.id);
             Ok(Found::Cardinality(match label {
                 None if is_of_all => local.shard.cardinality(limit, *shards, duplicates),
-                label => local.shard.cardinality_of(sets, spec.start_ms, label.as_deref(), (limit, *shards), duplicates),
+                label => local.shard.cardinality_of(sets, spec.start_ms, label.as_deref(), limit, *shards, duplicates),
             }))
         }
         ReadKind::MovedSeries => Ok(Found::Cardinality(local.shard.moved_series(spec.start_ms))),

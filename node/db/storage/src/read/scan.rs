@@ -92,9 +92,9 @@ pub async fn run(
         let result = match node.answering(target.shard) {
             // Every other attempt goes to another node, because the local replica may be cut off.
             Some(local) if attempt % 2 == 0 => {
-                run_local(node, local, target.range, (step.clone(), may_download), until, Arc::clone(cancelled)).await
+                run_local(node, local, target.range, step.clone(), may_download, until, Arc::clone(cancelled)).await
             }
-            _ => rpc::call(node, target, (step, may_download), &mut route, until).await,
+            _ => rpc::call(node, target, step, may_download, &mut route, until).await,
         };
         let Err(error) = result else { return result.inspect(|scanned| claim.downloads().add(scanned.downloaded)) };
         claim.note_error(&error);
@@ -107,7 +107,8 @@ async fn run_local(
     node: &StorageHandle,
     local: Arc<LocalShard>,
     range: TimeRange,
-    (step, may_download): (Step, bool),
+    step: Step,
+    may_download: bool,
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {

@@ -15,12 +15,14 @@ use meta::state::WorkspaceRecord;
 use model::backoff::Backoff;
 use model::{MatchOp, Matcher, ShardId, StoreId, WorkspaceId};
 use promql::EvalError;
+use proto::node::node_rpc_client::NodeRpcClient;
 use proto::node::{Matcher as WireMatcher, MatcherSet, ReadFrame, ReadRequest, matcher, read_request};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::transport::Channel;
 use tsdb::duplicates::Duplicates;
 
 const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(500));
@@ -201,15 +203,23 @@ fn open<'a>(
     deadline: Instant,
 ) -> BoxFuture<'a, Result<Response, ReadError>> {
     Box::pin(async move {
-        let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-        let address = node.meta().get().stores.get(&store.0).map(|s| s.report.rpc_address.clone());
-        let address = address.ok_or_else(|| unavailable(format!("store {store} is not known")))?;
-        let mut client = node.peers().client(&address).map_err(|e| unavailable(e.to_string()))?;
+        let mut client = client_of(node, shard, store)?;
         let left = deadline.saturating_duration_since(Instant::now());
         let message = to_wire(node, workspace, shard, spec, left);
         let response = async { client.read(request(message, left)).await.map_err(|status| error_of(shard, &status)) };
         Ok(Response { store, frames: wait_for(node, shard, store, deadline, response).await?.into_inner() })
     })
+}
+
+/// Returns a client of the node of `store`, for a read of `shard`.
+///
+/// # Errors
+/// [`ReadError::Unavailable`] if the store is not known, or its address is invalid.
+pub fn client_of(node: &StorageHandle, shard: ShardId, store: StoreId) -> Result<NodeRpcClient<Channel>, ReadError> {
+    let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
+    let meta = node.meta().get();
+    let record = meta.stores.get(&store.0).ok_or_else(|| unavailable(format!("store {store} is not known")))?;
+    node.peers().client(&record.report.rpc_address).map_err(|error| unavailable(error.to_string()))
 }
 
 /// Waits for `response` from the replica on `store`, until the deadline and while that store answers pings.

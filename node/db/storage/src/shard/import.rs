@@ -1,7 +1,7 @@
 //! Admission of imported batches on the leader of a shard, and the memory that imports may hold.
 
 use super::LocalShard;
-use super::runner::{Outcome, Part};
+use super::runner::{Outcome, QueuedWrite};
 use crate::StorageHandle;
 use base::task;
 use meta::LEVEL_IMPORT;
@@ -13,7 +13,7 @@ const HEADS_SHARE: u64 = 8;
 
 /// Proposes the batch in `part.rows` behind the live writes of the shard, and waits for its outcome. Dropping the future leaves the outcome
 /// unknown.
-pub async fn submit(node: &StorageHandle, local: &LocalShard, part: Part) -> Outcome {
+pub async fn submit(node: &StorageHandle, local: &LocalShard, part: QueuedWrite) -> Outcome {
     let status = local.group.status();
     if !status.is_leader {
         return Outcome::NotLeader(status.leader.map(|(_, store)| store));

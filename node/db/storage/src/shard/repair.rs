@@ -144,7 +144,7 @@ async fn fetch_newest(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, day: D
     let deleted = task::blocking(move || shard.deleted_series(day)).await??;
     let mut newest = Vec::new();
     for series in deleted.chunks(SERIES_AT_ONCE) {
-        let told = admin::newest_on(node, local, store, (day, series), Instant::now() + REQUEST).await;
+        let told = admin::newest_on(node, local, store, day, series, Instant::now() + REQUEST).await;
         newest.extend(told.map_err(|reason| ReadError::Unavailable { shard: local.id, reason })?);
     }
     if newest.is_empty() {

@@ -54,7 +54,7 @@ const UPKEEP_ASLEEP: Duration = Duration::from_secs(3);
 
 /// One part of one request.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct QueuedWrite {
     /// Names the part across retries.
     pub batch_id: u128,
     /// Generation by which the router chose this shard.

@@ -106,7 +106,7 @@ impl<'a> Writer<'a> {
         self.barriers.clear();
         loop {
             let write = ingest::write(self.node.ingest(), self.workspace, &scope, Source::Rules(Arc::clone(&samples)));
-            match Box::pin(write).await.1 {
+            match Box::pin(write).await.result {
                 Ok(_) => return Ok(()),
                 Err(WriteError::RateLimited { retry_after, .. }) if Instant::now() + retry_after < self.throttle_deadline => {
                     tokio::time::sleep(retry_after).await;

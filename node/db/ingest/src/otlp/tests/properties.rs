@@ -77,7 +77,8 @@ fn by_json(points: &[Point], quotes_numbers: bool) -> Json {
     request(&[], &[metric("h", "histogram", points.iter().map(encode).collect())])
 }
 
-fn expected((attributes, ms, sum, counts): &Point) -> Vec<String> {
+fn expected(point: &Point) -> Vec<String> {
+    let (attributes, ms, sum, counts) = point;
     let mut joined: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     attributes.iter().for_each(|(key, value)| joined.entry(key.replace(['.', '-'], "_")).or_default().push(value));
     let labels: Vec<_> = joined.iter().map(|(name, values)| format!("{name}={}", values.join(";"))).collect();

@@ -102,10 +102,10 @@ impl<'b> Translator<'_, '_, 'b> {
         match added {
             Added::Yes if !family.is_described => {
                 family.is_described = true;
-                self.sink.describe((family.name.as_bytes(), false), family.kind, &help_text(family.help), &family.unit);
+                self.sink.describe(family.name.as_bytes(), false, family.kind, &help_text(family.help), &family.unit);
             }
             Added::As(name) if name != family.renamed => {
-                self.sink.describe((&name, true), family.kind, &help_text(family.help), &family.unit);
+                self.sink.describe(&name, true, family.kind, &help_text(family.help), &family.unit);
                 family.renamed = name;
             }
             Added::Yes | Added::As(_) | Added::No => {}

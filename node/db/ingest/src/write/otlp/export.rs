@@ -3,7 +3,7 @@
 use super::OtlpRequest;
 use crate::otlp::endings::{self, Ending};
 use crate::split::Findings;
-use crate::write::{Accepted, RETRY_AFTER, Source, WriteError, store};
+use crate::write::{Accepted, RejectedCause, Source, UnavailableCause, WriteError, WriteOutcome, write};
 use crate::{IngestHandle, route};
 use base::scope::Scope;
 use cluster::view::Workspace;
@@ -39,12 +39,12 @@ pub fn write_otlp<'a>(
     Box::pin(async move {
         // The request holds the memory for its endings, so it must outlive the write.
         let request = Arc::new(request);
-        let (written, result, findings) = Box::pin(store(node, workspace, scope, Source::Otlp(Arc::clone(&request)))).await?;
+        let WriteOutcome { written, result, findings } = write(node, workspace, scope, Source::Otlp(Arc::clone(&request))).await;
         let Findings { mut warnings, mut endings } = findings;
         let rejected = match result {
             Ok(Accepted::Deduplicated) => return Ok(Exported { rejected: None, warnings }),
             Ok(Accepted::Stored) => None,
-            Err(WriteError::Rejected { text }) => Some((written.rejected, text)),
+            Err(WriteError::Rejected { cause }) => Some((written.rejected, cause.to_string())),
             Err(error) => return Err(error),
         };
         // The series are read after the write, because the request itself may have begun them.
@@ -60,7 +60,7 @@ pub fn write_otlp<'a>(
             }
             match Box::pin(end_series(node, workspace, scope, batch, request.lookback_ms)).await {
                 Ok(()) => {}
-                Err(WriteError::Rejected { text }) => failure = failure.or(Some(text)),
+                Err(WriteError::Rejected { cause }) => failure = failure.or(Some(cause)),
                 Err(error) => return Err(error),
             }
         }
@@ -77,7 +77,6 @@ async fn end_series(
     batch: Vec<Ending>,
     lookback_ms: i64,
 ) -> Result<(), WriteError> {
-    let unavailable = |text: String| WriteError::Unavailable { text, retry_after: RETRY_AFTER };
     let Some((first, last)) = batch.first().zip(batch.last()) else { return Ok(()) };
     let kind = ReadKind::Samples { samples_max: node.config().query.max_samples as u64 };
     let range = ReadSpec::new(kind, first.timestamp_ms.saturating_sub(lookback_ms), last.timestamp_ms);
@@ -89,17 +88,16 @@ async fn end_series(
         | ReadError::Cancelled
         | ReadError::MemoryBusy
         | ReadError::Cold { .. }
-        | ReadError::OverBudget(EvalError::Cancelled) => unavailable(format!("cannot read the series that the request ends: {error}")),
-        _ => WriteError::Rejected { text: error.to_string() },
+        | ReadError::OverBudget(EvalError::Cancelled) => UnavailableCause::EndedSeries(Box::new(error)).into(),
+        _ => WriteError::Rejected { cause: RejectedCause::EndedSeries(Box::new(error)) },
     })?;
     let work = move || {
         let series = found.iter().flat_map(|found| if let Found::Samples(series) = found { series.as_slice() } else { &[] });
         endings::markers(&batch, series, lookback_ms)
     };
-    let markers = node.writes().run(work).await.map_err(|error| unavailable(error.to_string()))?;
+    let markers = node.writes().run(work).await?;
     if !markers.is_empty() {
-        let (_, result, _) = store(node, workspace, scope, Source::StaleMarkers(markers.into())).await?;
-        result?;
+        write(node, workspace, scope, Source::StaleMarkers(markers.into())).await.result?;
     }
     Ok(())
 }

@@ -22,8 +22,8 @@ fn contents(bytes: &[u8]) -> Vec<Extract> {
     [(1, first), (2, &b"other"[..]), (3, second)].map(|(id, bytes)| Extract { ids: id..=id, bytes: bytes.to_vec() }).into()
 }
 
-fn read(cache: &BlockCache, owner: &Owner, entry: (Key, &Held)) -> Option<Vec<u8>> {
-    cache.read(owner, entry, |ids| !ids.contains(&2), |all| all.concat())
+fn read(cache: &BlockCache, owner: &Owner, key: Key, held: &Held) -> Option<Vec<u8>> {
+    cache.read(owner, key, held, |ids| !ids.contains(&2), |all| all.concat())
 }
 
 fn files(cache: &BlockCache) -> Vec<PathBuf> {
@@ -50,10 +50,10 @@ fn the_least_recently_used_entry_that_is_not_pinned_is_evicted() {
     let all = [pinned, insert(5), insert(6), insert(7)];
     let beyond = insert(8);
     assert!(matches!(beyond, Held::Memory(_)));
-    assert_eq!(read(&cache, &owner, ((OBJECT, 8), &beyond)), Some(vec![8; 100]));
+    assert_eq!(read(&cache, &owner, (OBJECT, 8), &beyond), Some(vec![8; 100]));
 
     cache.trim(&HashSet::new(), 4 * UNIT_BYTES);
-    assert_eq!(read(&cache, &owner, ((OBJECT, 5), &all[1])), Some(vec![5; 100]), "a held file outlives its entry");
+    assert_eq!(read(&cache, &owner, (OBJECT, 5), &all[1]), Some(vec![5; 100]), "a held file outlives its entry");
     drop(all);
     assert_eq!((cache.used_bytes(), files(&cache).len()), (0, 0));
 }
@@ -87,9 +87,9 @@ fn a_file_is_encrypted_and_is_dropped_if_it_changes_or_its_key_is_gone() {
         let held = cache.insert(&owner, key, contents(b"secret"));
         let [path] = &files(&cache)[..] else { panic!("one file") };
         assert!(!fs::read(path).unwrap().windows(5).any(|text| text == b"ecret"));
-        assert_eq!(read(&cache, &owner, (key, &held)).unwrap(), b"secret");
+        assert_eq!(read(&cache, &owner, key, &held).unwrap(), b"secret");
         fault(path);
-        assert_eq!(read(&cache, &owner, (key, &held)), None);
+        assert_eq!(read(&cache, &owner, key, &held), None);
         assert!(cache.get(key).is_none());
     }
 }

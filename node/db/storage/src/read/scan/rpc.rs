@@ -5,7 +5,7 @@ use crate::StorageHandle;
 use crate::read::fragment_service::{COPIES, ReadError};
 use crate::read::frames::{FrameReader, put_samples};
 use crate::read::route::Route;
-use crate::read::scatter::{error_of, sets_from_wire, sets_to_wire, status_of};
+use crate::read::scatter::{client_of, error_of, sets_from_wire, sets_to_wire, status_of};
 use crate::shard::LocalShard;
 use cluster::peers::{header, request};
 use model::StoreId;
@@ -22,13 +22,14 @@ use tsdb::rows::RowError;
 pub(super) async fn call(
     node: &StorageHandle,
     target: Target<'_>,
-    (step, may_download): (&Step, bool),
+    step: &Step,
+    may_download: bool,
     route: &mut Route<'_>,
     deadline: Instant,
 ) -> Result<Scanned, ReadError> {
     let shard = target.shard;
     let store = route.next_store().ok_or_else(|| ReadError::Unavailable { shard, reason: "no replica can be read".to_owned() })?;
-    let ask = |store| Box::pin(request_step(node, target, (step, may_download), store, deadline));
+    let ask = |store| Box::pin(request_step(node, target, step, may_download, store, deadline));
     let reply = route.respond(store, ask(store), ask).await?;
     let decoded = node.compute(move || decode(reply)).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
     decoded.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
@@ -37,15 +38,14 @@ pub(super) async fn call(
 async fn request_step(
     node: &StorageHandle,
     target: Target<'_>,
-    (step, may_download): (&Step, bool),
+    step: &Step,
+    may_download: bool,
     store: StoreId,
     deadline: Instant,
 ) -> Result<ScanReply, ReadError> {
     let shard = target.shard;
     let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-    let meta = node.meta().get();
-    let record = meta.stores.get(&store.0).ok_or_else(|| unavailable(format!("store {store} is not known")))?;
-    let mut client = node.peers().client(&record.report.rpc_address).map_err(|error| unavailable(error.to_string()))?;
+    let mut client = client_of(node, shard, store)?;
     let left = deadline.saturating_duration_since(Instant::now());
     let message = ScanRequest {
         header: Some(header(&node.cluster_id(), node.store_id().0, left)),
@@ -88,7 +88,7 @@ pub async fn serve(
     };
     let range = TimeRange { after_ms: request.after_ms, to_ms: request.to_ms };
     let scanned =
-        run_local(node, local, range, (step, request.may_download), deadline, cancelled).await.map_err(|error| status_of(&error))?;
+        run_local(node, local, range, step, request.may_download, deadline, cancelled).await.map_err(|error| status_of(&error))?;
     // A step has a bounded size and never waits for memory, because a stream that has begun cannot release its own.
     let bytes = size_of_val(&scanned.ids[..]) + scanned.page.series.iter().map(RawSeries::heap_bytes).sum::<usize>();
     let _memory = node.admit_read(false).pinned((COPIES * bytes) as u64);

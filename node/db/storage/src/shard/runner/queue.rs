@@ -1,6 +1,6 @@
 //! Parts that wait for the next entry of their shard.
 
-use super::{Lookup, Outcome, Part};
+use super::{Lookup, Outcome, QueuedWrite};
 use model::limits::{ENTRY_BYTES_TARGET, SHARD_PENDING_BYTES_MAX};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ const WAITING_MAX: Duration = Duration::from_secs(2);
 
 /// A part and who waits for its outcome.
 pub(super) struct Waiting {
-    pub(super) part: Part,
+    pub(super) part: QueuedWrite,
     pub(super) lookup: Option<Lookup>,
     since: Instant,
     pub(super) reply: oneshot::Sender<Outcome>,
@@ -42,12 +42,12 @@ impl std::fmt::Debug for WriteQueue {
 
 impl WriteQueue {
     /// Puts a part into the queue and waits for its outcome. Dropping the future leaves the part in the queue.
-    pub async fn write(&self, part: Part) -> Outcome {
+    pub async fn write(&self, part: QueuedWrite) -> Outcome {
         self.write_with(part, None).await
     }
 
     /// As [`WriteQueue::write`], for a part whose series may have been looked up.
-    pub async fn write_with(&self, part: Part, lookup: Option<Lookup>) -> Outcome {
+    pub async fn write_with(&self, part: QueuedWrite, lookup: Option<Lookup>) -> Outcome {
         let (reply, outcome) = oneshot::channel();
         {
             let mut queue = self.queue.lock();
@@ -131,8 +131,8 @@ mod tests {
     use futures::FutureExt;
     use std::task::{Context, Poll, Wake, Waker};
 
-    fn part(bytes: usize) -> Part {
-        Part { batch_id: 1, generation: 1, rows: Bytes::from(vec![0; bytes]), twin: None, is_restore: false, is_scrape: false }
+    fn part(bytes: usize) -> QueuedWrite {
+        QueuedWrite { batch_id: 1, generation: 1, rows: Bytes::from(vec![0; bytes]), twin: None, is_restore: false, is_scrape: false }
     }
 
     #[tokio::test]

@@ -61,8 +61,8 @@ fn confirm(meta: &MetaView, clock: &dyn Clock) {
     meta.publish(Arc::new(state));
 }
 
-fn part(batch_id: u128) -> Part {
-    Part { batch_id, generation: 1, rows: Bytes::new(), twin: None, is_restore: false, is_scrape: false }
+fn part(batch_id: u128) -> QueuedWrite {
+    QueuedWrite { batch_id, generation: 1, rows: Bytes::new(), twin: None, is_restore: false, is_scrape: false }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,12 +129,12 @@ async fn imports_are_proposed_after_live_writes_that_came_later() {
     let import = |batch_id: u128| {
         let mut writer = tsdb::import::BatchWriter::new(Day::of(now_ms).unwrap());
         writer.add(&mut tsdb::chunk::PageCoder::default(), identity, &encoded, tsdb::import::Run::Floats(&[now_ms], &[2.0]));
-        local.imports.write(Part { rows: writer.finish().remove(0), ..part(batch_id) })
+        local.imports.write(QueuedWrite { rows: writer.finish().remove(0), ..part(batch_id) })
     };
     let mut rows = tsdb::rows::RowsBuilder::default();
     rows.series(0, identity.fp128, identity.placement, &encoded);
     rows.sample(model::Sample { timestamp_ms: now_ms, value: 1.0 });
-    let live = local.queue.write(Part { rows: rows.finish(), ..part(3) });
+    let live = local.queue.write(QueuedWrite { rows: rows.finish(), ..part(3) });
     let runner = Runner::new(Arc::clone(&local), Arc::new(ClusterTime::new(clock)), meta, Arc::default());
     // Polled in this order, so all three wait when the runner starts.
     let (first, second, live) = tokio::select! {
