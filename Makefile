@@ -21,8 +21,8 @@ export FLOTILLA_BINARY
 endif
 
 # Selects the features of `make test`, so that the builds share their crates. `--examples` makes cargo count
-# dev-dependencies. Only jepsen has an example, which is not needed.
-TEST_FEATURES := --workspace --no-default-features --exclude jepsen --examples
+# dev-dependencies without building them.
+TEST_FEATURES := --no-default-features --examples
 
 RELEASE := $(CARGO_TARGET_DIR)/release
 FLOTILLA := $(or $(FLOTILLA_BINARY),$(CARGO_TARGET_DIR)/debug/flotilla)
@@ -55,10 +55,10 @@ demo: ## Monitor this machine in the cluster of `make run`, with a dashboard, an
 	@exec scripts/demo.py --flotilla "$(FLOTILLA)" --url http://127.0.0.1:$(HTTP_PORT) --data "$(DATA)" \
 	  --downloads "$(PEERS)/exporter" $(DEMO_FLAGS)
 
-test: install ## Run the quick tests; TESTS= selects them by parts of their names
-	@scripts/run_tests.py --names="$(TESTS)" $(TEST_FLAGS)
+test: install ## Run the quick tests; TESTS= selects tests by parts of their names, and SERVICE= those of one service
+	@scripts/run_tests.py --names="$(TESTS)" --service="$(SERVICE)" $(TEST_FLAGS)
 
-test-all: install ## Also run real clients, browsers, jepsen and sweeps of seeds; with FLOTILLA_CONFORMANCE=DIR also the conformance tests
+test-all: install ## Also run the other process tests, real clients, browsers, jepsen and the simulation; with FLOTILLA_CONFORMANCE=DIR also the conformance tests
 	@scripts/run_tests.py --tier=all --names="$(TESTS)" $(TEST_FLAGS)
 
 test-conformance: install ## Run only the tests that need the conformance data in FLOTILLA_CONFORMANCE=DIR

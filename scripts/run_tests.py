@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Runs the tests with cargo-nextest, and counts them. The last line is `tests: N passed, M failed, K skipped`.
 
-The quick tier is every test without `#[ignore]`. The slow tier is the tests marked `#[ignore = "slow"]` or `#[ignore = "needs A, B"]`,
-the browser tests and the documentation examples. A test whose requirements cannot be set up counts as skipped. A test that is ignored
-for another reason is the subprocess of another test, and is not counted.
+The quick tier is the tests without `#[ignore]` that are in the workspace's default members and in nextest's profile `quick`. The slow
+tier is all other tests, the browser tests and the documentation examples. The reason of `#[ignore]` is "slow" or "needs A, B", and a
+test whose requirements cannot be set up counts as skipped. A test that is ignored for another reason is the subprocess of another test,
+and is not counted.
 
 Other arguments go to `cargo nextest run`.
 """
@@ -14,7 +15,9 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
@@ -23,17 +26,18 @@ from requirements import CONFORMANCE, Requirements
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.setdefault("CARGO_TARGET_DIR", str(Path.home() / ".cache/flotilla/target"))).resolve()
-# `make run` selects the same features. With `--package`, cargo would select others and compile the dependencies again.
-BUILD = ["--locked", "--workspace", "--no-default-features"]
+# `make run` selects the same features. scripts/check-features checks that for each set of packages that is built here.
+BUILD = ["--locked", "--no-default-features"]
 
 
 @dataclass
 class Test:
-    """A test of the slow tier."""
+    """A Rust test or a browser test."""
 
     program: str
     name: str
     needs: list[str]
+    is_quick: bool = False
 
     def __str__(self) -> str:
         return f"{self.program} {self.name}"
@@ -104,12 +108,21 @@ def output_of(command: list[str], failure: str) -> str:
     return ran.stdout
 
 
-def slow_tests(nextest: list[str]) -> list[Test]:
-    """Builds the test programs, and returns their tests of the slow tier."""
-    listing = json.loads(output_of([*nextest, "list", *BUILD, "--message-format=json"], "the tests could not be built"))
+def build(nextest: list[str], targets: list[str], listing: Path) -> str:
+    """Builds test programs, and returns the option with which nextest uses them without waiting for cargo's lock, which lints hold."""
+    command = [*nextest, "list", *BUILD, *targets, "--list-type=binaries-only", "--message-format=json"]
+    listing.write_text(output_of(command, "the tests could not be built"), encoding="utf-8")
+    return f"--binaries-metadata={listing}"
+
+
+def list_tests(nextest: list[str], programs: str) -> list[Test]:
+    """Returns the tests of built programs. It marks those that the profile `quick` selects."""
+    listing = json.loads(output_of([*nextest, "list", programs, "--profile=quick", "--message-format=json"], "the tests could not be listed"))
     tests = []
     for program, suite in listing["rust-suites"].items():
-        ignored = [name for name, case in suite["testcases"].items() if case["ignored"]]
+        cases = suite["testcases"].items()
+        tests += [Test(program, name, [], case["filter-match"]["status"] == "matches") for name, case in cases if not case["ignored"]]
+        ignored = [name for name, case in cases if case["ignored"]]
         # nextest does not know why a test is ignored. The program prints the reason when it skips the test.
         skipping = output_of([suite["binary-path"], "--exact", *ignored], f"{program} does not run") if ignored else ""
         reasons = dict(re.findall(r"^test (\S+) .*\.\.\. ignored, (.+)$", skipping, re.MULTILINE))
@@ -122,16 +135,24 @@ def slow_tests(nextest: list[str]) -> list[Test]:
     return tests
 
 
+def check_selection(tests: list[Test]) -> None:
+    """Exits if the profile `quick` names a test that has been renamed, removed or ignored."""
+    names = [test.name for test in tests if test.program == "node::it" and test.is_quick]
+    patterns = re.findall(r"\| test\([=#](.+?)\)", (ROOT / ".config/nextest.toml").read_text(encoding="utf-8").split("[profile.quick]")[1])
+    if unmatched := [pattern for pattern in patterns if not any(fnmatchcase(name, pattern) for name in names)]:
+        sys.exit(f"these names in .config/nextest.toml match no test without #[ignore]: {', '.join(unmatched)}")
+
+
 def browser_tests() -> list[Test]:
     sources = "".join(path.read_text(encoding="utf-8") for path in sorted((ROOT / "ui/tests").glob("*.spec.ts")))
     found = re.findall(r'^test\("(.+?)",( \{ tag: "@conformance")?', sources, re.MULTILINE)
     return [Test("ui", title, ["Chromium", "FLOTILLA_CLIENTS", *([CONFORMANCE] if tag else [])]) for title, tag in found]
 
 
-def run_nextest(command: list[str], results: Results) -> None:
-    report = ROOT / "target/nextest/default/junit.xml"
+def run_nextest(command: list[str], profile: str, results: Results) -> None:
+    report = ROOT / "target/nextest" / profile / "junit.xml"
     report.unlink(missing_ok=True)
-    status, _ = results.run(command)
+    status, _ = results.run([*command, f"--profile={profile}"])
     cases = ElementTree.parse(report).iter("testcase") if report.exists() else []
     outcomes = [(f"{case.get('classname')} {case.get('name')}", {"failure", "error"}.isdisjoint(c.tag for c in case)) for case in cases]
     results.count("nextest", status, outcomes)
@@ -149,8 +170,18 @@ def run_browser_tests(results: Results) -> None:
     results.count("ui", status, [(f"ui {title}", runs == ["passed"]) for title, runs in statuses.items()])
 
 
+def has_examples(sources: Path) -> bool:
+    """Returns whether a documentation comment has a fenced or an indented block that is not marked as text."""
+    code = "".join(path.read_text(encoding="utf-8") for path in sources.rglob("*.rs"))
+    code = re.sub(r"```text\n.*?```", "", code, flags=re.DOTALL)
+    return bool(re.search(r"^\s*(//[/!] *(```|~~~)|//[/!]\n\s*//[/!] {5}|/\*[*!]\s|#!?\[doc = include)", code, re.MULTILINE))
+
+
 def run_documentation_examples(results: Results) -> None:
-    status, output = results.run(["cargo", "test", *BUILD, "--doc", "--no-fail-fast"])
+    """Leaves out the crates without examples, which rustdoc would compile to find that out. `node` selects the usual features."""
+    packages = json.loads(output_of(["cargo", "metadata", "--no-deps", "--format-version=1"], "the crates could not be listed"))["packages"]
+    names = {"node", *(package["name"] for package in packages if has_examples(Path(package["manifest_path"]).with_name("src")))}
+    status, output = results.run(["cargo", "test", *BUILD, *(f"--package={name}" for name in names), "--doc", "--no-fail-fast"])
     outcomes = re.findall(r"^test (.+) \.\.\. (ok|FAILED)$", output, re.MULTILINE)
     results.count("documentation examples", status, [(name, outcome == "ok") for name, outcome in outcomes])
 
@@ -159,29 +190,38 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument("--tier", default="quick", choices=["quick", "slow", "all", "conformance"], help="conformance is part of slow")
     parser.add_argument("--names", default="", help="run only the Rust tests whose name contains one of these words")
+    parser.add_argument("--service", default="", help="in the quick tier, build and run only the test target with this name")
     parser.add_argument("--no-skips", action="store_true", help="count a test that lacks anything but the conformance data as failed")
     return parser.parse_known_args()
 
 
-def main() -> None:
+def main(folder: Path) -> None:
     arguments, extra = parse_arguments()
     tier, names = arguments.tier, arguments.names.split()
     requirements = Requirements()
     nextest = [output_of(["scripts/nextest"], "cargo-nextest could not be installed").strip(), "nextest"]
-    slow = [test for test in slow_tests(nextest) if not names or any(name in test.name for name in names)]
-    run = [*nextest, "run", *BUILD, "--cargo-quiet", "--no-tests=pass", *extra]
+    product = build(nextest, [f"--test={arguments.service}"] if arguments.service else [], folder / "product.json")
+    tests = list_tests(nextest, product)
+    if not arguments.service:
+        check_selection(tests)
+    quick = {str(test) for test in tests if test.is_quick}
+    if tier != "quick":
+        workspace = build(nextest, ["--workspace"], folder / "workspace.json")
+        tests = list_tests(nextest, workspace)
+    slow = [test for test in tests if str(test) not in quick and (not names or any(name in test.name for name in names))]
+    run = [*nextest, "run", "--no-tests=pass", *extra]
     with open(TARGET / f"test-{tier}.log", "w", encoding="utf-8") as log:
         results = Results(log, requirements)
         if tier in ("quick", "all"):
-            run_nextest([*run, "--", *names], results)
+            # Names also select the process tests that the quick tier leaves out, unless the slow tier follows.
+            run_nextest([*run, product, *(["--ignore-default-filter"] if names and tier == "quick" else []), *names], "quick", results)
         if tier == "quick":
-            if count := len(slow) + (0 if names else len(browser_tests())):
-                results.write(f"`make test-all` also runs the slow tier: {count} more\n")
+            results.write("`make test-all` also runs the slow tier\n")
         elif runnable := [test for test in slow if (tier != "conformance" or CONFORMANCE in test.needs) and results.can_run(test)]:
             selected = [f"--filterset=binary_id(={test.program}) & test(={test.name})" for test in runnable]
             # The quick tier does not get the variable, so that none of its tests comes to depend on it.
             data = ["env", f"{CONFORMANCE}={requirements.conformance}"] if requirements.conformance else []
-            run_nextest([*data, *run, "--run-ignored=only", *selected], results)
+            run_nextest([*data, *run, workspace, "--run-ignored=all", *selected], "default", results)
         if tier in ("slow", "all") and not names:
             if [test for test in browser_tests() if results.can_run(test)]:
                 run_browser_tests(results)
@@ -191,4 +231,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with tempfile.TemporaryDirectory() as temporary:
+        main(Path(temporary))

@@ -80,7 +80,7 @@ jobs:
       - run: scripts/npm-ui --version
       - run: make dist
       - name: Test the optimized binary
-        run: make test FLOTILLA_BINARY="$HOME/.cache/flotilla/target/release/flotilla"
+        run: make test FLOTILLA_BINARY="$HOME/.cache/flotilla/target/release/flotilla" TEST_FLAGS=--ignore-default-filter
       - uses: actions/upload-artifact@v4
         with:
           name: dist-packages-${{ matrix.architecture }}

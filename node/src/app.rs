@@ -185,11 +185,11 @@ async fn open_door<H: Host>(config: &Config, host: &H, tls: &Tls) -> Result<Door
     let http_stop = CancellationToken::new();
     let limits =
         ServeLimits { connections: connections::HttpBudget::current(config).incoming, drain: HTTP_DRAIN, ..ServeLimits::default() };
-    let http = (http, tls.web.clone());
     let Replacement { route_prefix, changes, .. } = config.replacement.clone().unwrap_or_default();
     let routes = router::build(shared.clone().limited_to(changes)).merge(api::ui::files::router(crate::UI_ASSETS, &config.auth));
     let routes = router::with_prefix(routes, &route_prefix);
-    let http = tokio::spawn(essential("HTTP server", serve(http, routes, limits, http_stop.clone().cancelled_owned())));
+    let serving = serve(http, tls.web.clone(), routes, limits, http_stop.clone().cancelled_owned());
+    let http = tokio::spawn(essential("HTTP server", serving));
     Ok(Door { shared, http, http_stop })
 }
 

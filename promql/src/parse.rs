@@ -12,7 +12,7 @@ mod tests;
 
 pub(crate) use error::ERRORS_MAX;
 pub use error::{ParseError, ParseErrors};
-pub use limits::Limits;
+pub use model::parser::{Limits, Options};
 pub use series::{SequenceValue, SeriesDescription, StartTimestamps, series_description, start_timestamps};
 
 use crate::ast::{BinaryOp, Expr, ExprKind, Span};
@@ -24,32 +24,6 @@ use model::Matcher;
 use model::limits::QUERY_DEPTH_MAX;
 use model::regex::RegexCache;
 use operator::binding_power;
-
-/// Parts of the language that are off unless asked for, and limits on length.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Options {
-    /// `promql-experimental-functions`.
-    pub experimental_functions: bool,
-    /// `promql-duration-expr`: arithmetic in ranges, steps and offsets.
-    pub duration_expressions: bool,
-    /// `promql-extended-range-selectors`: `anchored` and `smoothed`.
-    pub extended_range_selectors: bool,
-    /// `promql-binop-fill-modifiers`: `fill`, `fill_left` and `fill_right`.
-    pub binop_fill_modifiers: bool,
-    /// The longest query and the longest regular expression.
-    pub limits: Limits,
-}
-
-impl Options {
-    /// The whole language.
-    pub const ALL: Self = Self {
-        experimental_functions: true,
-        duration_expressions: true,
-        extended_range_selectors: true,
-        binop_fill_modifiers: true,
-        limits: Limits::DEFAULT,
-    };
-}
 
 /// Parses and checks a query with the default [`Options`].
 ///

@@ -19,6 +19,7 @@
 //! | [`hash`] | placement and identity hashes of label sets, jump hash |
 //! | [`histogram`] | native histograms and their arithmetic |
 //! | [`limits`] | every named maximum |
+//! | [`parser`] | the options of the PromQL parser |
 //! | [`descriptors`] | the division of the file descriptor limit |
 //! | [`seal`] | the one pair through which every stored value goes |
 //! | [`clock`] | the only reader of the system's clocks |
@@ -39,6 +40,7 @@ pub mod limits;
 pub mod lru;
 pub mod matcher;
 pub mod number;
+pub mod parser;
 pub mod planted;
 pub mod regex;
 pub mod replicas;

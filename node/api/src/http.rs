@@ -11,11 +11,9 @@
 //! | [`etag`] | versions of resources and preconditions of changes |
 //! | [`extract`] | bodies with a byte and a time limit |
 //! | [`write_headers`] | the headers of a remote write request |
-//! | [`answers`] | the answers that `flotilla ctl` reads, as types |
 //! | [`respond`] | answers that are whole in memory |
 
 pub(crate) mod alias;
-pub mod answers;
 pub mod asker;
 pub mod encoding;
 pub mod error;

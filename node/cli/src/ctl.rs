@@ -185,7 +185,7 @@ async fn ask(args: &CtlArgs, confirmed: &versioned::Tag) -> Result<Value, CtlErr
     }
     if let CtlCommand::Usage { workspace } = &args.command {
         let usage = caller.ask_confirmed(Method::GET, &format!("workspaces/{}/usage", escape(workspace)), &[]).await?;
-        return answer::checked::<api::http::answers::workspace::Usage>(usage);
+        return answer::checked::<api_types::workspace::Usage>(usage);
     }
     let (method, path, query) = request(&args.command);
     read_confirmed(&caller.client.ask(method, &format!("{}/cluster/{path}", caller.url), &query, &caller.credentials).await?)

@@ -142,7 +142,7 @@ async fn import(node: &Arc<ApiHandle>, shared: Shared, path: &Path) -> Result<bo
     drop(command);
     let log = base::task::blocking(move || BufReader::new(output).lines().map_while(Result::ok).for_each(|line| log_line(&line)));
     tokio::select! {
-        _ = serve((listener, None), routes, ServeLimits::default(), future::pending()) => {}
+        _ = serve(listener, None, routes, ServeLimits::default(), future::pending()) => {}
         _ = log => {}
     }
     match child.0.wait()? {

@@ -120,7 +120,7 @@ async fn web(acceptor: Acceptor) -> (SocketAddr, JoinHandle<Drained>) {
         if parts.extensions.get::<api::http::asker::OverTls>().is_some() { "encrypted" } else { "clear" }
     };
     let router = Router::new().route("/", get(said));
-    let served = serve((listener, Some(Arc::new(acceptor))), router, ServeLimits::default(), std::future::pending());
+    let served = serve(listener, Some(Arc::new(acceptor)), router, ServeLimits::default(), std::future::pending());
     (address, tokio::spawn(served))
 }
 

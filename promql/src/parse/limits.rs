@@ -2,33 +2,12 @@
 
 use super::{Fatal, Parsed, Parser};
 use crate::ast::{Expr, ExprKind, Span};
-use model::limits::{QUERY_BYTES_DEFAULT, REGEX_BYTES_DEFAULT};
 use model::regex::{Regex, RegexError, check_length};
 use model::{MatchOp, Matcher};
 
 /// Memory for the compiled patterns of any query, and how much more for each byte of its text.
 const PATTERNS_BYTES: usize = 32 << 20;
 const PATTERNS_BYTES_PER_BYTE: usize = 64;
-
-/// The configurable limits of the parser.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Bytes of a query or a selector.
-    pub query_bytes: usize,
-    /// Bytes of a regular expression.
-    pub regex_bytes: usize,
-}
-
-impl Limits {
-    /// The limits of a node that is not configured otherwise.
-    pub const DEFAULT: Self = Self { query_bytes: QUERY_BYTES_DEFAULT, regex_bytes: REGEX_BYTES_DEFAULT };
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self::DEFAULT
-    }
-}
 
 /// Memory that the compiled patterns of a text of this length may take together.
 pub(super) fn patterns_cost_max(text_bytes: usize) -> usize {

@@ -217,7 +217,7 @@ impl Gate {
         let Asked { route, head, .. } = *asked;
         let headers = headers_of(head);
         let authenticate = |payload| {
-            self.authenticate(node, &node.meta().get(), (head, &signed_request(head, &headers, payload)), credentials, Service::Aps)
+            self.authenticate(node, &node.meta().get(), head, &signed_request(head, &headers, payload), credentials, Service::Aps)
         };
         let check_head = |signed| {
             let checked = self
@@ -288,14 +288,15 @@ impl Gate {
         let headers = headers_of(head);
         let request = signed_request(head, &headers, Payload::Whole(body));
         let credentials = Credentials::parse(&request).map_err(Refusal::Credentials)?;
-        self.authenticate(node, meta, (head, &request), &credentials, service)
+        self.authenticate(node, meta, head, &request, &credentials, service)
     }
 
     fn authenticate(
         &self,
         node: &ApiHandle,
         meta: &MetaState,
-        (head, request): (&Parts, &auth::Request<'_>),
+        head: &Parts,
+        request: &auth::Request<'_>,
         credentials: &Credentials,
         service: Service,
     ) -> Result<Principal, Refusal> {

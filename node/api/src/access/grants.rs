@@ -59,7 +59,7 @@ enum Holder<'a> {
 }
 
 impl<'a> Grant<'a> {
-    fn new(node: &ApiHandle, holder: Holder<'a>, (workspace, source): (&'a str, &'a str), author: Option<&Author>) -> Self {
+    fn new(node: &ApiHandle, holder: Holder<'a>, workspace: &'a str, source: &'a str, author: Option<&Author>) -> Self {
         let mut grant = Self { holder, workspace, source, author: None, lapsed: None };
         let Some(Author { identity, source_ip, is_tls }) = author else { return grant };
         // Policies do not depend on the credential, and a session policy only narrowed what the identity could do.
@@ -100,15 +100,15 @@ fn grants<'a>(node: &ApiHandle, meta: &'a MetaState, only: Option<&str>) -> Vec<
                 authors.push((None, None));
             }
             for (namespace, author) in authors {
-                grants.push(Grant::new(node, Holder::Rules { namespace }, (workspace, source), author));
+                grants.push(Grant::new(node, Holder::Rules { namespace }, workspace, source, author));
             }
         }
         for (id, scraper) in service.scrapers.iter().filter(|(_, scraper)| !scraper.is_paused && is_wanted(workspace)) {
-            grants.push(Grant::new(node, Holder::Scraper { id }, (workspace, scraper.source.name()), scraper.author.as_ref()));
+            grants.push(Grant::new(node, Holder::Scraper { id }, workspace, scraper.source.name(), scraper.author.as_ref()));
         }
         let running = service.forwarding.destinations.iter().filter(|(_, one)| one.origin == Origin::Api && !one.is_paused);
         for (name, _) in running.filter(|_| is_wanted(workspace)) {
-            grants.push(Grant::new(node, Holder::Destination { name }, (workspace, workspace), service.forwarding.author.as_ref()));
+            grants.push(Grant::new(node, Holder::Destination { name }, workspace, workspace, service.forwarding.author.as_ref()));
         }
     }
     grants

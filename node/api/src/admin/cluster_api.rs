@@ -3,11 +3,11 @@
 mod show;
 
 use crate::ApiHandle;
-use crate::http::answers::cluster::ConfirmedTime;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
 use crate::routes::ClusterEndpoint;
+use api_types::cluster::ConfirmedTime;
 use axum::response::Response;
 use cluster::meta_client::propose;
 use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason};

@@ -8,7 +8,6 @@ use super::limits_api::ensure_level;
 use super::rule_lists;
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
-use crate::http::answers::workspace::TriedIngestRules;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::etag;
 use crate::http::extract::{ReadLimits, read_body};
@@ -16,6 +15,7 @@ use crate::http::params::Params;
 use crate::prometheus::cost_report::affected_readers;
 use crate::prometheus::query_api::read_error;
 use crate::routes::IngestRulesEndpoint;
+use api_types::workspace::TriedIngestRules;
 use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
@@ -79,7 +79,7 @@ pub async fn answer(
             "true" => true,
             _ => return Err(ApiError::invalid_parameter("readers", "must be true or false")),
         };
-        let mut tried = try_rules(node, &workspace.record, (relabel, rules.ha_deduplication), &params).await?;
+        let mut tried = try_rules(node, &workspace.record, relabel, rules.ha_deduplication, &params).await?;
         if has_readers {
             let affected = std::mem::take(&mut tried.result.affected_metrics);
             tried.readers = Box::pin(affected_readers(node, granted, &workspace.record, rules.write_relabel_configs, affected)).await;
@@ -119,7 +119,8 @@ fn unavailable(reason: impl fmt::Display) -> ApiError {
 async fn try_rules(
     node: &ApiHandle,
     workspace: &WorkspaceRecord,
-    (relabel, follows_twins): (Relabel, bool),
+    relabel: Relabel,
+    follows_twins: bool,
     params: &Params,
 ) -> Result<TriedIngestRules, ApiError> {
     let lookback_ms = params.duration_ms("lookback")?.unwrap_or(LOOKBACK_MS);

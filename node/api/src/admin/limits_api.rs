@@ -3,10 +3,10 @@
 use crate::ApiHandle;
 use crate::access::{Granted, condition};
 use crate::amp::ControlError;
-use crate::http::answers::workspace as answers;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
 use crate::http::{etag, respond};
+use api_types::workspace as answers;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::{IntoResponse, Response};

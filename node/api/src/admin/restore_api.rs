@@ -3,9 +3,9 @@
 use super::limits_api::ensure_level;
 use crate::ApiHandle;
 use crate::amp::input;
-use crate::http::answers::{Open, backup as answers};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
+use api_types::{Open, backup as answers};
 use backup::BackupError;
 use cluster::meta_client::{newest, propose};
 use cluster::propagation;

@@ -3,12 +3,12 @@
 use super::error::Error;
 use super::{input, status};
 use crate::ApiHandle;
-use crate::http::answers::alerts as answers;
 use crate::http::params::Params;
 use crate::http::{respond, user_json};
 use alerting::alertmanager::alert::{LabelSet, PostedAlert, labels_order, notification_order};
 use alerting::alertmanager::limits::{ALERTS_BYTES_MAX, ALERTS_MAX};
 use alerting::alertmanager::view::AlertView;
+use api_types::alerts as answers;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;

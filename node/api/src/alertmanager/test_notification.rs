@@ -3,12 +3,12 @@
 use super::error::Error;
 use super::{history, status};
 use crate::ApiHandle;
-use crate::http::answers::rules::{Delivery, ReceiverTest};
 use crate::http::error::insert_retry_after;
 use crate::http::params::Params;
 use crate::http::respond;
 use alerting::alertmanager::alert::labels_bytes;
 use alerting::alertmanager::limits::ALERT_BYTES_MAX;
+use api_types::rules::{Delivery, ReceiverTest};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rules::alertmanager::test_notification::{self, TestError, TestResult};

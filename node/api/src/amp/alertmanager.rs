@@ -158,7 +158,7 @@ async fn write(
     token: Option<String>,
     expectation: Option<Expectation>,
 ) -> Result<(), ControlError> {
-    change_if(node, id, command, token, (KIND, id), expectation).await?;
+    change_if(node, id, command, token, KIND, id, expectation).await?;
     propagation::wait(node).await;
     Ok(())
 }

@@ -83,7 +83,7 @@ pub(super) async fn update(node: &ApiHandle, input: &Input, granted: &Granted) -
         command = ServiceCommand::Batch { commands: vec![command, cold_after] };
     }
     let expectation = input.expect(node, granted, Part::Configuration(id.to_owned()));
-    change_if(node, id, command, token, (ResourceType::Workspace, id), expectation).await?;
+    change_if(node, id, command, token, ResourceType::Workspace, id, expectation).await?;
     propagation::wait(node).await;
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
 }
@@ -151,7 +151,7 @@ fn description(workspace: &WorkspaceRecord) -> Value {
             },
         })
         .collect();
-    let windows = crate::http::answers::workspace::Windows {
+    let windows = api_types::workspace::Windows {
         out_of_order_time_window_in_seconds: workspace.limits.out_of_order_window_ms / 1000,
         late_window_in_seconds: Some(workspace.limits.late_window_ms / 1000),
     };

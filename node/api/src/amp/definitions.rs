@@ -57,7 +57,7 @@ async fn set_namespace(
     let read = vec![(name.to_owned(), sources::of(&file.groups))];
     let command = sources::Editor::new(node, granted, &file.groups).sign(node, command, name, read);
     let expectation = input.expect(node, granted, Part::Namespace(id.to_owned(), name.to_owned()));
-    let workspace = change_if(node, id, command, body.client_token, (kind, name), expectation).await?;
+    let workspace = change_if(node, id, command, body.client_token, kind, name, expectation).await?;
     let tags = workspace.service.rules.get(name).map(|definition| definition.tags.clone()).unwrap_or_default();
     let body = json!({"name": name, "arn": namespace_arn(node, id, name), "status": active(), "tags": tags});
     Ok(respond::json_with(StatusCode::ACCEPTED, body.to_string().into_bytes()))
@@ -104,7 +104,7 @@ pub(super) async fn delete_namespace(node: &ApiHandle, input: &Input, granted: &
     let command = ServiceCommand::DeleteDefinition { namespace: Some(name.to_owned()) };
     let token = input.param("clientToken").map(str::to_owned);
     let expectation = input.expect(node, granted, Part::Namespace(input.workspace().to_owned(), name.to_owned()));
-    change_if(node, input.workspace(), command, token, (ResourceType::RuleGroupsNamespace, name), expectation).await?;
+    change_if(node, input.workspace(), command, token, ResourceType::RuleGroupsNamespace, name, expectation).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new()))
 }
 

@@ -107,15 +107,16 @@ pub(super) async fn described(node: &ApiHandle, id: &str) -> Result<(Arc<MetaSta
     Ok((meta, workspace))
 }
 
-/// Has the meta group change what a workspace's users set, and answers the workspace as it is then; `what` and `name` say what a refusal is about.
+/// Has the meta group change what a workspace's users set, and answers the workspace as it is then; `kind` and `name` say what a refusal is about.
 pub(super) async fn change(
     node: &ApiHandle,
     id: &str,
     command: ServiceCommand,
     token: Option<String>,
-    resource: (ResourceType, &str),
+    kind: ResourceType,
+    name: &str,
 ) -> Result<WorkspaceRecord, ControlError> {
-    change_if(node, id, command, token, resource, None).await
+    change_if(node, id, command, token, kind, name, None).await
 }
 
 /// As [`change`], if the expectation holds.
@@ -124,7 +125,8 @@ pub(super) async fn change_if(
     id: &str,
     command: ServiceCommand,
     token: Option<String>,
-    (kind, name): (ResourceType, &str),
+    kind: ResourceType,
+    name: &str,
     expectation: Option<Expectation>,
 ) -> Result<WorkspaceRecord, ControlError> {
     check_token(token.as_deref())?;

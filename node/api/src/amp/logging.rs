@@ -77,7 +77,7 @@ async fn put(
     is_query: bool,
 ) -> Result<Response, ControlError> {
     let id = input.workspace();
-    change(node, id, command, token, (kind(is_query), id)).await?;
+    change(node, id, command, token, kind(is_query), id).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
 }
 
@@ -116,7 +116,7 @@ pub(super) async fn describe_query(node: &ApiHandle, input: &Input) -> Result<Re
 pub(super) async fn delete(node: &ApiHandle, input: &Input, is_query: bool) -> Result<Response, ControlError> {
     let id = input.workspace();
     let token = input.param("clientToken").map(str::to_owned);
-    change(node, id, ServiceCommand::DeleteLogging { is_query }, token, (kind(is_query), id)).await?;
+    change(node, id, ServiceCommand::DeleteLogging { is_query }, token, kind(is_query), id).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new()))
 }
 

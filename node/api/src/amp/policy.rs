@@ -34,7 +34,7 @@ pub(super) async fn put(node: &ApiHandle, input: &Input) -> Result<Response, Con
         .map_err(|error| ControlError::field("policyDocument", &error.to_string()))?;
     crate::access::admin::check_level(node.meta().get().level, &document).map_err(ControlError::Unavailable)?;
     let command = ServiceCommand::PutPolicy { document: body.policy_document, expected: body.revision_id };
-    let workspace = change(node, id, command, body.client_token, (ResourceType::ResourcePolicy, id)).await?;
+    let workspace = change(node, id, command, body.client_token, ResourceType::ResourcePolicy, id).await?;
     let revision = workspace.service.policy.map(|policy| policy.revision);
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"policyStatus": "ACTIVE", "revisionId": revision}).to_string().into_bytes()))
 }
@@ -53,6 +53,6 @@ pub(super) async fn describe(node: &ApiHandle, input: &Input) -> Result<Response
 pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let id = input.workspace();
     let command = ServiceCommand::DeletePolicy { expected: input.param("revisionId").map(str::to_owned) };
-    change(node, id, command, input.param("clientToken").map(str::to_owned), (ResourceType::ResourcePolicy, id)).await?;
+    change(node, id, command, input.param("clientToken").map(str::to_owned), ResourceType::ResourcePolicy, id).await?;
     Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new()))
 }

@@ -177,7 +177,10 @@ fn token(verb: &str, given: Option<&str>, request: &impl Serialize) -> Result<(S
 }
 
 /// The ID and the tags of a scraper after a change.
-type Changed = (String, BTreeMap<String, String>);
+struct Changed {
+    id: String,
+    tags: BTreeMap<String, String>,
+}
 
 async fn change(node: &ApiHandle, id: &str, command: ScraperCommand, token: (String, u64)) -> Result<Changed, ControlError> {
     // An older node cannot decode the command.
@@ -186,7 +189,7 @@ async fn change(node: &ApiHandle, id: &str, command: ScraperCommand, token: (Str
     }
     let now_ms = node.time().now().map_err(unavailable)?;
     match propose(node, MetaCommand::Scraper { id: id.to_owned(), command, token, now_ms }).await? {
-        MetaResponse::Scraper { id, tags } => Ok((id, tags)),
+        MetaResponse::Scraper { id, tags } => Ok(Changed { id, tags }),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),
         MetaResponse::Missing { id, .. } => Err(no_scraper(&id)),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind: KIND, message: reason }),
@@ -195,7 +198,7 @@ async fn change(node: &ApiHandle, id: &str, command: ScraperCommand, token: (Str
     }
 }
 
-fn accepted(node: &ApiHandle, (id, tags): Changed) -> Response {
+fn accepted(node: &ApiHandle, Changed { id, tags }: Changed) -> Response {
     let body = json!({"arn": node.gate().home().scraper(&id).to_string(), "scraperId": id, "status": active(), "tags": tags});
     respond::json_with(StatusCode::ACCEPTED, body.to_string().into_bytes())
 }

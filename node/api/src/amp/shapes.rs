@@ -1,7 +1,7 @@
 //! What answers are made of: names of resources, times, states.
 
 use crate::ApiHandle;
-use crate::http::answers::amp::{Namespace, Status, Workspace};
+use api_types::amp::{Namespace, Status, Workspace};
 use meta::service::Definition;
 use meta::state::WorkspaceRecord;
 use serde_json::{Value, json};

@@ -35,8 +35,9 @@ impl<'a> Tagged<'a> {
         if expected.to_string() == arn { Ok(tagged) } else { Err(refuse()) }
     }
 
-    fn named(&self) -> (ResourceType, &'a str) {
-        self.namespace.map_or((ResourceType::Workspace, self.workspace), |name| (ResourceType::RuleGroupsNamespace, name))
+    async fn change(&self, node: &ApiHandle, command: ServiceCommand) -> Result<(), ControlError> {
+        let kind = if self.namespace.is_some() { ResourceType::RuleGroupsNamespace } else { ResourceType::Workspace };
+        change(node, self.workspace, command, None, kind, self.namespace.unwrap_or(self.workspace)).await.map(drop)
     }
 }
 
@@ -76,7 +77,7 @@ pub(super) async fn add(node: &ApiHandle, input: &Input) -> Result<Response, Con
     } else {
         let tagged = Tagged::parse(node, input.part("resource"))?;
         let command = ServiceCommand::Tag { namespace: tagged.namespace.map(str::to_owned), tags: tags()? };
-        change(node, tagged.workspace, command, None, tagged.named()).await?;
+        tagged.change(node, command).await?;
     }
     Ok(respond::json(b"{}".to_vec()))
 }
@@ -90,7 +91,7 @@ pub(super) async fn remove(node: &ApiHandle, input: &Input) -> Result<Response, 
     } else {
         let tagged = Tagged::parse(node, input.part("resource"))?;
         let command = ServiceCommand::Untag { namespace: tagged.namespace.map(str::to_owned), keys: keys? };
-        change(node, tagged.workspace, command, None, tagged.named()).await?;
+        tagged.change(node, command).await?;
     }
     Ok(respond::json(b"{}".to_vec()))
 }

@@ -162,6 +162,6 @@ pub(super) async fn set_alias(node: &ApiHandle, input: &Input) -> Result<Respons
     let body: AliasBody = input.body()?;
     let command = ServiceCommand::SetAlias { alias: alias(body.alias)? };
     let id = input.workspace();
-    change(node, id, command, body.client_token, (ResourceType::Workspace, id)).await?;
+    change(node, id, command, body.client_token, ResourceType::Workspace, id).await?;
     Ok(respond::json_with(StatusCode::NO_CONTENT, Vec::new()))
 }

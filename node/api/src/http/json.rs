@@ -182,7 +182,7 @@ struct Prefix {
 }
 
 /// As [`write_point`], for point number `index` of a series.
-fn write_point_of_series(out: &mut Vec<u8>, prefixes: &mut Vec<Prefix>, index: usize, (timestamp_ms, value): (Timestamp, f64)) {
+fn write_point_of_series(out: &mut Vec<u8>, prefixes: &mut Vec<Prefix>, index: usize, timestamp_ms: Timestamp, value: f64) {
     let start = out.len();
     if let Some(prefix) = prefixes.get(index).filter(|prefix| prefix.timestamp_ms == timestamp_ms) {
         out.extend_from_slice(&prefix.text);
@@ -255,8 +255,8 @@ impl Success {
         let (mut points, mut histograms) = (points.peekable(), histograms.peekable());
         if points.peek().is_some() {
             self.out.extend_from_slice(b",\"values\":");
-            write_list(&mut self.out, points.enumerate(), |out, (index, point)| {
-                write_point_of_series(out, &mut self.prefixes, index, *point)
+            write_list(&mut self.out, points.enumerate(), |out, (index, &(timestamp_ms, value))| {
+                write_point_of_series(out, &mut self.prefixes, index, timestamp_ms, value)
             });
         }
         if histograms.peek().is_some() {

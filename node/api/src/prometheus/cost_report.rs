@@ -72,7 +72,8 @@ impl Filter {
 /// nodes have an older binary.
 pub(crate) async fn answer(
     node: &ApiHandle,
-    (workspaces, id): (&Federation, &str),
+    workspaces: &Federation,
+    id: &str,
     granted: &Granted,
     params: &Params,
     client: &str,

@@ -39,7 +39,7 @@ pub async fn handle(
     let (body, written, result) = match read(node, workspace, &head.headers, body).await {
         Ok((body, reservation)) => {
             let WriteOutcome { written, mut result, .. } = if head.headers.contains_key(forward::BACKLOG_HEADER) {
-                Box::pin(write_backlog(node, workspace, (granted, trail), version, body.clone(), reservation))
+                Box::pin(write_backlog(node, workspace, granted, trail, version, body.clone(), reservation))
                     .await
                     .unwrap_or_else(WriteOutcome::failed)
             } else {
@@ -72,7 +72,8 @@ pub async fn handle(
 async fn write_backlog(
     node: &ApiHandle,
     workspace: &Arc<Workspace>,
-    (granted, trail): (&Granted, &mut Trail),
+    granted: &Granted,
+    trail: &mut Trail,
     version: Version,
     body: Bytes,
     mut reservation: Reservation,

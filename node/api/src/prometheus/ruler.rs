@@ -72,7 +72,7 @@ pub async fn answer(
             let asked = relocate::Move { source, name: group.unwrap_or_default(), target, precondition };
             Box::pin(relocate::answer(node, id, granted, asked, body)).await
         }
-        E::Backfill => backfill::answer(node, id, granted, (&namespace.unwrap_or_default(), &group.unwrap_or_default()), &params).await,
+        E::Backfill => backfill::answer(node, id, granted, &namespace.unwrap_or_default(), &group.unwrap_or_default(), &params).await,
         E::GetSettings => settings::get(node, id).await,
         E::PutSettings => {
             settings::put(node, id, body, condition::expect(node, granted, precondition, Part::RuleSettings(id.to_owned()))).await

@@ -135,7 +135,7 @@ pub(super) async fn cost_report(node: &ApiHandle, granted: &Granted, request: Re
     let _serving = begin_serving(node, &workspaces);
     let (head, body) = request.into_parts();
     let (client, params) = (Asker::of(&head).client, read_params(&head, body).await?);
-    Ok(cost_report::answer(node, (&workspaces, only.id()), granted, &params, &client).await.into_response())
+    Ok(cost_report::answer(node, &workspaces, only.id(), granted, &params, &client).await.into_response())
 }
 
 async fn dispatch_prometheus(

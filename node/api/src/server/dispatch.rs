@@ -24,7 +24,8 @@ pub(super) async fn dispatch(
     node: &Arc<ApiHandle>,
     endpoint: Endpoint,
     path: &HashMap<String, String>,
-    (granted, request): (Granted, Request<Body>),
+    granted: Granted,
+    request: Request<Body>,
     trail: &mut Trail,
 ) -> Response {
     use Endpoint as E;

@@ -185,11 +185,11 @@ async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<Stri
         Ok((granted, request)) if trail.is_change() => {
             let owned = Arc::clone(node);
             let change = access::change::run(node, path.clone(), trail, request, move |path, request, trail| {
-                Box::pin(async move { Box::pin(dispatch(&owned, route.endpoint, path, (granted, request), trail)).await })
+                Box::pin(async move { Box::pin(dispatch(&owned, route.endpoint, path, granted, request, trail)).await })
             });
             return Box::pin(change).await;
         }
-        Ok((granted, request)) => Box::pin(dispatch(node, route.endpoint, path, (granted, request), &mut trail)).await,
+        Ok((granted, request)) => Box::pin(dispatch(node, route.endpoint, path, granted, request, &mut trail)).await,
         Err(refusal) => refusal.into_response(),
     };
     let response = access::retry::unless_restoring(node, route.endpoint, response);

@@ -69,7 +69,8 @@ pub struct Drained {
 /// Serves `router` on a listener until `shutdown` completes, encrypted if it comes with an acceptor; then takes no connection, lets open requests end, and cuts what is
 /// left after [`ServeLimits::drain`]. Dropping the future cuts all connections.
 pub async fn serve<L: Listen>(
-    (listener, tls): (L, Option<Arc<Acceptor>>),
+    listener: L,
+    tls: Option<Arc<Acceptor>>,
     router: Router,
     limits: ServeLimits,
     shutdown: impl Future<Output = ()>,
@@ -93,7 +94,7 @@ pub async fn serve<L: Listen>(
                 connections.spawn(async move {
                     if let Some(stream) = secured(stream, tls, &draining).await {
                         let is_tls = stream.is_tls();
-                        serve_connection(&builder, stream, (peer, is_tls), activity, router, &draining).await;
+                        serve_connection(&builder, stream, peer, is_tls, activity, router, &draining).await;
                     }
                 });
             }
@@ -158,7 +159,8 @@ pub fn connection_builder(limits: &ServeLimits) -> Builder<TokioExecutor> {
 pub async fn serve_connection<I>(
     builder: &Builder<TokioExecutor>,
     stream: I,
-    (peer, is_tls): (PeerAddress, bool),
+    peer: PeerAddress,
+    is_tls: bool,
     activity: Option<Arc<Activity>>,
     router: Router,
     draining: &CancellationToken,

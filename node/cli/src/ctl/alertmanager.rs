@@ -5,7 +5,7 @@ use super::{Caller, CtlError, read, read_confirmed};
 use crate::args::CtlArgs;
 use alerting::alertmanager::definition::{BYTES_MAX, wrap};
 use alerting::alertmanager::files;
-use api::http::answers::rules::{Delivery, ReceiverTest};
+use api_types::rules::{Delivery, ReceiverTest};
 use axum::http::{Method, Request, header};
 use base::client::{ClientError, escape};
 use bytes::Bytes;

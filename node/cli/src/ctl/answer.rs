@@ -22,9 +22,9 @@ pub(super) fn field<T: DeserializeOwned>(answer: &Value, name: &str) -> Result<T
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use api::http::answers::backup::{Backup, Contents, Job};
-    use api::http::answers::cluster::{Node, NodeState};
-    use api::http::answers::status::Status;
+    use api_types::backup::{Backup, Contents, Job};
+    use api_types::cluster::{Node, NodeState};
+    use api_types::status::Status;
     use serde_json::json;
 
     /// A node as the first release lists it.

@@ -13,7 +13,7 @@ use super::session::{Session, body_of, duration, text};
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
 use alerting::alertmanager::definition::wrap;
-use api::http::answers::amp;
+use api_types::amp;
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use bytes::Bytes;

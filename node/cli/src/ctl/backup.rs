@@ -5,7 +5,7 @@ mod show;
 use super::answer::decode;
 use super::{Caller, CtlError, read};
 use crate::args::CtlArgs;
-use api::http::answers::backup::{AcceptedGaps, Backup, Contents, Job, UnlistedJob};
+use api_types::backup::{AcceptedGaps, Backup, Contents, Job, UnlistedJob};
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use clap::{Args, Subcommand};
@@ -160,7 +160,7 @@ pub(super) async fn run(args: &CtlArgs, BackupArgs { command }: &BackupArgs) -> 
     let (caller, (method, path, mut query, waits)) = (Caller::new(args)?, request(command));
     if matches!(command, BackupCommand::Restore(RestoreArgs { disable_credentials: true, .. })) {
         // An older node would ignore the parameter, and enable everything.
-        let status: api::http::answers::status::Status = caller.get("cluster/status").await?;
+        let status: api_types::status::Status = caller.get("cluster/status").await?;
         if status.level < meta::LEVEL_DISABLED_CREDENTIALS {
             return Err(CtlError::Refused("--disable-credentials is available once every node is upgraded".to_owned()));
         }

@@ -10,11 +10,11 @@ use axum::http::Method;
 use base::client::escape;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
+use meta::cold::report::{ColdStatus, Verification};
 use meta::retention::DAY_MS;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::time::Duration;
-use storage::cold::admin::{ColdStatus, Verification};
 use tokio::time::Instant;
 
 const SETTING: &str = "coldAfterDays";

@@ -1,6 +1,6 @@
 //! The verdict and the problems in `flotilla ctl status`.
 
-use api::http::answers::status::Status;
+use api_types::status::Status;
 
 /// The kinds of problems that the summary counts from the other fields of the status.
 const COUNTED_KINDS: [&str; 6] =
@@ -44,7 +44,7 @@ pub(super) fn problem_lines(status: &Status) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::http::answers::status::{Problem, Readiness, UnavailableReplica};
+    use api_types::status::{Problem, Readiness, UnavailableReplica};
 
     fn ready() -> Status {
         Status { ready: Readiness::Ready(true), ..Status::default() }

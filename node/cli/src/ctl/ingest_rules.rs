@@ -7,7 +7,7 @@ use super::show::lines;
 use super::versioned::Tag;
 use super::{Caller, CtlError};
 use crate::args::IngestRulesArgs;
-use api::http::answers::workspace::TriedIngestRules;
+use api_types::workspace::TriedIngestRules;
 use axum::http::{Method, Request, header};
 use base::client::Credentials;
 use bytes::Bytes;

@@ -5,7 +5,7 @@ use super::{Caller, CtlError, text};
 use crate::args::CtlArgs;
 use axum::http::Method;
 use clap::Args;
-use placement::recovery::Report;
+use meta::recovery::report::Report;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use super::answer::field;
 use super::versioned::Tag;
 use super::{Caller, CtlError, read_confirmed};
-use api::http::answers::rules::{RetentionEffect, RetentionRule};
+use api_types::rules::{RetentionEffect, RetentionRule};
 use axum::http::Method;
 use base::client::escape;
 use clap::Args;

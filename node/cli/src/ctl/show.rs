@@ -6,9 +6,9 @@ use super::alerts::show::table;
 use super::answer::{decode, field};
 use super::{CtlError, health, ingest_rules};
 use crate::args::{CtlCommand, OperatorCommand};
-use api::http::answers::amp;
-use api::http::answers::cluster::{ConfirmedTime, Workspace};
-use api::http::answers::status::Status;
+use api_types::amp;
+use api_types::cluster::{ConfirmedTime, Workspace};
+use api_types::status::Status;
 use serde_json::Value;
 use std::fmt::Write;
 

@@ -5,7 +5,7 @@ use super::answer::{decode, field};
 use super::show::aligned;
 use super::{Caller, CtlError};
 use crate::args::CtlArgs;
-use api::http::answers::targets::{Active, Counts, Dropped, Health, Step, Targets};
+use api_types::targets::{Active, Counts, Dropped, Health, Step, Targets};
 use axum::http::Method;
 use base::client::escape;
 use clap::Args;

@@ -4,7 +4,7 @@ use super::answer::decode;
 use super::session::{PAUSE, Progress, duration};
 use super::{Caller, CtlError, read};
 use crate::args::CtlArgs;
-use api::http::answers::status::Status;
+use api_types::status::Status;
 use axum::http::{Method, Response, StatusCode};
 use base::client::ClientError;
 use bytes::Bytes;
@@ -143,7 +143,7 @@ fn missing_redundancy(status: &Status, condition: Condition) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::http::answers::status::{Problem, UnavailableReplica};
+    use api_types::status::{Problem, UnavailableReplica};
 
     #[test]
     fn only_a_refused_connection_or_the_word_of_the_node_shows_that_it_does_not_serve() {

@@ -3,7 +3,7 @@
 use super::answer::field;
 use super::session::body_of;
 use super::{Caller, CtlError, read};
-use api::http::answers::workspace::Windows;
+use api_types::workspace::Windows;
 use axum::http::Method;
 use base::client::escape;
 use model::time::format_duration;

@@ -31,7 +31,7 @@ pub(super) async fn run(args: &CtlArgs, WorkspaceCommand::Create { id, alias }: 
     create(&Session { caller: Caller::new(args)?, retry_for: TIMEOUT }, id.as_deref(), alias.as_deref()).await
 }
 
-/// Creates a workspace, and returns it as [`api::http::answers::amp::Workspace`].
+/// Creates a workspace, and returns it as [`api_types::amp::Workspace`].
 pub(super) async fn create(session: &Session, id: Option<&str>, alias: Option<&str>) -> Result<Value, CtlError> {
     let created = request(session, id, alias).await?;
     let policies: Vec<&str> = created["matchingPolicies"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -49,5 +49,5 @@ async fn request(session: &Session, id: Option<&str>, alias: Option<&str>) -> Re
         Some(id) => session.json(Method::PUT, &format!("cluster/workspaces/{}", escape(id)), &body).await?,
         None => session.json(Method::POST, "workspaces", &body).await?,
     };
-    super::answer::checked::<api::http::answers::amp::Workspace>(created)
+    super::answer::checked::<api_types::amp::Workspace>(created)
 }

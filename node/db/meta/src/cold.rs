@@ -3,6 +3,8 @@
 //! The references to objects are in the shards. The leader of the meta group regularly commits a random *token* and then writes it to the
 //! store. A token in the store that this state does not list was written by a copy of the cluster.
 
+pub mod report;
+
 use crate::{LEVEL_COLD, MetaResponse, MetaState};
 use model::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,7 @@
 //! Recovery from the permanent loss of stores (`invariants.md` C12): what survivors report, what is decided, and what workspaces lose.
 
 mod plan;
+pub mod report;
 
 pub use plan::{Outcome, Plan, plan};
 

@@ -8,19 +8,17 @@
 //!
 //! The coordinator keeps no state, so an interrupted recovery is simply requested again.
 
-mod report;
 mod survivor;
 
-pub use report::{Group, Node, Report};
 pub use survivor::{run, serve};
 
 use crate::PlacementHandle;
 use cluster::meta_client::{MetaError, propose};
 use futures::future::{BoxFuture, join_all};
+use meta::recovery::report::{Group, Node, Report, join, label, outdated_since};
 use meta::recovery::{Decision, GroupRecovery, Loss, Outcome, Plan, Survey, plan};
 use meta::{LEVEL_OUTDATED_COPIES, MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
-use report::{join, label, outdated_since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

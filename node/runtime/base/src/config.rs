@@ -332,7 +332,7 @@ pub struct QueryConfig {
     /// Bytes that all readers on this node may hold together.
     pub memory_bytes: u64,
     /// The longest query and regular expression that requests to this node may hold. Replicated data is not subject to them.
-    pub lengths: promql::Limits,
+    pub lengths: model::parser::Limits,
     /// Bytes of results that are kept; 0 keeps none.
     pub cache_bytes: u64,
     /// Results of queries whose evaluation took less than this are not kept.
@@ -348,8 +348,8 @@ pub struct QueryConfig {
 impl QueryConfig {
     /// What the parser accepts.
     #[must_use]
-    pub fn parser_options(&self) -> promql::Options {
-        promql::Options { limits: self.lengths, ..self.features.parser_options() }
+    pub fn parser_options(&self) -> model::parser::Options {
+        model::parser::Options { limits: self.lengths, ..self.features.parser_options() }
     }
 }
 

@@ -57,7 +57,7 @@ impl World {
         self
     }
 
-    fn with<T>(&self, route: &Route, (workspace, namespace): (&str, &str), ask: impl FnOnce(&Decider<'_>, &Subject) -> T) -> T {
+    fn with<T>(&self, route: &Route, workspace: &str, namespace: &str, ask: impl FnOnce(&Decider<'_>, &Subject) -> T) -> T {
         let (home, sessions) = (Home::default(), SessionKeys::default());
         let view = View { home: &home, directory: &self.meta.directory, root: None, sessions: &sessions, unseal: &|_, _| None };
         let parts = [("workspace", workspace), ("id", workspace), ("name", namespace), ("group", "g"), ("scraper", workspace)].into_iter();
@@ -74,17 +74,17 @@ impl World {
         ask(&Decider { view: &view, meta: &self.meta, principal: &self.principal, environment, resource_policy: &|_| None }, &subjects[0])
     }
 
-    fn decide(&self, route: &Route, names: (&str, &str)) -> Verdict {
-        self.with(route, names, |decider, subject| decider.decide(Some(route.endpoint), subject))
+    fn decide(&self, route: &Route, workspace: &str, namespace: &str) -> Verdict {
+        self.with(route, workspace, namespace, |decider, subject| decider.decide(Some(route.endpoint), subject))
     }
 
     fn allows(&self, route: &Route) -> bool {
-        self.decide(route, ("w", "n")).is_allowed()
+        self.decide(route, "w", "n").is_allowed()
     }
 
     fn shows_secrets(&self) -> bool {
         let route = guarded().find(|route| route.action == Some(Action::DescribeAlertManagerDefinition)).unwrap();
-        self.allows(route) && self.with(route, ("w", "n"), |decider, subject| decider.shows_secrets(subject))
+        self.allows(route) && self.with(route, "w", "n", |decider, subject| decider.shows_secrets(subject))
     }
 }
 
@@ -165,11 +165,11 @@ proptest! {
             session => World::new(&[statements, vec![deny]].concat(), session.as_deref()),
         };
         for route in guarded().filter(|route| route.workspace != WorkspaceSource::Header) {
-            for names in [("w", "n"), ("system", "n")] {
-                let (old, new) = (before.decide(route, names), after.decide(route, names));
+            for workspace in ["w", "system"] {
+                let (old, new) = (before.decide(route, workspace, "n"), after.decide(route, workspace, "n"));
                 prop_assert!(!new.is_allowed() || (old.is_allowed() && old.reads == new.reads && old.writes == new.writes), "{}", route.path);
             }
-            let hides = |world: &World| world.with(route, ("w", "n"), |decider, subject| decider.hides_namespace(route.endpoint, subject, "n"));
+            let hides = |world: &World| world.with(route, "w", "n", |decider, subject| decider.hides_namespace(route.endpoint, subject, "n"));
             prop_assert!(hides(&after) || !hides(&before), "{}", route.path);
         }
         prop_assert!(!after.shows_secrets() || before.shows_secrets());
@@ -179,7 +179,7 @@ proptest! {
     fn all_paths_of_an_endpoint_decide_alike(statements in any_statements()) {
         let (world, mut seen) = (World::new(&statements, None), BTreeMap::new());
         for route in of_workspaces() {
-            let Verdict { reads, writes, denial, .. } = world.decide(route, ("w", "n"));
+            let Verdict { reads, writes, denial, .. } = world.decide(route, "w", "n");
             let key = format!("{:?} {:?} {:?}", route.endpoint, route.action, ["{name}", "{group}"].map(|part| route.path.contains(part)));
             let outcome = (reads, writes, denial);
             prop_assert_eq!(&*seen.entry(key).or_insert_with(|| outcome.clone()), &outcome, "{}", route.path);
@@ -203,7 +203,7 @@ proptest! {
             _ => World::new(&statements, Some(&[rest])),
         };
         for route in of_workspaces().filter(|route| !is_without_series(route)) {
-            let verdict = world.decide(route, ("w", "n"));
+            let verdict = world.decide(route, "w", "n");
             let scope = if route.action.is_some_and(Action::is_read) { &verdict.reads } else { &verdict.writes };
             prop_assert!(!verdict.is_allowed() || scope.to_string() == "{team=\"a\"}", "{:?} {}", route.methods, route.path);
         }
@@ -239,7 +239,7 @@ fn a_deny_on_a_namespace_holds_on_all_its_routes_under_either_action() {
             {
                 let world = World::new(&[allow(&["aps:*"]), deny], None);
                 for route in &family {
-                    let allowed = [world.allows(route), world.decide(route, ("w", "m")).is_allowed()];
+                    let allowed = [world.allows(route), world.decide(route, "w", "m").is_allowed()];
                     assert_eq!(allowed, [false, spares_others], "{action}: {:?} {}", route.methods, route.path);
                 }
             }
@@ -262,7 +262,7 @@ fn a_deny_on_a_workspace_closes_every_route_to_what_belongs_to_it() {
             let mut world = World::new(&[allow(&["*"]), deny.clone()], None).with_scrapers();
             for tagged in ["workspace/ID", "rulegroupsnamespace/ID/n", "scraper/ID"] {
                 world.tagged = format!("arn:aws:aps:local:000000000000:{tagged}");
-                let allowed = [world.allows(route), world.decide(route, ("other", "n")).is_allowed()];
+                let allowed = [world.allows(route), world.decide(route, "other", "n").is_allowed()];
                 assert_eq!(allowed, [false, true], "{deny}: {:?} {} {tagged}", route.methods, route.path);
             }
         }
@@ -298,7 +298,7 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
             let sends_alerts = route.endpoint == Endpoint::Ruler(routes::RulerEndpoint::PutSettings);
             let sends_data = action == Action::QueryMetrics && (sends_alerts || route.action == Some(Action::PutForwarding));
             assert_eq!(world.allows(route), !stores_rules(route) && !sends_data, "{action}: {:?} {}", route.methods, route.path);
-            assert!(world.decide(route, ("other", "n")).is_allowed(), "{action}: {}", route.path);
+            assert!(world.decide(route, "other", "n").is_allowed(), "{action}: {}", route.path);
         }
     }
     for deny in [
@@ -308,7 +308,7 @@ fn a_deny_of_queries_or_writes_closes_the_routes_that_store_rules() {
     ] {
         let world = World::new(&[allow(&["aps:*"]), deny.clone()], None);
         for route in of_workspaces().filter(|route| stores_rules(route)) {
-            let allowed = [world.allows(route), world.decide(route, ("other", "n")).is_allowed()];
+            let allowed = [world.allows(route), world.decide(route, "other", "n").is_allowed()];
             assert_eq!(allowed, [false, true], "{deny}: {:?} {}", route.methods, route.path);
         }
     }
@@ -328,7 +328,7 @@ fn a_deny_of_remote_read_or_otlp_closes_exactly_their_routes() {
 fn a_policy_that_allows_only_the_action_and_resource_of_a_route_still_allows_it() {
     for route in of_workspaces() {
         let (action, resource) =
-            World::new(&[allow(&["aps:*"])], None).with(route, ("w", "n"), |_, subject| (subject.action, subject.resource.to_string()));
+            World::new(&[allow(&["aps:*"])], None).with(route, "w", "n", |_, subject| (subject.action, subject.resource.to_string()));
         let other_actions = json!({"Effect": "Deny", "NotAction": action, "Resource": "*"});
         let other_resources = json!({"Effect": "Deny", "Action": "aps:*", "NotResource": resource});
         let world = World::new(&[statement("Allow", &[action.as_str()], &resource), other_actions, other_resources], None);
@@ -355,7 +355,7 @@ fn only_a_policy_that_names_system_changes_its_series() {
         let action = route.action.unwrap();
         let is_open =
             action.is_read() || action == Action::DeleteResourcePolicy || harmless.split_whitespace().any(|end| route.path.ends_with(end));
-        let allowed = worlds.each_ref().map(|world| world.decide(route, ("system", "n")).is_allowed());
+        let allowed = worlds.each_ref().map(|world| world.decide(route, "system", "n").is_allowed());
         assert_eq!(
             [allowed[0], allowed[1], allowed[2] && !is_open, allowed[3]],
             [is_open, is_open, false, true],
@@ -397,7 +397,7 @@ fn a_scraper_needs_its_source_and_unrestricted_writes_and_shows_its_configuratio
         (vec![allow(&["aps:Describe*", "aps:RemoteWrite"]), source], ("lab", "w"), true, false),
         (vec![allow(&["aps:DescribeScraper"])], ("lab", "w"), false, true),
     ] {
-        let decided = World::new(&statements, None).with(control(Operation::DescribeScraper), ("w", "n"), |decider, subject| {
+        let decided = World::new(&statements, None).with(control(Operation::DescribeScraper), "w", "n", |decider, subject| {
             (decider.scraper_denial(names.0, names.1).is_none(), decider.shows_scraper(subject, names.0, names.1))
         });
         assert_eq!(decided, (may_scrape, shows), "{statements:?} {names:?}");

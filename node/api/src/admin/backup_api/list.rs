@@ -2,7 +2,7 @@
 
 use crate::ApiHandle;
 use crate::admin::restore_api;
-use crate::http::answers::backup::{self as answers, BackedUpWorkspace, Backup, Contents, Summary};
+use api_types::backup::{self as answers, BackedUpWorkspace, Backup, Contents, Summary};
 use backup::archive::Listed;
 use backup::expiry::Policy;
 use backup::{Manifest, jobs};

@@ -2,13 +2,13 @@
 
 use crate::ApiHandle;
 use crate::admin::health::{Observations, assess, current_leader};
-use crate::http::answers::Open;
-use crate::http::answers::cluster::{Node, NodeState, Operator, Scale, Shard, Workspace, WorkspaceDetails};
-use crate::http::answers::status::{Readiness, Status, UnavailableReplica};
+use api_types::Open;
+use api_types::cluster::{Change, Generation, Node, NodeState, Operator, Replica, Scale, Shard, Workspace, WorkspaceDetails};
+use api_types::status::{Readiness, Status, UnavailableReplica};
 use cluster::availability::Overview;
 use meta::MetaState;
 use meta::placement::{held, led, redundancy_target};
-use meta::state::{ReplicaChange, ShardRecord, StoreRecord, WorkspaceRecord};
+use meta::state::{GenerationRecord, ReplicaChange, ReplicaRecord, ShardRecord, StoreRecord, WorkspaceRecord};
 use model::{ShardId, StoreId};
 use placement::loads;
 use proto::node::SeenLoad;
@@ -142,14 +142,27 @@ pub(super) fn shard(heard: &Heard, meta: &MetaState, record: &ShardRecord) -> Sh
     Shard {
         id: record.shard,
         workspace: workspace.to_owned(),
-        replicas: record.replicas.iter().map(Into::into).collect(),
+        replicas: record.replicas.iter().map(replica).collect(),
         version: record.conf_ver,
         leader: heard.leaders.get(&record.shard).map(|(_, store)| *store),
         preferred_leader: record.replicas.first().filter(|_| !is_meta).map(|r| r.store),
-        change: meta.changes.get(&record.shard).map(Into::into),
+        change: meta.changes.get(&record.shard).map(shown_change),
         samples_per_second: load.map(|load| load.samples_per_second.round()),
         series: load.map(|load| load.series),
     }
+}
+
+fn replica(&ReplicaRecord { replica, store, role, is_lost }: &ReplicaRecord) -> Replica {
+    Replica { replica, store, role: Open::Known(role), is_lost }
+}
+
+fn shown_change(change: &ReplicaChange) -> Change {
+    let ReplicaChange { shard, add, remove, reason, began_ms, is_cancelled } = change.clone();
+    Change { shard, add, remove, reason: Open::Known(reason), began_ms, is_cancelled }
+}
+
+fn generation(record: &GenerationRecord) -> Generation {
+    Generation { generation: record.generation, rev: record.rev, from_ms: record.from_ms, shards: record.shards.clone() }
 }
 
 /// Everything that is under way: changes of replicas, nodes that are being emptied, and numbers of shards that are about to change.
@@ -179,7 +192,7 @@ pub(super) fn operators(meta: &MetaState) -> Vec<Operator> {
 fn replica_change(meta: &MetaState, change: &ReplicaChange) -> Operator {
     let replicas = meta.record(ShardId(change.shard)).map_or(&[][..], |record| &record.replicas);
     let stores = |ids: &[u64]| replicas.iter().filter(|r| ids.contains(&r.replica)).map(|r| r.store).collect::<Vec<u64>>();
-    Operator::Replicas { change: change.into(), from: stores(&change.remove), to: stores(&change.add) }
+    Operator::Replicas { change: shown_change(change), from: stores(&change.remove), to: stores(&change.add) }
 }
 
 pub(super) fn workspace(workspace: &WorkspaceRecord) -> Workspace {
@@ -188,8 +201,8 @@ pub(super) fn workspace(workspace: &WorkspaceRecord) -> Workspace {
         id: workspace.id.clone(),
         alias: workspace.alias.clone(),
         shards: workspace.current_shards().len(),
-        generations: workspace.generations.iter().map(Into::into).collect(),
-        pending: pending.map(|pending| (&pending.generation).into()),
+        generations: workspace.generations.iter().map(generation).collect(),
+        pending: pending.map(|pending| generation(&pending.generation)),
         accepted_by: pending.map(|pending| pending.accepted.clone()),
         decide_by_ms: pending.map(|pending| pending.decide_by_ms),
         keys: workspace.key_count(),

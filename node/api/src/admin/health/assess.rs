@@ -2,8 +2,8 @@
 
 use super::observe::Observations;
 use super::problem::{Activity, Kind, Problem, Verdict, counted, named};
-use crate::http::answers::status;
 use Activity::{ChangeSettings, EvaluateRules, Notify, Query, Write};
+use api_types::status;
 use cluster::availability::Cause;
 use meta::MetaState;
 use meta::backup::{Job, JobState, Task};

@@ -1,6 +1,6 @@
 //! The kinds of problems, what they keep users from doing, and their JSON form.
 
-use crate::http::answers::status;
+use api_types::status;
 use std::collections::BTreeSet;
 
 /// The page that has the runbooks, in the form that the built-in alerts use.

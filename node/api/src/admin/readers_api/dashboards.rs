@@ -3,10 +3,10 @@
 use super::internal;
 use crate::ApiHandle;
 use crate::admin::rule_lists;
-use crate::http::answers::workspace::{self as answers, DashboardList, DashboardSummary, Uploaded};
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::{etag, respond};
 use crate::prometheus::ruler::{success, unavailable};
+use api_types::workspace::{self as answers, DashboardList, DashboardSummary, Uploaded};
 use axum::response::Response;
 use bytes::Bytes;
 use cost::dashboards::{Details, Origin, OriginKind, Parsed, add_built_in, built_in, decompress, details};

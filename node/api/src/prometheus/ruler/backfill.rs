@@ -4,10 +4,10 @@ use super::{newest_workspace, success, unavailable};
 use crate::ApiHandle;
 use crate::access::Granted;
 use crate::amp::sources;
-use crate::http::answers::rules as answers;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
+use api_types::rules as answers;
 use axum::response::{IntoResponse, Response};
 use rules::evaluator::backfill::{BackfillError, Backfilled, Batch, backfill};
 use rules::evaluator::definition;
@@ -19,7 +19,8 @@ pub(super) async fn answer(
     node: &ApiHandle,
     id: &str,
     granted: &Granted,
-    (namespace, name): (&str, &str),
+    namespace: &str,
+    name: &str,
     params: &Params,
 ) -> Result<Response, ApiError> {
     let (start_ms, now_ms) = (params.time("start")?, node.time().now().map_err(unavailable)?);

@@ -2,13 +2,13 @@
 
 use super::{Visible, envelope, gather, missing_nodes, missing_warning, redact};
 use crate::ApiHandle;
-use crate::http::answers::Open;
-use crate::http::answers::targets::{self as answers, Health, Problem};
 use crate::http::error::ApiError;
 use crate::http::params::Params;
 use crate::prometheus::alerts_api::time_text;
 use crate::prometheus::ruler::unavailable;
 use crate::prometheus::rules_api::NEVER;
+use api_types::Open;
+use api_types::targets::{self as answers, Health, Problem};
 use model::time::format_duration;
 use query::federation::Federation;
 use scrape_config::LabelSet;
@@ -20,10 +20,8 @@ type Active<'a> = answers::Active<&'a str>;
 type Dropped<'a> = answers::Dropped<&'a str>;
 type Counts<'a> = answers::Counts<&'a str>;
 
-impl Health {
-    fn of(target: &TargetStatus) -> Self {
-        target.last.as_ref().map_or(Self::Unknown, |last| if last.error.is_some() { Self::Down } else { Self::Up })
-    }
+fn health_of(target: &TargetStatus) -> Health {
+    target.last.as_ref().map_or(Health::Unknown, |last| if last.error.is_some() { Health::Down } else { Health::Up })
 }
 
 #[derive(Default)]
@@ -117,7 +115,7 @@ fn body(all: &[Visible], counted: &[Visible], request: &Request) -> Vec<u8> {
 
 fn active<'a>(seen: &'a Visible, pool: &'a PoolStatus, request: &Request, counts: &mut Counts<'_>) -> Vec<Active<'a>> {
     let has_write_error = |target: &TargetStatus| target.last.as_ref().is_some_and(|last| last.write_error.is_some());
-    let count = |health| pool.active.iter().filter(|target| Health::of(target) == health).count();
+    let count = |health| pool.active.iter().filter(|target| health_of(target) == health).count();
     (counts.up, counts.down, counts.unknown) = (count(Health::Up), count(Health::Down), count(Health::Unknown));
     counts.write_errors = pool.active.iter().filter(|target| has_write_error(target)).count();
     let is_found = |target: &TargetStatus| {
@@ -125,11 +123,11 @@ fn active<'a>(seen: &'a Visible, pool: &'a PoolStatus, request: &Request, counts
         request.finds(&[shown.scrape_pool, &shown.scrape_url, shown.node, &shown.last_error, &shown.last_write_error], &shown.labels)
     };
     let mut matching: Vec<_> = pool.active.iter().collect();
-    matching.retain(|target| request.health.is_none_or(|health| health == Health::of(target)));
+    matching.retain(|target| request.health.is_none_or(|health| health == health_of(target)));
     matching.retain(|target| request.words.is_empty() || is_found(target));
     counts.matching_active = matching.len();
     if let Some(limit) = request.limit_per_pool {
-        matching.sort_by_key(|target| (Health::of(target), !has_write_error(target)));
+        matching.sort_by_key(|target| (health_of(target), !has_write_error(target)));
         matching.truncate(limit);
     }
     let complete = |one: &'a TargetStatus| Active { discovered_labels: redact::labels(&one.target.discovered), ..summary(seen, pool, one) };
@@ -149,7 +147,7 @@ fn summary<'a>(seen: &'a Visible, pool: &'a PoolStatus, status: &'a TargetStatus
         last_error: last.and_then(|last| last.error.as_deref()).map(redact::text).unwrap_or_default(),
         last_scrape: last.map_or_else(|| NEVER.to_owned(), |last| time_text(last.time_ms)),
         last_scrape_duration: last.map_or(0.0, |last| last.duration_seconds),
-        health: Open::Known(Health::of(status)),
+        health: Open::Known(health_of(status)),
         scrape_interval: format_duration(target.interval_ms),
         scrape_timeout: format_duration(target.timeout_ms),
         node: status.node.as_deref().unwrap_or(""),

@@ -2,11 +2,11 @@
 
 use super::{envelope, gather, redact};
 use crate::ApiHandle;
-use crate::http::answers::targets::Step;
 use crate::http::error::ApiError;
 use crate::http::params::Params;
 use crate::prometheus::ruler::unavailable;
 use crate::prometheus::status::only;
+use api_types::targets::Step;
 use model::labels::quote;
 use query::federation::Federation;
 use relabel::RelabelRule;

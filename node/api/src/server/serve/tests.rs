@@ -59,7 +59,7 @@ async fn start(limits: ServeLimits) -> Server {
     let shutdown = async {
         let _ = stopped.await;
     };
-    let ended = tokio::spawn(serve((listener, None), router(), limits, shutdown));
+    let ended = tokio::spawn(serve(listener, None, router(), limits, shutdown));
     Server { address, stop, ended }
 }
 
@@ -199,8 +199,7 @@ async fn bodies_are_streamed_through_one_connection_of_any_kind() {
     let router = Router::new().route("/", get(|| async { Body::from(vec![b'x'; 5000]) }));
     let served = tokio::spawn(async move {
         let peer = PeerAddress("127.0.0.1:1".parse().unwrap());
-        serve_connection(&connection_builder(&ServeLimits::default()), server, (peer, false), None, router, &CancellationToken::new())
-            .await;
+        serve_connection(&connection_builder(&ServeLimits::default()), server, peer, false, None, router, &CancellationToken::new()).await;
     });
     let (mut read, mut write) = tokio::io::split(client);
     write.write_all(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await.unwrap();

@@ -2,7 +2,7 @@
 
 use crate::ctl::show::aligned;
 use alerting::alertmanager::view::answers::{Event, ExplainedAlert, ExplainedSilence, Explanation};
-use api::http::answers::alerts::Alert;
+use api_types::alerts::Alert;
 use model::labels::quote;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Backups and their jobs as text.
 
 use crate::ctl::alerts::show::table;
-use api::http::answers::backup::{BackedUpWorkspace, Backup, Contents, Credential, Job, Summary};
+use api_types::backup::{BackedUpWorkspace, Backup, Contents, Credential, Job, Summary};
 use indicatif::HumanBytes;
 use meta::backup::{JobState, LeftOut};
 use meta::gap::GapCause;

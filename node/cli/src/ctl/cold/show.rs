@@ -3,8 +3,8 @@
 use crate::ctl::alerts::show::{escaped, table};
 use indicatif::HumanBytes;
 use meta::cold::Pause;
+use meta::cold::report::{ColdStatus, DamagedDay, Resumed, Rewrite, Verification, WorkspaceStatus};
 use model::time::format_duration;
-use storage::cold::admin::{ColdStatus, DamagedDay, Resumed, Rewrite, Verification, WorkspaceStatus};
 
 /// Orphans that the text names. The JSON has more.
 const ORPHANS_SHOWN: usize = 10;

@@ -5,7 +5,7 @@ use crate::args::CtlArgs;
 use crate::ctl::CtlError;
 use crate::ctl::alerts::show::{escaped, table};
 use crate::ctl::rules::in_file;
-use api::http::answers::workspace::{DashboardList, DashboardSummary, Uploaded};
+use api_types::workspace::{DashboardList, DashboardSummary, Uploaded};
 use axum::http::Method;
 use base::client::escape;
 use cost::dashboards::{FILE_BYTES_MAX, FileError};

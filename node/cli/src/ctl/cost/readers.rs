@@ -4,7 +4,7 @@ use super::dashboards::{delete, upload};
 use super::{Output, Workspace, decode};
 use crate::ctl::alerts::show::{escaped, table};
 use crate::ctl::{CtlError, versioned};
-use api::http::answers::workspace::Dashboard;
+use api_types::workspace::Dashboard;
 use axum::http::Method;
 use model::time::format_time;
 use serde_json::json;

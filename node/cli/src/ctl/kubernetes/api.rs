@@ -56,25 +56,25 @@ impl Api {
     }
 
     pub(super) async fn get(&self, path: &str) -> Result<Value, CtlError> {
-        Ok(self.send(Method::GET, path, (JSON, Bytes::new()), None).await?.unwrap_or_default())
+        Ok(self.send(Method::GET, path, JSON, Bytes::new(), None).await?.unwrap_or_default())
     }
 
     /// Returns an object, if it exists.
     pub(super) async fn find(&self, path: &str) -> Result<Option<Value>, CtlError> {
-        self.send(Method::GET, path, (JSON, Bytes::new()), Some(StatusCode::NOT_FOUND)).await
+        self.send(Method::GET, path, JSON, Bytes::new(), Some(StatusCode::NOT_FOUND)).await
     }
 
     /// Creates an object unless one has its name, and returns whether it did.
     pub(super) async fn create(&self, resource: &str, object: &Value) -> Result<bool, CtlError> {
         let path = format!("api/v1/namespaces/{}/{resource}", self.namespace);
-        Ok(self.send(Method::POST, &path, (JSON, object.to_string().into()), Some(StatusCode::CONFLICT)).await?.is_some())
+        Ok(self.send(Method::POST, &path, JSON, object.to_string().into(), Some(StatusCode::CONFLICT)).await?.is_some())
     }
 
     /// Replaces all data of a ConfigMap.
     pub(super) async fn replace_data(&self, config_map: &str, data: &Value) -> Result<(), CtlError> {
         let patch = json!([{"op": "add", "path": "/data", "value": data}]).to_string().into();
         let path = self.path("api/v1", "configmaps", config_map);
-        self.send(Method::PATCH, &path, ("application/json-patch+json", patch), None).await.map(drop)
+        self.send(Method::PATCH, &path, "application/json-patch+json", patch, None).await.map(drop)
     }
 
     /// Returns all volume claims of the pod's namespace.
@@ -86,7 +86,7 @@ impl Api {
     /// Sets an annotation of an object to `true`, if the object exists.
     pub(super) async fn annotate(&self, path: &str, key: &str) -> Result<(), CtlError> {
         let patch = json!({"metadata": {"annotations": {key: "true"}}}).to_string().into();
-        self.send(Method::PATCH, path, ("application/merge-patch+json", patch), Some(StatusCode::NOT_FOUND)).await.map(drop)
+        self.send(Method::PATCH, path, "application/merge-patch+json", patch, Some(StatusCode::NOT_FOUND)).await.map(drop)
     }
 
     /// Returns the body of the response, or `None` if it has the `tolerated` status.
@@ -94,7 +94,8 @@ impl Api {
         &self,
         method: Method,
         path: &str,
-        (content_type, body): (&str, Bytes),
+        content_type: &str,
+        body: Bytes,
         tolerated: Option<StatusCode>,
     ) -> Result<Option<Value>, CtlError> {
         let response = self.session.send(method, path, content_type, body).await;

@@ -5,7 +5,7 @@ use super::api::{Api, Claim};
 use crate::ctl::CtlError;
 use crate::ctl::answer::field;
 use crate::ctl::session::{PAUSE, Progress, Session};
-use api::http::answers::cluster::{Node, NodeState};
+use api_types::cluster::{Node, NodeState};
 use axum::http::Method;
 use clap::Args;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use super::namespace_path;
 use crate::ctl::answer::decode;
 use crate::ctl::{Caller, CtlError, read};
-use api::http::answers::rules::Backfilled;
+use api_types::rules::Backfilled;
 use axum::http::{Method, StatusCode};
 use base::client::escape;
 use clap::Args;

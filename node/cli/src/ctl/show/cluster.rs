@@ -1,8 +1,8 @@
 //! The tables of nodes, shards, operators and workspaces.
 
 use super::{aligned, dash, table};
-use api::http::answers::Open;
-use api::http::answers::cluster::{Generation, Node, NodeState, Operator, Replica, Shard, Workspace, WorkspaceDetails};
+use api_types::Open;
+use api_types::cluster::{Generation, Node, NodeState, Operator, Replica, Shard, Workspace, WorkspaceDetails};
 use meta::state::ReplicaRole;
 use model::time::{DisplayDuration, format_time};
 use serde_json::json;

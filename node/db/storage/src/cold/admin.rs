@@ -1,8 +1,6 @@
 //! The requests of operators. Each covers the whole cluster, and any node can answer it.
 
-mod types;
-
-pub use types::{ColdStatus, DamagedDay, Resumed, Rewrite, Verification, WorkspaceStatus};
+pub use meta::cold::report::{ColdStatus, DamagedDay, Resumed, Rewrite, Verification, WorkspaceStatus};
 
 use super::scrub::ORPHANS_MAX;
 use super::survey::{self, Question, ShardReport, Survey};

@@ -58,13 +58,13 @@ impl QueryFeatures {
 
     /// What the parser accepts.
     #[must_use]
-    pub fn parser_options(&self) -> promql::Options {
-        promql::Options {
+    pub fn parser_options(&self) -> model::parser::Options {
+        model::parser::Options {
             experimental_functions: self.experimental_functions,
             duration_expressions: true,
             extended_range_selectors: self.extended_range_selectors,
             binop_fill_modifiers: self.binop_fill_modifiers,
-            limits: promql::Limits::DEFAULT,
+            limits: model::parser::Limits::DEFAULT,
         }
     }
 }

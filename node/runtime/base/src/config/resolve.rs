@@ -214,7 +214,7 @@ fn read_query(reader: &mut Reader<'_>) -> QueryConfig {
         max_samples: reader.read(&s::QUERY_MAX_SAMPLES, value::count),
         hedge_after: reader.read(&s::QUERY_HEDGE_AFTER, value::duration),
         memory_bytes: reader.read(&s::QUERY_MEMORY, value::query_memory),
-        lengths: promql::Limits {
+        lengths: model::parser::Limits {
             query_bytes: reader.read(&s::QUERY_MAX_LENGTH, |text| value::length(text, model::limits::QUERY_BYTES_MAX)),
             regex_bytes: reader.read(&s::QUERY_MAX_REGEX_LENGTH, |text| value::length(text, model::limits::REGEX_BYTES_MAX)),
         },

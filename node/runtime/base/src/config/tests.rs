@@ -113,7 +113,7 @@ fn defaults_are_a_whole_configuration() {
         max_samples: 50_000_000,
         hedge_after: Duration::from_millis(100),
         memory_bytes: 4608 << 20,
-        lengths: promql::Limits::DEFAULT,
+        lengths: model::parser::Limits::DEFAULT,
         cache_bytes: 128 << 20,
         cache_min_time: Duration::from_millis(1),
         tracks_usage: true,

@@ -1,6 +1,6 @@
 //! The results of the requests of operators. `flotilla ctl` reads them from older nodes too, so a new field needs a default.
 
-use meta::cold::Pause;
+use super::Pause;
 use model::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -91,7 +91,7 @@ pub struct DamagedDay {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verification {
-    /// When it started. Passing this value to [`verify`](super::verify) continues it, on any node.
+    /// When it started. Passing this value to a later request continues it, on any node.
     pub started_ms: Timestamp,
     /// Whether every shard has answered and every object has been read.
     pub is_done: bool,

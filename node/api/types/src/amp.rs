@@ -59,7 +59,8 @@ impl Status {
     /// The code of a resource that is in force.
     pub const ACTIVE: &str = "ACTIVE";
 
-    pub(crate) fn active() -> Self {
+    /// Returns the status of a resource that is in force.
+    pub fn active() -> Self {
         Self { status_code: Self::ACTIVE.to_owned(), status_reason: None }
     }
 }

@@ -1,7 +1,7 @@
 //! The plan or the result of a recovery, as the operator sees it.
 
-use meta::MetaState;
-use meta::recovery::{Loss, Outcome, Plan, WorkspaceLoss, affected_workspaces, describe_outdated};
+use super::{Loss, Outcome, Plan, WorkspaceLoss, affected_workspaces, describe_outdated};
+use crate::MetaState;
 use model::ShardId;
 use model::time::format_time;
 use serde::{Deserialize, Serialize};
@@ -54,19 +54,20 @@ pub struct Group {
 }
 
 /// Returns a store with the name of its node.
-pub(super) fn label(meta: &MetaState, id: u64) -> Node {
+pub fn label(meta: &MetaState, id: u64) -> Node {
     let name = meta.stores.get(&id).map(|store| &store.report.name).or_else(|| meta.lost_stores.get(&id));
     Node { id, name: name.cloned().unwrap_or_default() }
 }
 
 /// Returns the time from which the copy that continues `shard` may lack samples, if it is outdated.
-pub(super) fn outdated_since(meta: &MetaState, shard: u64, outcome: &Outcome, now_ms: i64) -> Option<i64> {
+pub fn outdated_since(meta: &MetaState, shard: u64, outcome: &Outcome, now_ms: i64) -> Option<i64> {
     let Outcome::Restart { time_ms, .. } = outcome else { return None };
-    meta::recovery::outdated_since(meta, meta.shards.get(&shard)?, (*time_ms)?, now_ms)
+    super::outdated_since(meta, meta.shards.get(&shard)?, (*time_ms)?, now_ms)
 }
 
 impl Report {
-    pub(super) fn new(meta: &MetaState, lost: &BTreeSet<u64>, plan: &Plan, is_accepted: bool, now_ms: i64) -> Self {
+    /// Describes `plan` for the loss of the stores `lost`.
+    pub fn new(meta: &MetaState, lost: &BTreeSet<u64>, plan: &Plan, is_accepted: bool, now_ms: i64) -> Self {
         let group = |(shard, outcome): (&u64, &Outcome)| {
             let (store, last, cause) = match outcome {
                 Outcome::Restart { restart, last, .. } => (Some(restart.store), Some(*last), None),
@@ -105,7 +106,7 @@ impl fmt::Display for Group {
 }
 
 /// Joins items with `separator`.
-pub(super) fn join(items: &[impl fmt::Display], separator: &str) -> String {
+pub fn join(items: &[impl fmt::Display], separator: &str) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 

@@ -2,7 +2,7 @@
 
 use super::Open;
 use super::backup::Gap;
-use meta::state::{ChangeReason, GenerationRecord, ReplicaChange, ReplicaRecord, ReplicaRole, ScaleReason};
+use meta::state::{ChangeReason, ReplicaRole, ScaleReason};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -93,12 +93,6 @@ pub struct Replica {
     pub is_lost: bool,
 }
 
-impl From<&ReplicaRecord> for Replica {
-    fn from(&ReplicaRecord { replica, store, role, is_lost }: &ReplicaRecord) -> Self {
-        Self { replica, store, role: Open::Known(role), is_lost }
-    }
-}
-
 /// A change of the replicas of a group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Change {
@@ -114,13 +108,6 @@ pub struct Change {
     pub began_ms: i64,
     /// Whether it is being undone.
     pub is_cancelled: bool,
-}
-
-impl From<&ReplicaChange> for Change {
-    fn from(change: &ReplicaChange) -> Self {
-        let ReplicaChange { shard, add, remove, reason, began_ms, is_cancelled } = change.clone();
-        Self { shard, add, remove, reason: Open::Known(reason), began_ms, is_cancelled }
-    }
 }
 
 /// An operation in progress.
@@ -229,12 +216,6 @@ pub struct Generation {
     pub from_ms: i64,
     /// Its shards.
     pub shards: Vec<u64>,
-}
-
-impl From<&GenerationRecord> for Generation {
-    fn from(record: &GenerationRecord) -> Self {
-        Self { generation: record.generation, rev: record.rev, from_ms: record.from_ms, shards: record.shards.clone() }
-    }
 }
 
 /// The answer of `/cluster/time/confirm`.

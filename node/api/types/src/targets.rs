@@ -1,10 +1,11 @@
 //! Scrape targets. The route writes the fields in this order.
 
 use super::Open;
-use scrape_config::LabelSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+
+type LabelSet = BTreeMap<String, String>;
 
 /// The outcome of a target's last scrape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
