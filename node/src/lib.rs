@@ -4,6 +4,7 @@ pub mod app;
 pub mod metrics;
 pub mod recover;
 pub mod rpc;
+pub mod services;
 #[cfg(test)]
 mod tests;
 

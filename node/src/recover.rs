@@ -329,14 +329,14 @@ fn key_keepers(data: &Path) -> Result<External, RecoverError> {
 
 /// Tells the meta group of a recovery, if there was one: it forgets all other stores. Runs until that is done.
 pub async fn at_start(node: Arc<ApiHandle>) {
-    let mark = node.config().node.data.join(RECOVERY_MARK);
-    let Some(cluster_id) = node.identity().membership.and_then(|m| m.cluster_id) else { return };
-    while is_recovery_pending(&node.config().node.data) {
-        let now_ms = node.time().now().unwrap_or_else(|_| node.clock().now_ms());
-        let Mark { without_log, kept } = Mark::read(&node.config().node.data);
-        let (survivor, cluster_id) = (node.store_id().0, cluster_id.clone());
+    let mark = node.cluster().config().node.data.join(RECOVERY_MARK);
+    let Some(cluster_id) = node.cluster().identity().membership.and_then(|m| m.cluster_id) else { return };
+    while is_recovery_pending(&node.cluster().config().node.data) {
+        let now_ms = node.cluster().time().now().unwrap_or_else(|_| node.cluster().clock().now_ms());
+        let Mark { without_log, kept } = Mark::read(&node.cluster().config().node.data);
+        let (survivor, cluster_id) = (node.cluster().store_id().0, cluster_id.clone());
         let command = MetaCommand::AcceptLoss { survivor, cluster_id, now_ms, without_log: Some(without_log), kept };
-        match propose(&node, command).await {
+        match propose(node.cluster(), command).await {
             Ok(MetaResponse::Done) => {
                 tracing::warn!("the cluster continues with this node alone: data that only the other nodes had is lost");
                 api::access::recorder::record_offline_recovery(&node).await;

@@ -2,6 +2,7 @@
 
 use api::ApiHandle;
 use cluster::{contents, meta_client, meta_sync};
+use db_client::Serve;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use limits::{leases, series, usage};
@@ -49,12 +50,12 @@ impl NodeService {
     fn admit<T>(&self, request: &Request<T>, header: fn(&T) -> Option<&Header>) -> Result<Duration, Status> {
         let left = self.identify(&Remote::of(request), header(request.get_ref()))?;
         let caller = StoreId(header(request.get_ref()).map_or(0, |header| header.from_store));
-        if self.node.raft_identity().is_fenced(caller) {
+        if self.node.cluster().raft_identity().is_fenced(caller) {
             return Err(Status::permission_denied(raft::HelloError::Fenced(caller).to_string()));
         }
         let process = request.metadata().get("user-agent").and_then(|value| value.to_str().ok()).unwrap_or_default();
         // The request has had no effect, and a node that has just restarted may repeat it.
-        self.node.processes().check(caller, process).map_err(|refusal| Status::unavailable(refusal.to_string()))?;
+        self.node.cluster().processes().check(caller, process).map_err(|refusal| Status::unavailable(refusal.to_string()))?;
         Ok(left)
     }
 
@@ -62,7 +63,7 @@ impl NodeService {
     #[allow(clippy::result_large_err)]
     fn identify(&self, remote: &Remote, header: Option<&Header>) -> Result<Duration, Status> {
         let header = header.ok_or_else(|| Status::invalid_argument("request without header"))?;
-        let (ours, theirs) = (self.node.cluster_id(), &header.cluster_id);
+        let (ours, theirs) = (self.node.cluster().cluster_id(), &header.cluster_id);
         if !ours.is_empty() && !theirs.is_empty() && ours != *theirs {
             return Err(Status::permission_denied(format!("cluster id differs: ours is {ours}, theirs is {theirs}")));
         }
@@ -78,20 +79,20 @@ impl NodeService {
     pub(crate) fn answer_ping(&self, remote: &Remote, request: &PingRequest) -> Result<PingReply, Status> {
         self.identify(remote, request.header.as_ref())?;
         let caller = StoreId(request.header.as_ref().map_or(0, |header| header.from_store));
-        self.node.processes().check(caller, &request.process).map_err(|refusal| Status::unavailable(refusal.to_string()))?;
+        self.node.cluster().processes().check(caller, &request.process).map_err(|refusal| Status::unavailable(refusal.to_string()))?;
         Ok(PingReply {
-            now_ms: self.node.clock().now_ms(),
-            store_id: self.node.store_id().0,
-            unfit: !self.node.is_fit(),
-            synced: self.node.groups().log_synced(),
-            heard_synced: self.node.remembered_synced(caller),
-            is_caller_lost: self.node.raft_identity().is_fenced(caller),
-            process: self.node.processes().own(),
-            restrictions: self.node.copies().bits(),
-            started: self.node.started(),
-            conditions: storage::conditions::own(&self.node),
-            stopped: cluster::availability::report(&self.node),
-            progress: Some((&self.node.progress().report()).into()),
+            now_ms: self.node.cluster().clock().now_ms(),
+            store_id: self.node.cluster().store_id().0,
+            unfit: !self.node.cluster().is_fit(),
+            synced: self.node.cluster().groups().log_synced(),
+            heard_synced: self.node.cluster().remembered_synced(caller),
+            is_caller_lost: self.node.cluster().raft_identity().is_fenced(caller),
+            process: self.node.cluster().processes().own(),
+            restrictions: self.node.cluster().copies().bits(),
+            started: self.node.cluster().started(),
+            conditions: storage::conditions::own(self.node.storage()),
+            stopped: cluster::availability::report(self.node.cluster()),
+            progress: Some((&self.node.cluster().progress().report()).into()),
             padding: request.padding.clone(),
         })
     }
@@ -100,8 +101,12 @@ impl NodeService {
     #[allow(clippy::result_large_err)]
     fn replica(&self, shard: u64, workspace: &str) -> Result<Arc<LocalShard>, Status> {
         let shard = ShardId(shard);
-        let local =
-            self.node.shards().get(shard).ok_or_else(|| Status::unavailable(format!("shard {shard} has no replica on this node")))?;
+        let local = self
+            .node
+            .storage()
+            .shards()
+            .get(shard)
+            .ok_or_else(|| Status::unavailable(format!("shard {shard} has no replica on this node")))?;
         if local.workspace.as_str() != workspace {
             return Err(Status::permission_denied(format!("shard {shard} does not belong to workspace {workspace}")));
         }
@@ -116,7 +121,7 @@ impl NodeRpc for NodeService {
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(Response::new(probe_reply(self.node.config(), &self.node.identity())))
+        Ok(Response::new(probe_reply(self.node.cluster().config(), &self.node.cluster().identity())))
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
@@ -131,16 +136,21 @@ impl NodeRpc for NodeService {
         // Who joins has no id yet, and may know no node but this one. Members find the leader by themselves, so nothing goes in circles.
         if request.header.as_ref().is_some_and(|header| header.from_store == 0) {
             // Until the first initial member has registered, the meta group would give this node the ID of that member.
-            if self.node.meta().get().stores.is_empty() {
+            if self.node.cluster().meta().get().stores.is_empty() {
                 return Err(Status::unavailable("the initial members of the cluster have not registered yet"));
             }
-            let answer = meta_client::propose(&self.node, command).await.map_err(|e| Status::unavailable(e.to_string()))?;
-            return Ok(Response::new(ProposeMetaReply { response: answer.encode(), store_id: self.node.store_id().0 }));
+            let answer = meta_client::propose(self.node.cluster(), command).await.map_err(|e| Status::unavailable(e.to_string()))?;
+            return Ok(Response::new(ProposeMetaReply { response: answer.encode(), store_id: self.node.cluster().store_id().0 }));
         }
-        let group = self.node.groups().group(ShardId::META).ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
+        let group = self
+            .node
+            .cluster()
+            .groups()
+            .group(ShardId::META)
+            .ok_or_else(|| Status::failed_precondition("not a member of the meta group"))?;
         let answer = tokio::time::timeout(left, group.propose(request.command, None)).await;
         match answer {
-            Ok(Ok(response)) => Ok(Response::new(ProposeMetaReply { response, store_id: self.node.store_id().0 })),
+            Ok(Ok(response)) => Ok(Response::new(ProposeMetaReply { response, store_id: self.node.cluster().store_id().0 })),
             Ok(Err(e @ ProposeError::Unknown)) => Err(Status::unknown(e.to_string())),
             Ok(Err(e)) => Err(Status::failed_precondition(e.to_string())),
             Err(_) => Err(Status::deadline_exceeded("not committed in time")),
@@ -149,23 +159,23 @@ impl NodeRpc for NodeService {
 
     async fn fetch_meta(&self, request: Request<FetchMetaRequest>) -> Result<Response<FetchMetaReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        Ok(Response::new(meta_sync::answer(&self.node, request.get_ref())))
+        Ok(Response::new(meta_sync::answer(self.node.cluster(), request.get_ref())))
     }
 
     async fn stream_meta(&self, request: Request<FetchMetaRequest>) -> Result<Response<Self::StreamMetaStream>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        Ok(Response::new(futures::stream::iter(meta_sync::pieces(&self.node).await?).map(Ok).boxed()))
+        Ok(Response::new(futures::stream::iter(meta_sync::pieces(self.node.cluster()).await?).map(Ok).boxed()))
     }
 
     async fn fetch_content(&self, request: Request<FetchContentRequest>) -> Result<Response<FetchContentReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        contents::answer(&self.node, request.into_inner()).await.map(Response::new)
+        contents::answer(self.node.cluster(), request.into_inner()).await.map(Response::new)
     }
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
-        let _serving = self.node.precedence().serve(&request.workspace);
+        let _serving = self.node.limits().precedence().serve(&request.workspace);
         Ok(Response::new(ingest::route::serve(self.node.ingest(), request, left).await))
     }
 
@@ -174,10 +184,10 @@ impl NodeRpc for NodeService {
         let request = request.into_inner();
         let local = self.replica(request.shard, &request.workspace)?;
         let spec = from_wire(&request)?;
-        let _serving = self.node.precedence().serve(&request.workspace);
+        let _serving = self.node.limits().precedence().serve(&request.workspace);
         let cancel = CancelOnDrop::default();
-        let asked = (spec, request.ticket.map(Into::into));
-        let read = read_for_peer(&self.node, local, asked, Instant::now() + left, Arc::clone(&cancel.cancelled));
+        let ticket = request.ticket.map(Into::into);
+        let read = read_for_peer(self.node.storage(), local, spec, ticket, Instant::now() + left, Arc::clone(&cancel.cancelled));
         let (frames, claim) = read.await.map_err(|e| status_of(&e))?;
         let frames = frames.into_iter().map(move |payload| {
             let _held_by_the_stream = &claim;
@@ -191,11 +201,11 @@ impl NodeRpc for NodeService {
         let request = request.into_inner();
         let local = self.replica(request.shard, &request.workspace)?;
         let spec = spec_of(&request)?;
-        let _serving = self.node.precedence().serve(&request.workspace);
+        let _serving = self.node.limits().precedence().serve(&request.workspace);
         let deadline = Instant::now() + left;
         let cancel = CancelOnDrop::default();
-        let asked = (spec, request.ticket.map(Into::into));
-        let frames = execute_for_peer(Arc::clone(self.node.storage()), local, asked, deadline, Arc::clone(&cancel.cancelled));
+        let ticket = request.ticket.map(Into::into);
+        let frames = execute_for_peer(Arc::clone(self.node.storage()), local, spec, ticket, deadline, Arc::clone(&cancel.cancelled));
         // The stream owns the receiver and the flag: when the caller goes away both are dropped and the work ends.
         let frames = futures::stream::unfold((frames, cancel), |(mut frames, cancel)| async move {
             let sent = frames.recv().await?;
@@ -208,9 +218,9 @@ impl NodeRpc for NodeService {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
         let local = self.replica(request.shard, &request.workspace)?;
-        let _serving = self.node.precedence().serve(&request.workspace);
+        let _serving = self.node.limits().precedence().serve(&request.workspace);
         let cancel = CancelOnDrop::default();
-        storage::read::scan::serve(&self.node, local, request, Instant::now() + left, Arc::clone(&cancel.cancelled))
+        storage::read::scan::serve(self.node.storage(), local, request, Instant::now() + left, Arc::clone(&cancel.cancelled))
             .await
             .map(Response::new)
     }
@@ -243,7 +253,7 @@ impl NodeRpc for NodeService {
 
     async fn lease(&self, request: Request<LeaseRequest>) -> Result<Response<LeaseReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        let reply = leases::serve(&self.node, request.get_ref());
+        let reply = leases::serve(self.node.limits(), request.get_ref());
         reply.map(Response::new).ok_or_else(|| Status::failed_precondition("this node is not the leader of the meta group"))
     }
 
@@ -265,13 +275,13 @@ impl NodeRpc for NodeService {
 
     async fn forwarding(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
-        Ok(Response::new(RulesReply { payload: forward::serve_remote(self.node.forward(), &request.get_ref().workspace).await }))
+        Ok(Response::new(RulesReply { payload: self.node.forward().serve(&request.get_ref().workspace, &[]).await }))
     }
 
     async fn collector(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {
         self.admit(&request, |request| request.header.as_ref())?;
         let RulesRequest { workspace, payload, .. } = request.get_ref();
-        Ok(Response::new(RulesReply { payload: scraper::serve_remote(self.node.scraper(), workspace, payload).await }))
+        Ok(Response::new(RulesReply { payload: self.node.scraper().serve(workspace, payload).await }))
     }
 
     async fn rules(&self, request: Request<RulesRequest>) -> Result<Response<RulesReply>, Status> {

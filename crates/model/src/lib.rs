@@ -7,6 +7,7 @@
 //! | [`labels`] | a sorted label set |
 //! | [`matcher`] | one label condition, `=`, `!=`, `=~`, `!~` |
 //! | [`regex`] | RE2 patterns, translated or refused |
+//! | [`bucket`] | a rate with bursts |
 //! | [`sample`] | a timestamped value, the stale marker |
 //! | [`replicas`] | how far the samples of one HA replica cover those of another |
 //! | [`thinning`] | what functions over windows ask of samples that no window parts |
@@ -29,6 +30,7 @@
 //! When you change [`hash`], [`seal`] or [`varint`], stored data changes meaning: golden tests hold them.
 
 pub mod backoff;
+pub mod bucket;
 pub mod clock;
 pub mod descriptors;
 pub mod generation;

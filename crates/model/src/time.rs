@@ -251,6 +251,18 @@ fn days_from_epoch(year: i64, month: i64, day: i64) -> i64 {
     era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
+/// Returns the whole milliseconds of a duration, at most `i64::MAX`.
+#[must_use]
+pub fn millis(duration: std::time::Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Returns the duration of `ms` milliseconds, or zero if that is negative.
+#[must_use]
+pub fn duration(ms: i64) -> std::time::Duration {
+    std::time::Duration::from_millis(ms.max(0).unsigned_abs())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,8 @@
     clippy::too_many_lines
 )]
 
+pub mod histogram;
+
 /// Prometheus remote write.
 pub mod prometheus {
     include!(concat!(env!("OUT_DIR"), "/prometheus.rs"));

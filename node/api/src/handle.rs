@@ -3,100 +3,135 @@
 use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
 use crate::prometheus::status::Build;
+use cluster::ClusterHandle;
+use control_groups::ControlReplicas;
+use cost::CostHandle;
+use database::Database;
 use forward::ForwardHandle;
 use ingest::IngestHandle;
 use limits::LimitsHandle;
 use placement::PlacementHandle;
 use query::QueryHandle;
+use rule_definitions::RuleDefinitions;
 use rules::RulesHandle;
 use scraper::ScraperHandle;
-use std::ops::Deref;
 use std::sync::Arc;
+use storage::StorageHandle;
 
-/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+/// What the API serves.
+#[derive(Debug)]
+pub struct ApiParts {
+    /// The database.
+    pub db: Arc<Database>,
+    /// The parsed rule files and rule settings.
+    pub rule_definitions: Arc<RuleDefinitions>,
+    /// Rules and Alertmanager.
+    pub rules: Arc<RulesHandle>,
+    /// Scraping.
+    pub scraper: Arc<ScraperHandle>,
+    /// Forwarding.
+    pub forward: Arc<ForwardHandle>,
+    /// Cost control.
+    pub cost: Arc<CostHandle>,
+    /// The source that this binary was built from.
+    pub build: Build,
+}
+
+/// What the API serves, and its own state.
 #[derive(Debug)]
 pub struct ApiHandle {
-    ingest: Arc<IngestHandle>,
-    query: Arc<QueryHandle>,
-    placement: Arc<PlacementHandle>,
-    rules: Arc<RulesHandle>,
-    scraper: Arc<ScraperHandle>,
-    forward: Arc<ForwardHandle>,
+    parts: ApiParts,
     gate: Gate,
     audit: Recorder,
     monitor: Monitor,
-    build: Build,
     start_time_ms: i64,
 }
 
 impl ApiHandle {
     /// Creates the layer. Starts no task.
     #[must_use]
-    pub fn new(rules: Arc<RulesHandle>, placement: Arc<PlacementHandle>, build: Build) -> Self {
-        let (ingest, query) = (Arc::clone(rules.ingest()), Arc::clone(rules.query()));
-        let start_time_ms = ingest.clock().now_ms();
-        let scraper = Arc::new(ScraperHandle::new(Arc::clone(&rules)));
-        Self {
-            forward: Arc::new(ForwardHandle::new(Arc::clone(&scraper))),
-            scraper,
-            gate: Gate::new(ingest.config()),
-            audit: Recorder::default(),
-            monitor: Monitor::default(),
-            ingest,
-            query,
-            placement,
-            rules,
-            build,
-            start_time_ms,
-        }
+    pub fn new(parts: ApiParts) -> Self {
+        let start_time_ms = parts.db.cluster.clock().now_ms();
+        let gate = Gate::new(parts.db.cluster.config());
+        Self { parts, gate, audit: Recorder::default(), monitor: Monitor::default(), start_time_ms }
+    }
+
+    /// The cluster layer.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<ClusterHandle> {
+        &self.parts.db.cluster
+    }
+
+    /// The storage layer.
+    #[must_use]
+    pub fn storage(&self) -> &Arc<StorageHandle> {
+        &self.parts.db.storage
     }
 
     /// The limits layer.
     #[must_use]
     pub fn limits(&self) -> &Arc<LimitsHandle> {
-        self.ingest.limits()
+        &self.parts.db.limits
     }
 
     /// The ingest layer.
     #[must_use]
     pub fn ingest(&self) -> &Arc<IngestHandle> {
-        &self.ingest
+        &self.parts.db.ingest
     }
 
     /// The query layer.
     #[must_use]
     pub fn query(&self) -> &Arc<QueryHandle> {
-        &self.query
+        &self.parts.db.query
     }
 
     /// The placement layer.
     #[must_use]
     pub fn placement(&self) -> &Arc<PlacementHandle> {
-        &self.placement
+        &self.parts.db.placement
     }
 
-    /// The rules layer.
+    /// The replicas of control groups.
+    #[must_use]
+    pub fn control_replicas(&self) -> &Arc<dyn ControlReplicas> {
+        &self.parts.db.control_replicas
+    }
+
+    /// The parsed rule files and rule settings.
+    #[must_use]
+    pub fn rule_definitions(&self) -> &Arc<RuleDefinitions> {
+        &self.parts.rule_definitions
+    }
+
+    /// The service `rules`.
     #[must_use]
     pub fn rules(&self) -> &Arc<RulesHandle> {
-        &self.rules
+        &self.parts.rules
     }
 
-    /// The forwarding layer.
-    #[must_use]
-    pub fn forward(&self) -> &Arc<ForwardHandle> {
-        &self.forward
-    }
-
-    /// The scraper layer.
+    /// The service `scraper`.
     #[must_use]
     pub fn scraper(&self) -> &Arc<ScraperHandle> {
-        &self.scraper
+        &self.parts.scraper
+    }
+
+    /// The service `forward`.
+    #[must_use]
+    pub fn forward(&self) -> &Arc<ForwardHandle> {
+        &self.parts.forward
+    }
+
+    /// The service `cost`.
+    #[must_use]
+    pub fn cost(&self) -> &Arc<CostHandle> {
+        &self.parts.cost
     }
 
     /// The source that this binary was built from.
     #[must_use]
     pub fn build(&self) -> Build {
-        self.build
+        self.parts.build
     }
 
     /// When this node started, by its own clock.
@@ -119,13 +154,5 @@ impl ApiHandle {
 
     pub(crate) fn monitor(&self) -> &Monitor {
         &self.monitor
-    }
-}
-
-impl Deref for ApiHandle {
-    type Target = LimitsHandle;
-
-    fn deref(&self) -> &LimitsHandle {
-        self.limits()
     }
 }

@@ -36,7 +36,7 @@ pub fn ready(node: &ApiHandle, query: &str) -> Response {
 /// The answer of everything that needs a ready node.
 #[must_use]
 pub fn not_ready(node: &ApiHandle, reason: &str) -> Response {
-    service_unavailable(node.is_shutting_down(), reason)
+    service_unavailable(node.cluster().is_shutting_down(), reason)
 }
 
 /// 503 as Prometheus answers before it is ready.
@@ -51,37 +51,37 @@ pub fn service_unavailable(stopping: bool, reason: &str) -> Response {
 /// What keeps the node from being ready.
 #[must_use]
 pub fn missing(node: &ApiHandle) -> Option<String> {
-    if node.is_shutting_down() {
+    if node.cluster().is_shutting_down() {
         return Some("shutting down".to_owned());
     }
-    let store = node.store_id();
-    let meta = node.meta().get();
+    let store = node.cluster().store_id();
+    let meta = node.cluster().meta().get();
     if meta.cluster_id.is_none() {
         return Some("the cluster is not bootstrapped".to_owned());
     }
     if meta.removed_stores.contains_key(&store.0) {
         return Some(placement::operator::REMOVED.to_owned());
     }
-    if let Some(impairment) = node.progress().impairment(store) {
-        return Some(format!("the node is impaired: {}", node.describe(impairment)));
+    if let Some(impairment) = node.cluster().progress().impairment(store) {
+        return Some(format!("the node is impaired: {}", node.cluster().describe(impairment)));
     }
     // Whoever changes one binary after the other must not go on.
-    if let Some(halted) = node.groups().halted().first() {
+    if let Some(halted) = node.cluster().groups().halted().first() {
         return Some(halted.to_string());
     }
     // On a full disk a replica does not get what it lacks until there is room, and others answer for it.
-    let can_catch_up = !node.disk_state().is_reserve_spent();
+    let can_catch_up = !node.cluster().disk_state().is_reserve_spent();
     for id in [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM] {
         let Some(workspace) = meta.workspaces.get(id) else { return Some(format!("workspace {id} does not exist yet")) };
         // A disabled key must not keep the node from serving the other workspaces. `restart::obstacle` decides whether to wait for it.
-        if workspace.service.kms_key_arn.is_some() && node.keys().is_out_of_reach(&WorkspaceId::new(id)) {
+        if workspace.service.kms_key_arn.is_some() && node.storage().keys().is_out_of_reach(&WorkspaceId::new(id)) {
             continue;
         }
         for shard in workspace.generations.iter().flat_map(|g| &g.shards).map(|s| ShardId(*s)) {
             if meta.replica_on(shard, store).is_none_or(|r| r.role == ReplicaRole::Learner) {
                 continue;
             }
-            let Some(local) = node.shards().get(shard) else { return Some(format!("the replica of shard {shard} is not open")) };
+            let Some(local) = node.storage().shards().get(shard) else { return Some(format!("the replica of shard {shard} is not open")) };
             if can_catch_up && !local.is_recovered() {
                 return Some(format!("the replica of shard {shard} has not applied what was committed"));
             }
@@ -93,18 +93,18 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
             }
         }
     }
-    storage::keys::restart::obstacle(node, &meta).or_else(|| node.time().now().err().map(|e| e.to_string()))
+    storage::keys::restart::obstacle(node.storage(), &meta).or_else(|| node.cluster().time().now().err().map(|e| e.to_string()))
 }
 
 /// Names a group that has less redundancy until this node catches up.
 ///
 /// Groups that cannot make progress are skipped, so the result does not depend on nodes that are down.
 fn lagging_replica(node: &ApiHandle) -> Option<String> {
-    if node.disk_state().is_reserve_spent() {
+    if node.cluster().disk_state().is_reserve_spent() {
         return None;
     }
-    let (store, meta) = (node.store_id(), node.meta().get());
-    let overview = Overview::of(node, &meta);
+    let (store, meta) = (node.cluster().store_id(), node.cluster().meta().get());
+    let overview = Overview::of(node.cluster(), &meta);
     let address = &meta.stores.get(&store.0)?.report.rpc_address;
     let is_predecessor = |id: u64| id < store.0 && meta.stores.get(&id).is_some_and(|old| old.report.rpc_address == *address);
     meta.records().find_map(|record| {
@@ -122,9 +122,9 @@ fn lagging_replica(node: &ApiHandle) -> Option<String> {
         let has_caught_up = if own.role == ReplicaRole::Learner {
             usable_voters >= target_of(&meta, record)
         } else if shard == ShardId::META || record.is_control_group() {
-            node.groups().group(shard).is_some_and(|group| group.status().leader.is_some())
+            node.cluster().groups().group(shard).is_some_and(|group| group.status().leader.is_some())
         } else {
-            node.shards().get(shard).is_some_and(|local| local.is_recovered())
+            node.storage().shards().get(shard).is_some_and(|local| local.is_recovered())
         };
         (!has_caught_up).then(|| format!("the replica of shard {shard} has not caught up"))
     })
@@ -133,7 +133,7 @@ fn lagging_replica(node: &ApiHandle) -> Option<String> {
 /// The process's metrics in the text format.
 #[must_use]
 pub fn metrics(node: &ApiHandle) -> Response {
-    let text = ingest::self_metrics::text(node).unwrap_or_default();
+    let text = ingest::self_metrics::text(node.cluster()).unwrap_or_default();
     let mut response = respond::text(StatusCode::OK, text);
     response.headers_mut().insert(axum::http::header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     response

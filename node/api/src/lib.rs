@@ -24,4 +24,4 @@ pub mod routes;
 pub mod server;
 pub mod ui;
 
-pub use handle::ApiHandle;
+pub use handle::{ApiHandle, ApiParts};

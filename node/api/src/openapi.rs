@@ -27,7 +27,7 @@ static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document(
 
 /// Returns the document. It is JSON, which is also valid YAML.
 pub(crate) async fn answer(node: &ApiHandle, is_yaml: bool) -> Result<Response, ApiError> {
-    let text = node.compute(|| DOCUMENT.as_str()).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
+    let text = node.cluster().compute(|| DOCUMENT.as_str()).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     Ok(([(CONTENT_TYPE, if is_yaml { "application/yaml" } else { "application/json" })], text).into_response())
 }
 

@@ -66,13 +66,13 @@ pub(super) async fn run(node: Arc<ApiHandle>, shared: Shared, replacement: Repla
 }
 
 async fn take_over(node: &Arc<ApiHandle>, shared: Shared, replacement: &Replacement) -> Result<(), TakeoverError> {
-    let (path, record) = (replacement.tsdb_path.clone(), node.config().node.data.join(IMPORTED));
+    let (path, record) = (replacement.tsdb_path.clone(), node.cluster().config().node.data.join(IMPORTED));
     let (blocks, imported) = (blocks(&path)?, fs::read_to_string(&record).unwrap_or_default());
     let has_new_block = blocks.iter().any(|block| !imported.lines().any(|line| line == block));
     report_import(node, has_new_block.then(|| IMPORTING.to_owned()));
-    let id = &node.config().scrape.workspace;
+    let id = &node.cluster().config().scrape.workspace;
     let (workspace, now_ms) = loop {
-        match node.meta().workspace(id).zip(node.time().now().ok()).filter(|_| api::health::missing(node).is_none()) {
+        match node.cluster().meta().workspace(id).zip(node.cluster().time().now().ok()).filter(|_| api::health::missing(node).is_none()) {
             Some(found) => break found,
             None => tokio::time::sleep(PAUSE).await,
         }
@@ -115,7 +115,7 @@ async fn set_retention(node: &ApiHandle, id: &str, retention_ms: i64, now_ms: i6
         rule_query_offset_s: None,
         label_set_limits: None,
     };
-    match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await? {
+    match propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await? {
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(TakeoverError::Refused { reason }),
         _ => Ok(()),
     }
@@ -123,7 +123,7 @@ async fn set_retention(node: &ApiHandle, id: &str, retention_ms: i64, now_ms: i6
 
 /// Returns whether no sample within the retention was damaged or refused.
 async fn import(node: &Arc<ApiHandle>, shared: Shared, path: &Path) -> Result<bool, TakeoverError> {
-    let (config, listener) = (node.config(), System.bind(&Address::new("127.0.0.1", 0)).await?);
+    let (config, listener) = (node.cluster().config(), System.bind(&Address::new("127.0.0.1", 0)).await?);
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["tool", "import", "--no-external-labels", "--concurrency=1", "--retry-for=5m", "--workspace", &config.scrape.workspace]);
     command.args(["--takeover", "--skip-damaged"]);

@@ -113,6 +113,8 @@ async fn a_plan_is_checked_again_applied_once_and_undone() {
     let text = eventually("a recommendation", || Some(printed(url, &["cost", "plan"])).filter(|text| text.contains("idle")));
     let table = printed(url, &["cost", "--state", "unused"]);
     assert!(table.contains(odd) && !table.contains("panel"), "{table}");
+    let filtered = caller.get(0, "/workspaces/default/cost", &[("match", "panel")]).await.1;
+    assert!(filtered["data"]["recommendations"].to_string().contains("idle"), "a filter hides no recommendation: {filtered}");
 
     let apply = |plan: &str| ctl(url, &["cost", "apply", plan, "--acknowledge"]);
     let plan = file("plan.yml", &text);

@@ -1,7 +1,7 @@
-//! The cost report over HTTP: its figures, its recommendations, and who may read it.
+//! The cost report over HTTP: its figures, and who may read it.
 
-use crate::support::{Caller, DAY_MS, Up, World, caller_as, ctl, eventually, eventually_async, now_ms, scale, send, series, suspend};
-use cost::{MetricCost, MetricState, Remedy, Report};
+use crate::support::{Caller, DAY_MS, Up, World, caller_as, ctl, eventually, eventually_async, now_ms, send, series, suspend};
+use cost::{MetricState, Report};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
@@ -122,44 +122,6 @@ async fn a_shard_without_a_majority_fails_the_report() {
     assert_eq!(report(&caller, asked.into(), &[]).await.series_total, 100);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn recommendations_count_each_series_once_after_a_reshard_and_respect_existing_rules() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = Up::ready(1, &dir, &["--cluster.scale-lead=2s", "--cluster.initial-shards=2", "--query.usage-observation=1s"]);
-    let caller = Caller::new(&up);
-    let metrics = [("s", 40), ("s_sum", 20), ("s_count", 20), ("h_bucket", 30), ("h_sum", 3), ("dropped", 7)];
-    write(&caller, &metrics).await;
-    scale(&caller.urls[0], 3);
-    write(&caller, &metrics).await;
-    put_rules(&caller, "team").await;
-    let url = |route: &str| format!("{}/workspaces/default/{route}", caller.urls[0]);
-    let drop_rule = json!({"write_relabel_configs": [{"action": "drop", "source_labels": ["__name__"], "regex": "drop.*"}]});
-    send(caller.client.put(url("ingest-rules")).json(&drop_rule)).await.success();
-    let retention = json!({"rules": [{"selector": "{__name__=~\"h_.*\"}", "days": 5}, {"selector": "{env=\"dev\"}", "days": 5}]});
-    send(caller.client.put(url("retention-rules")).json(&retention)).await.success();
-
-    // A report reads the volume of the day before it reads the active series. A metric whose first sample arrives between the two reads is
-    // listed without a volume, and so without a recommendation.
-    let is_measured = |metric: &MetricCost| metric.name == "unread_output" && metric.bytes_per_day.is_some() && !metric.is_new;
-    let is_complete = |found: &Report| found.is_observed && found.metrics.iter().any(is_measured);
-    let found = eventually_async("the end of the observation", || async { Some(report(&caller, 0, &[]).await).filter(is_complete) }).await;
-    let metric = |name: &str| found.metrics.iter().find(|metric| metric.name == name).unwrap();
-    assert_eq!(metrics.map(|(name, _)| metric(name).series as usize), metrics.map(|(_, count)| count));
-    assert_eq!((metric("h_sum").state, metric("s").state, metric("dropped").is_dropped), (MetricState::Used, MetricState::Unused, true));
-    assert_eq!(metric("h_bucket").needed_labels, Some(BTreeSet::from(["cluster", "env", "job", "le"].map(str::to_owned))));
-    let mut recommended: Vec<_> =
-        found.recommendations.iter().map(|one| (one.metrics.join(" "), &one.remedy, one.savings.series)).collect();
-    recommended.sort_by(|a, b| a.0.cmp(&b.0));
-    let expected = [("s s_count s_sum".to_owned(), &Remedy::Drop, 80), ("unread_output".to_owned(), &Remedy::Retention { days: 7 }, 0)];
-    assert_eq!(recommended, expected);
-    assert_eq!(found.unread_rules, ["team/g/unread_output"]);
-    assert_eq!(report(&caller, 0, &[("match", "h_sum")]).await.recommendations.len(), 2);
-
-    send(caller.client.put(url("pages/rare")).json(&json!({"panels": [{"expr": ["s_sum"]}]}))).await.success();
-    let found = report(&caller, 0, &[("match", "s_sum")]).await;
-    assert_eq!((found.metrics[0].readers[0].name.as_str(), found.recommendations.len()), ("rare", 1), "a saved page is a reader");
-}
-
 #[tokio::test]
 async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_caller_may_list() {
     let dir = tempfile::tempdir().unwrap();
@@ -197,19 +159,4 @@ async fn the_report_needs_unrestricted_access_and_names_only_the_rules_that_the_
         let names = tried["readers"].as_array().map(|readers| readers.iter().map(|one| one["name"].as_str().unwrap()).collect::<Vec<_>>());
         assert_eq!(names, expected);
     }
-}
-
-#[tokio::test]
-async fn a_metric_is_unknown_until_it_has_itself_been_observed() {
-    let dir = tempfile::tempdir().unwrap();
-    let up = Up::ready(1, &dir, &["--query.usage-observation=1s", "--self-metrics.interval=0"]);
-    let caller = Caller::new(&up);
-    // However slowly the test runs, the first sample of `young` is not older than the period.
-    let rows = [("old", -60_000), ("young", 300_000)].map(|(name, ms)| series(&[("__name__", name)], &[(now_ms() + ms, 1.0)]));
-    caller.store(0, rows.into()).await;
-    let observed = || async { Some(report(&caller, 0, &[]).await).filter(|found| found.is_observed) };
-    let found = eventually_async("the end of the observation", observed).await;
-    let state = |name: &str| found.metrics.iter().find(|metric| metric.name == name).unwrap().state;
-    assert_eq!([state("old"), state("young")], [MetricState::Unused, MetricState::Unknown]);
-    assert_eq!(found.recommendations.iter().map(|one| one.metrics.join(" ")).collect::<Vec<_>>(), ["old"]);
 }

@@ -1,4 +1,4 @@
-//! Who may import whom: the table of ARCHITECTURE.md, checked against what cargo resolves.
+//! Who may import whom: the rules of ARCHITECTURE.md, checked against what cargo resolves.
 
 mod layers;
 
@@ -7,177 +7,76 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// What a crate of the workspace may import, and what must not be in its normal dependency tree.
-struct Row {
-    name: &'static str,
-    may_import: &'static [&'static str],
-    never: &'static [&'static str],
-}
-
 /// Anything that talks to the network or waits for it.
-const NETWORK: &[&str] = &["tokio", "hyper", "axum", "tonic", "reqwest", "rustls", "socket2", "mio"];
+const NETWORK: &str = "tokio hyper axum tonic reqwest rustls socket2 mio";
 
-/// The crates that make up the process, lowest first. Each may import [`LIBRARIES`] in addition to what its row allows.
-const LAYERS: &[&str] = &[
-    "base",
-    "meta",
-    "scrape",
-    "egress",
-    "notify",
-    "objects",
-    "tool",
-    "cluster",
-    "storage",
-    "control_groups",
-    "documents",
-    "limits",
-    "ingest",
-    "query",
-    "control",
-    "rules",
-    "cost",
-    "backup",
-    "collector",
-    "forward",
-    "api",
-    "cli",
-    "node",
+/// The crates that a crate may import, and those that must not be in its normal dependency tree.
+///
+/// `FOLDER/` stands for all crates in a folder. A crate in `node` may also import the [`LIBRARIES`].
+const TABLE: &[[&str; 3]] = &[
+    ["model", "", "rocksdb openraft prost serde"],
+    ["promql", "model", "rocksdb openraft tonic proto metrics"],
+    ["auth", "model", "rocksdb openraft tonic proto metrics"],
+    ["tsdb", "model", "openraft prost"],
+    ["proto", "model", "rocksdb openraft axum metrics"],
+    ["raft", "model proto", "axum"],
+    ["sched", "", "serde"],
+    ["yaml", "", "rocksdb openraft prost"],
+    ["http_config", "yaml", "rocksdb openraft prost"],
+    ["alerting", "model yaml http_config", "rocksdb openraft prost"],
+    ["exchange", "model", "rocksdb openraft"],
+    ["relabel", "model", "rocksdb openraft"],
+    ["scrape_config", "model yaml http_config relabel", "alerting"],
+    ["metric_usage", "model promql", "rocksdb openraft"],
+    ["base", "", "promql"],
+    ["egress", "base", "lettre alerting"],
+    ["objects", "base", ""],
+    ["notify", "base egress", ""],
+    ["fetch", "base egress", ""],
+    ["meta", "", "axum"],
+    ["cluster", "base meta", ""],
+    ["db_client", "base meta cluster", ""],
+    ["documents", "meta db_client", ""],
+    ["rule_definitions", "base meta db_client", ""],
+    ["storage", "base objects meta cluster db_client", ""],
+    ["control_groups", "base meta cluster db_client storage", ""],
+    ["limits", "base meta cluster storage", ""],
+    ["ingest", "base meta cluster db_client storage limits", ""],
+    ["query", "base meta cluster db_client storage limits", ""],
+    ["placement", "base meta cluster storage limits", ""],
+    ["backup", "base objects meta cluster db_client documents storage ingest placement", ""],
+    ["database", "base node/db/", "backup"],
+    ["rules", OF_SERVICES, BELOW_SERVICES],
+    ["scraper", OF_SERVICES, BELOW_SERVICES],
+    ["forward", OF_SERVICES, BELOW_SERVICES],
+    ["cost", OF_SERVICES, BELOW_SERVICES],
+    ["service_tests", "node/runtime/ node/db/ node/services/", ""],
+    ["api_types", "meta documents ingest scraper cost", "backup"],
+    ["api", "node/runtime/ node/db/ node/services/ api_types", ""],
+    ["file_tools", "base objects", ""],
+    ["cli", "base meta cluster documents rule_definitions node/services/ api_types file_tools", "api"],
+    ["node", "node/", ""],
+    ["sim", "crates/ raft node/ node jepsen", ""],
+    ["fuzz", "crates/ tsdb promql meta ingest", ""],
+    ["jepsen", "model proto", "rocksdb openraft axum"],
+    ["tsload", "proto", "rocksdb openraft axum"],
 ];
-const LIBRARIES: &[&str] = &["model", "promql", "auth", "tsdb", "proto", "raft", "sched", "yaml", "http_config", "alerting", "exchange"];
+const LIBRARIES: &str = "crates/ promql tsdb raft";
+/// A service knows the database by its interfaces and by what it stores. It imports no other service.
+const OF_SERVICES: &str = "node/runtime/ db_client meta documents rule_definitions";
+const BELOW_SERVICES: &str = "storage control_groups limits ingest query placement backup database";
 
-const TABLE: &[Row] = &[
-    Row { name: "model", may_import: &[], never: &["rocksdb", "openraft", "prost", "serde"] },
-    Row { name: "promql", may_import: &["model"], never: &["rocksdb", "openraft", "tonic", "proto", "metrics"] },
-    Row { name: "auth", may_import: &["model"], never: &["rocksdb", "openraft", "tonic", "proto", "metrics"] },
-    Row { name: "tsdb", may_import: &["model"], never: &["openraft", "prost"] },
-    Row { name: "proto", may_import: &[], never: &["rocksdb", "openraft", "axum", "metrics"] },
-    Row { name: "raft", may_import: &["model", "proto"], never: &["axum"] },
-    Row { name: "sched", may_import: &[], never: &["serde"] },
-    Row { name: "yaml", may_import: &[], never: &["rocksdb", "openraft", "prost"] },
-    Row { name: "http_config", may_import: &["yaml"], never: &["rocksdb", "openraft", "prost"] },
-    Row { name: "alerting", may_import: &["model", "yaml", "http_config"], never: &["rocksdb", "openraft", "prost"] },
-    Row { name: "exchange", may_import: &["model"], never: &["rocksdb", "openraft"] },
-    Row { name: "base", may_import: &[], never: &[] },
-    Row { name: "meta", may_import: &[], never: &["axum"] },
-    Row { name: "scrape", may_import: &["meta"], never: &["alerting"] },
-    Row { name: "egress", may_import: &["base"], never: &["lettre", "alerting"] },
-    Row { name: "notify", may_import: &["base", "egress"], never: &[] },
-    Row { name: "tool", may_import: &["base", "scrape", "objects"], never: &[] },
-    Row { name: "objects", may_import: &["base"], never: &["aws-lc-rs"] },
-    Row { name: "cluster", may_import: &["base", "meta"], never: &[] },
-    Row { name: "storage", may_import: &["base", "meta", "objects", "cluster"], never: &[] },
-    Row { name: "control_groups", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
-    Row { name: "documents", may_import: &["meta", "cluster", "control_groups"], never: &[] },
-    Row { name: "limits", may_import: &["base", "meta", "cluster", "storage"], never: &[] },
-    Row { name: "ingest", may_import: &["base", "meta", "scrape", "cluster", "storage", "limits"], never: &[] },
-    Row { name: "query", may_import: &["base", "meta", "cluster", "storage", "control_groups", "limits"], never: &[] },
-    Row { name: "control", may_import: &["base", "meta", "cluster", "storage", "limits"], never: &[] },
-    Row {
-        name: "rules",
-        may_import: &["base", "meta", "egress", "notify", "cluster", "storage", "control_groups", "documents", "limits", "ingest", "query"],
-        never: &[],
-    },
-    Row { name: "cost", may_import: &["meta", "cluster", "storage", "documents", "query", "rules"], never: &[] },
-    Row {
-        name: "backup",
-        may_import: &["base", "meta", "objects", "cluster", "storage", "documents", "ingest", "control", "rules"],
-        never: &["aws-lc-rs"],
-    },
-    Row {
-        name: "collector",
-        may_import: &[
-            "base",
-            "meta",
-            "scrape",
-            "egress",
-            "cluster",
-            "storage",
-            "control_groups",
-            "documents",
-            "limits",
-            "ingest",
-            "rules",
-            "cost",
-        ],
-        never: &["aws-lc-rs"],
-    },
-    Row {
-        name: "forward",
-        may_import: &["base", "meta", "scrape", "egress", "notify", "storage", "control_groups", "query", "collector"],
-        never: &["aws-lc-rs"],
-    },
-    Row {
-        name: "api",
-        may_import: &[
-            "base",
-            "meta",
-            "notify",
-            "objects",
-            "cluster",
-            "storage",
-            "limits",
-            "ingest",
-            "query",
-            "control",
-            "documents",
-            "rules",
-            "cost",
-            "backup",
-            "scrape",
-            "collector",
-            "forward",
-        ],
-        never: &[],
-    },
-    Row {
-        name: "cli",
-        may_import: &["base", "meta", "cluster", "storage", "control", "rules", "cost", "collector", "forward", "tool", "api"],
-        never: &[],
-    },
-    Row { name: "node", may_import: LAYERS, never: &[] },
-    Row {
-        name: "sim",
-        may_import: &[
-            "model",
-            "proto",
-            "raft",
-            "base",
-            "meta",
-            "cluster",
-            "objects",
-            "storage",
-            "alerting",
-            "exchange",
-            "scrape",
-            "ingest",
-            "notify",
-            "rules",
-            "collector",
-            "forward",
-            "api",
-            "node",
-            "jepsen",
-        ],
-        never: &[],
-    },
-    Row {
-        name: "fuzz",
-        may_import: &["model", "proto", "tsdb", "promql", "auth", "alerting", "exchange", "meta", "scrape", "ingest"],
-        never: &[],
-    },
-    Row { name: "jepsen", may_import: &["model", "proto"], never: &["rocksdb", "openraft", "axum"] },
-    Row { name: "tsload", may_import: &["proto"], never: &["rocksdb", "openraft", "axum"] },
-];
+/// The crates outside `crates` that decide and store, and move nothing. In `crates`, only `proto` does more.
+const SYNCHRONOUS: &[&str] = &["promql", "tsdb", "meta"];
 
-/// Crates that decide and store, and move nothing.
-const SYNCHRONOUS: &[&str] = &["model", "promql", "auth", "tsdb", "sched", "yaml", "http_config", "alerting", "exchange", "meta", "scrape"];
-
-/// Crates that import openraft themselves.
-const IMPORTS_OPENRAFT: &[&str] = &["raft"];
+/// The longest chain of imports among the crates in `node`.
+const FLOORS_MAX: usize = 9;
 
 /// One resolved package: its name and the packages it depends on, by id.
 struct Package {
     name: String,
+    /// The path of its manifest, from the root of the workspace if it is a member.
+    manifest: String,
     normal: Vec<String>,
     any: Vec<String>,
 }
@@ -199,18 +98,23 @@ impl Graph {
     }
 
     fn read(metadata: &Value) -> Self {
-        let names: BTreeMap<&str, &str> =
-            list(&metadata["packages"]).map(|package| (text(&package["id"]), text(&package["name"]))).collect();
+        let described: BTreeMap<&str, &Value> = list(&metadata["packages"]).map(|package| (text(&package["id"]), package)).collect();
+        let name = |id: &Value| text(&described[text(id)]["name"]).to_owned();
+        let root = format!("{}/", text(&metadata["workspace_root"]));
         let packages = list(&metadata["resolve"]["nodes"]).map(|node| {
             let edges = |wanted: fn(&Value) -> bool| -> Vec<String> {
                 let found = list(&node["deps"]).filter(|dep| list(&dep["dep_kinds"]).any(wanted));
                 found.map(|dep| text(&dep["pkg"]).to_owned()).collect()
             };
-            let package =
-                Package { name: names[text(&node["id"])].to_owned(), normal: edges(|kind| kind["kind"].is_null()), any: edges(|_| true) };
+            let package = Package {
+                name: name(&node["id"]),
+                manifest: text(&described[text(&node["id"])]["manifest_path"]).replacen(&root, "", 1),
+                normal: edges(|kind| kind["kind"].is_null()),
+                any: edges(|_| true),
+            };
             (text(&node["id"]).to_owned(), package)
         });
-        let members = list(&metadata["workspace_members"]).map(|id| (names[text(id)].to_owned(), text(id).to_owned()));
+        let members = list(&metadata["workspace_members"]).map(|id| (name(id), text(id).to_owned()));
         Graph { packages: packages.collect(), members: members.collect() }
     }
 
@@ -241,6 +145,24 @@ impl Graph {
         let ids = self.member(name).any.iter().filter(|id| self.members.values().any(|member| member == *id));
         ids.map(|id| self.name(id)).collect()
     }
+
+    /// Whether a crate of the workspace is among `words`, by its name or its folder.
+    fn is_among(&self, name: &str, words: &str) -> bool {
+        words.split(' ').any(|word| word == name || word.ends_with('/') && self.member(name).manifest.starts_with(word))
+    }
+
+    /// The crates in `node`.
+    fn layers(&self) -> impl Iterator<Item = &str> {
+        self.members.keys().map(String::as_str).filter(|name| self.is_among(name, "node/"))
+    }
+
+    /// The longest chain of normal imports in `node` that ends with a crate.
+    fn tower<'a>(&'a self, top: &'a str) -> Vec<&'a str> {
+        let below = self.member(top).normal.iter().map(|id| &self.packages[id]).filter(|package| package.manifest.starts_with("node/"));
+        let mut tower = below.map(|package| self.tower(&package.name)).max_by_key(Vec::len).unwrap_or_default();
+        tower.push(top);
+        tower
+    }
 }
 
 fn cargo(arguments: &[&str]) -> Vec<u8> {
@@ -261,45 +183,61 @@ fn text(value: &Value) -> &str {
 fn table_names_every_crate_of_the_workspace() {
     let graph = Graph::resolve();
     let members: BTreeSet<&str> = graph.members.keys().map(String::as_str).collect();
-    assert_eq!(TABLE.iter().map(|row| row.name).collect::<BTreeSet<_>>(), members);
+    assert_eq!(TABLE.iter().map(|[name, ..]| *name).collect::<BTreeSet<_>>(), members);
 }
 
 #[test]
 fn crates_import_only_what_the_table_allows() {
     let graph = Graph::resolve();
-    for row in TABLE {
+    for [name, allowed, _] in TABLE {
         // A crate may turn on a feature of its own for its tests.
-        let libraries = if LAYERS.contains(&row.name) { LIBRARIES } else { &[] };
-        let allowed: BTreeSet<&str> = row.may_import.iter().chain(libraries).copied().chain([row.name]).collect();
-        let extra: Vec<_> = graph.internal(row.name).difference(&allowed).copied().collect();
-        assert!(extra.is_empty(), "{} must not import {extra:?}", row.name);
+        let allowed = format!("{name} {allowed} {}", if graph.is_among(name, "node/") { LIBRARIES } else { "" });
+        let extra: Vec<_> = graph.internal(name).into_iter().filter(|import| !graph.is_among(import, &allowed)).collect();
+        assert!(extra.is_empty(), "{name} must not import {extra:?}");
     }
 }
 
 #[test]
 fn trees_are_free_of_what_the_table_bans() {
     let graph = Graph::resolve();
-    for row in TABLE {
-        let tree = graph.normal_tree(row.name);
-        let network = if SYNCHRONOUS.contains(&row.name) { NETWORK } else { &[] };
-        let found: Vec<_> = row.never.iter().chain(network).filter(|name| tree.contains(**name)).collect();
-        assert!(found.is_empty(), "{found:?} must not be in the tree of {}", row.name);
+    for [name, _, banned] in TABLE {
+        let tree = graph.normal_tree(name);
+        let is_synchronous = SYNCHRONOUS.contains(name) || graph.is_among(name, "crates/") && *name != "proto";
+        let network = if is_synchronous { NETWORK } else { "" };
+        let found: Vec<_> = banned.split(' ').chain(network.split(' ')).filter(|banned| tree.contains(banned)).collect();
+        assert!(found.is_empty(), "{found:?} must not be in the tree of {name}");
+    }
+}
+
+#[test]
+fn the_tower_of_crates_is_low() {
+    let graph = Graph::resolve();
+    let tower = graph.tower("node");
+    assert!(tower.len() <= FLOORS_MAX, "{tower:?}");
+}
+
+#[test]
+fn no_handle_dereferences_to_another() {
+    for path in crate::support::files(".".as_ref()).into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
+        let source = std::fs::read_to_string(&path).unwrap();
+        let found = source.lines().find(|line| line.trim_start().starts_with("type Target") && line.contains("Handle"));
+        assert_eq!(found, None, "{}", path.display());
     }
 }
 
 #[test]
 fn the_log_filter_names_every_layer() {
-    for layer in LAYERS {
-        assert!(base::telemetry::OWN_TARGETS.contains(layer), "the logs of {layer} would be filtered out");
+    for layer in Graph::resolve().layers().filter(|layer| *layer != "service_tests") {
+        assert!(base::telemetry::OWN_TARGETS.split_whitespace().any(|own| own == layer), "the logs of {layer} would be filtered out");
     }
 }
 
 #[test]
 fn only_raft_imports_openraft() {
     let graph = Graph::resolve();
-    for row in TABLE {
-        let imports = graph.member(row.name).any.iter().any(|id| graph.name(id).starts_with("openraft"));
-        assert_eq!(imports, IMPORTS_OPENRAFT.contains(&row.name), "{}", row.name);
+    for [name, ..] in TABLE {
+        let imports = graph.member(name).any.iter().any(|id| graph.name(id).starts_with("openraft"));
+        assert_eq!(imports, *name == "raft", "{name}");
     }
 }
 

@@ -3,10 +3,8 @@
 mod api;
 mod backfill;
 mod clients;
-mod evaluation;
 
 use crate::support::{Caller, Up, ctl_command, eventually_async, run};
-use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use std::ops::Deref;
 use tempfile::TempDir;
@@ -35,11 +33,6 @@ impl Cluster {
         let own = ["--self-metrics.interval=0", "--rules.evaluation-interval=500ms", "--rules", file.to_str().unwrap()];
         let up = Up::ready(nodes, &dir, &[flags, &own].concat());
         Self { caller: Caller::new(&up), _up: up, dir }
-    }
-
-    async fn put(&self, namespace: &str, rules: &str) {
-        let (status, body) = self.send(Method::PUT, &format!("/config/v1/rules/{namespace}"), rules).await.with_text();
-        assert_eq!(status, StatusCode::ACCEPTED, "{body}");
     }
 
     async fn query(&self, query: &str) -> Vec<Value> {

@@ -1,11 +1,10 @@
-//! Scraping on several nodes: owners, handovers, pauses and stale markers.
+//! Scraping on several nodes: owners, handovers and pauses.
 
+use crate::support::scrape::write;
 use crate::support::{Caller, Up, eventually_async, http, now_ms, suspend, value_of};
-use axum::extract::Path;
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
-use std::path::PathBuf;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -18,44 +17,23 @@ const ANSWER_DELAY: Duration = Duration::from_millis(1_000);
 struct Cluster {
     up: Up,
     caller: Caller,
-    file: PathBuf,
-    address: String,
-
     _dir: TempDir,
 }
 
-/// `/broken` fails, and any other path has the series `steady` and one of its own.
-async fn answer(Path(name): Path<String>) -> (StatusCode, [(&'static str, &'static str); 1], String) {
+async fn answer() -> ([(&'static str, &'static str); 1], &'static str) {
     sleep(ANSWER_DELAY).await;
-    let status = if name == "broken" { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK };
-    (status, [("content-type", "text/plain; version=0.0.4")], format!("steady 1\nof_{name} 1\n"))
-}
-
-fn numbered(count: usize) -> Vec<(String, &'static str)> {
-    (0..count).map(|number| (number.to_string(), "first")).collect()
+    ([("content-type", "text/plain; version=0.0.4")], "steady 1\n")
 }
 
 impl Cluster {
-    /// Starts the nodes without jobs.
-    async fn start(nodes: u16) -> Self {
-        let address = http::serve(axum::Router::new().route("/{name}", axum::routing::get(answer))).await.replace("http://", "");
+    async fn start() -> Self {
+        let address = http::serve(axum::Router::new().fallback(answer)).await.replace("http://", "");
         let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("prometheus.yml");
-        std::fs::write(&file, "scrape_configs: []\n").unwrap();
-        let up = Up::ready(nodes, &dir, &["--self-metrics.interval=0", "--scrape.config-file", file.to_str().unwrap()]);
-        Self { caller: Caller::new(&up), up, file, address, _dir: dir }
-    }
-
-    /// Configures one job, with an instance and a path for each target.
-    fn configure(&self, targets: &[(String, &str)], more: &str) {
-        let target = |(instance, path): &(String, &str)| {
-            format!("  - {{targets: ['{}'], labels: {{instance: '{instance}', __metrics_path__: /{path}}}}}\n", self.address)
-        };
-        let targets: String = targets.iter().map(target).collect();
-        let job = format!("- job_name: test\n  scrape_interval: {INTERVAL_MS}ms\n  scrape_timeout: 3s\n{more}  static_configs:\n{targets}");
-        let new = self.file.with_extension("new");
-        std::fs::write(&new, format!("scrape_configs:\n{job}")).unwrap();
-        std::fs::rename(new, &self.file).unwrap();
+        let targets: String = (0..TARGETS).map(|id| format!("  - {{targets: ['{address}'], labels: {{instance: '{id}'}}}}\n")).collect();
+        let job = format!("- job_name: test\n  scrape_interval: {INTERVAL_MS}ms\n  scrape_timeout: 3s\n  static_configs:\n{targets}");
+        let file = write(&dir, "prometheus.yml", &format!("scrape_configs:\n{job}"));
+        let up = Up::ready(3, &dir, &["--self-metrics.interval=0", "--scrape.config-file", file.to_str().unwrap()]);
+        Self { caller: Caller::new(&up), up, _dir: dir }
     }
 
     async fn query(&self, query: &str) -> Vec<Value> {
@@ -112,8 +90,7 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_stop_costs_no_slot_and_a_pause_or_death_at_most_one_and_none_writes_a_false_failure() {
-    let mut cluster = Cluster::start(3).await;
-    cluster.configure(&numbered(TARGETS), "");
+    let mut cluster = Cluster::start().await;
     cluster.until_spread().await;
 
     let since_ms = cluster.until_scraped(TARGETS).await;
@@ -142,42 +119,4 @@ async fn a_stop_costs_no_slot_and_a_pause_or_death_at_most_one_and_none_writes_a
         assert!(cluster.most_missed(since_ms).await <= 1, "node {node}");
     }
     cluster.assert_nothing_failed().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_removed_target_ends_and_one_with_a_new_url_or_a_broken_twin_goes_on() {
-    let cluster = Cluster::start(1).await;
-    cluster.configure(&numbered(3), "");
-    cluster.until("of_first", 3).await;
-    let since_ms = now_ms();
-    let targets = [("0", "second"), ("1", "broken"), ("1", "first"), ("1", "third")];
-    cluster.configure(&targets.map(|(instance, path)| (instance.to_owned(), path)), "");
-    cluster.until("of_second{instance='0'} or of_third{instance='1'}", 2).await;
-    cluster.until("{instance='2'}", 0).await;
-    cluster.until("of_first", 1).await;
-
-    cluster.configure(&[("0".to_owned(), "second"), ("1".to_owned(), "first")], "");
-    cluster.until("of_third", 0).await;
-    cluster.until_scraped(2).await;
-    assert_eq!(cluster.query("min_over_time(up[10m]) == 0").await, Vec::<Value>::new());
-    let stale = cluster.query("(last_over_time(steady[4m]) unless steady)[10m:500ms]").await;
-    assert!(matches!(&stale[..], [only] if only["metric"]["instance"] == "2"), "{stale:?}");
-    assert!(stale[0]["values"][0][0].as_f64().unwrap() * 1000.0 >= since_ms as f64);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_job_over_its_target_limit_is_down_and_a_warning_and_an_unsupported_mechanism_stops_no_other() {
-    let cluster = Cluster::start(1).await;
-    cluster.configure(&numbered(3), "  target_limit: 2\n");
-    cluster.until("up == 0", 3).await;
-    assert_eq!(cluster.query("steady").await, Vec::<Value>::new());
-    let (_, targets) = cluster.caller.get(0, "/api/v1/targets", &[]).await;
-    assert_eq!(targets["data"]["activeTargets"][0]["lastError"], "target_limit exceeded (number of targets: 3, limit: 2)");
-    eventually_async("the status has a warning", || async {
-        cluster.caller.get(0, "/cluster/status", &[]).await.1.to_string().contains("1 scrape job(s) or source(s)").then_some(())
-    })
-    .await;
-
-    cluster.configure(&numbered(3), "  nomad_sd_configs: [{server: '127.0.0.1:1'}]\n");
-    cluster.until("up == 1", 3).await;
 }

@@ -18,9 +18,9 @@ pub(super) fn look(stores: &BTreeMap<StoreId, Arc<Store>>) -> Result<Option<Stri
     let mut nodes = BTreeMap::new();
     for (id, store) in stores {
         let Some(node) = store.node() else { return Ok(Some(format!("store {id} to be ready"))) };
-        nodes.insert(node.store_id(), node);
+        nodes.insert(node.cluster().store_id(), node);
     }
-    let states: Vec<(StoreId, Arc<MetaState>)> = nodes.iter().map(|(id, node)| (*id, node.meta().get())).collect();
+    let states: Vec<(StoreId, Arc<MetaState>)> = nodes.iter().map(|(id, node)| (*id, node.cluster().meta().get())).collect();
     let Some((_, newest)) = states.iter().max_by_key(|(_, state)| state.version()) else { return Ok(None) };
     for (id, state) in &states {
         if state.version() < newest.version() {
@@ -54,7 +54,10 @@ pub(super) fn look(stores: &BTreeMap<StoreId, Arc<Store>>) -> Result<Option<Stri
 /// Compares the replicas of a control group, or tells what is waited for.
 fn compare_control_group(nodes: &BTreeMap<StoreId, Arc<ApiHandle>>, record: &ShardRecord) -> Result<Option<String>, String> {
     // Blocking work runs inline in a simulation, so the digest is ready at once.
-    let digest = |store| rules::group::digest(nodes.get(&StoreId(store))?.rules(), ShardId(record.shard)).now_or_never()?;
+    let digest = |store| {
+        let node = nodes.get(&StoreId(store))?;
+        node.control_replicas().digest(node.cluster(), ShardId(record.shard)).now_or_never()?
+    };
     let digests: Option<BTreeSet<(u64, u64)>> = record.replicas.iter().map(|replica| digest(replica.store)).collect();
     match digests.as_ref().and_then(|digests| digests.first().zip(digests.last())) {
         Some((first, last)) if first == last => Ok(None),
@@ -71,7 +74,7 @@ fn replicas(nodes: &BTreeMap<StoreId, Arc<ApiHandle>>, state: &MetaState, shard:
     let records = state.shards.get(&shard).into_iter().flat_map(|record| &record.replicas);
     let mut replicas: Vec<Arc<LocalShard>> = Vec::new();
     for record in records {
-        let local = nodes.get(&StoreId(record.store)).and_then(|node| node.shards().get(ShardId(shard)));
+        let local = nodes.get(&StoreId(record.store)).and_then(|node| node.storage().shards().get(ShardId(shard)));
         let local = local.filter(|local| local.replica.0 == record.replica);
         replicas.push(local.ok_or_else(|| format!("replica {} of shard {shard} to be open", record.replica))?);
     }

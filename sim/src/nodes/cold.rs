@@ -131,7 +131,7 @@ impl Cold {
 }
 
 fn replicas(stores: &BTreeMap<StoreId, Arc<Store>>) -> Vec<Arc<LocalShard>> {
-    stores.values().filter_map(|store| store.node()).flat_map(|node| node.shards().all()).collect()
+    stores.values().filter_map(|store| store.node()).flat_map(|node| node.storage().shards().all()).collect()
 }
 
 /// Imports old days, if the run has a cold store. Even seeds wait until they are cold, and the others cool them during the faults.

@@ -84,7 +84,7 @@ impl Control {
 
     /// What the node knows of the cluster that knows most.
     pub(super) fn newest(&self) -> Option<Arc<MetaState>> {
-        let known = self.stores.values().filter_map(|store| store.node()).map(|node| node.meta().get());
+        let known = self.stores.values().filter_map(|store| store.node()).map(|node| node.cluster().meta().get());
         known.max_by_key(|state| state.version())
     }
 
@@ -188,7 +188,8 @@ impl Control {
         self.step_scrapes(&scrapes, &scrapes::Phase::Death);
         // Even seeds kill the leader of the workspace.
         let seed = self.stage.plan.seed;
-        let leads = |store: &Store| seed.is_multiple_of(2) && store.node().is_some_and(|node| node.rules().leader("default").is_some());
+        let leads =
+            |store: &Store| seed.is_multiple_of(2) && store.node().is_some_and(|node| node.rules().leaders().get("default").is_some());
         let leader = self.stores.iter().find(|(_, store)| leads(store)).map(|(id, _)| *id);
         let victim = leader.unwrap_or(StoreId(seed % self.stage.plan.stores + 1));
         self.crash(victim);

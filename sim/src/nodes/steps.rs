@@ -228,7 +228,7 @@ impl Run<'_> {
     }
 
     fn statuses(&self) -> impl Iterator<Item = (StoreId, GroupStatus)> {
-        self.control.stores.iter().filter_map(|(id, store)| Some((*id, store.node()?.groups().group(self.shard)?.status())))
+        self.control.stores.iter().filter_map(|(id, store)| Some((*id, store.node()?.cluster().groups().group(self.shard)?.status())))
     }
 
     fn leader(&self) -> Option<(StoreId, GroupStatus)> {

@@ -95,9 +95,9 @@ impl Store {
             if let Some(bucket) = bucket {
                 node.storage().cold().intercept(bucket.connect(log.store));
             }
-            log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.meta().clone()));
+            log.watch.with(|watcher| watcher.meta_views.insert(log.store, node.cluster().meta().clone()));
             on_start(&node);
-            *known_as.lock() = Some(node.store_id());
+            *known_as.lock() = Some(node.cluster().store_id());
             let (inside, mut queue) = mpsc::channel(INSIDE_WAITING_MAX);
             let worker = Arc::clone(&node);
             tokio::spawn(async move {
@@ -180,7 +180,7 @@ impl Store {
     /// Which start of the store that is, and what its groups tell of themselves.
     pub(super) fn statuses(&self) -> Vec<(u64, GroupStatus)> {
         let running = self.running.lock();
-        let of = |running: &Running| running.node.groups().list().iter().map(|group| (running.boot, group.status())).collect();
+        let of = |running: &Running| running.node.cluster().groups().list().iter().map(|group| (running.boot, group.status())).collect();
         running.as_ref().map(of).unwrap_or_default()
     }
 
@@ -193,20 +193,20 @@ impl Store {
 async fn do_inside(node: &ApiHandle, work: Inside) {
     match work {
         Inside::Checkpoint(shard) if shard == ShardId::META => {
-            let machine = node.meta_machine();
+            let machine = node.storage().meta_machine();
             if let Some(machine) = machine {
-                keeper::checkpoint_meta(node, &machine).await;
+                keeper::checkpoint_meta(node.storage(), &machine).await;
             }
         }
         Inside::Checkpoint(shard) => {
-            if let Some(local) = node.shards().get(shard) {
+            if let Some(local) = node.storage().shards().get(shard) {
                 keeper::checkpoint(&local).await;
             } else {
-                rules::group::checkpoint_all(node.rules()).await;
+                node.control_replicas().checkpoint_all(node.cluster()).await;
             }
         }
         Inside::Transfer(shard, to) => {
-            if let Some(group) = node.groups().group(shard) {
+            if let Some(group) = node.cluster().groups().group(shard) {
                 let _ = group.transfer_leader(to).await;
             }
         }

@@ -123,7 +123,7 @@ fn i33_another_node_notifies_a_receiver_that_the_leader_cannot_reach() {
         let attempts = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&attempts);
         cluster.on_start(move |node| {
-            let (attempts, store) = (Arc::clone(&recorded), node.store_id());
+            let (attempts, store) = (Arc::clone(&recorded), node.cluster().store_id());
             node.rules().notifier().intercept(move |_, message| {
                 let mut attempts = attempts.lock();
                 attempts.push((store, message.id.clone()));
@@ -148,7 +148,7 @@ fn i33_another_node_posts_to_an_external_alertmanager_that_the_leader_cannot_rea
         let senders = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&senders);
         cluster.on_start(move |node| {
-            let (senders, store) = (Arc::clone(&recorded), node.store_id());
+            let (senders, store) = (Arc::clone(&recorded), node.cluster().store_id());
             node.rules().notifier().intercept(move |_, message| {
                 let Content::Http(http) = &message.content else { panic!("alerts are posted") };
                 let alerts: Value = serde_json::from_str(http.requests[0].body.expose()).unwrap();

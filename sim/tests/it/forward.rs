@@ -57,7 +57,7 @@ async fn start<'c>(cluster: &'c Cluster, hosts: &[&str]) -> ([Node<'c>; 3], Arc<
     let shared = Arc::clone(&receiver);
     cluster.on_start(move |node| {
         let receiver = Arc::clone(&shared);
-        node.forward().intercept(Arc::new(move |url, body| {
+        node.forward().intercept(Arc::new(move |url, _, body| {
             if url.contains("hanging") {
                 receiver.lock().hung += 1;
                 return Box::pin(std::future::pending());
@@ -192,7 +192,7 @@ fn c18_a_hanging_destination_adds_no_entries_and_a_backlog_outlives_a_hibernatin
         write_for(nodes[0], 3).await;
         cluster.sleep(10 * SECOND).await;
         let applied = || {
-            let replicas = nodes[0].inspect(|node| node.shards().all()).unwrap();
+            let replicas = nodes[0].inspect(|node| node.storage().shards().all()).unwrap();
             replicas.iter().filter(|local| local.workspace.as_str() == "default").map(|local| local.shard.applied()).collect::<Vec<_>>()
         };
         let before = applied();
@@ -202,7 +202,7 @@ fn c18_a_hanging_destination_adds_no_entries_and_a_backlog_outlives_a_hibernatin
 
         let shard = list(nodes[0], "/cluster/shards").await.into_iter().find(|shard| shard["workspace"] == "default").unwrap();
         let leader = nodes.iter().position(|node| shard["leader"] == node.id()).unwrap();
-        assert!(nodes[leader].inspect(|node| node.shards().all().iter().all(|local| local.group.is_asleep())).unwrap());
+        assert!(nodes[leader].inspect(|node| node.storage().shards().all().iter().all(|local| local.group.is_asleep())).unwrap());
         nodes[leader].kill();
         receiver.lock().is_down = false;
         let is_complete = async || receiver.lock().stored.values().all(|times| times.len() == 8).then_some(());
@@ -219,8 +219,9 @@ fn c18_unsent_samples_that_a_retention_rule_deletes_are_reported() {
         cluster.sleep(2 * SECOND).await;
         write(node, "default", &numbered("old", 3, old_ms, 1.0)).await.assert_status(204);
         call(node, "PUT", "/workspaces/default/retention-rules", r#"{"rules":[{"selector":"old","days":1}]}"#).await.assert_status(200);
-        let is_deleted =
-            async || node.inspect(|node| node.meta().workspace("default")?.record.service.retention_rules.first()?.deleted_before_ms)?;
+        let is_deleted = async || {
+            node.inspect(|node| node.cluster().meta().workspace("default")?.record.service.retention_rules.first()?.deleted_before_ms)?
+        };
         cluster.eventually("the rule has deleted the samples", 2 * TIMEOUT, is_deleted).await;
         call(node, "POST", &format!("{path}/resume"), "").await.assert_status(200);
         let is_reported = async || Some(status(node, 0).await["losses"][0].clone()).filter(Value::is_object);

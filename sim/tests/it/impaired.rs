@@ -12,7 +12,7 @@ use std::time::Duration;
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn led_groups(node: Node<'_>) -> usize {
-    node.inspect(|node| node.groups().list().iter().filter(|group| group.is_leader()).count()).unwrap()
+    node.inspect(|node| node.cluster().groups().list().iter().filter(|group| group.is_leader()).count()).unwrap()
 }
 
 fn other_than(node: Node<'_>) -> Node<'_> {

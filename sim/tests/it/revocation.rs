@@ -69,7 +69,7 @@ fn a_majority_of_nodes_serves_users_without_the_meta_group() {
         let nodes: [Node<'_>; 7] = cluster.start(&FLAGS).await;
         let kept = user(nodes[0], "kept").await;
         let members = async || {
-            let meta = nodes[0].inspect(|node| node.meta().get())?;
+            let meta = nodes[0].inspect(|node| node.cluster().meta().get())?;
             let members: Vec<StoreId> = meta.record(ShardId::META)?.voting_stores().collect();
             (members.len() == 5 && meta.voting_stores().len() == 7).then_some(members)
         };

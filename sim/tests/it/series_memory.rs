@@ -76,7 +76,7 @@ async fn limit_series(node: Node<'_>) {
     put(node, "limits", json!({"max_series": 100})).await;
     let shard = list(node, "/cluster/shards").await.into_iter().find(|shard| shard["workspace"] == "default").unwrap();
     let shard = ShardId(shard["id"].as_u64().unwrap());
-    let budget = async || node.inspect(|node| node.shards().get(shard)?.shard.budget_use()?.budgets.series)?;
+    let budget = async || node.inspect(|node| node.storage().shards().get(shard)?.shard.budget_use()?.budgets.series)?;
     node.cluster.eventually("the limit has reached the shard", TIMEOUT, budget).await;
 }
 

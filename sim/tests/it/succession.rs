@@ -47,7 +47,8 @@ fn a_node_outside_the_meta_group_finds_its_cluster_without_the_node_that_it_join
     scenario::run(async |cluster| {
         let [one, _, _] = cluster.start(&[THREE_SHARDS]).await;
         let four = cluster.add(one, &[]).await;
-        let knows_all = async || four.inspect(|node| node.identity().membership)?.filter(|membership| membership.peers.len() == 3);
+        let knows_all =
+            async || four.inspect(|node| node.cluster().identity().membership)?.filter(|membership| membership.peers.len() == 3);
         cluster.eventually("the node has recorded its peers", TIMEOUT, knows_all).await;
         one.kill();
         four.restart().await;

@@ -84,20 +84,20 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
     let fields: Map<String, Value> =
         if bytes.is_empty() { Map::new() } else { crate::http::user_json::parse(&bytes).map_err(ApiError::bad_data)? };
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
-    if node.meta().get().level < LEVEL_SERVICE {
+    if node.cluster().meta().get().level < LEVEL_SERVICE {
         return Err(unavailable("this operation is available once every node is upgraded".to_owned()));
     }
-    let now_ms = node.time().now().map_err(|e| unavailable(e.to_string()))?;
+    let now_ms = node.cluster().time().now().map_err(|e| unavailable(e.to_string()))?;
     let Made { command, shown } = made(node, kind, fields, now_ms)?;
     check_effect(&command)?;
     if matches!(command, Command::SetTokenActive { .. } | Command::SetRoleActive { .. }) {
         crate::admin::limits_api::ensure_level(node, meta::LEVEL_DISABLED_CREDENTIALS)?;
     }
-    if node.meta().get().directory.refusal_without_on_call_policy(&command).is_some() {
+    if node.cluster().meta().get().directory.refusal_without_on_call_policy(&command).is_some() {
         crate::admin::limits_api::ensure_level(node, meta::LEVEL_ON_CALL_POLICY)?;
     }
     if let Some(document) = policy_of(&command) {
-        check_level(node.meta().get().level, &document).map_err(unavailable)?;
+        check_level(node.cluster().meta().get().level, &document).map_err(unavailable)?;
     }
     let precondition = etag::precondition(&head.headers);
     let expectation = if precondition.is_none() { None } else { condition::expect(node, granted, precondition, part_of(&command)?) };
@@ -124,7 +124,7 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
 /// `GET /access`: the directory without secrets.
 #[must_use]
 pub fn show(node: &ApiHandle) -> Response {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let mut directory = serde_json::to_value(&meta.directory).unwrap_or_default();
     for (records, member) in [("keys", "sealed"), ("tokens", "hash")] {
         for record in directory[records].as_object_mut().into_iter().flat_map(Map::values_mut) {
@@ -204,7 +204,7 @@ fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i6
             let NewKey { user } = read(fields)?;
             let (id, secret) = (new_id(IdKind::AccessKey), STANDARD.encode(rand::rng().random::<[u8; SECRET_BYTES]>()));
             let shown = json!({"accessKeyId": id.as_str(), "secretAccessKey": secret});
-            let sealed = secrets::seal(node.keys(), &id, &Secret::from(secret.as_str()));
+            let sealed = secrets::seal(node.storage().keys(), &id, &Secret::from(secret.as_str()));
             Made { command: Command::CreateAccessKey { user, id, sealed, now_ms }, shown }
         }
         "create-token" => {
@@ -220,7 +220,7 @@ fn made(node: &ApiHandle, kind: &str, mut fields: Map<String, Value>, now_ms: i6
             let (id, session_max_s) = (new_id(IdKind::Role), session_max_s.unwrap_or(SESSION_MAX_S));
             plain(Command::CreateRole { name, id, trust, session_max_s, tags, now_ms })
         }
-        "rotate-session-key" => plain(secrets::session_key(node)),
+        "rotate-session-key" => plain(secrets::session_key(node.storage())),
         // Ids and secrets are made here alone.
         "add-session-key" | "end-session" => return Err(ApiError::bad_data("no such command")),
         kind => {

@@ -39,7 +39,7 @@ where
             None => trail.record(node, &path, STATUS_UNKNOWN).await,
         }
     };
-    node.tasks().spawn("change", async move {
+    node.cluster().tasks().spawn("change", async move {
         isolated("change", work).await;
     });
     receiver.await.unwrap_or_else(|_| interrupted())

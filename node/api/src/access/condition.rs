@@ -30,13 +30,13 @@ pub(crate) fn expect(node: &ApiHandle, granted: &Granted, precondition: Precondi
 pub(crate) async fn propose(node: &ApiHandle, expectation: Option<Expectation>, command: MetaCommand) -> Result<MetaResponse, Error> {
     let command = match expectation {
         None => command,
-        Some(_) if node.meta().get().level < LEVEL_CONDITIONAL => return Err(Error::OldBinaries),
+        Some(_) if node.cluster().meta().get().level < LEVEL_CONDITIONAL => return Err(Error::OldBinaries),
         Some(expectation) => {
-            let now_ms = node.time().now().map_err(|error| Error::NoTime { reason: error.to_string() })?;
+            let now_ms = node.cluster().time().now().map_err(|error| Error::NoTime { reason: error.to_string() })?;
             MetaCommand::Conditional { change: Box::new(Conditional { expectation, command, now_ms }) }
         }
     };
-    Ok(meta_client::propose(node, command).await?)
+    Ok(meta_client::propose(node.cluster(), command).await?)
 }
 
 /// Returns the version of a part for its `ETag`. There is none until the cluster can check it, so clients make unconditional changes.

@@ -31,10 +31,10 @@ impl FirstWrite {
     /// # Errors
     /// The caller may not create workspaces.
     pub(crate) fn of(node: &ApiHandle, granted: &Granted, write: &mut Trail) -> Result<Option<Self>, Refusal> {
-        let is_possible = |id: &&String| node.config().cluster.create_on_write_max > 0 && meta::chosen::check(id).is_ok();
+        let is_possible = |id: &&String| node.cluster().config().cluster.create_on_write_max > 0 && meta::chosen::check(id).is_ok();
         let Some(id) = granted.reads.keys().next().filter(|_| granted.reads.len() == 1).filter(is_possible) else { return Ok(None) };
         // A restore needs an empty cluster, and may bring this workspace.
-        if awaits_restore(node, &node.meta().get(), node.clock().now_ms()) {
+        if awaits_restore(node, &node.cluster().meta().get(), node.cluster().clock().now_ms()) {
             return Ok(None);
         }
         let (action, home) = (Action::CreateWorkspace, node.gate().home());
@@ -64,7 +64,12 @@ impl FirstWrite {
         }
         let _turn = node.gate().creating.lock().await;
         // A sender whose workspace cannot be created does not cost a proposal and an audit record for each request.
-        let is_due = node.second_look().is_due(("create", &id), newest(node).boxed()).await.map_err(|error| not_created(&id, error))?;
+        let is_due = node
+            .cluster()
+            .second_look()
+            .is_due(("create", &id), newest(node.cluster()).boxed())
+            .await
+            .map_err(|error| not_created(&id, error))?;
         if !is_needed(node, &id)? {
             return Ok(());
         }
@@ -77,7 +82,7 @@ impl FirstWrite {
         });
         let response = response.await;
         // Another node may have been faster.
-        if response.status().is_success() || newest(node).await.is_ok_and(|meta| meta.workspaces.contains_key(&id)) {
+        if response.status().is_success() || newest(node.cluster()).await.is_ok_and(|meta| meta.workspaces.contains_key(&id)) {
             return Ok(());
         }
         Err(not_created(&id, message_of(response).await))
@@ -86,7 +91,7 @@ impl FirstWrite {
 
 /// Returns whether the workspace is still missing, or an error if the setting allows no more.
 fn is_needed(node: &ApiHandle, id: &str) -> Result<bool, ApiError> {
-    let (meta, most) = (node.meta().get(), node.config().cluster.create_on_write_max);
+    let (meta, most) = (node.cluster().meta().get(), node.cluster().config().cluster.create_on_write_max);
     let is_missing = !meta.workspaces.contains_key(id);
     if is_missing && meta.workspaces.values().filter(|workspace| !workspace.is_built_in()).count() as u64 >= most {
         let message = format!("there is no workspace {id}, and the cluster has the {most} that --cluster.create-on-write-max allows");

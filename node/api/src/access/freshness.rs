@@ -42,7 +42,7 @@ impl Freshness {
     pub(super) async fn ensure(&self, node: &ApiHandle, route: &Route, head: &Parts) -> Result<(), Refusal> {
         let is_decided = route.action.is_some() || matches!(route.endpoint, Endpoint::Sts | Endpoint::SignIn(_));
         let is_change = route.action == Some(Action::ChangeIdentities);
-        let limit = node.config().auth.max_staleness;
+        let limit = node.cluster().config().auth.max_staleness;
         let is_recent = |synced_at: &Option<Instant>| limit.is_none_or(|limit| synced_at.is_some_and(|at| at.elapsed() <= limit));
         let is_current = self.caught_up.initialized() && is_recent(&self.synced_at.borrow());
         if !is_decided || (is_current && !is_change) || (route.action.is_some() && claims_root(node, head)) {
@@ -53,7 +53,7 @@ impl Freshness {
             let unique: u64 = rand::rng().random();
             return is_worth_another_look(node, unique).await.map(drop);
         }
-        self.caught_up.get_or_init(|| async { drop(timeout(CATCH_UP_TIMEOUT, newest(node)).await) }).await;
+        self.caught_up.get_or_init(|| async { drop(timeout(CATCH_UP_TIMEOUT, newest(node.cluster())).await) }).await;
         let grants_nothing = matches!(route.endpoint, Endpoint::SignIn(SignInEndpoint::DescribeSingleSignOn | SignInEndpoint::EndSession));
         if grants_nothing || (route.action.is_some() && is_root_session(node, head)) {
             return Ok(());
@@ -66,10 +66,12 @@ impl Freshness {
 /// Compares the node's metadata with that of a majority, until dropped.
 pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let Some(limit) = node.config().auth.max_staleness.filter(|_| node.gate().is_on()) else { return std::future::pending().await };
+        let Some(limit) = node.cluster().config().auth.max_staleness.filter(|_| node.gate().is_on()) else {
+            return std::future::pending().await;
+        };
         loop {
             let began = Instant::now();
-            if fetch_from_majority(&node).await {
+            if fetch_from_majority(node.cluster()).await {
                 node.gate().freshness.synced_at.send_replace(Some(began));
                 tokio::time::sleep_until(began + SYNC_INTERVAL.min(limit / 4)).await;
             } else {
@@ -81,12 +83,12 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
 
 /// The credentials of root are in the node's own settings.
 fn claims_root(node: &ApiHandle, head: &Parts) -> bool {
-    let root = node.config().auth.root.as_ref().map(|root| root.access_key.as_str());
+    let root = node.cluster().config().auth.root.as_ref().map(|root| root.access_key.as_str());
     root.is_some() && credentials_of(head).is_ok_and(|credentials| credentials.access_key_id() == root)
 }
 
 /// Whether root sends the request from the web UI.
 fn is_root_session(node: &ApiHandle, head: &Parts) -> bool {
     matches!(credentials_of(head), Ok(Credentials::Console(_)))
-        && node.gate().identify(node, &node.meta().get(), head, b"", Service::Aps).is_ok_and(|who| who.identity == Identity::Root)
+        && node.gate().identify(node, &node.cluster().meta().get(), head, b"", Service::Aps).is_ok_and(|who| who.identity == Identity::Root)
 }

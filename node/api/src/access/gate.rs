@@ -78,7 +78,7 @@ impl Granted {
     pub(crate) fn author(&self, node: &ApiHandle) -> Option<Author> {
         let (principal, (.., environment)) = (self.principal.as_ref()?, self.request.as_ref()?);
         let author = || Author { identity: principal.identity.clone(), source_ip: environment.source_ip, is_tls: environment.is_tls };
-        (node.meta().get().level >= meta::LEVEL_GRANTS).then(author)
+        (node.cluster().meta().get().level >= meta::LEVEL_GRANTS).then(author)
     }
 
     /// Decides on something else that the request needs, in its circumstances. Returns none if access is not controlled.
@@ -217,11 +217,12 @@ impl Gate {
         let Asked { route, head, .. } = *asked;
         let headers = headers_of(head);
         let authenticate = |payload| {
-            self.authenticate(node, &node.meta().get(), head, &signed_request(head, &headers, payload), credentials, Service::Aps)
+            self.authenticate(node, &node.cluster().meta().get(), head, &signed_request(head, &headers, payload), credentials, Service::Aps)
         };
         let check_head = |signed| {
-            let checked = self
-                .with_view(node, &node.meta().get(), |view| view.check_head(&self.verifier, signed, Service::Aps, node.clock().now_ms()));
+            let checked = self.with_view(node, &node.cluster().meta().get(), |view| {
+                view.check_head(&self.verifier, signed, Service::Aps, node.cluster().clock().now_ms())
+            });
             checked.map_err(Refusal::Credentials)
         };
         let from_head = match credentials {
@@ -260,7 +261,7 @@ impl Gate {
         }
         // Another node may have created or moved the scraper a moment ago.
         if subjects.iter().any(Subject::is_scraper) && verdicts.iter().all(Verdict::is_allowed) {
-            newest(node).await.map_err(|error| Refusal::Busy(error.to_string()))?;
+            newest(node.cluster()).await.map_err(|error| Refusal::Busy(error.to_string()))?;
             verdicts = decide();
         }
         let (verdict, subject) = verdicts.iter().zip(subjects).next_back().expect("a request has a subject");
@@ -300,7 +301,7 @@ impl Gate {
         credentials: &Credentials,
         service: Service,
     ) -> Result<Principal, Refusal> {
-        let now_ms = node.clock().now_ms();
+        let now_ms = node.cluster().clock().now_ms();
         let authenticated = self.with_view(node, meta, |view| view.authenticate(&self.verifier, request, credentials, service, now_ms));
         let authenticated = authenticated.map_err(Refusal::Credentials)?;
         // The signature must not be for another resource than the one that is served.
@@ -318,7 +319,7 @@ impl Gate {
         environment: Environment<'static>,
         ask: impl FnOnce(&Decider<'_>) -> T,
     ) -> T {
-        let meta = node.meta().get();
+        let meta = node.cluster().meta().get();
         let resource_policy = |id: &str| self.resource_policy(&meta, id);
         self.with_view(node, &meta, |view| ask(&Decider { view, meta: &meta, principal, environment, resource_policy: &resource_policy }))
     }
@@ -326,7 +327,7 @@ impl Gate {
     /// Asks what is known of principals now.
     pub(super) fn with_view<T>(&self, node: &ApiHandle, meta: &MetaState, ask: impl FnOnce(&View<'_>) -> T) -> T {
         let sessions = self.sessions(node, meta);
-        let unseal = |id: &Id, sealed: &SealedSecret| secrets::unseal(node.keys(), id, sealed);
+        let unseal = |id: &Id, sealed: &SealedSecret| secrets::unseal(node.storage().keys(), id, sealed);
         ask(&View { home: &self.home, directory: &meta.directory, root: self.root.as_ref(), sessions: &sessions, unseal: &unseal })
     }
 
@@ -335,8 +336,8 @@ impl Gate {
         if known.sealed != meta.directory.session_keys || known.restored != meta.backup.restored_sessions {
             known.sealed = meta.directory.session_keys.clone();
             known.restored.clone_from(&meta.backup.restored_sessions);
-            let restored = known.restored.as_ref().map(|restored| secrets::sessions(node.keys(), &restored.keys));
-            known.opened = Arc::new(secrets::sessions(node.keys(), &known.sealed).with_restored(restored.unwrap_or_default()));
+            let restored = known.restored.as_ref().map(|restored| secrets::sessions(node.storage().keys(), &restored.keys));
+            known.opened = Arc::new(secrets::sessions(node.storage().keys(), &known.sealed).with_restored(restored.unwrap_or_default()));
         }
         Arc::clone(&known.opened)
     }
@@ -377,12 +378,12 @@ async fn with_second_look<T>(
 
 /// Whether it is worth to look again before something is refused that its sender then drops: by now this node knows what all others do.
 pub(super) async fn is_worth_another_look(node: &ApiHandle, refused: impl Hash) -> Result<bool, Refusal> {
-    node.second_look().is_due(refused, newest(node).boxed()).await.map_err(|error| Refusal::Busy(error.to_string()))
+    node.cluster().second_look().is_due(refused, newest(node.cluster()).boxed()).await.map_err(|error| Refusal::Busy(error.to_string()))
 }
 
 /// What surrounds a request, but for tags.
 pub(crate) fn environment(node: &ApiHandle, head: &Parts) -> Environment<'static> {
-    Environment::at(node.clock().now_ms(), head.extensions.get::<PeerAddress>().map(|peer| peer.0.ip()), is_tls(head))
+    Environment::at(node.cluster().clock().now_ms(), head.extensions.get::<PeerAddress>().map(|peer| peer.0.ip()), is_tls(head))
 }
 
 /// Decides on one subject after the other, up to the first that is denied.

@@ -74,7 +74,8 @@ impl<'a> Grant<'a> {
                     decider.decide(None, &put).denial.or_else(|| decider.source_denial(workspace))
                 }
             };
-            grant.lapsed = node.gate().with_decider(node, &principal, Environment::at(node.clock().now_ms(), *source_ip, *is_tls), denial);
+            grant.lapsed =
+                node.gate().with_decider(node, &principal, Environment::at(node.cluster().clock().now_ms(), *source_ip, *is_tls), denial);
         }
         grant
     }
@@ -137,7 +138,7 @@ pub(crate) async fn answer(
 ) -> Result<Response, ApiError> {
     let params = Params::new(request.uri().query().unwrap_or(""), None)?;
     let part = |name: &str| path.get(name).map_or("", String::as_str);
-    let (workspace, meta) = (path.get("workspace").map(String::as_str), newest(node).await.map_err(unavailable)?);
+    let (workspace, meta) = (path.get("workspace").map(String::as_str), newest(node.cluster()).await.map_err(unavailable)?);
     if let Some(id) = workspace.filter(|id| !meta.workspaces.contains_key(*id)) {
         return Err(ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}")));
     }
@@ -155,7 +156,7 @@ pub(crate) async fn answer(
             }
         }
     }
-    propagation::wait(node).await;
+    propagation::wait(node.cluster()).await;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -165,5 +166,5 @@ async fn end_rules(node: &ApiHandle, meta: &MetaState, source: &str, reader: &st
         return Err(ApiError::new(ErrorType::NotFound, format_args!("no rules of a workspace {reader} may read workspace {source}")));
     }
     let command = MetaCommand::EndRuleSource { source: source.to_owned(), reader: reader.to_owned() };
-    propose(node, command).await.map(drop).map_err(unavailable)
+    propose(node.cluster(), command).await.map(drop).map_err(unavailable)
 }

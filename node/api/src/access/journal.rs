@@ -24,11 +24,11 @@ struct Document {
 }
 
 fn folder(node: &ApiHandle) -> PathBuf {
-    node.config().node.data.join(FOLDER)
+    node.cluster().config().node.data.join(FOLDER)
 }
 
 fn name(node: &ApiHandle, id: RequestId) -> String {
-    format!("{}-{id}.json", node.started())
+    format!("{}-{id}.json", node.cluster().started())
 }
 
 /// The file of a request to this process.
@@ -38,8 +38,9 @@ pub(super) fn path(node: &ApiHandle, id: RequestId) -> PathBuf {
 
 /// Writes or replaces the file of a record. It is durable when this returns.
 pub(super) async fn write(node: &ApiHandle, record: &Record) -> io::Result<()> {
-    let document = Document { version: VERSION, record: hex::encode(node.keys().seal_secret(PURPOSE, record.to_line().as_bytes())) };
-    let (data, name) = (node.config().node.data.clone(), name(node, record.request_id));
+    let document =
+        Document { version: VERSION, record: hex::encode(node.storage().keys().seal_secret(PURPOSE, record.to_line().as_bytes())) };
+    let (data, name) = (node.cluster().config().node.data.clone(), name(node, record.request_id));
     blocking(move || {
         fs::create_dir_all(data.join(FOLDER))?;
         File::open(&data)?.sync_all()?;
@@ -63,10 +64,10 @@ pub(super) async fn remove(paths: Vec<PathBuf>) {
 
 /// Returns the records that earlier processes left, oldest first, with their files. A file that cannot be read is reported and kept.
 pub(super) async fn left_over(node: &ApiHandle) -> io::Result<Vec<(Record, PathBuf)>> {
-    let (folder, own) = (folder(node), format!("{}-", node.started()));
+    let (folder, own) = (folder(node), format!("{}-", node.cluster().started()));
     let mut records = Vec::new();
     for (path, bytes) in blocking(move || read_files(&folder, &own)).await?? {
-        match bytes.and_then(|bytes| decode(&bytes, |sealed| node.keys().open_secret(PURPOSE, sealed))) {
+        match bytes.and_then(|bytes| decode(&bytes, |sealed| node.storage().keys().open_secret(PURPOSE, sealed))) {
             Ok(record) => records.push((record, path)),
             Err(error) => tracing::error!(path = %path.display(), %error, "cannot read a file of the audit journal"),
         }

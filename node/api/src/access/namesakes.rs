@@ -24,7 +24,7 @@ pub(super) async fn matching(node: &ApiHandle, command: &Command) -> Result<Opti
         Command::DeleteRole { name } => (home.role(name), format!("remaining policies would give access to a new role {name}")),
         _ => return Ok(None),
     };
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let find = move || {
         let allows = |document: &PolicyDocument| document.policy().allows_by_name(&home, &arn);
         let workspaces = meta.workspaces.values().filter_map(|record| {

@@ -90,7 +90,7 @@ impl Recorder {
 
 /// Cluster time, or this node's own while it has none.
 pub(crate) fn now_ms(node: &ApiHandle) -> Timestamp {
-    node.time().estimate().unwrap_or_else(|_| node.clock().now_ms())
+    node.cluster().time().estimate().unwrap_or_else(|_| node.cluster().clock().now_ms())
 }
 
 /// Makes the record of a change durable before the change runs.
@@ -100,8 +100,8 @@ pub(super) async fn begin(node: &ApiHandle, record: &Record) -> Result<Begun, Be
         return Err(BeginError::Full);
     }
     // An older log cannot complete a record, so it gets only the final one.
-    let can_complete = node.meta().get().level >= LEVEL_AUDIT;
-    if can_complete && recorder.is_committed(recorder.push(record.clone()), BEGIN_TIMEOUT, node.clock().monotonic()).await {
+    let can_complete = node.cluster().meta().get().level >= LEVEL_AUDIT;
+    if can_complete && recorder.is_committed(recorder.push(record.clone()), BEGIN_TIMEOUT, node.cluster().clock().monotonic()).await {
         return Ok(Begun::Yes);
     }
     match journal::write(node, record).await {
@@ -117,7 +117,7 @@ pub(super) async fn begin(node: &ApiHandle, record: &Record) -> Result<Begun, Be
 
 /// Records the outcome of a request. That of a change or a session is committed or in the journal when this returns, unless both fail.
 pub(super) async fn finish(node: &ApiHandle, record: Record, begun: Begun) {
-    let (recorder, now) = (node.audit(), node.clock().monotonic());
+    let (recorder, now) = (node.audit(), node.cluster().clock().monotonic());
     let ticket = if begun == Begun::No {
         let ticket = recorder.queue.lock().offer(record.clone(), now);
         recorder.wake.notify_one();
@@ -180,13 +180,14 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
         }
         let mut expired_at = None;
         loop {
-            let now = node.clock().monotonic();
+            let now = node.cluster().clock().monotonic();
             if send_batch(&node).await {
-                expired_at = Some(now).filter(|_| node.meta().get().level >= LEVEL_AUDIT);
+                expired_at = Some(now).filter(|_| node.cluster().meta().get().level >= LEVEL_AUDIT);
                 continue;
             }
             // A batch without records also reports this node's retention setting.
-            let is_due = node.meta().get().level >= LEVEL_AUDIT && expired_at.is_none_or(|at| now.saturating_sub(at) >= EXPIRY_INTERVAL);
+            let is_due =
+                node.cluster().meta().get().level >= LEVEL_AUDIT && expired_at.is_none_or(|at| now.saturating_sub(at) >= EXPIRY_INTERVAL);
             let expire = async {
                 if is_due && send(&node, 0, Vec::new()).await.is_ok() {
                     expired_at = Some(now);
@@ -210,7 +211,7 @@ pub fn flush(node: &ApiHandle) -> BoxFuture<'_, ()> {
 /// Sends one batch until the meta group has it. Returns false if there is none.
 async fn send_batch(node: &ApiHandle) -> bool {
     let recorder = node.audit();
-    let Some(batch) = recorder.queue.lock().next(node.clock().monotonic()) else { return false };
+    let Some(batch) = recorder.queue.lock().next(node.cluster().clock().monotonic()) else { return false };
     while let Err(error) = send(node, batch.number, batch.records.clone()).await {
         let MetaError::Unavailable { reason } = &error else {
             tracing::error!(%error, "cannot append audit records");
@@ -229,17 +230,17 @@ async fn send_batch(node: &ApiHandle) -> bool {
 /// Proposes records in the form that the cluster's level allows.
 async fn send(node: &ApiHandle, number: u64, mut records: Vec<Record>) -> Result<(), MetaError> {
     // The view of a node that has just started can be behind.
-    let has_put = node.meta().get().level >= LEVEL_AUDIT || newest(node).await?.level >= LEVEL_AUDIT;
-    let (store, safe_ms) = (node.store_id().0, node.meta().safe_ms(now_ms(node)));
+    let has_put = node.cluster().meta().get().level >= LEVEL_AUDIT || newest(node.cluster()).await?.level >= LEVEL_AUDIT;
+    let (store, safe_ms) = (node.cluster().store_id().0, node.cluster().meta().safe_ms(now_ms(node)));
     let command = if has_put {
-        AuditCommand::Put { put: Put { store, safe_ms, retention_ms: node.config().audit.retention_ms(), records } }
+        AuditCommand::Put { put: Put { store, safe_ms, retention_ms: node.cluster().config().audit.retention_ms(), records } }
     } else {
         for record in &mut records {
             record.details = Details::default();
         }
-        AuditCommand::Append { batch: Batch { store, start: node.started(), number, now_ms: safe_ms, records } }
+        AuditCommand::Append { batch: Batch { store, start: node.cluster().started(), number, now_ms: safe_ms, records } }
     };
-    if let MetaResponse::AuditStored { dropped_changes } = propose(node, MetaCommand::Audit { command }).await? {
+    if let MetaResponse::AuditStored { dropped_changes } = propose(node.cluster(), MetaCommand::Audit { command }).await? {
         metrics::count_dropped_audit_changes(dropped_changes);
     }
     Ok(())

@@ -45,21 +45,22 @@ impl Refusals {
     /// Returns `refusal`, or its retryable form if the request is a write whose sender should repeat it.
     pub(super) fn for_sender(&self, node: &ApiHandle, endpoint: Endpoint, credentials: &Credentials, refusal: Refusal) -> Refusal {
         let error = match refusal {
-            Refusal::Credentials(error) if is_sent_once(endpoint) && !node.config().legacy.credentials_403 => error,
+            Refusal::Credentials(error) if is_sent_once(endpoint) && !node.cluster().config().legacy.credentials_403 => error,
             other => return other,
         };
-        let (meta, now_ms) = (node.meta().get(), node.clock().now_ms());
+        let (meta, now_ms) = (node.cluster().meta().get(), node.cluster().clock().now_ms());
         let cluster = ClusterFacts {
             began_ms: meta.backup.restored_sessions.as_ref().map_or_else(|| bootstrapped_ms(&meta, now_ms), |restored| restored.at_ms),
             awaits_restore: awaits_restore(node, &meta, now_ms),
-            is_clock_in_doubt: node.time().now().is_err(),
+            is_clock_in_doubt: node.cluster().time().now().is_err(),
         };
         let is_retried = match node.gate().with_view(node, &meta, |view| view.retry(credentials, &error, cluster)) {
             Retry::Never => false,
             Retry::Meanwhile => true,
             Retry::Until(end_ms) => now_ms < end_ms,
             Retry::For(ms) => {
-                self.note(credentials.access_key_id().unwrap_or(""), node.clock().monotonic()) < Duration::from_millis(ms.unsigned_abs())
+                self.note(credentials.access_key_id().unwrap_or(""), node.cluster().clock().monotonic())
+                    < Duration::from_millis(ms.unsigned_abs())
             }
         };
         if is_retried {
@@ -75,8 +76,8 @@ impl Refusals {
 pub(crate) fn unless_restoring(node: &ApiHandle, endpoint: Endpoint, response: Response) -> Response {
     if response.status() == StatusCode::NOT_FOUND
         && is_sent_once(endpoint)
-        && !node.config().legacy.credentials_403
-        && awaits_restore(node, &node.meta().get(), node.clock().now_ms())
+        && !node.cluster().config().legacy.credentials_403
+        && awaits_restore(node, &node.cluster().meta().get(), node.cluster().clock().now_ms())
     {
         return ApiError::new(ErrorType::Unavailable, "the workspace does not exist, but a restore may still bring it back")
             .into_response();
@@ -103,7 +104,7 @@ pub(super) fn awaits_restore(node: &ApiHandle, meta: &MetaState, now_ms: Timesta
     let is_empty =
         || meta.directory.users.is_empty() && meta.directory.roles.is_empty() && meta.workspaces.values().all(|one| one.is_built_in());
     meta.backup.jobs.iter().any(is_preparing)
-        || (node.config().backup.store.location.is_some() && is_recent(bootstrapped_ms(meta, now_ms)) && is_empty())
+        || (node.cluster().config().backup.store.location.is_some() && is_recent(bootstrapped_ms(meta, now_ms)) && is_empty())
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: SignInEndpoint, request: 
     let (head, body) = request.into_parts();
     let answered = match endpoint {
         _ if !node.gate().is_on() => Err(SignInError::NoAccessControl),
-        _ if node.meta().get().level < LEVEL_SIGN_IN => Err(SignInError::NotUpgraded),
+        _ if node.cluster().meta().get().level < LEVEL_SIGN_IN => Err(SignInError::NotUpgraded),
         SignInEndpoint::BeginSession => begin(node, &head, trail),
         SignInEndpoint::EndSession => end(node, &head).await,
         SignInEndpoint::DescribeSingleSignOn => sso::describe(node).await,
@@ -47,9 +47,10 @@ pub(crate) async fn answer(node: &ApiHandle, endpoint: SignInEndpoint, request: 
 /// `POST /session`. The gate has verified the credentials. The cookie ends when the browser is closed.
 fn begin(node: &ApiHandle, head: &Parts, trail: &mut Trail) -> Result<Response, SignInError> {
     let credentials = credentials_of(head).map_err(|_| SignInError::NoSession)?;
-    let now_ms = node.clock().now_ms();
+    let now_ms = node.cluster().clock().now_ms();
     let until_ms = latest_end_ms(node, now_ms);
-    let begun = node.gate().with_view(node, &node.meta().get(), |view| view.begin_session(&credentials, now_ms, until_ms, entropy()))?;
+    let begun =
+        node.gate().with_view(node, &node.cluster().meta().get(), |view| view.begin_session(&credentials, now_ms, until_ms, entropy()))?;
     trail.details.issued_key_id = Some(begun.id.clone());
     Ok(session_response(head, &begun, now_ms, false))
 }
@@ -58,10 +59,10 @@ fn begin(node: &ApiHandle, head: &Parts, trail: &mut Trail) -> Result<Response, 
 async fn end(node: &ApiHandle, head: &Parts) -> Result<Response, SignInError> {
     let Ok(Credentials::Console(presented)) = credentials_of(head) else { return Err(SignInError::NoSession) };
     let not_ended = |reason: String| SignInError::NotEnded { reason };
-    let now_ms = node.time().now().map_err(|error| not_ended(error.to_string()))?;
-    let command = node.gate().with_view(node, &node.meta().get(), |view| view.end_session(&presented, now_ms));
+    let now_ms = node.cluster().time().now().map_err(|error| not_ended(error.to_string()))?;
+    let command = node.gate().with_view(node, &node.cluster().meta().get(), |view| view.end_session(&presented, now_ms));
     let command = command.ok_or(SignInError::NoSession)?;
-    match propose(node, MetaCommand::Access { command }).await.map_err(|error| not_ended(error.to_string()))? {
+    match propose(node.cluster(), MetaCommand::Access { command }).await.map_err(|error| not_ended(error.to_string()))? {
         MetaResponse::Access { .. } => Ok(success(&Value::Null)),
         MetaResponse::AccessRefused { fact } => Err(not_ended(fact.to_string())),
         other => Err(not_ended(format!("unexpected response {other:?}"))),
@@ -74,7 +75,7 @@ fn entropy() -> Entropy {
 }
 
 fn latest_end_ms(node: &ApiHandle, now_ms: Timestamp) -> Timestamp {
-    now_ms.saturating_add(i64::try_from(node.config().auth.session_duration.as_millis()).unwrap_or(i64::MAX))
+    now_ms.saturating_add(i64::try_from(node.cluster().config().auth.session_duration.as_millis()).unwrap_or(i64::MAX))
 }
 
 fn success(data: &Value) -> Response {

@@ -56,7 +56,8 @@ async fn serve(node: &ApiHandle, request: Request<Body>, trail: &mut Trail) -> R
         let (arn, account) = (gate.home().root(), gate.home().account.clone());
         return Ok(Reply::GetCallerIdentity { arn, user_id: account.clone(), account });
     }
-    let identify = || parsed.is_signed().then(|| gate.identify(node, &node.meta().get(), &head, &bytes, Service::Sts)).transpose();
+    let identify =
+        || parsed.is_signed().then(|| gate.identify(node, &node.cluster().meta().get(), &head, &bytes, Service::Sts)).transpose();
     // A sender that starts exits if it gets no session, and another node may have created its key or role a moment ago.
     let is_stale = || is_worth_another_look(node, (head.headers.get(AUTHORIZATION), form)).map_err(error_of);
     let mut identified = identify();
@@ -70,7 +71,7 @@ async fn serve(node: &ApiHandle, request: Request<Body>, trail: &mut Trail) -> R
     let mut answer = || {
         let issuers = gate.issuers().current();
         trail.presented(&parsed, &issuers, environment.now_ms);
-        gate.with_view(node, &node.meta().get(), |view| view.answer(&issuers, &parsed, principal.as_ref(), &environment, entropy))
+        gate.with_view(node, &node.cluster().meta().get(), |view| view.answer(&issuers, &parsed, principal.as_ref(), &environment, entropy))
     };
     let answered = match answer() {
         Err(StsError::Token(TokenError::UnknownKey { issuer } | TokenError::NoKeys { issuer })) => {

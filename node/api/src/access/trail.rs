@@ -180,7 +180,7 @@ impl Trail {
             request_id: self.id,
             who: self.who.clone(),
             source_ip: self.source_ip,
-            action: meta::actions::recorded(self.action?, node.meta().get().level),
+            action: meta::actions::recorded(self.action?, node.cluster().meta().get().level),
             resource: self.resource.clone(),
             decision: self.decision.clone(),
             status,

@@ -84,7 +84,7 @@ async fn page(node: &ApiHandle, filter: Filter) -> Result<Vec<Entry>, ApiError> 
 async fn read(node: &ApiHandle, filter: Filter) -> Result<Vec<Entry>, ApiError> {
     let command = MetaCommand::Audit { command: AuditCommand::Read { filter } };
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
-    match propose(node, command).await.map_err(|error| unavailable(error.to_string()))? {
+    match propose(node.cluster(), command).await.map_err(|error| unavailable(error.to_string()))? {
         MetaResponse::AuditRecords { entries } => Ok(entries),
         other => Err(unavailable(format!("unexpected response {other:?}"))),
     }
@@ -104,7 +104,7 @@ fn shown(node: &ApiHandle, entry: &Entry) -> Value {
         record["outcome"] = json!("unknown");
     }
     record["number"] = json!(entry.number);
-    let store = node.meta().get().stores.get(&entry.store).map(|store| store.report.name.clone());
+    let store = node.cluster().meta().get().stores.get(&entry.store).map(|store| store.report.name.clone());
     record["node"] = json!(store.unwrap_or_else(|| entry.store.to_string()));
     record
 }

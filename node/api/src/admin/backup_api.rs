@@ -54,16 +54,16 @@ pub(crate) async fn answer(
 ) -> Result<Response, ApiError> {
     let params = Params::new(query, None)?;
     let mut data = match endpoint {
-        BackupEndpoint::List => json!(list::shown(node, &archive::list(&store::open(node.config()).await?).await?)),
+        BackupEndpoint::List => json!(list::shown(node, &archive::list(&store::open(node.cluster().config()).await?).await?)),
         BackupEndpoint::Jobs => {
-            let meta = node.meta().get();
+            let meta = node.cluster().meta().get();
             meta.backup.jobs.iter().map(|job| json!(shown(&meta, job))).collect()
         }
         BackupEndpoint::ResumeRules => resume_rules(node, id).await?,
         BackupEndpoint::AcceptGaps => restore_api::accept_gaps(node, id).await?,
         BackupEndpoint::Cancel | BackupEndpoint::Resume => shown_by_id(node, &change_job(node, endpoint, &params).await?),
         BackupEndpoint::Create | BackupEndpoint::Verify | BackupEndpoint::Forget | BackupEndpoint::Restore => {
-            shown_by_id(node, &jobs::start(node, task(node, endpoint, id, &params).await?).await?)
+            shown_by_id(node, &jobs::start(node.cluster(), task(node, endpoint, id, &params).await?).await?)
         }
     };
     hide_credentials(node, granted, &mut data);
@@ -84,7 +84,7 @@ fn hide_credentials(node: &ApiHandle, granted: &Granted, data: &mut Value) {
 }
 
 fn shown_by_id(node: &ApiHandle, id: &str) -> Value {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let job = meta.backup.jobs.iter().find(|known| known.id == id);
     job.map_or_else(|| json!(answers::UnlistedJob { id: id.to_owned() }), |job| json!(shown(&meta, job)))
 }
@@ -93,31 +93,31 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
     let not_found = |what: String| ApiError::from(BackupError::NotFound { what });
     let workspace = Some(params.get("workspace").to_owned()).filter(|id| !id.is_empty());
     if endpoint == BackupEndpoint::Create {
-        if node.config().backup.store.location.is_none() {
-            return Err(BackupError::NotConfigured { node: node.config().node.name.clone() }.into());
+        if node.cluster().config().backup.store.location.is_none() {
+            return Err(BackupError::NotConfigured { node: node.cluster().config().node.name.clone() }.into());
         }
-        backup::copies::check_creation(node)?;
-        let meta = newest(node).await.map_err(unavailable)?;
+        backup::copies::check_creation(node.cluster())?;
+        let meta = newest(node.cluster()).await.map_err(unavailable)?;
         return match workspace {
             Some(id) if !meta.workspaces.contains_key(&id) => Err(not_found(format!("workspace {id}"))),
             workspace => Ok(Task::Create { workspace, is_scheduled: false }),
         };
     }
-    let (store, meta) = (store::open(node.config()).await?, node.meta().get());
+    let (store, meta) = (store::open(node.cluster().config()).await?, node.cluster().meta().get());
     let catalog = &meta.backup.catalog;
     match endpoint {
         BackupEndpoint::Restore => {
             let request =
                 Request { restore: restore_api::parameters(node, workspace, params)?, backup: (id != NEWEST).then(|| id.to_owned()) };
-            Ok(Task::Restore(restore::resolve(node, &store, request).await?))
+            Ok(Task::Restore(restore::resolve(node.storage(), &store, request).await?))
         }
         BackupEndpoint::Verify if id == NEWEST => {
             let listed = archive::list(&store).await;
             let is_listed = |id: &String| listed.as_ref().is_ok_and(|listed| listed.iter().any(|one| one.id == *id));
             // Only a job records that the store has lost a backup, or cannot be read.
-            let backup = match catalog.newest(jobs::now_ms(node), |_| true).filter(|(id, _)| !is_listed(id)) {
+            let backup = match catalog.newest(jobs::now_ms(node.cluster()), |_| true).filter(|(id, _)| !is_listed(id)) {
                 Some((id, _)) => id.clone(),
-                None => newest_to_verify(listed?, &node.cluster_id())?,
+                None => newest_to_verify(listed?, &node.cluster().cluster_id())?,
             };
             Ok(Task::Verify { backup })
         }
@@ -129,7 +129,9 @@ async fn task(node: &ApiHandle, endpoint: BackupEndpoint, id: &str, params: &Par
         // A backup that failed or whose removal failed has no manifest, but may have left objects.
         _ if meta.backup.jobs.iter().any(|job| has_left_objects(job, id)) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
         // A manifest that cannot be read may still be deletable. If the store is down, the job says so.
-        _ if archive::exists(&store, &node.cluster_id(), id).await != Ok(false) => Ok(Task::Forget { backup: Some(id.to_owned()) }),
+        _ if archive::exists(&store, &node.cluster().cluster_id(), id).await != Ok(false) => {
+            Ok(Task::Forget { backup: Some(id.to_owned()) })
+        }
         _ => {
             let cluster = archive::cluster_of(&store, id).await?;
             Err(ApiError::bad_data(format_args!(
@@ -167,22 +169,22 @@ fn has_left_objects(job: &Job, backup: &str) -> bool {
 
 /// Cancels the running job or else the failed restore, or resumes the failed restore. Returns the job's ID.
 async fn change_job(node: &ApiHandle, endpoint: BackupEndpoint, params: &Params) -> Result<String, ApiError> {
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let failed = meta.backup.jobs.iter().rfind(|job| matches!(job.task, Task::Restore(_)) && job.state == JobState::Failed);
     let (job, command, what) = match endpoint {
         BackupEndpoint::Cancel => (meta.backup.running().or(failed), BackupCommand::Cancel, "running job and no failed restore"),
         _ => (failed, BackupCommand::Resume { skips_damaged: params.flag("skipDamaged")? }, "failed restore"),
     };
     let job = job.ok_or_else(|| BackupError::NotFound { what: what.to_owned() })?;
-    jobs::change(node, &job.id, command).await?;
+    jobs::change(node.cluster(), &job.id, command).await?;
     Ok(job.id.clone())
 }
 
 async fn resume_rules(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
     ensure_level(node, LEVEL_BACKUP)?;
-    let now_ms = node.time().now().map_err(unavailable)?;
+    let now_ms = node.cluster().time().now().map_err(unavailable)?;
     let command = MetaCommand::Serve { id: id.to_owned(), command: ServiceCommand::ResumeRules, token: None, now_ms };
-    match propose(node, command).await.map_err(unavailable)? {
+    match propose(node.cluster(), command).await.map_err(unavailable)? {
         MetaResponse::Workspace { .. } => Ok(json!({"workspace": id})),
         MetaResponse::NotFound { .. } => Err(BackupError::NotFound { what: format!("workspace {id}") }.into()),
         other => Err(unavailable(format!("unexpected response {other:?}"))),

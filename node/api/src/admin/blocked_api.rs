@@ -28,7 +28,7 @@ struct Document {
 /// # Errors
 /// 503 without a leader of the meta group.
 pub async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
-    let meta = newest(node).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
+    let meta = newest(node.cluster()).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     Ok(meta.workspaces.get(id).map_or_else(|| ControlError::no_workspace(id).into_response(), shown))
 }
 
@@ -45,12 +45,12 @@ pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<R
     let Document { blocked_queries: queries } = user_json::parse(&body).map_err(ApiError::bad_data)?;
     blocked::validate(&queries).map_err(ApiError::bad_data)?;
     for (index, rule) in queries.iter().enumerate().filter(|(_, rule)| !rule.regex) {
-        promql::parse_with(&rule.pattern, node.config().query.parser_options()).map_err(|error| {
+        promql::parse_with(&rule.pattern, node.cluster().config().query.parser_options()).map_err(|error| {
             ApiError::bad_data(format_args!("blocked_queries[{index}]: the pattern is not a query, and regex is not set: {error}"))
         })?;
     }
     ensure_level(node, LEVEL_BLOCKED_QUERIES)?;
-    let response = propose(node, MetaCommand::SetBlockedQueries { id: id.to_owned(), queries }).await;
+    let response = propose(node.cluster(), MetaCommand::SetBlockedQueries { id: id.to_owned(), queries }).await;
     match response.map_err(|error| ApiError::new(ErrorType::Unavailable, error))? {
         MetaResponse::Workspace { workspace } => Ok(shown(&workspace)),
         MetaResponse::NotFound { id } => Ok(ControlError::no_workspace(&id).into_response()),

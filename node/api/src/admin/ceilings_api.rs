@@ -27,13 +27,13 @@ pub(crate) async fn answer(node: &ApiHandle, id: Option<&str>, request: Request<
         let given: Map<String, Value> = user_json::parse(&body).map_err(ApiError::bad_data)?;
         let ceilings = Ceilings::read(&given, id.is_none()).map_err(|problems| ApiError::bad_data(problems.join("; ")))?;
         ensure_level(node, LEVEL_CEILINGS)?;
-        match propose(node, MetaCommand::SetCeilings { id: id.map(str::to_owned), ceilings }).await.map_err(unavailable)? {
-            MetaResponse::Done => propagation::wait(node).await,
+        match propose(node.cluster(), MetaCommand::SetCeilings { id: id.map(str::to_owned), ceilings }).await.map_err(unavailable)? {
+            MetaResponse::Done => propagation::wait(node.cluster()).await,
             MetaResponse::NotFound { id } => return Err(no_workspace(&id)),
             other => return Err(unavailable(format_args!("unexpected response {other:?}"))),
         }
     }
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let mut data = json!({"ceilings": meta.ceilings.get(id.unwrap_or(CLUSTER)).cloned().unwrap_or_default()});
     if let Some(id) = id {
         if !meta.workspaces.contains_key(id) {

@@ -35,7 +35,7 @@ pub async fn answer(
     path: &HashMap<String, String>,
     params: &Params,
 ) -> Result<Response, ApiError> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let data = match endpoint {
         ClusterEndpoint::ClusterStatus => json!(show::status(node, &meta)),
         ClusterEndpoint::ClusterNodes => meta.stores.values().map(|store| json!(show::store(node, &meta, store))).collect(),
@@ -53,7 +53,7 @@ pub async fn answer(
         ClusterEndpoint::ScaleWorkspace => {
             let shards = required(params, "shards")?.parse();
             let shards = shards.map_err(|_| ApiError::new(ErrorType::BadData, "parameter \"shards\" is not a number of shards"))?;
-            let begun = scaler::begin(node.placement(), path_text(path, "id"), shards, ScaleReason::Asked).await;
+            let begun = scaler::begin(node.limits(), path_text(path, "id"), shards, ScaleReason::Asked).await;
             told(begun.map_err(scale_error)?)?
         }
         ClusterEndpoint::CancelScale => {
@@ -68,7 +68,7 @@ pub async fn answer(
         }
         ClusterEndpoint::RewrapKey => {
             let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
-            json!(show::workspace(&change::rewrap(node.placement(), path_text(path, "id"), arn).await.map_err(key_error)?))
+            json!(show::workspace(&change::rewrap(node.storage(), path_text(path, "id"), arn).await.map_err(key_error)?))
         }
         ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
         ClusterEndpoint::DrainNode => {
@@ -85,9 +85,9 @@ pub async fn answer(
             ask(node, MetaCommand::PreferLeader { shard: number(path_text(path, "shard"))?, store }).await?
         }
         ClusterEndpoint::CancelOperator => {
-            let rest_until_ms = node.time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);
+            let rest_until_ms = node.cluster().time().now().ok().filter(|_| meta.level >= LEVEL_ROOM).map(|now_ms| now_ms + REST_MS);
             let shard = number(path_text(path, "shard"))?;
-            let answer = propose(node, MetaCommand::CancelChange { shard, rest_until_ms }).await;
+            let answer = propose(node.cluster(), MetaCommand::CancelChange { shard, rest_until_ms }).await;
             told(match answer.map_err(|e| ApiError::new(ErrorType::Unavailable, e))? {
                 MetaResponse::NotFound { .. } => MetaResponse::NotFound { id: format!("replica change of shard {shard}") },
                 answer => answer,
@@ -133,9 +133,9 @@ fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, par
     let (from, to) = (store_of(meta, required(params, "from")?)?, store_of(meta, required(params, "to")?)?);
     let replica = record.replicas.iter().find(|r| r.store == from && r.role == ReplicaRole::Voter);
     let replica = replica.ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("node {from} holds no voting replica of {shard}")))?;
-    let now_ms = node.time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?;
+    let now_ms = node.cluster().time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?;
     // The planner would cancel this change at once.
-    if let Some((since_ms, timeout)) = meta.silent_since_ms.get(&to).zip(node.config().cluster.replace_after)
+    if let Some((since_ms, timeout)) = meta.silent_since_ms.get(&to).zip(node.cluster().config().cluster.replace_after)
         && u128::try_from(now_ms.saturating_sub(*since_ms)).is_ok_and(|silent_ms| silent_ms >= timeout.as_millis())
     {
         let since = model::time::format_time(*since_ms);
@@ -152,11 +152,11 @@ fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, par
 }
 
 async fn ask(node: &ApiHandle, command: MetaCommand) -> Result<Value, ApiError> {
-    told(propose(node, command).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
+    told(propose(node.cluster(), command).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
 }
 
 async fn confirm_time(node: &ApiHandle) -> Result<Value, ApiError> {
-    match clock::confirm(node).await {
+    match clock::confirm(node.cluster()).await {
         Ok((now_ms, jump_ms)) => Ok(json!(ConfirmedTime { time: model::time::format_time(now_ms), jump_ms })),
         Err(error @ ConfirmError::Impossible { .. }) => Err(ApiError::new(ErrorType::BadData, error)),
         Err(error) => Err(ApiError::new(ErrorType::Unavailable, error)),

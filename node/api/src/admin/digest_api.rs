@@ -21,26 +21,26 @@ const ATTEMPTS: usize = 3;
 pub async fn answer(node: &Arc<ApiHandle>, shard: &str) -> Result<Response, ApiError> {
     let shard = shard.parse().map(ShardId).map_err(|_| ApiError::bad_data(format_args!("{shard:?} is not a number")))?;
     let (applied, digest) = if shard == ShardId::META {
-        let meta = node.meta().get();
+        let meta = node.cluster().meta().get();
         (meta.revision + meta.time_reports, xxh3_64(&meta.encode()))
-    } else if let Some(digest) = rules::group::digest(node.rules(), shard).await {
+    } else if let Some(digest) = node.control_replicas().digest(node.cluster(), shard).await {
         digest
     } else {
         of_samples(node, shard).await?
     };
-    let mut data = json!({"shard": shard.0, "node": node.store_id().0, "applied": applied, "digest": format!("{digest:016x}")});
+    let mut data = json!({"shard": shard.0, "node": node.cluster().store_id().0, "applied": applied, "digest": format!("{digest:016x}")});
     if shard == ShardId::META {
-        data["bytes"] = json!(node.meta().get().encode().len());
+        data["bytes"] = json!(node.cluster().meta().get().encode().len());
     }
     Ok(respond::json(json!({"status": "success", "data": data}).to_string().into_bytes()))
 }
 
 async fn of_samples(node: &Arc<ApiHandle>, shard: ShardId) -> Result<(u64, u64), ApiError> {
     let missing = || ApiError::new(ErrorType::NotFound, format_args!("no replica of shard {shard} is here"));
-    let local = node.shards().get(shard).ok_or_else(missing)?;
+    let local = node.storage().shards().get(shard).ok_or_else(missing)?;
     let unavailable = |reason: &dyn std::fmt::Display| ApiError::new(ErrorType::Unavailable, reason);
     // It reads as much as a rewrite: never two of them.
-    let _alone = node.acquire_rewrite_permit().await;
+    let _alone = node.storage().acquire_rewrite_permit().await;
     for _ in 0..ATTEMPTS {
         let replica = Arc::clone(&local.shard);
         let settled = task::blocking(move || replica.settled_digest()).await.map_err(|error| unavailable(&error))?;

@@ -46,7 +46,7 @@ pub(crate) async fn answer(
     let body =
         read_body(&head.headers, body, ReadLimits { bytes: TENANT_BYTES_MAX, ..ReadLimits::FORM }).await.map_err(ApiError::bad_data)?;
     let [id, name] = ["workspace", "destination"].map(|part| path.get(part).cloned().unwrap_or_default());
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let workspace = meta.workspaces.get(&id).ok_or_else(|| not_found(format!("there is no workspace {id}")))?;
     if path.contains_key("destination") {
         let missing = || not_found(format!("workspace {id} has no destination {}", quote(&name)));
@@ -58,17 +58,17 @@ pub(crate) async fn answer(
             return Ok(Refusal::Denied(denial).into_response());
         }
     }
-    let (now, mut warnings) = (|| node.time().now().map_err(unavailable), Vec::new());
+    let (now, mut warnings) = (|| node.cluster().time().now().map_err(unavailable), Vec::new());
     let put =
         |names, configuration, author| Command::Put { origin: Origin::Api, names, configuration, author, from_ms: None, is_paused: false };
     let command = match endpoint {
         E::GetDestinations => return show(node, workspace).await,
         E::ShowForwardingStatus => return Ok(success(json!(gather(node.forward(), workspace).await), None)),
         E::PutDestinations => {
-            let keys = node.keys().document_keys(workspace).await.map_err(unavailable)?;
+            let keys = node.storage().keys().document_keys(workspace).await.map_err(unavailable)?;
             let sealed = keys.seal_scraper(DOCUMENT_ID, &body);
             let has_deltas = workspace.service.otlp.delta == Delta::Counter;
-            let (names, notes) = node.compute(move || parse(&body, has_deltas)).await.map_err(unavailable)??;
+            let (names, notes) = node.cluster().compute(move || parse(&body, has_deltas)).await.map_err(unavailable)??;
             warnings.extend(notes);
             put(names, Some(sealed), granted.author(node))
         }
@@ -89,9 +89,10 @@ fn not_found(message: String) -> ApiError {
 async fn show(node: &ApiHandle, workspace: &WorkspaceRecord) -> Result<Response, ApiError> {
     let missing = || not_found(format!("workspace {} has no destinations that were set through the API", workspace.id));
     let sealed = workspace.service.forwarding.configuration.as_ref().ok_or_else(missing)?;
-    let bytes = node.keys().document_keys(workspace).await.map_err(unavailable)?.open_scraper(DOCUMENT_ID, sealed);
+    let bytes = node.storage().keys().document_keys(workspace).await.map_err(unavailable)?.open_scraper(DOCUMENT_ID, sealed);
     let bytes = bytes.ok_or_else(|| ApiError::new(ErrorType::Internal, "the stored configuration is damaged; set it again"))?;
-    Ok(([(CONTENT_TYPE, "application/yaml")], node.compute(move || without_secrets(&bytes)).await.map_err(unavailable)?).into_response())
+    Ok(([(CONTENT_TYPE, "application/yaml")], node.cluster().compute(move || without_secrets(&bytes)).await.map_err(unavailable)?)
+        .into_response())
 }
 
 /// Marks the URLs that have lost their credentials or their query, so that the text cannot be set again as it is.

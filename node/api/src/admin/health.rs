@@ -29,7 +29,7 @@ use serde_json::json;
 
 /// Answers `GET /workspaces/ID/api/v1/status/health`. The response names no node and no other workspace.
 pub(crate) fn of_workspace(node: &ApiHandle, id: &str) -> Response {
-    if node.meta().workspace(id).is_none() {
+    if node.cluster().meta().workspace(id).is_none() {
         return ControlError::no_workspace(id).into_response();
     }
     let data = monitor::recent_assessment(node).workspace_json(id);

@@ -60,20 +60,20 @@ pub async fn answer(
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if endpoint == IngestRulesEndpoint::GetIngestRules {
-        let meta = newest(node).await.map_err(unavailable)?;
+        let meta = newest(node.cluster()).await.map_err(unavailable)?;
         return Ok(shown(node, &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest, None));
     }
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    let (mut rules, warning) = node.compute(move || parse::rules(&body, is_json)).await.map_err(unavailable)??;
+    let (mut rules, warning) = node.cluster().compute(move || parse::rules(&body, is_json)).await.map_err(unavailable)??;
     let written = rules.write_relabel_configs.clone();
-    check_lengths(&written, node.config().query.lengths.regex_bytes).map_err(ApiError::bad_data)?;
+    check_lengths(&written, node.cluster().config().query.lengths.regex_bytes).map_err(ApiError::bad_data)?;
     // Patterns may take a while.
-    let relabel = node.compute(move || Relabel::new(&written)).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
+    let relabel = node.cluster().compute(move || Relabel::new(&written)).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     ensure_level(node, LEVEL_QUOTAS)?;
     if endpoint == IngestRulesEndpoint::TryIngestRules {
-        let workspace = node.meta().workspace(id).ok_or_else(missing)?;
+        let workspace = node.cluster().meta().workspace(id).ok_or_else(missing)?;
         let has_readers = match params.get("readers") {
             "" | "false" => false,
             "true" => true,
@@ -92,9 +92,9 @@ pub async fn answer(
     if are_long(&rules.write_relabel_configs) {
         ensure_level(node, LEVEL_LONG_PATTERNS)?;
     }
-    let now_ms = node.time().now().map_err(unavailable)?;
+    let now_ms = node.cluster().time().now().map_err(unavailable)?;
     let expectation = condition::expect(node, granted, etag::precondition(&head.headers), Part::IngestRules(id.to_owned()));
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let stored = &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest;
     rules.index_generated(stored, now_ms).map_err(ApiError::bad_data)?;
     if !rules.cost_plan.is_empty() {
@@ -127,19 +127,19 @@ async fn try_rules(
     if lookback_ms > ACTIVE_MS {
         return Err(ApiError::invalid_parameter("lookback", "at most 2h, because series without a sample for longer are not examined"));
     }
-    let deadline = Instant::now() + params.timeout(node.config().query.timeout)?;
+    let deadline = Instant::now() + params.timeout(node.cluster().config().query.timeout)?;
     let place = tokio::time::timeout_at(deadline, node.query().slots().acquire([Reads::of(workspace)].into())).await;
     let _place = place
         .map_err(|_| ApiError::new(ErrorType::Timeout, "timed out waiting for a query slot"))?
         .map_err(|e| ApiError::new(ErrorType::TooManyRequests, e))?;
-    let now_ms = node.time().estimate().unwrap_or_else(|_| node.clock().now_ms());
+    let now_ms = node.cluster().time().estimate().unwrap_or_else(|_| node.cluster().clock().now_ms());
     let range = (now_ms.saturating_sub(lookback_ms), i64::MAX);
     let shards = shards_in_range(workspace, range.0, range.1).len().max(1);
     let spec = ReadSpec { limit: Some(SERIES_MAX.div_ceil(shards)), ..ReadSpec::new(ReadKind::SeriesSample, range.0, range.1) };
     let cancel = CancelOnDrop::default();
-    let found = scatter(node, workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
+    let found = scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
     let admit = AdmitLimits::of(&workspace.quotas, i64::MIN);
-    let tried = node.compute(move || {
+    let tried = node.cluster().compute(move || {
         let (mut series, mut live): (Vec<Labels>, u64) = (Vec::new(), 0);
         for found in found {
             if let Found::SeriesSample { series: some, of } = found {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 /// # Errors
 /// 503 without a leader of the meta group.
 pub async fn show(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let response = meta.workspaces.get(id).map_or_else(|| ControlError::no_workspace(id).into_response(), shown);
     Ok(condition::tagged(response, condition::version(&meta, &Part::Quotas(id.to_owned()))))
 }
@@ -68,7 +68,7 @@ pub async fn usage(node: &Arc<ApiHandle>, id: &str) -> Result<Response, ApiError
         Err(UsageError::NoWorkspace(id)) => return Ok(ControlError::no_workspace(&id).into_response()),
         Err(error) => return Err(unavailable(error)),
     };
-    let record = node.meta().workspace(id).map(|workspace| workspace.record.clone());
+    let record = node.cluster().meta().workspace(id).map(|workspace| workspace.record.clone());
     let sets = record.map(|record| record.service.label_set_limits).unwrap_or_default();
     let Usage { taken, stored, active, label_sets } = usage;
     let of_set = |(set, series): (&LabelSetLimit, &u64)| answers::LabelSetUsage {
@@ -92,7 +92,7 @@ pub async fn usage(node: &Arc<ApiHandle>, id: &str) -> Result<Response, ApiError
 /// # Errors
 /// 503 while the cluster's level is lower than `level`.
 pub(crate) fn ensure_level(node: &ApiHandle, level: u32) -> Result<(), ApiError> {
-    if node.meta().get().level < level {
+    if node.cluster().meta().get().level < level {
         return Err(unavailable("this operation is available once every node is upgraded"));
     }
     Ok(())

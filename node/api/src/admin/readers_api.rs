@@ -15,9 +15,9 @@ use bytes::Bytes;
 use cluster::meta_client::newest;
 use cost::usage::keep::{self, KeepList};
 use dashboards::Dashboards;
+use db_client::CallError;
 use documents::{Change, Error, Kind, Refusal};
 use meta::precondition::{Precondition, Version};
-use rules::group::CallError;
 
 const KEEP_LIST: &str = "the keep list";
 
@@ -31,7 +31,7 @@ pub(crate) async fn answer(
 ) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
-    if !newest(node).await.map_err(unavailable)?.workspaces.contains_key(id) {
+    if !newest(node.cluster()).await.map_err(unavailable)?.workspaces.contains_key(id) {
         return Err(ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}")));
     }
     let precondition = etag::precondition(&head.headers);
@@ -60,7 +60,7 @@ async fn put_keep_list(node: &ApiHandle, id: &str, body: Bytes, mut precondition
         let list: KeepList = user_json::parse(&body).map_err(ApiError::bad_data)?;
         list.validate().map(|()| list).map_err(ApiError::bad_data)
     };
-    let list = node.compute(parse).await.map_err(unavailable)??;
+    let list = node.cluster().compute(parse).await.map_err(unavailable)??;
     if !precondition.is_none() {
         // The default list has a version, but no document.
         let (current, unchanged) = keep_list(node, id).await?;

@@ -19,7 +19,7 @@ use serde_json::json;
 pub async fn answer(node: &ApiHandle, endpoint: RecoveryEndpoint, request: Request<Body>) -> Result<Response, ApiError> {
     match endpoint {
         RecoveryEndpoint::ConfirmOriginal => {
-            let has_adopted = backup::copies::confirm_original(node).await?;
+            let has_adopted = backup::copies::confirm_original(node.cluster()).await?;
             let has_lifted = lift(node, &[Restriction::Moved, Restriction::Renamed, Restriction::SharedColdFolder]).await?;
             return Ok(changed(has_adopted || has_lifted));
         }

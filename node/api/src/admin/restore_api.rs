@@ -42,7 +42,7 @@ pub(super) fn parameters(node: &ApiHandle, workspace: Option<String>, params: &P
         ensure_level(node, meta::LEVEL_DISABLED_CREDENTIALS)?;
     }
     let rename = alias.map(|alias| (format!("ws-{}", uuid::Uuid::new_v4()), alias));
-    let (shards, skips_damaged) = (node.config().cluster.initial_shards, params.flag("skipDamaged")?);
+    let (shards, skips_damaged) = (node.cluster().config().cluster.initial_shards, params.flag("skipDamaged")?);
     Ok(Restore {
         backup: String::new(),
         workspace,
@@ -61,15 +61,15 @@ pub(super) async fn accept_gaps(node: &ApiHandle, id: &str) -> Result<Value, Api
     ensure_level(node, LEVEL_GAPS)?;
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
     let not_found = || ApiError::from(BackupError::NotFound { what: format!("workspace {id}") });
-    let meta = newest(node).await.map_err(|error| unavailable(error.to_string()))?;
+    let meta = newest(node.cluster()).await.map_err(|error| unavailable(error.to_string()))?;
     let gaps = shown(id, meta.workspaces.get(id).ok_or_else(not_found)?.service.all_gaps());
     if meta.backup.is_restoring(id) {
         return Err(ApiError::bad_data(format_args!("the restore of workspace {id} is unfinished; let it finish or cancel it first")));
     }
-    let now_ms = node.time().now().map_err(|error| unavailable(error.to_string()))?;
+    let now_ms = node.cluster().time().now().map_err(|error| unavailable(error.to_string()))?;
     let command = MetaCommand::Serve { id: id.to_owned(), command: ServiceCommand::EndGaps { before_ms: i64::MAX }, token: None, now_ms };
-    match propose(node, command).await.map_err(|error| unavailable(error.to_string()))? {
-        MetaResponse::Workspace { .. } => propagation::wait(node).await,
+    match propose(node.cluster(), command).await.map_err(|error| unavailable(error.to_string()))? {
+        MetaResponse::Workspace { .. } => propagation::wait(node.cluster()).await,
         MetaResponse::NotFound { .. } => return Err(not_found()),
         other => return Err(unavailable(format!("unexpected response {other:?}"))),
     }

@@ -73,13 +73,13 @@ pub async fn answer(
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
-    let meta = newest(node).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
     let workspace = meta.workspaces.get(id).ok_or_else(missing)?;
     if endpoint == RetentionEndpoint::Get {
         return Ok(shown(node, &workspace.service.retention_rules, None));
     }
     let rules = parse(node, workspace, user_json::parse(&body).map_err(ApiError::bad_data)?).await?;
-    let now_ms = node.time().now().map_err(unavailable)?;
+    let now_ms = node.cluster().time().now().map_err(unavailable)?;
     if endpoint == RetentionEndpoint::DryRun {
         return Ok(rule_lists::success(json!({"rules": dry_run(node, workspace, &rules, now_ms).await?}), None));
     }
@@ -137,7 +137,7 @@ async fn dry_run(
     rules: &[RetentionRule],
     now_ms: i64,
 ) -> Result<Vec<RetentionEffect>, ApiError> {
-    let deadline = Instant::now() + node.config().query.timeout;
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
     let slot = tokio::time::timeout_at(deadline, node.query().slots().acquire([Reads::of(workspace)].into())).await;
     let _slot = slot
         .map_err(|_| ApiError::new(ErrorType::Timeout, "no query slot became free in time"))?
@@ -148,7 +148,7 @@ async fn dry_run(
         let spec =
             ReadSpec { matcher_sets: vec![matchers], limit: Some(SERIES_MAX + 1), ..ReadSpec::new(ReadKind::Series, 0, before_ms - 1) };
         let mut series = BTreeSet::new();
-        for found in scatter(node, workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)? {
+        for found in scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)? {
             if let Found::Series(found) = found {
                 series.extend(found);
             }
@@ -168,7 +168,7 @@ async fn dry_run(
 
 /// Says what a rule costs if the days that it deletes from are cold by then.
 fn cold_note(node: &ApiHandle, id: &str, days: u32) -> Option<String> {
-    let after_ms = i64::try_from(storage::cold::after(node, &*node.meta().workspace(id)?)?.as_millis()).ok()?;
+    let after_ms = i64::try_from(storage::cold::after(node.storage(), &*node.cluster().meta().workspace(id)?)?.as_millis()).ok()?;
     (i64::from(days) * DAY_MS >= after_ms).then(|| {
         let after = format_duration(after_ms);
         format!("days move to the cold store after {after}, so this rule rewrites one object per shard there every day")

@@ -24,7 +24,7 @@ pub(super) async fn replace(
     let command = MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms };
     match condition::propose(node, expectation, command).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))? {
         MetaResponse::Workspace { workspace } => {
-            propagation::wait(node).await;
+            propagation::wait(node.cluster()).await;
             Ok(workspace)
         }
         MetaResponse::NotFound { .. } => Err(ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"))),
@@ -36,7 +36,7 @@ pub(super) async fn replace(
 
 /// Sets the `ETag` header, if the cluster accepts it in `If-Match`.
 pub(super) fn tagged(node: &ApiHandle, response: Response, version: Version) -> Response {
-    condition::tagged(response, (node.meta().get().level >= LEVEL_CONDITIONAL).then_some(version))
+    condition::tagged(response, (node.cluster().meta().get().level >= LEVEL_CONDITIONAL).then_some(version))
 }
 
 /// Warns a client that removes the generated rules of so many `metrics`, and may never have read them.

@@ -144,7 +144,7 @@ pub(super) fn array(items: impl Iterator<Item = String>) -> String {
 /// `GET alerts`, sorted by fingerprint.
 pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let (views, _) = select(node, workspace, params).await?;
-    let body = node.compute(move || array(views.iter().map(|view| render(view, &receivers_of(view), &[]).to_string()))).await?;
+    let body = node.cluster().compute(move || array(views.iter().map(|view| render(view, &receivers_of(view), &[]).to_string()))).await?;
     Ok(respond::json(body.into_bytes()))
 }
 
@@ -152,7 +152,7 @@ pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> 
 pub(super) async fn groups(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let includes_muted = input::flag(params, "muted")?;
     let (mut views, receivers) = select(node, workspace, params).await?;
-    let body = node.compute(move || {
+    let body = node.cluster().compute(move || {
         views.sort_by(|a, b| notification_order(&a.alert.labels, &b.alert.labels));
         let is_selected = |receiver: &str| receivers.as_ref().is_none_or(|names| names.contains(receiver));
         let mut groups = BTreeMap::<(&LabelSet, &String, _), Vec<String>>::new();

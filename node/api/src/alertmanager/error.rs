@@ -6,7 +6,7 @@ use alerting::alertmanager::silence::SilenceError;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base::compute::ComputeError;
-use rules::group::CallError;
+use db_client::CallError;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::time::Duration;

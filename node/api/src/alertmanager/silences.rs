@@ -77,7 +77,7 @@ pub(super) async fn post(node: &ApiHandle, workspace: &str, body: Bytes, precond
         other => (!other.holds(id.as_ref().map(|_| Version(0)))).then(Vec::new),
     };
     let new_id = expected.as_ref().map_or_else(Uuid::new_v4, |versions| request_id(&json!([id, versions, silence])));
-    let id = client::put_silence(node.rules(), workspace, (id, new_id.to_string()), silence, expected).await??;
+    let id = client::put_silence(node.rules(), workspace, id, new_id.to_string(), silence, expected).await??;
     Ok(respond::json(json!({ "silenceID": id }).to_string().into_bytes()))
 }
 
@@ -111,7 +111,7 @@ fn render(id: &str, silence: &Silence, state: SilenceState) -> Value {
 pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> Result<Response, Error> {
     let mut filter = input::matchers(params, "filter")?;
     if filter.iter().any(|matcher| matcher.is_regex) {
-        filter = node.compute(move || compile(&filter).map(|_| filter)).await?.map_err(Error::bad_request)?;
+        filter = node.cluster().compute(move || compile(&filter).map(|_| filter)).await?.map_err(Error::bad_request)?;
     }
     let (active, pending, expired) = (input::flag(params, "active")?, input::flag(params, "pending")?, input::flag(params, "expired")?);
     let (mut silences, mut after) = (Vec::new(), None);
@@ -131,7 +131,7 @@ pub(super) async fn list(node: &ApiHandle, workspace: &str, params: &Params) -> 
             break;
         }
     }
-    let body = node.compute(move || {
+    let body = node.cluster().compute(move || {
         silences.sort_by_key(|(state, rank, ..)| (*state, *rank));
         array(silences.iter().map(|(state, _, id, silence)| render(id, silence, *state).to_string()))
     });
@@ -146,7 +146,7 @@ fn silence_id(text: &str) -> Result<String, Error> {
 pub(super) async fn get(node: &ApiHandle, workspace: &str, id: &str) -> Result<Response, Error> {
     let (page, now_ms) = read(node, workspace, Query::Silence(silence_id(id)?)).await?;
     let (id, silence) = page.items.first().ok_or(SilenceError::NotFound)?;
-    let version = (node.meta().get().level >= LEVEL_CONDITIONAL).then(|| Version(silence.version()));
+    let version = (node.cluster().meta().get().level >= LEVEL_CONDITIONAL).then(|| Version(silence.version()));
     Ok(condition::tagged(respond::json(render(id, silence, silence.state(now_ms)).to_string().into_bytes()), version))
 }
 

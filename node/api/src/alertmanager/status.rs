@@ -24,11 +24,16 @@ const META_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// amtool reads the status before every command, so silences would not work without the meta group if this needed it.
 pub(super) async fn load(node: &ApiHandle, workspace: &str) -> Result<(Loaded, Option<i64>), Error> {
-    let meta = tokio::time::timeout(META_TIMEOUT, newest(node)).await.ok().and_then(Result::ok).unwrap_or_else(|| node.meta().get());
+    let meta = tokio::time::timeout(META_TIMEOUT, newest(node.cluster()))
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_else(|| node.cluster().meta().get());
     let stored = meta.workspaces.get(workspace).and_then(|record| record.service.alert_manager.as_ref());
-    let stored = contents::fetch_optional(node, stored).await.map_err(|error| Error::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
-    let additions = node.rules().alertmanager_additions(workspace);
-    Ok(node.compute(move || (Loaded::parse(stored.as_ref()).with(additions), stored.map(|stored| stored.modified_ms))).await?)
+    let stored =
+        contents::fetch_optional(node.cluster(), stored).await.map_err(|error| Error::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
+    let additions = node.rule_definitions().alertmanager_additions(workspace);
+    Ok(node.cluster().compute(move || (Loaded::parse(stored.as_ref()).with(additions), stored.map(|stored| stored.modified_ms))).await?)
 }
 
 /// `GET status`. `uptime` is the time of the last change of the definition.
@@ -40,7 +45,7 @@ pub(super) async fn status(node: &ApiHandle, workspace: &str) -> Result<Response
     let body = json!({
         "cluster": {"status": "ready", "name": workspace, "peers": []},
         "config": {"original": format!("{notice}{}", loaded.definition.config.redacted)},
-        "uptime": format_time(modified_ms.unwrap_or_else(|| node.clock().now_ms())),
+        "uptime": format_time(modified_ms.unwrap_or_else(|| node.cluster().clock().now_ms())),
         "versionInfo": {
             "version": COMPATIBLE_VERSION,
             "revision": concat!("flotilla-", env!("CARGO_PKG_VERSION")),
@@ -56,7 +61,7 @@ pub(super) async fn status(node: &ApiHandle, workspace: &str) -> Result<Response
 /// Returns the names and labels of the receivers whose labels match.
 async fn matching(node: &ApiHandle, workspace: &str, filter: Vec<MatcherSpec>) -> Result<Vec<(String, BTreeMap<String, String>)>, Error> {
     let (loaded, _) = load(node, workspace).await?;
-    let selected = node.compute(move || {
+    let selected = node.cluster().compute(move || {
         let filter = matchers::compile(&filter).map_err(Error::bad_request)?;
         let receivers = loaded.definition.config.receivers.iter().filter(|receiver| all_match(&filter, &receiver.labels));
         Ok(receivers.map(|receiver| (receiver.name.clone(), receiver.labels.clone())).collect())

@@ -47,7 +47,7 @@ pub(super) async fn set(node: &ApiHandle, input: &Input, granted: &Granted, is_n
 /// `GET /workspaces/{id}/alertmanager/definition`. A definition that an earlier version stored may be invalid.
 pub(super) async fn describe(node: &ApiHandle, input: &Input, hides_secrets: bool) -> Result<Response, ControlError> {
     let (stored, version) = stored(node, input.workspace(), hides_secrets).await?;
-    let parsed = node.compute(move || (Loaded::parse(Some(&stored)), stored)).await;
+    let parsed = node.cluster().compute(move || (Loaded::parse(Some(&stored)), stored)).await;
     let (loaded, stored) = parsed.map_err(|error| ControlError::Unavailable(error.to_string()))?;
     let faults = faults(node, input.workspace(), &loaded.definition);
     let error = loaded.error.map(|reason| if hides_secrets { HIDDEN_REASON.to_owned() } else { reason });
@@ -74,14 +74,18 @@ pub(crate) async fn validate(node: &ApiHandle, id: &str, bytes: Bytes) -> Result
 }
 
 async fn parse_new(node: &ApiHandle, bytes: Bytes) -> Result<Result<Definition, DefinitionError>, ControlError> {
-    let parsed = node.compute(move || Definition::parse_new(&bytes)).await.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+    let parsed = node
+        .cluster()
+        .compute(move || Definition::parse_new(&bytes))
+        .await
+        .map_err(|error| ControlError::Unavailable(error.to_string()))?;
     Ok(parsed.and_then(|definition| check_level(node, definition)).and_then(|definition| super::proxy_url::check(node, definition)))
 }
 
 /// Returns the definition if every node can run its integrations.
 fn check_level(node: &ApiHandle, mut definition: Definition) -> Result<Definition, DefinitionError> {
     match definition.refusal_until_upgrade.take() {
-        Some(refusal) if node.meta().get().level < meta::LEVEL_MORE_RECEIVERS => Err(refusal.into()),
+        Some(refusal) if node.cluster().meta().get().level < meta::LEVEL_MORE_RECEIVERS => Err(refusal.into()),
         _ => Ok(definition),
     }
 }
@@ -110,12 +114,12 @@ pub(crate) async fn stored(node: &ApiHandle, id: &str, hides_secrets: bool) -> R
     let version = condition::version(&meta, &Part::Alertmanager(id.to_owned()));
     let version = version.map(|version| if hides_secrets { Version(!version.0) } else { version });
     let stored = workspace.service.alert_manager.ok_or_else(|| ControlError::NotFound { id: id.to_owned(), kind: KIND })?;
-    Ok((contents::fetch(node, &stored).await.map_err(|error| ControlError::Unavailable(error.to_string()))?, version))
+    Ok((contents::fetch(node.cluster(), &stored).await.map_err(|error| ControlError::Unavailable(error.to_string()))?, version))
 }
 
 /// Returns a definition, given in base64, as text without its secrets.
 pub(crate) async fn redacted(node: &ApiHandle, data: String) -> Result<String, ControlError> {
-    let text = node.compute(move || definition::redact(&STANDARD.decode(data).unwrap_or_default())).await;
+    let text = node.cluster().compute(move || definition::redact(&STANDARD.decode(data).unwrap_or_default())).await;
     text.map_err(|error| ControlError::Unavailable(error.to_string()))
 }
 
@@ -129,7 +133,7 @@ pub(crate) async fn create_or_replace(
     if let Some(is_new) = expectation.as_ref().map(|expected| expected.precondition == Precondition::Absent) {
         return write(node, id, put_command(data, is_new), None, expectation).await;
     }
-    let is_new = node.meta().workspace(id).is_none_or(|workspace| workspace.record.service.alert_manager.is_none());
+    let is_new = node.cluster().meta().workspace(id).is_none_or(|workspace| workspace.record.service.alert_manager.is_none());
     match write(node, id, put_command(data.clone(), is_new), None, None).await {
         Err(ControlError::Conflict { .. } | ControlError::NotFound { .. }) => write(node, id, put_command(data, !is_new), None, None).await,
         result => result,
@@ -159,6 +163,6 @@ async fn write(
     expectation: Option<Expectation>,
 ) -> Result<(), ControlError> {
     change_if(node, id, command, token, KIND, id, expectation).await?;
-    propagation::wait(node).await;
+    propagation::wait(node.cluster()).await;
     Ok(())
 }

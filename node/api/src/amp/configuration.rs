@@ -84,7 +84,7 @@ pub(super) async fn update(node: &ApiHandle, input: &Input, granted: &Granted) -
     }
     let expectation = input.expect(node, granted, Part::Configuration(id.to_owned()));
     change_if(node, id, command, token, ResourceType::Workspace, id, expectation).await?;
-    propagation::wait(node).await;
+    propagation::wait(node.cluster()).await;
     Ok(respond::json_with(StatusCode::ACCEPTED, json!({"status": active()}).to_string().into_bytes()))
 }
 
@@ -96,7 +96,7 @@ async fn check_late_window(node: &ApiHandle, id: &str, late_window_ms: i64, rete
         let range = format!("{} to {}, the retention period", LATE_WINDOW_MS_MIN / 1000, retention_ms / 1000);
         return Err(ControlError::field("lateWindowInSeconds", &range));
     }
-    if node.meta().get().level < LEVEL_WRITE_RULES_V2 {
+    if node.cluster().meta().get().level < LEVEL_WRITE_RULES_V2 {
         return Err(ControlError::Unavailable("the late window can be changed once all nodes are upgraded".to_owned()));
     }
     Ok(())
@@ -130,7 +130,7 @@ async fn check_cold_after(
     if given.is_none() {
         return Ok(None);
     }
-    if days.is_some_and(|days| days > 0) && node.config().cold.store.location.is_none() {
+    if days.is_some_and(|days| days > 0) && node.cluster().config().cold.store.location.is_none() {
         return Err(ControlError::field(FIELD, "the cluster has no cold store (--cold.url)"));
     }
     if meta.level < LEVEL_COLD {

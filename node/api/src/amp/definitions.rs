@@ -46,7 +46,7 @@ async fn set_namespace(
     body: Body,
     is_new: bool,
 ) -> Result<Response, ControlError> {
-    check_name(name, node.meta().get().level)?;
+    check_name(name, node.cluster().meta().get().level)?;
     check_tags(&body.tags)?;
     let (id, kind) = (input.workspace(), ResourceType::RuleGroupsNamespace);
     let file = rules::check(node, id, name, &body.data).await?;
@@ -71,7 +71,7 @@ pub(super) async fn describe_namespace(node: &ApiHandle, input: &Input) -> Resul
     let definition = workspace.service.rules.get(name).ok_or_else(missing)?;
     let mut body = namespace_summary(node, id, name, definition);
     body["status"] = rules::status(node, id, name, definition).await?;
-    body["data"] = json!(contents::fetch(node, definition).await.map_err(rules::unavailable)?.data);
+    body["data"] = json!(contents::fetch(node.cluster(), definition).await.map_err(rules::unavailable)?.data);
     let version = condition::version(&meta, &Part::Namespace(id.to_owned(), name.to_owned()));
     Ok(condition::tagged(respond::json(json!({"ruleGroupsNamespace": body}).to_string().into_bytes()), version))
 }

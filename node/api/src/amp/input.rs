@@ -102,7 +102,7 @@ fn base_url(head: &Parts) -> Option<String> {
 
 /// What was decided before the call, and the workspace in it.
 pub(super) async fn described(node: &ApiHandle, id: &str) -> Result<(Arc<MetaState>, WorkspaceRecord), ControlError> {
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     let workspace = meta.workspaces.get(id).cloned().ok_or_else(|| ControlError::no_workspace(id))?;
     Ok((meta, workspace))
 }
@@ -130,12 +130,12 @@ pub(super) async fn change_if(
     expectation: Option<Expectation>,
 ) -> Result<WorkspaceRecord, ControlError> {
     check_token(token.as_deref())?;
-    if node.meta().get().level < LEVEL_SERVICE {
+    if node.cluster().meta().get().level < LEVEL_SERVICE {
         return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
     }
     // A command whose outcome is unknown is repeated, and must not be refused then because it has been done.
     let token = format!("{}/{}/{}", kind.name(), verb(&command), token.unwrap_or_else(random_hex));
-    let now_ms = node.time().now().map_err(|e| ControlError::Unavailable(e.to_string()))?;
+    let now_ms = node.cluster().time().now().map_err(|e| ControlError::Unavailable(e.to_string()))?;
     let command = MetaCommand::Serve { id: id.to_owned(), command, token: Some(token), now_ms };
     match condition::propose(node, expectation, command).await.map_err(|e| ControlError::Unavailable(e.to_string()))? {
         MetaResponse::PreconditionFailed { reason } => Err(ControlError::PreconditionFailed(reason)),

@@ -5,8 +5,8 @@ use super::shapes::{ResourceType, active};
 use crate::ApiHandle;
 use alerting::rules::RuleFile;
 use meta::service::Definition;
-use rules::evaluator::definition;
-use rules::evaluator::upload::{self, UploadError};
+use rule_definitions::definition;
+use rule_definitions::upload::{self, UploadError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(crate) fn check_name(name: &str, level: u32) -> Result<(), ControlError> {
 /// # Errors
 /// 400 for a file that promtool rejects; 402 beyond a limit.
 pub(crate) async fn check(node: &ApiHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, ControlError> {
-    upload::check(node.rules(), id, name, data).await.map_err(|error| refusal(name, &error))
+    upload::check(node.rule_definitions(), id, name, data).await.map_err(|error| refusal(name, &error))
 }
 
 /// Validates the files of namespaces that change in one step, and returns their warnings. `None` removes a namespace.
@@ -32,7 +32,7 @@ pub(crate) async fn check_together(
     id: &str,
     files: &BTreeMap<String, Option<String>>,
 ) -> Result<Vec<String>, ControlError> {
-    upload::check_together(node.rules(), id, files).await.map_err(|error| refusal(id, &error))
+    upload::check_together(node.rule_definitions(), id, files).await.map_err(|error| refusal(id, &error))
 }
 
 fn refusal(name: &str, error: &UploadError) -> ControlError {
@@ -47,7 +47,7 @@ fn refusal(name: &str, error: &UploadError) -> ControlError {
 
 /// Returns the status of a stored namespace. One that was stored without validation, or with other PromQL features, may be invalid.
 pub(super) async fn status(node: &ApiHandle, id: &str, name: &str, stored: &Definition) -> Result<Value, ControlError> {
-    let Err(error) = definition::load(node.rules(), id, name, stored).await.map_err(unavailable)? else { return Ok(active()) };
+    let Err(error) = definition::load(node.rule_definitions(), id, name, stored).await.map_err(unavailable)? else { return Ok(active()) };
     let code = if stored.version == 1 { "CREATION_FAILED" } else { "UPDATE_FAILED" };
     Ok(json!({"statusCode": code, "statusReason": error.to_string()}))
 }

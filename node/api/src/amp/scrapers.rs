@@ -114,7 +114,7 @@ fn no_scraper(id: &str) -> ControlError {
 
 /// Returns the newest version of a scraper, with its workspace.
 async fn find(node: &ApiHandle, id: &str) -> Result<(Box<WorkspaceRecord>, Scraper), ControlError> {
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     meta.scraper(id).map(|(workspace, scraper)| (Box::new(workspace.clone()), scraper.clone())).ok_or_else(|| no_scraper(id))
 }
 
@@ -143,7 +143,7 @@ async fn check_and_seal(
     destination: &str,
     bytes: Vec<u8>,
 ) -> Result<SealedConfiguration, ControlError> {
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     if meta.level < LEVEL_SCRAPERS {
         return Err(unavailable("this operation is available once every node is upgraded"));
     }
@@ -151,7 +151,7 @@ async fn check_and_seal(
     let source = node.scraper().files().sources().get(source).cloned().ok_or_else(|| ScraperError::NoSource { name: source.to_owned() });
     let source = source.map_err(invalid)?;
     let (id, keys) = (id.to_owned(), Reader::new(node.scraper()).keys(workspace).await.map_err(invalid)?);
-    let sealed = node.compute(move || {
+    let sealed = node.cluster().compute(move || {
         let config = Config::parse(&bytes, Author::Tenant).map_err(|error| ControlError::field(CONFIGURATION, &error.to_string()))?;
         if config.jobs.is_empty() {
             return Err(ControlError::field(CONFIGURATION, "scrape_configs has no job"));
@@ -163,7 +163,7 @@ async fn check_and_seal(
         data: sealed.await.map_err(unavailable)??,
         workspace: workspace.id.clone(),
         placement_key: workspace.placement_key,
-        scrapers_max: node.config().scrape.scrapers_max,
+        scrapers_max: node.cluster().config().scrape.scrapers_max,
         author: granted.author(node),
     })
 }
@@ -184,11 +184,11 @@ struct Changed {
 
 async fn change(node: &ApiHandle, id: &str, command: ScraperCommand, token: (String, u64)) -> Result<Changed, ControlError> {
     // An older node cannot decode the command.
-    if node.meta().get().level < LEVEL_SCRAPERS && newest(node).await?.level < LEVEL_SCRAPERS {
+    if node.cluster().meta().get().level < LEVEL_SCRAPERS && newest(node.cluster()).await?.level < LEVEL_SCRAPERS {
         return Err(no_scraper(id));
     }
-    let now_ms = node.time().now().map_err(unavailable)?;
-    match propose(node, MetaCommand::Scraper { id: id.to_owned(), command, token, now_ms }).await? {
+    let now_ms = node.cluster().time().now().map_err(unavailable)?;
+    match propose(node.cluster(), MetaCommand::Scraper { id: id.to_owned(), command, token, now_ms }).await? {
         MetaResponse::Scraper { id, tags } => Ok(Changed { id, tags }),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),
         MetaResponse::Missing { id, .. } => Err(no_scraper(&id)),

@@ -77,7 +77,7 @@ impl Editor {
                 authors.entry(namespace.clone()).or_default().insert(group, granted);
             }
         }
-        if authors.is_empty() || node.meta().get().level < LEVEL_GRANTS {
+        if authors.is_empty() || node.cluster().meta().get().level < LEVEL_GRANTS {
             return command;
         }
         ServiceCommand::Authored { command: Box::new(command), authors }
@@ -88,7 +88,7 @@ impl Editor {
 /// [`LEVEL_GRANTS`], this lets all groups of the workspace read them.
 pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups: &[RuleGroup]) -> Result<(), Rejection> {
     let invalid = |why: String| Rejection::Failed(ControlError::field("data", &format!("source_tenants: {why}")));
-    if node.meta().get().level < LEVEL_MIMIR_RULES && groups.iter().any(|group| group.mimir.is_given) {
+    if node.cluster().meta().get().level < LEVEL_MIMIR_RULES && groups.iter().any(|group| group.mimir.is_given) {
         let fields = "evaluation_delay, align_evaluation_time_on_interval and source_tenants";
         return Err(Rejection::Failed(unavailable(format_args!("{fields} are available once every node is upgraded"))));
     }
@@ -101,7 +101,7 @@ pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups:
     }
     // A missing source ends the check, so that it takes no more decisions than there are workspaces. The denial comes first: it must not
     // show whether the source exists.
-    let meta = newest(node).await.map_err(|error| Rejection::Failed(error.into()))?;
+    let meta = newest(node.cluster()).await.map_err(|error| Rejection::Failed(error.into()))?;
     let missing = |source: &str| invalid(format!("there is no workspace {source:?}"));
     for source in &sources {
         authorize(node, granted, [source]).map_err(Rejection::Denied)?;
@@ -112,7 +112,7 @@ pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups:
     if meta.level >= LEVEL_GRANTS {
         return Ok(());
     }
-    match propose(node, MetaCommand::AllowRuleSources { id: id.to_owned(), sources }).await {
+    match propose(node.cluster(), MetaCommand::AllowRuleSources { id: id.to_owned(), sources }).await {
         Ok(MetaResponse::Done) => Ok(()),
         Ok(MetaResponse::NotFound { id: gone }) if gone == id => Err(Rejection::Failed(ControlError::no_workspace(id))),
         Ok(MetaResponse::NotFound { id }) => Err(missing(&id)),

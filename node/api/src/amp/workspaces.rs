@@ -50,10 +50,10 @@ pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Res
     check_token(body.client_token.as_deref())?;
     // A token is valid for one ID. Those of clients have no spaces.
     body.client_token = body.client_token.map(|token| format!("{id} {token}"));
-    if newest(node).await?.level < chosen::level_of(id) {
+    if newest(node.cluster()).await?.level < chosen::level_of(id) {
         return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
     }
-    let (mut changes, deadline) = (node.meta().watch(), Instant::now() + DELETION_TIMEOUT);
+    let (mut changes, deadline) = (node.cluster().meta().watch(), Instant::now() + DELETION_TIMEOUT);
     while changes.newest().deleting.contains_key(id) {
         if timeout_at(deadline, changes.changed()).await != Ok(true) {
             return Err(ControlError::Unavailable(chosen::NameConflict::Deleting.to_string()));
@@ -61,9 +61,9 @@ pub(super) async fn create_chosen(node: &ApiHandle, input: &Input) -> Result<Res
     }
     let mut created = create_as(node, id.to_owned(), body).await?;
     // A node may still know the previous workspace with this ID.
-    propagation::wait(node).await;
+    propagation::wait(node.cluster()).await;
     // They may have been written for that one.
-    let policies = node.meta().get().directory.policies_for_workspace(node.gate().home(), id);
+    let policies = node.cluster().meta().get().directory.policies_for_workspace(node.gate().home(), id);
     if !policies.is_empty() {
         tracing::info!(workspace = id, ?policies, "existing policies match the ID of the new workspace");
         created["matchingPolicies"] = json!(policies);
@@ -75,7 +75,7 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
     check_tags(&body.tags)?;
     let wrapped_key = match &body.kms_key_arn {
         Some(arn) => Some(key_under(node, &id, arn).await?),
-        None => node.keys().new_workspace_key(&id),
+        None => node.storage().keys().new_workspace_key(&id),
     };
     let command = MetaCommand::CreateWorkspace {
         wrapped_key,
@@ -83,14 +83,14 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
         id,
         alias: alias(body.alias)?,
         placement_key: rand::rng().random(),
-        shards: node.config().cluster.initial_shards,
-        limits: default_limits(node.config()),
+        shards: node.cluster().config().cluster.initial_shards,
+        limits: default_limits(node.cluster().config()),
         tags: body.tags,
         client_token: body.client_token,
-        now_ms: node.time().now().map_err(|e| ControlError::Unavailable(e.to_string()))?,
+        now_ms: node.cluster().time().now().map_err(|e| ControlError::Unavailable(e.to_string()))?,
     };
     let kind = ResourceType::Workspace;
-    match propose(node, command).await? {
+    match propose(node.cluster(), command).await? {
         MetaResponse::Workspace { workspace } => Ok(json!(created_workspace(node, &workspace))),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind, message: reason }),
         MetaResponse::Full { id, reason } => Err(ControlError::Quota { id, kind, message: reason }),
@@ -100,19 +100,19 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
 
 /// A data key that the key of this name wraps.
 async fn key_under(node: &ApiHandle, id: &str, arn: &str) -> Result<String, ControlError> {
-    if node.meta().get().level < LEVEL_KEYS {
+    if node.cluster().meta().get().level < LEVEL_KEYS {
         return Err(ControlError::Unavailable("this operation is available once every node is upgraded".to_owned()));
     }
     let told = |error: ProviderError| {
         if error.is_askers() { ControlError::field("kmsKeyArn", &error.to_string()) } else { ControlError::Unavailable(error.to_string()) }
     };
-    node.keys().new_workspace_key_under(id, arn).await.map_err(told)
+    node.storage().keys().new_workspace_key_under(id, arn).await.map_err(told)
 }
 
 /// `GET /workspaces`.
 pub(super) async fn list(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let page = input.page()?;
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     let (prefix, after) = (input.param("alias").unwrap_or(""), page::start(input, "workspaces", |id| meta.workspaces.contains_key(id))?);
     let mut matching = meta.workspaces.values().filter(|w| w.id.as_str() > after && w.alias.as_deref().unwrap_or("").starts_with(prefix));
     let shown: Vec<&WorkspaceRecord> = matching.by_ref().take(page).collect();
@@ -127,7 +127,14 @@ pub(super) async fn list(node: &ApiHandle, input: &Input) -> Result<Response, Co
 pub(super) async fn describe(node: &ApiHandle, input: &Input) -> Result<Response, ControlError> {
     let (_, workspace) = described(node, input.workspace()).await?;
     let mut body = workspace_summary(node, &workspace);
-    let base = node.config().web.external_url.clone().or_else(|| input.base_url.clone()).unwrap_or_else(|| node.config().external_url());
+    let base = node
+        .cluster()
+        .config()
+        .web
+        .external_url
+        .clone()
+        .or_else(|| input.base_url.clone())
+        .unwrap_or_else(|| node.cluster().config().external_url());
     body["prometheusEndpoint"] = json!(format!("{base}/workspaces/{}/", workspace.id));
     Ok(respond::json(json!({"workspace": body}).to_string().into_bytes()))
 }
@@ -140,9 +147,9 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
         let message = "the workspace is part of the cluster".to_owned();
         return Err(ControlError::Conflict { id: id.to_owned(), kind: ResourceType::Workspace, message });
     }
-    let token = input.param("clientToken").filter(|_| node.meta().get().level >= LEVEL_KEYS);
-    let token = token.and_then(|token| Some((format!("workspace/delete/{token}"), node.time().now().ok()?)));
-    match propose(node, MetaCommand::DeleteWorkspace { id: id.to_owned(), token }).await? {
+    let token = input.param("clientToken").filter(|_| node.cluster().meta().get().level >= LEVEL_KEYS);
+    let token = token.and_then(|token| Some((format!("workspace/delete/{token}"), node.cluster().time().now().ok()?)));
+    match propose(node.cluster(), MetaCommand::DeleteWorkspace { id: id.to_owned(), token }).await? {
         MetaResponse::Done => Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new())),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind: ResourceType::Workspace, message: reason }),

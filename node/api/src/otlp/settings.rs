@@ -33,20 +33,21 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
     let (head, body) = request.into_parts();
     let missing = || ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"));
     if head.method != Method::PUT {
-        let meta = newest(node).await.map_err(unavailable)?;
+        let meta = newest(node.cluster()).await.map_err(unavailable)?;
         return Ok(success(&meta.workspaces.get(id).ok_or_else(missing)?.service.otlp, &Notes::default()));
     }
     let body =
         read_body(&head.headers, body, ReadLimits { bytes: BODY_BYTES_MAX, ..ReadLimits::FORM }).await.map_err(ApiError::bad_data)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    let (settings, warning) = node.compute(move || parse(&body, is_json)).await.map_err(unavailable)??;
+    let (settings, warning) = node.cluster().compute(move || parse(&body, is_json)).await.map_err(unavailable)??;
     ensure_level(node, settings.level())?;
-    let (command, now_ms) = (ServiceCommand::PutOtlp { settings }, node.time().now().map_err(unavailable)?);
+    let (command, now_ms) = (ServiceCommand::PutOtlp { settings }, node.cluster().time().now().map_err(unavailable)?);
     let is_reverted = reverts_settings(node.scraper(), id, &command);
-    match propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
+    match propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await.map_err(unavailable)? {
         MetaResponse::Workspace { workspace } => {
-            propagation::wait(node).await;
-            let wrong_rates = workspace.service.otlp.warning(node.config().query.features.use_start_timestamps).map(str::to_owned);
+            propagation::wait(node.cluster()).await;
+            let wrong_rates =
+                workspace.service.otlp.warning(node.cluster().config().query.features.use_start_timestamps).map(str::to_owned);
             let warnings: Vec<String> = override_warning(&workspace, &[Section::Otlp]).or(warning).into_iter().chain(wrong_rates).collect();
             Ok(success(&workspace.service.otlp, &Notes { warnings, is_reverted }))
         }

@@ -39,7 +39,7 @@ pub async fn clean_tombstones(node: &Arc<ApiHandle>, workspace: &WorkspaceRecord
 }
 
 fn ensure_enabled(node: &ApiHandle) -> Result<(), ApiError> {
-    if node.config().web.enable_admin_api { Ok(()) } else { Err(ApiError::new(ErrorType::Unavailable, "admin APIs disabled")) }
+    if node.cluster().config().web.enable_admin_api { Ok(()) } else { Err(ApiError::new(ErrorType::Unavailable, "admin APIs disabled")) }
 }
 
 fn api_error(error: AdminError) -> ApiError {

@@ -13,9 +13,10 @@ use model::Timestamp;
 use model::number::format_float;
 use model::time::format_time;
 use query::federation::{Federation, WORKSPACE_LABEL};
+use rule_definitions::definition;
 use rules::builtin::fallback;
+use rules::evaluator::GroupId;
 use rules::evaluator::status::GroupStatus;
-use rules::evaluator::{GroupId, definition};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -67,7 +68,7 @@ pub(super) async fn alerts(node: &ApiHandle, workspaces: &Federation, granted: &
         let is_complete = found.iter().all(|found| found.own.is_empty());
         success_with(BTreeMap::from([("alerts", listed)]), if is_complete { &[] } else { &[FALLBACK_WARNING] })
     };
-    node.compute(render).await.map(respond::json).map_err(unavailable)
+    node.cluster().compute(render).await.map(respond::json).map_err(unavailable)
 }
 
 /// The alerts of one workspace.
@@ -94,7 +95,7 @@ async fn alerts_of(node: &ApiHandle, workspace: &Workspace, granted: &Granted) -
 async fn groups_outside(node: &ApiHandle, workspace: &Workspace, hidden: &BTreeSet<String>) -> Result<Vec<GroupId>, ApiError> {
     let mut groups = Vec::new();
     for (namespace, stored) in workspace.record.service.rules.iter().filter(|(namespace, _)| !hidden.contains(*namespace)) {
-        if let Ok(loaded) = definition::load(node.rules(), &workspace.record.id, namespace, stored).await.map_err(unavailable)? {
+        if let Ok(loaded) = definition::load(node.rule_definitions(), &workspace.record.id, namespace, stored).await.map_err(unavailable)? {
             groups.extend(loaded.groups.keys().map(|name| GroupId { namespace: namespace.clone(), name: name.clone() }));
         }
     }

@@ -42,7 +42,7 @@ impl Asked {
     fn read(node: &ApiHandle, params: &Params) -> Result<Self, ApiError> {
         let since_ms = match params.get("count_method") {
             "" | "inmemory" => Timestamp::MIN,
-            "active" => node.time().latest().saturating_sub(ACTIVE_MS),
+            "active" => node.cluster().time().latest().saturating_sub(ACTIVE_MS),
             other => return Err(ApiError::invalid_parameter("count_method", format_args!("{other:?} is neither inmemory nor active"))),
         };
         let limit = match params.get("limit") {
@@ -68,7 +68,7 @@ impl Asked {
         let spec = ReadSpec { matcher_sets: vec![matchers], limit: Some(self.limit), ..ReadSpec::new(kind, self.since_ms, i64::MAX) };
         let told = read(node, workspace, spec).await?;
         let limit = self.limit;
-        let merged = node.compute(move || {
+        let merged = node.cluster().compute(move || {
             let told = told.iter().filter_map(|found| if let Found::Cardinality(told) = found { Some(told.as_slice()) } else { None });
             Cardinality::merge(told, limit)
         });
@@ -79,14 +79,14 @@ impl Asked {
 
 async fn read(node: &ApiHandle, workspace: &WorkspaceRecord, spec: ReadSpec) -> Result<Vec<Found>, ApiError> {
     let cancel = CancelOnDrop::default();
-    let deadline = Instant::now() + node.config().query.timeout;
-    scatter(node, workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
+    scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)
 }
 
 fn selector(node: &ApiHandle, params: &Params) -> Result<Vec<Matcher>, ApiError> {
     match params.get("selector") {
         "" => Ok(Vec::new()),
-        text => promql::parse_selectors(&[text], node.config().query.lengths)
+        text => promql::parse_selectors(&[text], node.cluster().config().query.lengths)
             .map(|sets| sets.concat())
             .map_err(|e| ApiError::invalid_parameter("selector", e)),
     }
@@ -170,7 +170,7 @@ async fn read_active_series(node: &ApiHandle, workspace: &WorkspaceRecord, param
     }
     // Older binaries would tell of all series. A read of series tells also of those that ended earlier on the same day.
     ensure_level(node, LEVEL_USAGE)?;
-    let since_ms = node.time().latest().saturating_sub(ACTIVE_MS);
+    let since_ms = node.cluster().time().latest().saturating_sub(ACTIVE_MS);
     let spec = ReadSpec { matcher_sets: vec![matchers], memory: Some(memory), ..ReadSpec::new(ReadKind::SeriesSample, since_ms, i64::MAX) };
     let mut series: BTreeSet<Labels> = BTreeSet::new();
     for found in read(node, workspace, spec).await? {

@@ -3,7 +3,7 @@
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
 use query::federation::Federation;
-use rules::evaluator::settings::{self, Settings};
+use rule_definitions::settings::{self, Settings};
 use std::sync::Arc;
 
 /// The version of Prometheus whose PromQL and API Flotilla follows.
@@ -11,8 +11,10 @@ pub(super) const PROMETHEUS_VERSION: &str = "3.14.0";
 
 /// Returns the settings that apply to a read. A read of several workspaces has the defaults.
 pub(super) async fn settings(node: &ApiHandle, workspaces: &Federation) -> Result<Arc<Settings>, ApiError> {
-    match workspaces.only().filter(|_| node.config().prometheus_compat) {
-        Some(only) => settings::of(node.rules(), &only.workspace).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error)),
+    match workspaces.only().filter(|_| node.cluster().config().prometheus_compat) {
+        Some(only) => {
+            settings::of(node.rule_definitions(), &only.workspace).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
+        }
         None => Ok(Arc::default()),
     }
 }

@@ -17,7 +17,8 @@ use auth::policy::{PolicyDocument, PolicyKind};
 use axum::response::Response;
 use cluster::meta_client::newest;
 use cost::usage::{Reader, Source};
-use cost::{MetricState, Report, ReportError, ReportRequest, Tiers};
+use cost::{MetricState, Report, ReportError, ReportInputs, Tiers};
+use db_client::CallError;
 use meta::LEVEL_COST;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
@@ -25,9 +26,10 @@ use model::Timestamp;
 use model::regex::{Regex, check_length};
 use query::federation::Federation;
 use query::gaps::Gaps;
+use query::statistics::{self, StatisticsReader};
 use relabel::RelabelRule;
-use rules::group::CallError;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const LIMIT_DEFAULT: usize = 100;
 const PATTERN_BYTES_MAX: usize = 4 << 10;
@@ -81,20 +83,24 @@ pub(crate) async fn answer(
     let filter = Filter::read(params)?;
     ensure_level(node, LEVEL_COST)?;
     // The rules that write or drop a metric may have been changed through another node a moment ago.
-    let meta = newest(node).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
+    let meta = newest(node.cluster()).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     let workspace: &WorkspaceRecord =
         meta.workspaces.get(id).ok_or_else(|| ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}")))?;
-    let request = ReportRequest { workspaces, workspace, client, policy_labels: policy_labels(node, workspace) };
-    let (mut report, memory) = cost::collect(node.rules(), request).await.map_err(|error| match error {
-        ReportError::Query(error) => api_error(error),
+    let inputs = ReportInputs::read(node.cost(), workspace, policy_labels(node, workspace)).await.map_err(|error| match error {
         ReportError::Usage(error @ CallError::NoWorkspace { .. }) => ApiError::new(ErrorType::NotFound, error),
         ReportError::Usage(_) | ReportError::Rules(_) => ApiError::new(ErrorType::Unavailable, error),
     })?;
+    let record = Arc::new(workspace.clone());
+    let attempt = |memory, deadline| {
+        let statistics = StatisticsReader { node: Arc::clone(node.storage()), workspace: Arc::clone(&record), memory, deadline };
+        Arc::clone(&inputs).report(node.cost(), statistics)
+    };
+    let (mut report, memory) = statistics::run(node.query(), workspaces, "cost report", client, attempt).await.map_err(api_error)?;
     report.tiers = if meta.cold.is_some() { tiers(node, id).await? } else { None };
-    let since_ms = report.measured_day_ms.unwrap_or_else(|| node.time().latest()).saturating_sub(DAY_MS);
+    let since_ms = report.measured_day_ms.unwrap_or_else(|| node.cluster().time().latest()).saturating_sub(DAY_MS);
     let warnings = Gaps::of([workspace], [(since_ms, Timestamp::MAX)]).warnings();
     let (shown, noted) = (shown_namespaces(node, granted, workspace), warnings.clone());
-    let body = node.compute(move || {
+    let body = node.cluster().compute(move || {
         filter.apply(&mut report);
         if let Some(shown) = &shown {
             hide_rules(&mut report, shown);
@@ -104,7 +110,7 @@ pub(crate) async fn answer(
     });
     let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
     let body = body.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
-    Ok(charged(marked(respond::json(body), &warnings), memory, node.config().query.timeout))
+    Ok(charged(marked(respond::json(body), &warnings), memory, node.cluster().config().query.timeout))
 }
 
 /// Returns the bytes in both tiers, unless the workspace keeps all days on the disks.
@@ -119,7 +125,7 @@ async fn tiers(node: &ApiHandle, id: &str) -> Result<Option<Tiers>, ApiError> {
 
 /// Returns the labels by which any policy restricts access to the workspace.
 fn policy_labels(node: &ApiHandle, workspace: &WorkspaceRecord) -> BTreeSet<String> {
-    let (meta, arn) = (node.meta().get(), node.gate().home().workspace(&workspace.id).to_string());
+    let (meta, arn) = (node.cluster().meta().get(), node.gate().home().workspace(&workspace.id).to_string());
     let own = workspace.service.policy.as_ref().and_then(|policy| PolicyDocument::parse(PolicyKind::Resource, &policy.document).ok());
     meta.directory.documents().chain(&own).flat_map(|document| document.policy().label_names(&arn)).map(str::to_owned).collect()
 }
@@ -148,8 +154,8 @@ pub(crate) async fn affected_readers(
     if may_see == Some(false) {
         return None;
     }
-    let usage = cost::usage::read_declared(node.rules(), &workspace.id).await.ok()?;
-    let mut readers = node.compute(move || usage.readers_affected_by(&rules, &affected)).await.ok()?;
+    let usage = cost::usage::read_declared(node.cost(), &workspace.id).await.ok()?;
+    let mut readers = node.cluster().compute(move || usage.readers_affected_by(&rules, &affected)).await.ok()?;
     if let Some(shown) = shown_namespaces(node, granted, workspace) {
         for reader in readers.iter_mut().filter(|reader| reader.source == Source::Rule && is_hidden(&reader.name, &shown)) {
             HIDDEN.clone_into(&mut reader.name);

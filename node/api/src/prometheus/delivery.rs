@@ -27,8 +27,8 @@ pub(super) async fn buffered<F>(node: &ApiHandle, handler: impl FnMut(Claim) -> 
 where
     F: Future<Output = Result<Response, ApiError>> + Send,
 {
-    let timeout = node.config().query.timeout;
-    let (response, claim) = node.admit_read(false).run(Instant::now() + timeout, handler).await?;
+    let timeout = node.cluster().config().query.timeout;
+    let (response, claim) = node.storage().admit_read(false).run(Instant::now() + timeout, handler).await?;
     Ok(charged(response, claim, timeout))
 }
 

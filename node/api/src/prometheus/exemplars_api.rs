@@ -33,7 +33,7 @@ async fn read_exemplars(node: &ApiHandle, workspaces: &Federation, params: &Para
     if end_ms < start_ms {
         return Err(ApiError::bad_data("end timestamp must not be before start timestamp"));
     }
-    let options = node.config().query.parser_options();
+    let options = node.cluster().config().query.parser_options();
     let expr = promql::parse_with(checked_query(node, params)?, options).map_err(ApiError::bad_data)?;
     let matcher_sets = selectors(&expr);
     if matcher_sets.is_empty() {
@@ -43,7 +43,7 @@ async fn read_exemplars(node: &ApiHandle, workspaces: &Federation, params: &Para
     let spec = ReadSpec { matcher_sets, memory: Some(memory), ..ReadSpec::new(ReadKind::Exemplars, start_ms, end_ms) };
     let warnings = gaps::of_extras(node, workspaces, (start_ms, end_ms));
     let cancel = CancelOnDrop::default();
-    let deadline = Instant::now() + node.config().query.timeout;
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
     let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
     let mut by_series: BTreeMap<Labels, Vec<FoundExemplar>> = BTreeMap::new();
     for (member, part) in found.into_iter().flat_map(|(member, parts)| parts.into_iter().map(move |part| (member, part))) {

@@ -34,7 +34,7 @@ async fn read_metadata(node: &ApiHandle, workspaces: &Federation, params: &Param
     let spec = ReadSpec { memory: Some(memory), ..ReadSpec::new(ReadKind::Metadata { family }, i64::MIN, i64::MAX) };
     let warnings = gaps::of_extras(node, workspaces, (i64::MIN, i64::MAX));
     let cancel = CancelOnDrop::default();
-    let deadline = Instant::now() + node.config().query.timeout;
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
     let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
     let mut families: BTreeMap<String, Vec<Known>> = BTreeMap::new();
     for (family, known) in found.into_iter().flat_map(|(_, parts)| newest(parts)) {

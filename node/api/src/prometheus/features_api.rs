@@ -14,9 +14,9 @@ type Category = (&'static str, Vec<(&'static str, bool)>);
 /// All categories with their features, as they apply to queries of `workspaces`.
 #[must_use]
 pub fn of_workspaces(node: &ApiHandle, workspaces: &Federation) -> Response {
-    let of_node = node.config().query.features;
+    let of_node = node.cluster().config().query.features;
     let enabled = QueryFeatures { use_start_timestamps: of_node.use_start_timestamps || workspaces.has_delta_counters(), ..of_node };
-    features(&enabled, node.config().web.enable_admin_api)
+    features(&enabled, node.cluster().config().web.enable_admin_api)
 }
 
 fn features(enabled: &QueryFeatures, has_admin_api: bool) -> Response {

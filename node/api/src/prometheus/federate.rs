@@ -17,14 +17,14 @@ use query::federation::Federation;
 pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, head: Parts) -> Response {
     let read = async { Ok((selectors(node, head.uri.query().unwrap_or("")).await?, super::compat::settings(node, workspaces).await?)) };
     let (selectors, external) = match read.await {
-        Ok((selectors, settings)) => (selectors, settings.exported_labels(node.config())),
+        Ok((selectors, settings)) => (selectors, settings.exported_labels(node.cluster().config())),
         Err(error) => return plain_error(&error),
     };
     let format = Format::negotiate(head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or(""));
     match federate::run(node.query(), workspaces, selectors, format, external, client(&head)).await {
         Ok((body, memory, warnings)) => {
             let response = ([(CONTENT_TYPE, format.content_type())], body).into_response();
-            marked(charged(response, memory, node.config().query.timeout), &warnings)
+            marked(charged(response, memory, node.cluster().config().query.timeout), &warnings)
         }
         Err(error) => failure(error),
     }

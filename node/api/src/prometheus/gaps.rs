@@ -20,7 +20,7 @@ pub(super) fn marked(mut response: Response, warnings: &[String]) -> Response {
 
 /// Returns the warnings for a read of exemplars or metadata. A restore brings these back after all samples.
 pub(super) fn of_extras(node: &ApiHandle, workspaces: &Federation, range: (Timestamp, Timestamp)) -> Vec<String> {
-    let (meta, mut warnings) = (node.meta().get(), Gaps::find(workspaces, [range]).warnings());
+    let (meta, mut warnings) = (node.cluster().meta().get(), Gaps::find(workspaces, [range]).warnings());
     let unfinished = workspaces.members().iter().map(Member::id).filter(|id| meta.backup.is_restoring(id));
     warnings.extend(unfinished.map(|id| format!("workspace {id} is being restored: exemplars and metadata are still missing")));
     warnings

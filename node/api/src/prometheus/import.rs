@@ -148,7 +148,7 @@ async fn lines(
 }
 
 fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> {
-    let now_ms = node.time().now().map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
+    let now_ms = node.cluster().time().now().map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     let retention_ms = workspace.record.limits.retention_ms;
     let first_ms = workspace.record.generations.first().map_or(0, |first| first.from_ms.max(0));
     let rules = workspace.record.service.retention_rules.iter().filter(|record| !record.rule.is_pending(now_ms));
@@ -157,7 +157,7 @@ fn status(node: &ApiHandle, workspace: &Workspace) -> Result<Response, Failure> 
         "retentionMs": retention_ms,
         "oldestMs": now_ms.saturating_sub(retention_ms).max(first_ms),
         "haDeduplication": workspace.record.service.ingest.ha_deduplication,
-        "mergesReplicas": node.meta().get().level >= LEVEL_IMPORT_REPLICAS,
+        "mergesReplicas": node.cluster().meta().get().level >= LEVEL_IMPORT_REPLICAS,
         "bodyBytesMax": BODY_BYTES_MAX,
         "forwards": !workspace.record.service.forwarding.destinations.is_empty(),
         "retentionRules": rules.map(|record| json!({"selector": record.rule.selector, "days": record.rule.days})).collect::<Vec<_>>(),

@@ -136,7 +136,10 @@ async fn read<'w>(
     let limit = limit.map(|l| l.saturating_add(1));
     let spec = ReadSpec { matcher_sets, limit, memory: Some(memory), ..ReadSpec::new(kind, start_ms, end_ms) };
     let cancel = CancelOnDrop::default();
-    workspaces.read(node.query(), &spec, Instant::now() + node.config().query.timeout, &cancel.cancelled).await.map_err(read_error)
+    workspaces
+        .read(node.query(), &spec, Instant::now() + node.cluster().config().query.timeout, &cancel.cancelled)
+        .await
+        .map_err(read_error)
 }
 
 fn cut<T>(mut all: Vec<T>, limit: Option<usize>) -> (Vec<T>, Vec<String>) {

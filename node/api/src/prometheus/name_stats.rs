@@ -51,12 +51,12 @@ pub(crate) async fn answer(node: &ApiHandle, workspaces: &Federation, id: &str, 
         text => u64::try_from(text.parse::<i64>().map_err(|error| ApiError::invalid_parameter("le", error))?).unwrap_or(u64::MAX),
     };
     let pattern = params.get("match_pattern").to_owned();
-    check_length(pattern.as_bytes(), node.config().query.lengths.regex_bytes).map_err(invalid_pattern)?;
+    check_length(pattern.as_bytes(), node.cluster().config().query.lengths.regex_bytes).map_err(invalid_pattern)?;
     let filter = &Filter { limit: params.limit("limit")?.unwrap_or(LIMIT_DEFAULT), count_max, pattern };
-    let usage = &Arc::new(cost::usage::read(node.rules(), id).await.map_err(unavailable)?);
+    let usage = &Arc::new(cost::usage::read(node.cost(), id).await.map_err(unavailable)?);
     buffered(node, |memory| async move {
         let (names, usage, filter) = (metric_names(node, workspaces, memory).await?, Arc::clone(usage), filter.clone());
-        node.compute(move || render(&usage, &names, &filter)).await.map_err(unavailable)?.map(respond::json)
+        node.cluster().compute(move || render(&usage, &names, &filter)).await.map_err(unavailable)?.map(respond::json)
     })
     .await
 }
@@ -79,7 +79,7 @@ fn render(usage: &Usage, names: &BTreeSet<String>, filter: &Filter) -> Result<Ve
         status: "success",
         stats_collected_since: usage.observed_since_ms.unwrap_or(0) / 1000,
         stats_collected_records_total: names.len(),
-        tracker_memory_max_size_bytes: query::usage::BYTES_MAX,
+        tracker_memory_max_size_bytes: metric_usage::BYTES_MAX,
         tracker_current_memory_usage_bytes: usage.recorded_bytes,
         records,
     };

@@ -27,7 +27,7 @@ use storage::read::fragment_service::ReadError;
 /// As Prometheus: 400 for what is no query, 422 for what cannot be evaluated, 503 for time-outs and unavailable shards.
 pub async fn query(node: &ApiHandle, workspaces: &Federation, params: &Params, asker: &Asker) -> Result<Response, ApiError> {
     let limit = params.limit("limit")?;
-    let at_ms = params.time_or("time", node.time().latest())?;
+    let at_ms = params.time_or("time", node.cluster().time().latest())?;
     let options = Options::read(node, params, limit)?;
     answer(node, workspaces, params, QueryParams::instant(at_ms), options, asker).await
 }
@@ -56,8 +56,8 @@ struct Options {
 
 impl Options {
     fn read(node: &ApiHandle, params: &Params, limit: Option<usize>) -> Result<Self, ApiError> {
-        let timeout = params.timeout(node.config().query.timeout)?;
-        let default_lookback = i64::try_from(node.config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
+        let timeout = params.timeout(node.cluster().config().query.timeout)?;
+        let default_lookback = i64::try_from(node.cluster().config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
         let lookback_ms = params.lookback_delta_ms()?.filter(|ms| *ms > 0).unwrap_or(default_lookback);
         let explain = match params.get("explain") {
             "" => false,
@@ -80,12 +80,12 @@ async fn answer(
     asker: &Asker,
 ) -> Result<Response, ApiError> {
     let text = checked_query(node, params)?;
-    let features = &node.config().query.features;
+    let features = &node.cluster().config().query.features;
     let request = QueryRequest {
         text: text.into(),
         params: QueryParams {
             lookback_ms: options.lookback_ms,
-            subquery_step_ms: super::compat::settings(node, workspaces).await?.subquery_step_ms(node.config()),
+            subquery_step_ms: super::compat::settings(node, workspaces).await?.subquery_step_ms(node.cluster().config()),
             delayed_name_removal: features.delayed_name_removal,
             use_start_timestamps: features.use_start_timestamps,
             type_and_unit_labels: features.type_and_unit_labels,
@@ -120,7 +120,15 @@ async fn answer(
         extras.push(("explain", explain::to_json(node, plan, &answer)));
     }
     let is_partial = answer.is_partial;
-    let written = write::respond(answer.result, options.limit, extras, node.queries(), answer.memory, node.config().query.timeout).await;
+    let written = write::respond(
+        answer.result,
+        options.limit,
+        extras,
+        node.cluster().queries(),
+        answer.memory,
+        node.cluster().config().query.timeout,
+    )
+    .await;
     let mut response = written.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     if is_partial {
         response.headers_mut().insert("x-partial-response", HeaderValue::from_static("true"));
@@ -133,7 +141,7 @@ async fn answer(
 /// # Errors
 /// 400 if it is.
 pub(super) fn checked_query<'p>(node: &ApiHandle, params: &'p Params) -> Result<&'p str, ApiError> {
-    let (text, bytes_max) = (params.get("query"), node.config().query.lengths.query_bytes);
+    let (text, bytes_max) = (params.get("query"), node.cluster().config().query.lengths.query_bytes);
     if text.len() > bytes_max {
         let cause = format!("query of {} bytes is longer than {bytes_max}", text.len());
         return Err(ApiError::invalid_parameter("query", cause));

@@ -31,13 +31,13 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, request: R
         Err(error) => return error.into_response(),
     };
     let external = match super::compat::settings(node, workspaces).await {
-        Ok(settings) => settings.exported_labels(node.config()),
+        Ok(settings) => settings.exported_labels(node.cluster().config()),
         Err(error) => return plain_error(&error),
     };
     let mut response = match remote_read::run(node.query(), workspaces, body, external, client(&head)).await {
         Ok((remote_read::Response::Samples(body, memory), warnings)) => {
             let response = ([(CONTENT_TYPE, "application/x-protobuf"), (CONTENT_ENCODING, "snappy")], body).into_response();
-            marked(charged(response, memory, node.config().query.timeout), &warnings)
+            marked(charged(response, memory, node.cluster().config().query.timeout), &warnings)
         }
         Ok((remote_read::Response::Chunks(frames), warnings)) => {
             marked(([(CONTENT_TYPE, exchange::frame::CONTENT_TYPE)], streamed(frames)).into_response(), &warnings)

@@ -22,13 +22,14 @@ use axum::response::Response;
 use cluster::identity::random_hex;
 use cluster::meta_client::newest;
 use cluster::view::Workspace;
+use db_client::CallError;
 use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use meta::{LEVEL_RULER, MetaCommand, MetaResponse};
 use query::federation::Federation;
 use rules::evaluator::status::GroupStatus;
 use rules::evaluator::{self, GroupId};
-use rules::group::{CallError, call_evaluator};
+use rules::group::call_evaluator;
 use scraper::owned_rules::Notes;
 use serde::Serialize;
 use serde_json::json;
@@ -82,8 +83,8 @@ pub async fn answer(
 
 /// Returns the workspace with every change that was acknowledged before the call.
 async fn newest_workspace(node: &ApiHandle, id: &str) -> Result<Arc<Workspace>, ApiError> {
-    newest(node).await.map_err(unavailable)?;
-    node.meta().workspace(id).ok_or_else(|| no_workspace(id))
+    newest(node.cluster()).await.map_err(unavailable)?;
+    node.cluster().meta().workspace(id).ok_or_else(|| no_workspace(id))
 }
 
 /// Asks the leader for the status of some groups, or of all. Returns none for a workspace whose rules have never run.
@@ -106,7 +107,7 @@ pub(super) async fn statuses(
 /// Commits a change. Returns `false` if it lost against a concurrent one.
 async fn change(node: &ApiHandle, id: &str, command: ServiceCommand, expectation: Option<Expectation>) -> Result<bool, ApiError> {
     ensure_level(node, LEVEL_RULER)?;
-    let now_ms = node.time().now().map_err(unavailable)?;
+    let now_ms = node.cluster().time().now().map_err(unavailable)?;
     // The token keeps a repeated proposal from conflicting with its own first attempt.
     let command = MetaCommand::Serve { id: id.to_owned(), command, token: Some(format!("ruler/{}", random_hex())), now_ms };
     match condition::propose(node, expectation, command).await.map_err(unavailable)? {

@@ -16,8 +16,8 @@ use cluster::view::Workspace;
 use filter::{Filter, page_token};
 use futures::future::try_join_all;
 use query::federation::Federation;
+use rule_definitions::definition::{self, CompiledRule, Group};
 use rules::evaluator::GroupId;
-use rules::evaluator::definition::{self, CompiledRule, Group};
 use rules::evaluator::status::{GroupStatus, RuleStatus};
 use scraper::owned_rules::OWNER_TAG;
 use std::sync::Arc;
@@ -53,25 +53,27 @@ pub(super) async fn rules(node: &ApiHandle, workspaces: &Federation, granted: &G
     let mut all = Vec::new();
     for member in workspaces.members() {
         let (rules, workspace) = (&member.workspace.record.service.rules, workspaces.only().is_none().then(|| Arc::from(member.id())));
-        let settings = rules::evaluator::settings::of(node.rules(), &member.workspace).await.map_err(unavailable)?;
+        let settings = rule_definitions::settings::of(node.rule_definitions(), &member.workspace).await.map_err(unavailable)?;
         let hidden = granted.for_workspace(node, member.id()).hidden_namespaces(node, rules.keys());
         for (namespace, stored) in rules.iter().filter(|(namespace, _)| filter.admits_file(namespace) && !hidden.contains(*namespace)) {
-            let Ok(loaded) = definition::load(node.rules(), member.id(), namespace, stored).await.map_err(unavailable)? else { continue };
+            let Ok(loaded) = definition::load(node.rule_definitions(), member.id(), namespace, stored).await.map_err(unavailable)? else {
+                continue;
+            };
             all.extend(loaded.groups.iter().map(|(name, group)| Selected {
                 workspace: workspace.clone(),
                 origin: stored.tags.get(OWNER_TAG).cloned(),
                 id: GroupId { namespace: namespace.clone(), name: name.clone() },
                 group: Arc::clone(group),
-                interval_ms: group.interval_ms(&settings, node.config()),
+                interval_ms: group.interval_ms(&settings, node.cluster().config()),
             }));
         }
     }
     let selecting = Arc::clone(&filter);
-    let selected = node.compute(move || select(all, &selecting)).await.map_err(unavailable)??;
+    let selected = node.cluster().compute(move || select(all, &selecting)).await.map_err(unavailable)??;
     let asked: Vec<_> =
         workspaces.members().iter().map(|member| statuses_of(node, &member.workspace, &selected, filter.has_alerts)).collect();
     let statuses: Vec<GroupStatus> = try_join_all(asked).await?.into_iter().flatten().collect();
-    node.compute(move || render(&selected, &statuses, &filter)).await.map(respond::json).map_err(unavailable)
+    node.cluster().compute(move || render(&selected, &statuses, &filter)).await.map(respond::json).map_err(unavailable)
 }
 
 /// Returns one status for each selected group of a workspace.

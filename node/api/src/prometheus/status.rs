@@ -53,7 +53,7 @@ pub(super) fn config(node: &ApiHandle, workspaces: &Federation) -> Result<Respon
 
 /// The settings that have a Prometheus flag, under the name of that flag.
 pub(super) fn flags(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
-    let (workspace, config) = (only(workspaces)?, node.config());
+    let (workspace, config) = (only(workspaces)?, node.cluster().config());
     let duration = |duration: Duration| format_duration(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
     let least = |own: usize, quota: Option<u64>| quota.unwrap_or(u64::MAX).min(own as u64).to_string();
     let samples_max = least(config.query.max_samples, workspace.quotas.max_samples_per_query);
@@ -90,7 +90,7 @@ pub(super) fn runtime_info(node: &ApiHandle, workspaces: &Federation) -> Result<
     let file = scraper::file::status(node.scraper(), &workspace.id);
     Ok(success(&json!({
         "startTime": format_time(node.start_time_ms()),
-        "serverTime": format_time(node.clock().now_ms()),
+        "serverTime": format_time(node.cluster().clock().now_ms()),
         "reloadConfigSuccess": file.as_ref().is_none_or(|file| file.is_current),
         "lastConfigTime": format_time(file.map_or(node.start_time_ms(), |file| file.loaded_ms)),
         "storageRetention": format_duration(workspace.limits.retention_ms),

@@ -34,6 +34,6 @@ pub fn parse_query(node: &ApiHandle, params: &Params) -> Result<Response, ApiErr
 }
 
 fn parse(node: &ApiHandle, params: &Params) -> Result<Expr, ApiError> {
-    let options = node.config().query.parser_options();
+    let options = node.cluster().config().query.parser_options();
     promql::parse_with(checked_query(node, params)?, options).map_err(|e| ApiError::invalid_parameter("query", e))
 }

@@ -29,10 +29,10 @@ pub async fn status(node: &ApiHandle, workspace: &WorkspaceRecord, params: &Para
     let shards = shards_in_range(workspace, i64::MIN, i64::MAX).len();
     let spec = ReadSpec { limit: Some(limit), ..ReadSpec::new(ReadKind::Cardinality { shards, label: None }, i64::MIN, i64::MAX) };
     let cancel = CancelOnDrop::default();
-    let deadline = Instant::now() + node.config().query.timeout;
-    let told = scatter(node, workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
+    let deadline = Instant::now() + node.cluster().config().query.timeout;
+    let told = scatter(node.storage(), workspace, spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
     let internal = |error: &dyn std::fmt::Display| ApiError::new(ErrorType::Internal, error);
-    let merged = node.compute(move || {
+    let merged = node.cluster().compute(move || {
         let told = told.iter().filter_map(|found| if let Found::Cardinality(told) = found { Some(told.as_slice()) } else { None });
         Cardinality::merge(told, limit)
     });

@@ -156,7 +156,7 @@ async fn dispatch_prometheus(
         E::Labels => metadata_api::labels(node, workspaces, params).await,
         E::LabelValues => metadata_api::label_values(node, workspaces, part("name"), params).await,
         E::Metadata => family_api::metadata(node, workspaces, params).await,
-        E::BuildInfo => Ok(metadata_api::build_info(node.build(), node.config().prometheus_compat)),
+        E::BuildInfo => Ok(metadata_api::build_info(node.build(), node.cluster().config().prometheus_compat)),
         E::QueryExemplars => exemplars_api::query_exemplars(node, workspaces, params).await,
         E::FormatQuery => text_api::format_query(node, params),
         E::ParseQuery => text_api::parse_query(node, params),
@@ -177,7 +177,7 @@ async fn dispatch_prometheus(
 fn begin_serving<'a>(node: &'a ApiHandle, workspaces: &Federation) -> Option<Serving<'a>> {
     let first = workspaces.members().first()?;
     node.query().pace().serves(first.id());
-    node.precedence().serve(first.id())
+    node.limits().precedence().serve(first.id())
 }
 
 /// Refuses a write or an import that names several workspaces. An error in its parameters comes first.
@@ -202,15 +202,15 @@ async fn federation_of(node: &ApiHandle, granted: &Granted) -> Result<Federation
 
 /// The workspace of an id; that there is none is told only if the meta group knows none by now, for senders drop what is answered with 404.
 pub(super) async fn workspace_of(node: &ApiHandle, id: &str) -> Result<Arc<Workspace>, Response> {
-    if let Some(known) = node.meta().workspace(id) {
+    if let Some(known) = node.cluster().meta().workspace(id) {
         return Ok(known);
     }
     // Part of every cluster once it is founded.
     if matches!(id, WorkspaceId::DEFAULT | WorkspaceId::SYSTEM) {
         return Err(health::not_ready(node, "the cluster is still bootstrapping"));
     }
-    match node.second_look().is_due(id, newest(node)).await {
-        Ok(_) => node.meta().workspace(id).ok_or_else(|| amp::ControlError::no_workspace(id).into_response()),
+    match node.cluster().second_look().is_due(id, newest(node.cluster())).await {
+        Ok(_) => node.cluster().meta().workspace(id).ok_or_else(|| amp::ControlError::no_workspace(id).into_response()),
         Err(error) => Err(ApiError::new(ErrorType::Unavailable, error).into_response()),
     }
 }

@@ -144,7 +144,7 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let is_write = matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
     let pause = request.extensions().get::<Pause>().copied().filter(|_| is_write);
     if let (Some(Pause(pause)), Some(node)) = (pause, shared.node.get())
-        && let Some(start) = shared.alignment.start(pause, node.clock().now_ms())
+        && let Some(start) = shared.alignment.start(pause, node.cluster().clock().now_ms())
     {
         tokio::time::sleep_until(start).await;
     }
@@ -164,20 +164,20 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
 
 /// Checks readiness, origin and access, calls the handler, and records the request in the audit log.
 async fn admit(node: &Arc<ApiHandle>, route: &'static Route, path: &HashMap<String, String>, request: Request<Body>) -> Response {
-    if !route.before_ready && (node.is_shutting_down() || node.meta().get().cluster_id.is_none()) {
+    if !route.before_ready && (node.cluster().is_shutting_down() || node.cluster().meta().get().cluster_id.is_none()) {
         return health::not_ready(node, "the node is not yet part of a cluster, or is leaving it");
     }
     if !node.gate().is_on()
-        && let Some(name) = host::foreign_name(&node.config().web, &request)
+        && let Some(name) = host::foreign_name(&node.cluster().config().web, &request)
     {
         let message = format!("without access control, browsers may not use the host name {name:?}; allow it with --web.allowed-hosts");
         return Refusal::Denied(message).into_response();
     }
-    if cors::is_forbidden(&node.config().web, route.endpoint, &request) {
+    if cors::is_forbidden(&node.cluster().config().web, route.endpoint, &request) {
         let message = "cross-origin requests may only use the read API; allow the origin with --web.cors.origin";
         return Refusal::Denied(message.to_owned()).into_response();
     }
-    if node.config().web.tls.mode == TlsMode::Optional && request.extensions().get::<OverTls>().is_none() {
+    if node.cluster().config().web.tls.mode == TlsMode::Optional && request.extensions().get::<OverTls>().is_none() {
         base::metrics::count_plaintext_request(route.path);
     }
     let mut trail = Trail::of(route, &request);

@@ -12,11 +12,11 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use content::Page;
+use db_client::CallError;
 use documents::{Change, Document, Error, Kind, Refusal};
 use meta::precondition::Version;
 use model::labels::quote;
 use model::time::format_time;
-use rules::group::CallError;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -50,8 +50,8 @@ pub(crate) async fn answer(
             }
             let limits = ReadLimits { bytes: BODY_BYTES_MAX, ..ReadLimits::FORM };
             let body = read_body(&head.headers, body, limits).await.map_err(ApiError::bad_data)?;
-            let options = node.config().query.parser_options();
-            let parsed = node.compute(move || Page::parse(&body, options)).await;
+            let options = node.cluster().config().query.parser_options();
+            let parsed = node.cluster().compute(move || Page::parse(&body, options)).await;
             let page = parsed.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?.map_err(ApiError::bad_data)?;
             let text = json!(page).to_string();
             documents::change(node.rules(), workspace, change(Some(text.clone()))).await.map_err(failed)?;

@@ -50,7 +50,7 @@ pub(super) async fn caller(node: &Arc<ApiHandle>, principal: Option<Principal>, 
     let workspace = workspace_of(&Params::new(head.uri.query().unwrap_or(""), None)?).to_owned();
     let handle = Arc::clone(node);
     let describe = move || {
-        let (meta, gate) = (handle.meta().get(), handle.gate());
+        let (meta, gate) = (handle.cluster().meta().get(), handle.gate());
         let (actions, workspaces) = match &principal {
             Some(principal) => gate.with_decider(&handle, principal, environment(&handle, &head), |decider| {
                 permitted(&meta, &workspace, |action, workspace| decide(decider, action, workspace, "").is_allowed())
@@ -71,7 +71,7 @@ pub(super) async fn caller(node: &Arc<ApiHandle>, principal: Option<Principal>, 
             "workspaces": workspaces,
         }))
     };
-    node.compute(describe).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
+    node.cluster().compute(describe).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
 }
 
 /// Returns the actions that the caller may do in `workspace`, and the workspaces that it may see.
@@ -91,7 +91,7 @@ pub(super) fn check(node: &ApiHandle, head: &Parts) -> Result<Response, ApiError
     let name = params.get("action");
     let action: Action =
         name.parse().map_err(|_| ApiError::invalid_parameter("action", format_args!("{} is not an action", quote(name))))?;
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let principal = find_principal(&meta.directory, params.get("principal"))?;
     let verdict = node.gate().with_decider(node, &principal, environment(node, head), |decider| {
         decide(decider, action, workspace_of(&params), params.get("namespace"))

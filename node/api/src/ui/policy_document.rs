@@ -17,7 +17,7 @@ pub(super) async fn answer(node: &ApiHandle, head: Parts) -> Result<Response, Ap
     if policy.is_empty() == role.is_empty() {
         return Err(ApiError::bad_data("exactly one of the parameters policy and role is required"));
     }
-    let meta = newest(node).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
+    let meta = newest(node.cluster()).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))?;
     let (part, document) = if role.is_empty() {
         (Part::Policy(policy.to_owned()), meta.directory.policy(policy))
     } else {

@@ -7,21 +7,21 @@ use alerting::rules::{Rule, RuleKind, parse_group};
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
-use rules::evaluator::definition::check_expr;
+use rule_definitions::definition::check_expr;
 use serde_json::{Value, json};
 
 /// An invalid group is a result, not a failed request.
 pub(super) async fn answer(node: &ApiHandle, request: Request<Body>) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
-    let options = node.config().query.parser_options();
+    let options = node.cluster().config().query.parser_options();
     let check = move || {
         super::success(&match parse_group(&body, &|text| check_expr(text, options)) {
             Ok(group) => json!({"isValid": true, "name": group.name, "rules": group.rules.iter().map(describe).collect::<Vec<_>>()}),
             Err(errors) => json!({"isValid": false, "error": errors.to_string()}),
         })
     };
-    node.compute(check).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
+    node.cluster().compute(check).await.map_err(|error| ApiError::new(ErrorType::Unavailable, error))
 }
 
 fn describe(rule: &Rule) -> Value {

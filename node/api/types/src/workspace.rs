@@ -82,7 +82,7 @@ pub struct DashboardSummary {
     /// Its tags.
     pub tags: Vec<String>,
     /// Where it comes from.
-    pub origin: cost::dashboards::Origin,
+    pub origin: documents::dashboards::Origin,
     /// Whether only its origin can change it.
     pub read_only: bool,
     /// Whether its model is stored.

@@ -11,7 +11,7 @@ use base::config::Config;
 use bytes::Bytes;
 use clap::Args;
 use model::WorkspaceId;
-use rules::evaluator::definition;
+use rule_definitions::definition;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -49,7 +49,7 @@ fn foreign_warning(node: &ClusterHandle) -> Option<String> {
 /// Stops the removal of backups if another cluster has made one of `ids`, which were listed in this cluster's `folder`. Backups continue,
 /// because this cluster may be the original.
 pub(crate) async fn note_foreign(attempt: &Attempt, folder: &Store, ids: &BTreeSet<String>) -> Result<()> {
-    let meta = attempt.node.meta().get();
+    let meta = attempt.node.cluster().meta().get();
     if meta.level < LEVEL_CLONES {
         return Ok(());
     }
@@ -110,10 +110,10 @@ pub fn check_creation(node: &ClusterHandle) -> Result<()> {
 
 /// Fails if the cluster may be a copy, and another one has made a backup in `folder` since this one's newest.
 pub(crate) async fn check_sole_writer(attempt: &Attempt, folder: &Store) -> Result<()> {
-    if check_unrestricted(&attempt.node).is_ok() || !attempt.has_catalog() {
+    if check_unrestricted(attempt.node.cluster()).is_ok() || !attempt.has_catalog() {
         return Ok(());
     }
-    let (ids, meta) = (archive::ids(folder).await?, attempt.node.meta().get());
+    let (ids, meta) = (archive::ids(folder).await?, attempt.node.cluster().meta().get());
     let newest = meta.backup.catalog.backups.keys().next_back();
     match ids.iter().find(|id| Some(*id) > newest && meta.backup.jobs.iter().all(|job| job.id != **id)) {
         Some(id) => {

@@ -27,7 +27,7 @@ const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(30);
 const LATE_WORKSPACE_MS: i64 = 60_000;
 
 fn unavailable_timeout(attempt: &Attempt) -> Duration {
-    UNAVAILABLE_TIMEOUT.min(attempt.node.config().backup.store.timeout)
+    UNAVAILABLE_TIMEOUT.min(attempt.node.cluster().config().backup.store.timeout)
 }
 
 /// The workspaces that the backup includes.
@@ -65,14 +65,14 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
     if let Some(first) = left_out.first().filter(|_| included.is_empty()) {
         return Err(BackupError::refused(&first.reason));
     }
-    let key = node.keys().seal.encrypts().then(storage::keys::random_key);
+    let key = node.storage().keys().seal.encrypts().then(storage::keys::random_key);
     let mut manifest = Manifest {
         id: job.id.clone(),
         cluster: meta.cluster_id.clone().unwrap_or_default(),
         started_ms: job.started_ms,
         finished_ms: job.started_ms,
         is_scheduled,
-        wrapped_key: key.as_ref().map(|key| hex::encode(node.keys().seal_secret(&key_purpose(&job.id), key.expose()))),
+        wrapped_key: key.as_ref().map(|key| hex::encode(node.storage().keys().seal_secret(&key_purpose(&job.id), key.expose()))),
         left_out,
         ..Manifest::default()
     };
@@ -91,7 +91,7 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
             Default::default()
         });
         let settings = names::of_backup(&job.id, &format!("settings-{}", record.id));
-        let inlined = cluster::contents::inline(node, record).await.map_err(BackupError::unavailable)?;
+        let inlined = cluster::contents::inline(node.cluster(), record).await.map_err(BackupError::unavailable)?;
         let document = Settings { record: inlined, silences, documents: documents.texts, attachments: documents.attachments };
         let bytes = store.put_document(&keys, &settings, document).await?;
         (manifest.bytes, manifest.samples, uploaded) = (manifest.bytes + bytes, manifest.samples + samples, uploaded + bytes);
@@ -103,9 +103,9 @@ pub(crate) async fn run(attempt: &Attempt, only: Option<&str>, is_scheduled: boo
         let bytes = store.put_document(&keys, name, Identities::new(&meta, audit_log(attempt).await?)).await?;
         (manifest.bytes, uploaded) = (manifest.bytes + bytes, uploaded + bytes);
     }
-    manifest.finished_ms = node.time().now().map_err(BackupError::unavailable)?;
+    manifest.finished_ms = node.cluster().time().now().map_err(BackupError::unavailable)?;
     let mut progress = Progress { bytes: uploaded, total_bytes: manifest.bytes, ..Progress::default() };
-    workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(node, &mut progress, record));
+    workspaces(&meta, &job).into_iter().for_each(|record| gaps::note(node.cluster(), &mut progress, record));
     attempt.advance(&progress).await?;
     publish(attempt, &store, manifest).await
 }
@@ -144,7 +144,7 @@ async fn read_control_group(
         match futures::future::try_join(silences::read(&attempt.node, record), documents::read(&attempt.node, record)).await {
             Ok(both) => return Ok(Ok(both)),
             // The next attempt does not include a workspace that was deleted.
-            Err(error) if !attempt.has_catalog() || attempt.node.meta().workspace(&record.id).is_none() => return Err(error),
+            Err(error) if !attempt.has_catalog() || attempt.node.cluster().meta().workspace(&record.id).is_none() => return Err(error),
             Err(error) if began.elapsed() >= unavailable_timeout(attempt) => {
                 tracing::error!(job = attempt.job.id, workspace = record.id, %error, "the backup leaves out silences and documents");
                 failed_groups.insert(record.control_group, format!("cannot read its silences and documents: {error}"));
@@ -168,7 +168,7 @@ async fn audit_log(attempt: &Attempt) -> Result<Vec<Entry>> {
     let mut all: Vec<Entry> = Vec::new();
     loop {
         let filter = Filter { after: Some(all.last().map_or(0, |entry| entry.number)), limit: PAGE_MAX, ..Filter::default() };
-        let response = Box::pin(propose(&attempt.node, MetaCommand::Audit { command: AuditCommand::Read { filter } })).await;
+        let response = Box::pin(propose(attempt.node.cluster(), MetaCommand::Audit { command: AuditCommand::Read { filter } })).await;
         let MetaResponse::AuditRecords { entries } = response.map_err(BackupError::unavailable)? else {
             return Err(BackupError::unavailable("the meta group returned no audit records"));
         };

@@ -25,13 +25,13 @@ pub(crate) const EXPIRED_AT_ONCE_MAX: usize = 2;
 type Folders = BTreeMap<String, Vec<(String, u64)>>;
 
 pub(crate) async fn run(attempt: &Attempt, backup: Option<&str>) -> Result<()> {
-    let (store, meta) = (&attempt.own_folder()?, attempt.node.meta().get());
+    let (store, meta) = (&attempt.own_folder()?, attempt.node.cluster().meta().get());
     let folders = folders(store).await?;
     let mut ids = archive::ids(store).await?;
     ids.extend(folders.keys().cloned());
     copies::note_foreign(attempt, store, &ids).await?;
     // This also stops a job that was running when the disks were copied.
-    copies::check_removal(&attempt.node)?;
+    copies::check_removal(attempt.node.cluster())?;
     ids.extend(backup.map(str::to_owned));
     let mut inventory = Inventory::read(store, ids, &meta.backup.catalog.backups).await;
     inventory.vanished.retain(|id| Some(id.as_str()) != backup);
@@ -84,8 +84,8 @@ async fn folders(store: &Store) -> Result<Folders> {
 
 /// Marks the expired backups, and returns those to remove now.
 fn expired(attempt: &Attempt, inventory: &mut Inventory) -> Vec<String> {
-    let meta = attempt.node.meta().get();
-    let mut policy = Policy::new(&attempt.node.config().backup, &meta, attempt.job.started_ms);
+    let meta = attempt.node.cluster().meta().get();
+    let mut policy = Policy::new(&attempt.node.cluster().config().backup, &meta, attempt.job.started_ms);
     let needs_space = meta.backup.jobs.iter().rev().find(|job| job.id != attempt.job.id).is_some_and(lacked_space);
     // This frees the backup that the next one would replace, and no more: the store may be full for a reason that has nothing to do with them.
     if needs_space {
@@ -129,6 +129,6 @@ impl Removal<'_> {
         };
         self.lost += began.elapsed();
         let first = self.failed.get_or_insert(error.into());
-        if self.lost >= self.attempt.node.config().backup.store.timeout { Err(first.clone()) } else { Ok(false) }
+        if self.lost >= self.attempt.node.cluster().config().backup.store.timeout { Err(first.clone()) } else { Ok(false) }
     }
 }

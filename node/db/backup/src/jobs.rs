@@ -1,5 +1,6 @@
 //! Starts jobs, and runs this node's share of the current one.
 
+use crate::BackupHandle;
 use crate::error::{BackupError, Result};
 use crate::format::names;
 use crate::store::{self, Store};
@@ -11,7 +12,6 @@ use futures::future::BoxFuture;
 use meta::backup::{BackupCommand, CatalogChange, DAMAGED_MAX, Job, JobState, LeftOut, Progress, Task};
 use meta::{LEVEL_BACKUP, LEVEL_BACKUP_CATALOG, MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
-use rules::RulesHandle;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -71,7 +71,7 @@ pub fn change<'a>(node: &'a ClusterHandle, job: &'a str, command: BackupCommand)
 /// One attempt at a job on this node.
 #[derive(Debug)]
 pub(crate) struct Attempt {
-    pub(crate) node: Arc<RulesHandle>,
+    pub(crate) node: Arc<BackupHandle>,
     /// The root of the store.
     pub(crate) store: Store,
     /// The job as it was when the attempt began.
@@ -79,23 +79,23 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    pub(crate) async fn begin(node: &Arc<RulesHandle>, job: &Job) -> Result<Self> {
-        Ok(Self { node: Arc::clone(node), store: store::open_for_job(node.config()).await?, job: job.clone() })
+    pub(crate) async fn begin(node: &Arc<BackupHandle>, job: &Job) -> Result<Self> {
+        Ok(Self { node: Arc::clone(node), store: store::open_for_job(node.cluster().config()).await?, job: job.clone() })
     }
 
     /// This cluster's folder. No job writes or deletes outside it.
     pub(crate) fn own_folder(&self) -> Result<Store> {
-        copies::check_folder(&self.node)?;
-        let cluster = self.node.meta().get().cluster_id.clone();
+        copies::check_folder(self.node.cluster())?;
+        let cluster = self.node.cluster().meta().get().cluster_id.clone();
         Ok(self.store.within(&cluster.ok_or_else(|| BackupError::unavailable("the cluster is still bootstrapping"))?))
     }
 
     pub(crate) async fn change(&self, command: BackupCommand) -> Result<()> {
-        change(&self.node, &self.job.id, command).await
+        change(self.node.cluster(), &self.job.id, command).await
     }
 
     pub(crate) fn has_catalog(&self) -> bool {
-        self.node.meta().get().level >= LEVEL_BACKUP_CATALOG
+        self.node.cluster().meta().get().level >= LEVEL_BACKUP_CATALOG
     }
 
     /// Changes the catalog, if the cluster has one.
@@ -133,9 +133,9 @@ pub(crate) fn note_damage<T>(progress: &mut Progress, read: Result<T>) -> Result
 }
 
 /// Runs the schedule and the jobs while this node leads the meta group, and uploads the shards that it leads. Runs until dropped.
-pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+pub fn run(node: Arc<BackupHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        futures::join!(lead(&node).boxed(), upload::run(&node).boxed(), watch(&node).boxed());
+        futures::join!(lead(&node).boxed(), upload::run(&node).boxed(), watch(node.cluster()).boxed());
     })
 }
 
@@ -190,17 +190,17 @@ pub(crate) async fn report(node: &ClusterHandle, job: &Job, error: BackupError) 
     let _ = change(node, &job.id, command).await;
 }
 
-async fn lead(node: &Arc<RulesHandle>) {
+async fn lead(node: &Arc<BackupHandle>) {
     loop {
-        let (_, job) = running(node).await;
-        if let Err(error) = while_leading(node, &job, ShardId::META, execute(node, &job).boxed()).await {
-            report(node, &job, error).await;
+        let (_, job) = running(node.cluster()).await;
+        if let Err(error) = while_leading(node.cluster(), &job, ShardId::META, execute(node, &job).boxed()).await {
+            report(node.cluster(), &job, error).await;
             tokio::time::sleep(ROUND).await;
         }
     }
 }
 
-async fn execute(node: &Arc<RulesHandle>, job: &Job) -> Result<()> {
+async fn execute(node: &Arc<BackupHandle>, job: &Job) -> Result<()> {
     let attempt = Attempt::begin(node, job).await?;
     match &job.task {
         Task::Create { workspace, is_scheduled } => create::run(&attempt, workspace.as_deref(), *is_scheduled).boxed().await?,

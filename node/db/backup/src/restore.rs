@@ -12,6 +12,7 @@ mod settings;
 
 pub use request::{Request, resolve};
 
+use crate::BackupHandle;
 use crate::archive::Archive;
 use crate::error::{BackupError, Result};
 use crate::format::documents::Extras;
@@ -29,7 +30,6 @@ use model::{Labels, Sample, Timestamp};
 use objects::ObjectError;
 use objects::format::day::{DayDirectory, read_block};
 use plan::{Item, Range, Target};
-use rules::RulesHandle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tsdb::chunk::Samples;
@@ -62,8 +62,8 @@ struct Restoration<'a> {
 }
 
 pub(crate) async fn run(attempt: &Attempt, parameters: &Restore) -> Result<()> {
-    let archive = &Archive::open(&attempt.node, &attempt.store, &parameters.backup).await?;
-    let now_ms = attempt.node.time().now().map_err(BackupError::unavailable)?;
+    let archive = &Archive::open(attempt.node.storage(), &attempt.store, &parameters.backup).await?;
+    let now_ms = attempt.node.cluster().time().now().map_err(BackupError::unavailable)?;
     let mut restoration = Restoration { attempt, archive, parameters, progress: attempt.job.progress.clone(), left_out: BTreeSet::new() };
     let (targets, items) = restoration.plan(now_ms).boxed().await?;
     if attempt.job.workspaces.is_empty() && !parameters.skips_expired {
@@ -82,7 +82,7 @@ pub(crate) async fn run(attempt: &Attempt, parameters: &Restore) -> Result<()> {
     restoration.progress.cursor.get_or_insert_default();
     attempt.advance(&restoration.progress).await?;
     // Shard leaders must know the restored retention before they judge samples by it.
-    cluster::propagation::wait(&attempt.node).await;
+    cluster::propagation::wait(attempt.node.cluster()).await;
     restoration.import(&targets, &items).boxed().await?;
     restoration.progress.bytes = restoration.progress.total_bytes;
     restoration.progress.left_out.retain(|one| restoration.left_out.contains(&one.workspace));
@@ -117,7 +117,7 @@ impl Restoration<'_> {
                     continue;
                 }
                 // A workspace that was deleted meanwhile stays deleted.
-                if self.attempt.node.meta().workspace(&target.id).is_some() {
+                if self.attempt.node.cluster().meta().workspace(&target.id).is_some() {
                     match item.range {
                         Some(range) => self.day(target, item, range, resumed).boxed().await?,
                         None => self.extras(target, item).boxed().await?,
@@ -150,7 +150,8 @@ impl Restoration<'_> {
     /// the wrong one. A backup's ID has its safe time.
     fn skips_future(&self) -> bool {
         let node = &self.attempt.node;
-        node.meta().get().level >= LEVEL_CLOCK && self.archive.manifest.id < names::id_prefix(now_ms(node).saturating_add(FUTURE_MS_MAX))
+        node.cluster().meta().get().level >= LEVEL_CLOCK
+            && self.archive.manifest.id < names::id_prefix(now_ms(node.cluster()).saturating_add(FUTURE_MS_MAX))
     }
 
     async fn day(&mut self, target: &Target, item: &Item, day: Range, resumed: &Cursor) -> Result<()> {
@@ -192,7 +193,9 @@ impl Restoration<'_> {
 
     async fn extras(&mut self, target: &Target, item: &Item) -> Result<()> {
         let read = self.archive.store.document::<Extras>(&target.keys, &item.object).await;
-        let (Some(stored), Some(workspace)) = (self.tolerate(read)?, self.attempt.node.meta().workspace(&target.id)) else { return Ok(()) };
+        let (Some(stored), Some(workspace)) = (self.tolerate(read)?, self.attempt.node.cluster().meta().workspace(&target.id)) else {
+            return Ok(());
+        };
         let labels = |map: &BTreeMap<String, String>| Labels::from_sorted(map.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let (mut extras, (first_ms, last_ms)) = (import::Extras::default(), self.parameters.range);
         for one in stored.exemplars.iter().filter(|one| (first_ms..=last_ms).contains(&one.timestamp_ms)) {
@@ -203,30 +206,30 @@ impl Restoration<'_> {
             let kind = MetricKind::from_number(one.kind.into());
             extras.metadata.push((one.family, Known { kind, help: one.help.into(), unit: one.unit.into(), since_ms: one.since_ms }));
         }
-        import::write_extras(self.attempt.node.ingest(), &workspace, extras).await.map_err(BackupError::unavailable)
+        import::write_extras(&self.attempt.node.ingest, &workspace, extras).await.map_err(BackupError::unavailable)
     }
 }
 
 /// Imports a block, and counts its samples that are past retention or, with `skips_future`, in the future. Any other refusal is an error.
 async fn import_block(
-    node: Arc<RulesHandle>,
+    node: Arc<BackupHandle>,
     id: String,
     range: (Timestamp, Timestamp),
     skips_future: bool,
     read: impl Future<Output = std::result::Result<Vec<(Labels, Samples)>, ObjectError>>,
 ) -> Result<Skipped> {
     let mut series = read.await?;
-    let Some(workspace) = node.meta().workspace(&id) else { return Ok(Skipped::default()) };
+    let Some(workspace) = node.cluster().meta().workspace(&id) else { return Ok(Skipped::default()) };
     series.iter_mut().for_each(|(_, samples)| trim(samples, range));
     let firsts = series.iter().flat_map(|(_, samples)| [samples.ts.first().copied(), samples.records.first().map(|one| one.timestamp_ms)]);
     let oldest_ms = firsts.flatten().min().unwrap_or(Timestamp::MAX);
     let Summary { refused, examples, .. } =
-        match ingest::import(node.ingest(), &workspace, &Scope::default(), Source::Restored(series)).await {
+        match ingest::import(&node.ingest, &workspace, &Scope::default(), Source::Restored(series)).await {
             Err(ImportError::NoWorkspace) => return Ok(Skipped::default()),
             Err(error) if error.is_retriable() => return Err(BackupError::unavailable(error)),
             imported => imported.map_err(BackupError::refused)?,
         };
-    let retained_ms = node.time().now().map_err(BackupError::unavailable)?.saturating_sub(workspace.record.limits.retention_ms);
+    let retained_ms = node.cluster().time().now().map_err(BackupError::unavailable)?.saturating_sub(workspace.record.limits.retention_ms);
     for (reason, samples) in refused.iter().filter(|(_, samples)| **samples > 0) {
         let example = examples.get(reason).map_or(*reason, String::as_str);
         let message = format!("workspace {id} refuses {samples} samples: {example}");

@@ -2,6 +2,7 @@
 
 mod extras;
 
+use crate::BackupHandle;
 use crate::archive::workspace_keys;
 use crate::create::pending_shards;
 use crate::error::{BackupError, Result};
@@ -16,7 +17,6 @@ use model::ShardId;
 use objects::format::day::{DayDirectory, DayEntry};
 use objects::format::envelope::Keys;
 use objects::{DayEncoder, DayWriter, Segments};
-use rules::RulesHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,14 +35,16 @@ const KEY_ATTEMPTS: usize = 3;
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs until dropped.
-pub(crate) async fn run(node: &Arc<RulesHandle>) {
+pub(crate) async fn run(node: &Arc<BackupHandle>) {
     loop {
-        let (meta, job) = jobs::running(node).await;
+        let (meta, job) = jobs::running(node.cluster()).await;
         for (shard, workspace) in pending_shards(&meta, &job) {
-            let is_left_out = node.meta().get().backup.running().is_some_and(|job| job.omissions.has_workspace(&workspace.id));
-            let Some(local) = node.shards().serving(ShardId(shard)).filter(|_| !is_left_out) else { continue };
-            if let Err(error) = jobs::while_leading(node, &job, local.id, upload_shard(node, &job, workspace, local).boxed()).await {
-                jobs::report(node, &job, error).await;
+            let is_left_out = node.cluster().meta().get().backup.running().is_some_and(|job| job.omissions.has_workspace(&workspace.id));
+            let Some(local) = node.storage().shards().serving(ShardId(shard)).filter(|_| !is_left_out) else { continue };
+            if let Err(error) =
+                jobs::while_leading(node.cluster(), &job, local.id, upload_shard(node, &job, workspace, local).boxed()).await
+            {
+                jobs::report(node.cluster(), &job, error).await;
             }
         }
         tokio::time::sleep(ROUND / 4).await;
@@ -59,9 +61,9 @@ struct Upload {
     reported_at: Instant,
 }
 
-async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceRecord, local: Arc<LocalShard>) -> Result<()> {
+async fn upload_shard(node: &Arc<BackupHandle>, job: &Job, workspace: &WorkspaceRecord, local: Arc<LocalShard>) -> Result<()> {
     local.group.stir();
-    ready(node, &local, KnownMap::ANY, Instant::now() + BARRIER_TIMEOUT).await.map_err(BackupError::unavailable)?;
+    ready(node.storage(), &local, KnownMap::ANY, Instant::now() + BARRIER_TIMEOUT).await.map_err(BackupError::unavailable)?;
     let (shard, stored) = (local.id.0, Arc::clone(&local.shard));
     let versions = compute(move || Ok(stored.day_versions())).await?;
     let versions = versions.ok_or_else(|| BackupError::unavailable(format_args!("shard {shard} is not open yet")))?;
@@ -95,23 +97,23 @@ async fn upload_shard(node: &Arc<RulesHandle>, job: &Job, workspace: &WorkspaceR
 }
 
 /// An outage of the key provider is waited out until `--backup.timeout` after the start of the job, once for all workspaces.
-async fn keys_with_retries(node: &RulesHandle, job: &Job, workspace: &WorkspaceRecord) -> Result<Keys> {
-    let timeout = node.config().backup.store.timeout;
-    let has_time = || u128::from(jobs::now_ms(node).abs_diff(job.started_ms)) < timeout.as_millis();
+async fn keys_with_retries(node: &BackupHandle, job: &Job, workspace: &WorkspaceRecord) -> Result<Keys> {
+    let timeout = node.cluster().config().backup.store.timeout;
+    let has_time = || u128::from(jobs::now_ms(node.cluster()).abs_diff(job.started_ms)) < timeout.as_millis();
     while workspace.wrapped_key.is_some() && has_time() {
-        match node.keys().open_keys(workspace).boxed().await {
+        match node.storage().keys().open_keys(workspace).boxed().await {
             Ok(keys) => return Ok(Keys::new(keys)),
             Err(error) if error.is_retriable() => tokio::time::sleep(ROUND).await,
             Err(_) => break,
         }
     }
     for _ in 1..KEY_ATTEMPTS {
-        match workspace_keys(node, workspace).await {
+        match workspace_keys(node.storage(), workspace).await {
             Err(_) => tokio::time::sleep(ROUND / 2).await,
             keys => return keys,
         }
     }
-    workspace_keys(node, workspace).await
+    workspace_keys(node.storage(), workspace).await
 }
 
 impl Upload {
@@ -130,7 +132,7 @@ impl Upload {
             if !name.starts_with(version) {
                 break;
             }
-            if *name != names::directory(stem) || self.attempt.node.meta().get().backup.catalog.damaged_days.contains(stem) {
+            if *name != names::directory(stem) || self.attempt.node.cluster().meta().get().backup.catalog.damaged_days.contains(stem) {
                 continue;
             }
             // The listing may have omitted the marker. A day that cannot be read is uploaded again, which fails if the store is down.
@@ -162,7 +164,7 @@ impl Upload {
     async fn copy(&mut self, cold: &Arc<ColdDay>, stem: &str) -> Result<DayDirectory> {
         let (node, local) = (Arc::clone(&self.attempt.node), Arc::clone(&self.local));
         let unreadable = |error| cold_error(&local, cold, &error);
-        let mut reader = DayReader::open(&node, &local, cold).await.map_err(unreadable)?;
+        let mut reader = DayReader::open(node.storage(), &local, cold).await.map_err(unreadable)?;
         let mut writer = Box::new(DayWriter::new(self.keys.clone(), stem.to_owned()));
         while let Some(block) = reader.next_block().await.map_err(unreadable)? {
             let began = Instant::now();
@@ -215,7 +217,7 @@ impl Upload {
     /// Keeps to the rate, and tells the meta group from time to time that the upload goes on.
     async fn count(&mut self, bytes: u64) -> Result<()> {
         self.unreported_bytes += bytes;
-        pace(self.attempt.node.config(), bytes).await;
+        pace(self.attempt.node.cluster().config(), bytes).await;
         if self.reported_at.elapsed() < REPORT_EVERY {
             return Ok(());
         }

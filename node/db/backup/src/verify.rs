@@ -45,7 +45,7 @@ pub(crate) async fn run(attempt: &Attempt, backup: &str) -> Result<()> {
 }
 
 async fn verify(attempt: &Attempt, backup: &str, damage: &mut Damage) -> Result<()> {
-    let archive = &Archive::open(&attempt.node, &attempt.store, backup).await?;
+    let archive = &Archive::open(attempt.node.storage(), &attempt.store, backup).await?;
     let progress = Progress { total_bytes: archive.manifest.bytes, ..Progress::default() };
     let mut verification =
         Verification { attempt, archive, progress, damage, recent: None, missing_key: None, reported_at: Instant::now() };
@@ -65,7 +65,7 @@ async fn verify(attempt: &Attempt, backup: &str, damage: &mut Damage) -> Result<
 
 /// Updates the catalog, for this backup and for those that share a damaged day with it.
 async fn record(attempt: &Attempt, backup: &str, damage: &Damage, is_intact: bool) -> Result<()> {
-    let (store, meta) = (attempt.own_folder()?, attempt.node.meta().get());
+    let (store, meta) = (attempt.own_folder()?, attempt.node.cluster().meta().get());
     // If the listing fails, the catalog still names the backups.
     let mut ids = archive::ids(&store).await.unwrap_or_default();
     // Whatever enters the catalog counts as this cluster's own.
@@ -99,8 +99,8 @@ impl Verification<'_> {
     async fn workspace(&mut self, entry: &WorkspaceEntry) -> Result<()> {
         let archive = self.archive;
         let Some(settings) = self.note(archive.settings(entry).await)? else { return Ok(()) };
-        crate::gaps::note(&self.attempt.node, &mut self.progress, &settings.record);
-        let keys = match workspace_keys(&self.attempt.node, &settings.record).await {
+        crate::gaps::note(self.attempt.node.cluster(), &mut self.progress, &settings.record);
+        let keys = match workspace_keys(self.attempt.node.storage(), &settings.record).await {
             Ok(keys) => keys,
             Err(error) => {
                 self.missing_key.get_or_insert(error);
@@ -141,7 +141,7 @@ impl Verification<'_> {
 
     /// Makes the next backup upload a damaged day again.
     async fn mark(&mut self, day: &DayEntry, damage: String) -> Result<()> {
-        if self.archive.manifest.cluster != self.attempt.node.cluster_id() {
+        if self.archive.manifest.cluster != self.attempt.node.cluster().cluster_id() {
             return Ok(());
         }
         self.damage.days.insert(day.stem.clone(), damage);
@@ -152,7 +152,7 @@ impl Verification<'_> {
 
     async fn count(&mut self, bytes: u64) -> Result<()> {
         self.progress.bytes += bytes;
-        pace(self.attempt.node.config(), bytes).await;
+        pace(self.attempt.node.cluster().config(), bytes).await;
         if self.reported_at.elapsed() >= ROUND {
             self.reported_at = Instant::now();
             self.attempt.advance(&self.progress).await?;

@@ -1,13 +1,16 @@
 //! Writes the checkpoints of this node's control groups, and purges their logs.
 
 use crate::machine::{Machine, Machines};
-use crate::state::State;
 use base::task;
 use cluster::ClusterHandle;
+use db_client::state::State;
+use futures::future::BoxFuture;
 use model::ShardId;
 use raft::Group;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::ControlMachines;
 
 /// Released versions log under this name, and operators may filter by it.
 const LOG_TARGET: &str = "rules::group::checkpoints";
@@ -21,20 +24,47 @@ pub(super) fn replicas<S: State>(node: &ClusterHandle, machines: &Machines<S>) -
     groups.filter_map(|group| machines.get(group.replica()).map(|machine| (group, machine))).collect()
 }
 
-/// Writes checkpoints when they are due. Runs until dropped.
-pub async fn run_checkpoints<S: State>(node: &ClusterHandle, machines: &Machines<S>) {
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        for (group, machine) in replicas(node, machines).into_iter().filter(|(_, machine)| machine.wants_checkpoint()) {
-            checkpoint(node, &group, machine).await;
-        }
-    }
+/// The replicas of control groups on this node, whatever state they hold.
+pub trait ControlReplicas: Debug + Send + Sync {
+    /// Returns the function with which the storage layer opens a state machine and registers it here.
+    fn opener(&self) -> ControlMachines;
+    /// Writes checkpoints when they are due. Runs until dropped.
+    fn run_checkpoints(self: Arc<Self>, node: Arc<ClusterHandle>) -> BoxFuture<'static, ()>;
+    /// Writes a checkpoint of every replica that has changed, so that the next start has nothing to replay.
+    fn checkpoint_all<'a>(&'a self, node: &'a ClusterHandle) -> BoxFuture<'a, ()>;
+    /// Returns the applied index and a hash of the state of the local replica, if `shard` is a control group that has one.
+    fn digest<'a>(&'a self, node: &'a ClusterHandle, shard: ShardId) -> BoxFuture<'a, Option<(u64, u64)>>;
 }
 
-/// Writes a checkpoint of every replica that has changed, so that the next start has nothing to replay.
-pub async fn checkpoint_all<S: State>(node: &ClusterHandle, machines: &Machines<S>) {
-    for (group, machine) in replicas(node, machines) {
-        checkpoint(node, &group, machine).await;
+impl<S: State> ControlReplicas for Machines<S> {
+    fn opener(&self) -> ControlMachines {
+        self.machine_opener()
+    }
+
+    fn run_checkpoints(self: Arc<Self>, node: Arc<ClusterHandle>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                for (group, machine) in replicas(&node, &self).into_iter().filter(|(_, machine)| machine.wants_checkpoint()) {
+                    checkpoint(&node, &group, machine).await;
+                }
+            }
+        })
+    }
+
+    fn checkpoint_all<'a>(&'a self, node: &'a ClusterHandle) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            for (group, machine) in replicas(node, self) {
+                checkpoint(node, &group, machine).await;
+            }
+        })
+    }
+
+    fn digest<'a>(&'a self, node: &'a ClusterHandle, shard: ShardId) -> BoxFuture<'a, Option<(u64, u64)>> {
+        Box::pin(async move {
+            let machine = self.get(node.groups().group(shard)?.replica())?;
+            task::blocking(move || machine.digest()).await.ok()?
+        })
     }
 }
 
@@ -53,10 +83,4 @@ async fn checkpoint<S: State>(node: &ClusterHandle, group: &Group, machine: Arc<
         Ok(Err(error)) => tracing::error!(target: LOG_TARGET, %shard, %error, "cannot write the checkpoint of a control group"),
         Err(error) => tracing::error!(target: LOG_TARGET, %shard, %error, "the checkpoint of a control group was aborted"),
     }
-}
-
-/// Returns the applied index and a hash of the state of the local replica, if `shard` is a control group that has one.
-pub async fn digest<S: State>(node: &ClusterHandle, machines: &Machines<S>, shard: ShardId) -> Option<(u64, u64)> {
-    let machine = machines.get(node.groups().group(shard)?.replica())?;
-    task::blocking(move || machine.digest()).await.ok()?
 }

@@ -1,15 +1,14 @@
 //! Sends requests to the leader of a workspace's control group, or to a given node.
 
-use crate::state::{decode, encode};
 use bytes::Bytes;
 use cluster::peers::{header, request};
 use cluster::{ClusterHandle, meta_client};
+use db_client::state::decode;
+use db_client::{CallError, Envelope, Service};
 use meta::{MetaCommand, MetaResponse};
 use model::{ShardId, StoreId};
 use proto::node::RulesRequest;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use std::fmt::Display;
+use serde::de::IgnoredAny;
 use std::time::Duration;
 use storage::StorageHandle;
 use tokio::time::Instant;
@@ -20,63 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long one node may take before another one is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// The receiver of a message. Each has its own RPC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Service {
-    /// Rules and Alertmanager.
-    Rules,
-    /// Scraping. A node of an older release answers [`CallError::Malformed`].
-    Collector,
-    /// The progress of forwarding.
-    Forwarding,
-}
-
-/// Why a request has no response.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum CallError {
-    /// The workspace does not exist.
-    #[error("workspace {workspace} does not exist")]
-    NoWorkspace {
-        /// Its ID.
-        workspace: String,
-    },
-    /// The workspace has no control group, so it has no rule state, alerts or silences.
-    #[error("the workspace has no rules and no Alertmanager configuration")]
-    NotAssigned,
-    /// No leader responded. A change may still take effect.
-    #[error("the control group is unavailable: {reason}")]
-    Unavailable {
-        /// The result of the last attempt.
-        reason: String,
-    },
-    /// A command does not fit into a log entry.
-    #[error("the change has {bytes} bytes, which exceeds the limit of {bytes_max}")]
-    TooLarge {
-        /// Its encoded size.
-        bytes: usize,
-        /// The limit of an entry.
-        bytes_max: usize,
-    },
-    /// A message cannot be encoded or decoded.
-    #[error("malformed message of a control group: {reason}")]
-    Malformed {
-        /// The error of the codec.
-        reason: String,
-    },
-}
-
-impl CallError {
-    /// Returns [`Self::Unavailable`].
-    pub fn unavailable(reason: impl Display) -> Self {
-        Self::Unavailable { reason: reason.to_string() }
-    }
-
-    /// Returns [`Self::Malformed`].
-    pub fn malformed(reason: impl Display) -> Self {
-        Self::Malformed { reason: reason.to_string() }
-    }
-}
 
 /// Gives the workspace a control group unless it has one. Storing a definition does this too.
 ///
@@ -101,30 +43,25 @@ fn control_group(node: &ClusterHandle, workspace: &str) -> Result<ShardId, CallE
     known.record.control_group.map(ShardId).ok_or(CallError::NotAssigned)
 }
 
-/// Sends a message to the leader of a workspace, and repeats it while its outcome is unknown. For `serve`, see [`send`].
+/// Sends a message to the leader of a workspace, and repeats it while its outcome is unknown.
 ///
 /// # Errors
 /// See [`CallError`].
-pub async fn call<T: DeserializeOwned, F: Future<Output = Bytes>>(
-    node: &StorageHandle,
-    workspace: &str,
-    (service, message): (Service, &impl Serialize),
-    serve: impl Fn(Bytes) -> F + Copy,
-) -> Result<T, CallError> {
-    if control_group(node, workspace).is_err() {
+pub async fn call(node: &StorageHandle, message: &Envelope<'_>) -> Result<Bytes, CallError> {
+    let workspace = message.workspace;
+    if control_group(node.cluster(), workspace).is_err() {
         // Another node may have assigned the group a moment ago.
-        meta_client::newest(node).await.map_err(CallError::unavailable)?;
+        meta_client::newest(node.cluster()).await.map_err(CallError::unavailable)?;
     }
-    let payload = encode(message).map_err(CallError::malformed)?;
     let deadline = Instant::now() + TIMEOUT;
     let mut attempt = 0;
     loop {
-        let group = control_group(node, workspace)?;
+        let group = control_group(node.cluster(), workspace)?;
         let timeout = ATTEMPT_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
-        let leader = node.leaders().leader(node, &node.meta().get(), group, attempt);
+        let leader = node.leaders().leader(node, &node.cluster().meta().get(), group, attempt);
         let result = match leader {
             Some(store) => {
-                let reply = node.while_heard(store, send(node, store, workspace, (service, payload.clone()), timeout, serve)).await;
+                let reply = node.cluster().while_heard(store, send(node.cluster(), store, message, timeout)).await;
                 reply.unwrap_or_else(|| Err(CallError::unavailable(format_args!("node {store} does not respond"))))
             }
             None => Err(CallError::unavailable("its replicas are not known")),
@@ -134,7 +71,7 @@ pub async fn call<T: DeserializeOwned, F: Future<Output = Bytes>>(
         if !is_unavailable || Instant::now() + PAUSE >= deadline {
             return result;
         }
-        if let Some(local) = node.groups().group(group) {
+        if let Some(local) = node.cluster().groups().group(group) {
             local.stir();
         }
         attempt += 1;
@@ -142,28 +79,20 @@ pub async fn call<T: DeserializeOwned, F: Future<Output = Bytes>>(
     }
 }
 
-/// Makes one attempt to send an encoded message to `store`.
-///
-/// If that is this node, `serve` takes the place of the RPC. It returns an encoded `Result<T, CallError>`.
+/// Makes one attempt to send a message to `store`, which may be this node.
 ///
 /// # Errors
 /// See [`CallError`].
-pub async fn send<T: DeserializeOwned, F: Future<Output = Bytes>>(
-    node: &ClusterHandle,
-    store: StoreId,
-    workspace: &str,
-    (service, payload): (Service, Bytes),
-    timeout: Duration,
-    serve: impl FnOnce(Bytes) -> F,
-) -> Result<T, CallError> {
+pub async fn send(node: &ClusterHandle, store: StoreId, message: &Envelope<'_>, timeout: Duration) -> Result<Bytes, CallError> {
+    let Envelope { service, workspace, ref payload, local } = *message;
     let reply = async {
         if store == node.store_id() {
-            return Ok(serve(payload).await);
+            return Ok(local.serve(workspace, payload).await);
         }
         let address = node.others().remove(&store).ok_or_else(|| CallError::unavailable(format_args!("node {store} is not known")))?;
         let mut client = node.peers().client(&address).map_err(CallError::unavailable)?;
         let header = Some(header(&node.cluster_id(), node.store_id().0, timeout));
-        let request = request(RulesRequest { header, workspace: workspace.to_owned(), payload }, timeout);
+        let request = request(RulesRequest { header, workspace: workspace.to_owned(), payload: payload.clone() }, timeout);
         let reply = match service {
             Service::Rules => client.rules(request).await,
             Service::Forwarding => client.forwarding(request).await,
@@ -178,5 +107,9 @@ pub async fn send<T: DeserializeOwned, F: Future<Output = Bytes>>(
     };
     let reply =
         tokio::time::timeout(timeout, reply).await.map_err(|_| CallError::unavailable(format_args!("node {store} timed out")))??;
-    decode::<Result<T, CallError>>(&reply).map_err(CallError::malformed)?
+    // The receiver decodes a success, which can be large.
+    if reply.get(1..).is_some_and(|json| json.starts_with(br#"{"Ok":"#)) {
+        return Ok(reply);
+    }
+    decode::<Result<IgnoredAny, CallError>>(&reply).map_err(CallError::malformed)?.map(|_| reply)
 }

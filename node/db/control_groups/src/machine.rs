@@ -1,9 +1,9 @@
 //! Binds the state of a control group to its log and its checkpoints.
 
-use crate::state::{DecodeError, Entry, GroupState, State, decode, encode};
 use bytes::Bytes;
+use db_client::state::{DecodeError, Entry, GroupState, State, decode, encode};
 use model::{LogPoint, ReplicaId};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use raft::{AppliedEntry, Durable, Halt, SnapshotSink, SnapshotSource, StateMachine, StateMachineError};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -22,9 +22,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 128;
 pub struct Machines<S>(Arc<Mutex<BTreeMap<ReplicaId, Weak<Machine<S>>>>>);
 
 impl<S: State> Machines<S> {
-    /// Returns the function with which the storage layer opens a state machine and registers it here.
-    #[must_use]
-    pub fn opener(&self) -> ControlMachines {
+    pub(super) fn machine_opener(&self) -> ControlMachines {
         let machines = self.clone();
         ControlMachines(Box::new(move |replica, store| {
             let machine = Machine::<S>::open(store)?;
@@ -94,9 +92,9 @@ impl<S: State> Machine<S> {
         Ok(())
     }
 
-    /// Reads the applied state. Entries wait until `read` returns.
-    pub(super) fn read<T>(&self, read: impl FnOnce(&GroupState<S>) -> T) -> T {
-        read(&self.applied.read().state)
+    /// The applied state. Entries wait until the guard is dropped.
+    pub(super) fn state(&self) -> MappedRwLockReadGuard<'_, GroupState<S>> {
+        RwLockReadGuard::map(self.applied.read(), |applied| &applied.state)
     }
 
     /// Returns a receiver that is notified whenever an entry of `workspace` has been applied.

@@ -1,11 +1,12 @@
 //! Starts and stops the leader of each workspace as the leadership of control groups changes.
 
-use crate::CallError;
 use crate::checkpoints::replicas;
-use crate::leader::{Leader, Leaders, Leadership, Term};
 use crate::machine::Machines;
-use crate::state::State;
+use crate::term::RaftTerm;
 use cluster::{ClusterHandle, meta_client};
+use db_client::CallError;
+use db_client::leadership::{Leader, Leaders, Leadership, Term};
+use db_client::state::State;
 use meta::clock::is_ahead;
 use meta::{MetaCommand, MetaState};
 use model::{ReplicaId, ShardId};
@@ -60,7 +61,7 @@ pub async fn run_leaders<L: Leader>(parts: Parts<L>) {
             }
             leading.insert((status.replica, status.term));
             if !started.contains(&(status.replica, status.term)) {
-                let term = Term {
+                let term = RaftTerm {
                     group,
                     machine,
                     number: status.term,
@@ -75,7 +76,7 @@ pub async fn run_leaders<L: Leader>(parts: Parts<L>) {
 }
 
 /// Runs the workspaces of a control group until the term ends.
-async fn lead<L: Leader>(parts: Arc<Parts<L>>, term: Term<L::State>) {
+async fn lead<L: Leader>(parts: Arc<Parts<L>>, term: RaftTerm<L::State>) {
     let ended = CancellationToken::new();
     let _end = ended.clone().drop_guard();
     tokio::select! {
@@ -85,7 +86,7 @@ async fn lead<L: Leader>(parts: Arc<Parts<L>>, term: Term<L::State>) {
     parts.leaders.0.lock().retain(|_, leader| (leader.group(), leader.term()) != (term.group.shard(), term.number));
 }
 
-async fn end_of<S: State>(term: &Term<S>) {
+async fn end_of<S: State>(term: &RaftTerm<S>) {
     let mut changes = term.group.watch();
     // The watched status can lag behind, so it only triggers a look at the current one.
     loop {
@@ -96,7 +97,7 @@ async fn end_of<S: State>(term: &Term<S>) {
     }
 }
 
-async fn run_workspaces<L: Leader>(parts: &Parts<L>, term: &Term<L::State>, ended: &CancellationToken) {
+async fn run_workspaces<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, ended: &CancellationToken) {
     while term.confirm().await.is_err() {
         tokio::time::sleep(INTERVAL).await;
     }
@@ -124,7 +125,7 @@ async fn run_workspaces<L: Leader>(parts: &Parts<L>, term: &Term<L::State>, ende
 }
 
 /// Forgets the workspaces whose tasks have panicked, so that they are started again.
-async fn forget_panicked<L: Leader>(parts: &Parts<L>, term: &Term<L::State>) {
+async fn forget_panicked<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>) {
     let has_panicked = |leader: &L| leader.group() == term.group.shard() && leader.ended().is_cancelled();
     let is_any = parts.leaders.0.lock().values().any(|leader| has_panicked(leader));
     // The barrier applies what their tasks had committed.
@@ -142,19 +143,13 @@ fn stop<L: Leader>(parts: &Parts<L>, group: ShardId, is_stopped: impl Fn(&str) -
 }
 
 /// Stops the workspaces whose time is ahead of the clocks, and steps their time back.
-async fn step_back<L: Leader>(parts: &Parts<L>, term: &Term<L::State>) -> Result<(), CallError> {
+async fn step_back<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>) -> Result<(), CallError> {
     let now_ms = parts.cluster.time().now().map_err(CallError::unavailable)?;
-    let ahead: Vec<String> = term.machine.read(|group| {
-        group
-            .workspaces
-            .iter()
-            .filter(|(_, state)| parts.cluster.meta().steps_back(state.time_ms(), now_ms))
-            .map(|(id, _)| id.clone())
-            .collect()
-    });
+    let is_ahead = |state: &L::State| parts.cluster.meta().steps_back(state.time_ms(), now_ms);
+    let ahead: Vec<String> = term.applied().workspaces.iter().filter(|(_, state)| is_ahead(state)).map(|(id, _)| id.clone()).collect();
     for workspace in ahead {
         stop(parts, term.group.shard(), |id| id == workspace);
-        term.propose::<()>(&workspace, L::State::STEP_BACK).await?;
+        term.propose(&workspace, L::State::STEP_BACK).await?;
     }
     Ok(())
 }
@@ -163,22 +158,21 @@ fn is_assigned(meta: &MetaState, workspace: &str, group: ShardId) -> bool {
     meta.workspaces.get(workspace).is_some_and(|record| record.control_group == Some(group.0))
 }
 
-fn start<L: Leader>(parts: &Parts<L>, term: &Term<L::State>, workspace: &str, ended: &CancellationToken) {
+fn start<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, workspace: &str, ended: &CancellationToken) {
     let mut leaders = parts.leaders.0.lock();
     if leaders.get(workspace).is_some_and(|leader| leader.term() >= term.number) {
         return;
     }
-    let leader = Arc::new(L::from(Leadership::new(workspace.to_owned(), term.clone(), ended.child_token())));
+    let leader = Arc::new(L::from(Leadership::new(workspace.to_owned(), Arc::new(term.clone()), ended.child_token())));
     leaders.insert(workspace.to_owned(), Arc::clone(&leader));
     drop(leaders);
     (parts.start)(&leader);
 }
 
 /// Removes the state of workspaces that no longer exist, and then frees their IDs.
-async fn remove_deleted<L: Leader>(parts: &Parts<L>, term: &Term<L::State>, meta: &MetaState) {
+async fn remove_deleted<L: Leader>(parts: &Parts<L>, term: &RaftTerm<L::State>, meta: &MetaState) {
     let is_gone = |meta: &MetaState, id: &str| !is_assigned(meta, id, term.group.shard());
-    let mut suspects: BTreeSet<String> =
-        term.machine.read(|state| state.workspaces.keys().filter(|id| is_gone(meta, id)).cloned().collect());
+    let mut suspects: BTreeSet<String> = term.applied().workspaces.keys().filter(|id| is_gone(meta, id)).cloned().collect();
     let group = term.group.shard().0;
     let blocked: BTreeSet<&String> = meta.deleting.iter().filter(|(_, holder)| **holder == group).map(|(id, _)| id).collect();
     suspects.extend(blocked.iter().copied().cloned());
@@ -188,7 +182,7 @@ async fn remove_deleted<L: Leader>(parts: &Parts<L>, term: &Term<L::State>, meta
     // This node's view may be older than the workspace.
     let Ok(newest) = meta_client::newest(&parts.cluster).await else { return };
     for workspace in suspects.iter().filter(|id| is_gone(&newest, id)) {
-        if let Err(error) = term.propose::<()>(workspace, L::State::REMOVE).await {
+        if let Err(error) = term.propose(workspace, L::State::REMOVE).await {
             tracing::debug!(target: LOG_TARGET, workspace, %error, "cannot remove the alerting state of a deleted workspace");
         } else if blocked.contains(workspace)
             && let Err(error) = meta_client::propose(&parts.cluster, MetaCommand::FinishDeletion { id: workspace.clone(), group }).await

@@ -1,12 +1,12 @@
 //! Reads and changes documents from any node.
 
 use super::{Change, Document, Kind, LEVEL_ATTACHMENTS, Refusal};
-use cluster::ClusterHandle;
-use control_groups::{CallError, ensure_control_group};
+use db_client::CallError;
 use futures::future::BoxFuture;
 use meta::LEVEL_DOCUMENTS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 /// A request to the leader of a workspace.
@@ -24,15 +24,12 @@ pub enum Request {
 pub type Response = Result<BTreeMap<String, Document>, Refusal>;
 
 /// Delivers requests to the leader of a workspace. The crate that defines the messages of control groups implements it.
-pub trait Transport: Send + Sync {
-    /// The cluster layer of this node.
-    fn cluster(&self) -> &ClusterHandle;
+pub trait Transport: Debug + Send + Sync {
+    /// The feature level of the cluster.
+    fn level(&self) -> u32;
 
-    /// Sends a request, and repeats it while its outcome is unknown.
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    fn call<'a>(self: &'a Arc<Self>, workspace: &'a str, request: Request) -> BoxFuture<'a, Result<Response, CallError>>;
+    /// Sends a request, and repeats it while its outcome is unknown. A change first gives the workspace a control group.
+    fn call(self: Arc<Self>, workspace: &str, request: Request) -> BoxFuture<'_, Result<Response, CallError>>;
 }
 
 /// Why a document was not read or changed.
@@ -53,7 +50,11 @@ pub enum Error {
 ///
 /// # Errors
 /// See [`Error::Call`].
-pub fn list<'a>(node: &'a Arc<impl Transport>, workspace: &'a str, kind: Kind) -> BoxFuture<'a, Result<BTreeMap<String, Document>, Error>> {
+pub fn list<'a>(
+    node: &'a Arc<impl Transport + ?Sized>,
+    workspace: &'a str,
+    kind: Kind,
+) -> BoxFuture<'a, Result<BTreeMap<String, Document>, Error>> {
     Box::pin(read(node, workspace, Request::Read(kind, None)))
 }
 
@@ -62,7 +63,7 @@ pub fn list<'a>(node: &'a Arc<impl Transport>, workspace: &'a str, kind: Kind) -
 /// # Errors
 /// See [`Error::Call`].
 pub fn get<'a>(
-    node: &'a Arc<impl Transport>,
+    node: &'a Arc<impl Transport + ?Sized>,
     workspace: &'a str,
     kind: Kind,
     name: &'a str,
@@ -75,12 +76,12 @@ pub fn get<'a>(
 /// # Errors
 /// See [`Error::Call`].
 pub fn get_whole<'a>(
-    node: &'a Arc<impl Transport>,
+    node: &'a Arc<impl Transport + ?Sized>,
     workspace: &'a str,
     kind: Kind,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Option<Document>, Error>> {
-    if node.cluster().meta().get().level < LEVEL_ATTACHMENTS {
+    if node.level() < LEVEL_ATTACHMENTS {
         return get(node, workspace, kind, name);
     }
     Box::pin(async move { Ok(read(node, workspace, Request::ReadWhole(kind, name.to_owned())).await?.remove(name)) })
@@ -90,24 +91,23 @@ pub fn get_whole<'a>(
 ///
 /// # Errors
 /// See [`Error`].
-pub fn change<'a>(node: &'a Arc<impl Transport>, workspace: &'a str, change: Change) -> BoxFuture<'a, Result<(), Error>> {
+pub fn change<'a>(node: &'a Arc<impl Transport + ?Sized>, workspace: &'a str, change: Change) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         change.validate()?;
         let level = if change.attachment.is_some() { LEVEL_ATTACHMENTS } else { LEVEL_DOCUMENTS };
-        if node.cluster().meta().get().level < level {
+        if node.level() < level {
             return Err(Error::OldBinaries);
         }
-        ensure_control_group(node.cluster(), workspace).await?;
-        node.call(workspace, Request::Change(change)).await??;
+        Arc::clone(node).call(workspace, Request::Change(change)).await??;
         Ok(())
     })
 }
 
-async fn read(node: &Arc<impl Transport>, workspace: &str, request: Request) -> Result<BTreeMap<String, Document>, Error> {
-    if node.cluster().meta().get().level < LEVEL_DOCUMENTS {
+async fn read(node: &Arc<impl Transport + ?Sized>, workspace: &str, request: Request) -> Result<BTreeMap<String, Document>, Error> {
+    if node.level() < LEVEL_DOCUMENTS {
         return Ok(BTreeMap::new());
     }
-    match node.call(workspace, request).await {
+    match Arc::clone(node).call(workspace, request).await {
         Err(CallError::NotAssigned) => Ok(BTreeMap::new()),
         response => Ok(response??),
     }

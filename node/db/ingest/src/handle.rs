@@ -3,17 +3,18 @@
 use crate::import::ImportRoom;
 use crate::known::KnownSeries;
 use crate::route::{Merger, SeriesIds};
-use crate::self_metrics::Scrape;
 use crate::split::Splitters;
 use crate::write::OwnSample;
 use base::compute::Lane;
 use base::memory::WriteRoom;
+use cluster::ClusterHandle;
+use db_client::query::OwnMetrics;
 use limits::LimitsHandle;
 use parking_lot::Mutex;
-use std::ops::Deref;
 use std::sync::Arc;
+use storage::StorageHandle;
 
-/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+/// The state of this layer, and the layers below it.
 #[derive(Debug)]
 pub struct IngestHandle {
     limits: Arc<LimitsHandle>,
@@ -24,14 +25,14 @@ pub struct IngestHandle {
     series_ids: SeriesIds,
     merger: Merger,
     splitters: Arc<Splitters>,
-    scrape: Mutex<Scrape>,
+    scrape: Mutex<OwnMetrics>,
 }
 
 impl IngestHandle {
     /// Creates the layer. Starts no task.
     #[must_use]
     pub fn new(limits: Arc<LimitsHandle>) -> Self {
-        let shares = limits.shares();
+        let shares = limits.cluster().shares();
         Self {
             write_room: WriteRoom::new(shares.write_room),
             import_room: ImportRoom::new(shares.write_room),
@@ -43,6 +44,18 @@ impl IngestHandle {
             scrape: Mutex::default(),
             limits,
         }
+    }
+
+    /// The cluster layer.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<ClusterHandle> {
+        self.limits.cluster()
+    }
+
+    /// The storage layer.
+    #[must_use]
+    pub fn storage(&self) -> &Arc<StorageHandle> {
+        self.limits.storage()
     }
 
     /// The limits layer.
@@ -83,7 +96,7 @@ impl IngestHandle {
 
     /// Returns the metrics that this node collected last for the workspace `system`.
     #[must_use]
-    pub fn last_scrape(&self) -> Scrape {
+    pub fn last_scrape(&self) -> OwnMetrics {
         self.scrape.lock().clone()
     }
 
@@ -101,13 +114,5 @@ impl IngestHandle {
     #[must_use]
     pub fn splitters(&self) -> &Arc<Splitters> {
         &self.splitters
-    }
-}
-
-impl Deref for IngestHandle {
-    type Target = LimitsHandle;
-
-    fn deref(&self) -> &LimitsHandle {
-        &self.limits
     }
 }

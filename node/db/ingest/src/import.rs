@@ -10,16 +10,16 @@ mod extras;
 mod lines;
 mod send;
 mod source;
-mod summary;
 #[cfg(test)]
 mod tests;
 
 pub use backlog::Backlog;
+pub use db_client::import_summary::Summary;
+pub use db_client::write::Series;
 pub use error::ImportError;
 pub use extras::{Extras, write_extras};
 pub use lines::{LINE_BYTES_MAX, LineOptions};
-pub use source::{Series, Source};
-pub use summary::Summary;
+pub use source::Source;
 
 use crate::{IngestHandle, metrics};
 use base::scope::Scope;
@@ -127,7 +127,7 @@ impl<'a> Importer<'a> {
         input_bytes: usize,
         stall_max: Duration,
     ) -> Result<Self, ImportError> {
-        if node.meta().get().level < LEVEL_IMPORT {
+        if node.cluster().meta().get().level < LEVEL_IMPORT {
             return Err(ImportError::OldBinaries);
         }
         let memory = timeout(stall_max, node.import_room().take(node, input_bytes + WORKING_BYTES)).await;
@@ -230,7 +230,7 @@ impl<'a> Importer<'a> {
         let Self { node, workspace, mut applied, filtered, .. } = self;
         // Shards count what they refuse themselves.
         for (reason, samples) in filtered.discarded() {
-            node.ledger().discard(workspace, reason, samples);
+            node.limits().ledger().discard(workspace, reason, samples);
         }
         applied.add(filtered);
         for (reason, samples) in applied.discarded() {
@@ -257,20 +257,20 @@ impl<'a> Importer<'a> {
     async fn plan(&self) -> Result<Plan, ImportError> {
         let deadline = Instant::now() + self.stall_max;
         let now_ms = loop {
-            match self.node.time().now() {
+            match self.node.cluster().time().now() {
                 Ok(now_ms) => break now_ms,
                 Err(error) if Instant::now() >= deadline => return Err(ImportError::unavailable(error)),
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         };
-        let workspace = self.node.meta().workspace(self.workspace).ok_or(ImportError::NoWorkspace)?;
+        let workspace = self.node.cluster().meta().workspace(self.workspace).ok_or(ImportError::NoWorkspace)?;
         Ok(Plan {
             workspace,
             scope: self.scope.clone(),
-            marks_replicas: self.node.meta().get().level >= LEVEL_IMPORT_REPLICAS,
+            marks_replicas: self.node.cluster().meta().get().level >= LEVEL_IMPORT_REPLICAS,
             ha_replica: self.ha_replica.clone(),
             now_ms,
-            confirmed_ms: self.node.meta().confirmed_ms().min(Some(now_ms)),
+            confirmed_ms: self.node.cluster().meta().confirmed_ms().min(Some(now_ms)),
         })
     }
 
@@ -285,7 +285,7 @@ impl<'a> Importer<'a> {
                 return Err(ImportError::unavailable("the shard map is being updated"));
             }
             // While a generation is pending there is no newer map. Then the shards are asked again.
-            self.node.meta().newer_map(&first.workspace.record, Instant::now() + 5 * RETRY_PAUSE).await;
+            self.node.cluster().meta().newer_map(&first.workspace.record, Instant::now() + 5 * RETRY_PAUSE).await;
             let (_, encoded, has_more) = self.encode(Box::new(Reencoded(outdated))).await?;
             has_more?;
             filtered.add(encoded.summary);

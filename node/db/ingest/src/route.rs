@@ -114,7 +114,7 @@ async fn send(
         let mut still_open = Vec::new();
         for (mut part, outcome) in round(node, workspace, open, attempt, left).await {
             if let Outcome::NotLeader(leader) = outcome {
-                node.leaders().note(part.shard, leader);
+                node.storage().leaders().note(part.shard, leader);
             }
             part.error = match classify(part.shard, outcome) {
                 Ok(outcome) => {
@@ -124,18 +124,18 @@ async fn send(
                 Err(error) => error,
             };
             // A hibernating follower does not notice that its leader is gone.
-            if let Some(local) = node.shards().get(part.shard) {
+            if let Some(local) = node.storage().shards().get(part.shard) {
                 local.group.stir();
             }
             still_open.push(part);
         }
         open = still_open;
         let pause = backoff.mul_f64(rand::rng().random_range(0.5..1.0));
-        if open.is_empty() || Instant::now() + pause >= deadline || open.iter().any(|part| node.is_out_of_room(part.shard)) {
+        if open.is_empty() || Instant::now() + pause >= deadline || open.iter().any(|part| node.cluster().is_out_of_room(part.shard)) {
             break;
         }
         tokio::time::sleep(pause).await;
-        if note_deleted_shards(&node.meta().get(), &mut open) {
+        if note_deleted_shards(&node.cluster().meta().get(), &mut open) {
             break;
         }
         backoff = BACKOFF.after(backoff);
@@ -185,13 +185,13 @@ fn finish(mut outcomes: Vec<Option<PartOutcome>>, open: Vec<Open>) -> Vec<PartOu
 
 /// One attempt at every open part: local parts by call, others by one request to each leader's node.
 async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: usize, left: Duration) -> Vec<(Open, Outcome)> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let mut local = Vec::new();
     let mut remote: BTreeMap<StoreId, Vec<Open>> = BTreeMap::new();
     let mut done = Vec::new();
     for part in open {
-        match node.leaders().leader(node, &meta, part.shard, attempt) {
-            Some(store) if store == node.store_id() => local.push(part),
+        match node.storage().leaders().leader(node.storage(), &meta, part.shard, attempt) {
+            Some(store) if store == node.cluster().store_id() => local.push(part),
             Some(store) => remote.entry(store).or_default().push(part),
             None => done.push((part, Outcome::NotLeader(None))),
         }
@@ -213,20 +213,20 @@ async fn round(node: &IngestHandle, workspace: &str, open: Vec<Open>, attempt: u
 /// Writes a part, or an imported batch, through this node's own replica.
 fn write_local(node: &IngestHandle, shard: ShardId, part: QueuedWrite, is_import: bool, left: Duration) -> BoxFuture<'_, Outcome> {
     Box::pin(async move {
-        let Some(local) = node.shards().get(shard) else {
+        let Some(local) = node.storage().shards().get(shard) else {
             return Outcome::Unavailable(format!("shard {shard} has no replica on this node"));
         };
         local.group.stir();
         let outcome = async {
             if is_import {
-                return storage::shard::import::submit(node, &local, part).await;
+                return storage::shard::import::submit(node.storage(), &local, part).await;
             }
-            match limits::continuing::look_up(node, &local, &part).await {
+            match limits::continuing::look_up(node.limits(), &local, &part).await {
                 Ok(lookup) => local.queue.write_with(part, lookup).await,
                 Err(error) => Outcome::Unavailable(error.to_string()),
             }
         };
-        let outcome = tokio::time::timeout(left, node.while_heard(node.store_id(), outcome)).await;
+        let outcome = tokio::time::timeout(left, node.cluster().while_heard(node.cluster().store_id(), outcome)).await;
         outcome.ok().flatten().unwrap_or(Outcome::Unknown)
     })
 }

@@ -20,15 +20,6 @@ use tokio::time::MissedTickBehavior;
 /// How soon to look again while the workspace is not yet there.
 const FOUNDING: Duration = Duration::from_millis(500);
 
-/// The metrics that this node collected last.
-#[derive(Clone, Debug, Default)]
-pub struct Scrape {
-    /// One sample of each series.
-    pub samples: Arc<[OwnSample]>,
-    /// Whether the last write that has ended stored all its samples.
-    pub is_stored: bool,
-}
-
 /// Returns the body of `/metrics`; none if another recorder takes the metrics.
 #[must_use]
 pub fn text(node: &ClusterHandle) -> Option<String> {
@@ -44,15 +35,15 @@ pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
-            if node.exposition().is_none() {
+            if node.cluster().exposition().is_none() {
                 return;
             }
-            let Some(workspace) = node.meta().workspace(WorkspaceId::SYSTEM) else {
+            let Some(workspace) = node.cluster().meta().workspace(WorkspaceId::SYSTEM) else {
                 rounds.reset_after(FOUNDING);
                 continue;
             };
             // The estimate is right even if this node's clock is not, so the node can still report its offset.
-            let estimate = node.time().estimate();
+            let estimate = node.cluster().time().estimate();
             let collecting = Arc::clone(&node);
             let Ok(own) = task::blocking(move || collect(&collecting, estimate.unwrap_or_default())).await else { continue };
             let is_stored = estimate.is_ok() && write(&node, &workspace, own).await;
@@ -64,7 +55,8 @@ pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()
 /// Records the current metrics as the last scrape. Returns them with a stale marker for each series that has ended.
 fn collect(node: &IngestHandle, now_ms: Timestamp) -> Vec<OwnSample> {
     // As if somebody had scraped this node.
-    let mut own = read_exposition(&format!("up 1\n{}", text(node).unwrap_or_default()), &node.config().node.name, now_ms);
+    let mut own =
+        read_exposition(&format!("up 1\n{}", text(node.cluster()).unwrap_or_default()), &node.cluster().config().node.name, now_ms);
     let before = node.replace_scrape(own.as_slice().into());
     own.extend(stale_markers(&before, &own, now_ms));
     own

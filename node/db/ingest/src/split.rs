@@ -18,6 +18,7 @@ use crate::decode::{
 };
 use crate::known::{Entry, Learned, Lookup, SymbolHashes};
 use crate::twins;
+pub use db_client::write::RuleSample;
 pub(crate) use exemplars::encode_labels;
 use labels::{as_stored, family_of, may_write, metric_name, unfit};
 pub(crate) use labels::{bytes_of, texts_of};
@@ -27,7 +28,6 @@ pub use parts::ShardWrite;
 use parts::{Adding, Identified, OpenParts};
 use relabel::Relabelled;
 pub use request::{Contents, Findings, RELABEL, SplitRequest, SplitRules};
-pub use rules::RuleSample;
 pub(crate) use rules::split_rule_samples;
 use scratch::Scratch;
 use std::borrow::Cow;

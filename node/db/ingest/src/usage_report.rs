@@ -37,7 +37,7 @@ pub(crate) fn describe() {
 pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         // Where another recorder is installed, nodes write no metrics of their own either.
-        if node.exposition().is_none() {
+        if node.cluster().exposition().is_none() {
             return;
         }
         let mut rounds = tokio::time::interval(interval);
@@ -46,8 +46,8 @@ pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()
         let mut known = ByShard::new();
         loop {
             rounds.tick().await;
-            let meta = node.meta().get();
-            let leads = node.leads_meta_group();
+            let meta = node.cluster().meta().get();
+            let leads = node.cluster().leads_meta_group();
             if !leads || meta.level < LEVEL_USAGE {
                 known.clear();
                 continue;
@@ -56,7 +56,7 @@ pub fn run(node: Arc<IngestHandle>, interval: Duration) -> BoxFuture<'static, ()
             let told = usage::ask(node.limits(), "", &known).await;
             known.extend(told);
             let (Ok(edge), Ok(now_ms), Some(system)) =
-                (usage::told(&node).await, node.time().now(), node.meta().workspace(WorkspaceId::SYSTEM))
+                (usage::told(node.limits()).await, node.cluster().time().now(), node.cluster().meta().workspace(WorkspaceId::SYSTEM))
             else {
                 continue;
             };

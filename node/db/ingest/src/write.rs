@@ -9,8 +9,8 @@ mod result;
 mod tests;
 
 pub use crate::split::RuleSample;
+pub use db_client::write::OwnSample;
 pub use error::{ForbiddenCause, RefusedBacklog, RejectedCause, UnavailableCause, WriteError};
-pub use internal::OwnSample;
 pub use otlp::{Exported, OtlpRequest, write_otlp};
 pub use result::{Accepted, WriteOutcome, Written};
 
@@ -102,7 +102,7 @@ impl Source {
 /// # Errors
 /// [`WriteError::NoRoom`] if other writes hold the memory.
 pub async fn reserve(node: &IngestHandle, workspace: &Workspace, bytes: usize) -> Result<Reservation, WriteError> {
-    node.precedence().give_way(&workspace.record.id).await;
+    node.limits().precedence().give_way(&workspace.record.id).await;
     node.write_room().take(bytes).map(Reservation).ok_or(WriteError::NoRoom { retry_after: RETRY_AFTER })
 }
 
@@ -141,7 +141,8 @@ impl<'a> WriteContext<'a> {
         // Senders drop rejected samples, so retention is checked here only by a time that a majority has confirmed (`invariants.md` C5).
         let retention_ms = workspace.record.limits.retention_ms;
         // Just after the clocks have gone back, that time is still ahead.
-        let oldest_ms = node.meta().confirmed_ms().map_or(i64::MIN, |ms| ms.min(node.clock().now_ms()).saturating_sub(retention_ms));
+        let cluster = node.cluster();
+        let oldest_ms = cluster.meta().confirmed_ms().map_or(i64::MIN, |ms| ms.min(cluster.clock().now_ms()).saturating_sub(retention_ms));
         let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
         Self { node, workspace: Arc::clone(workspace), scope, source, admit, deadline: Instant::now() + route::BUDGET }
     }
@@ -196,7 +197,7 @@ impl<'a> WriteContext<'a> {
         let inline = is_small && self.workspace.relabel.is_ready();
         let (workspace, splitters, known) = (Arc::clone(&self.workspace), Arc::clone(node.splitters()), known.cloned());
         // Older binaries would store the samples of both HA replicas.
-        let is_understood = node.meta().get().level >= LEVEL_QUOTAS;
+        let is_understood = node.cluster().meta().get().level >= LEVEL_QUOTAS;
         let work = move || {
             let generations = workspace.generations.as_ref().map_err(|error| UnavailableCause::ShardMap(*error))?;
             let rules = SplitRules {
@@ -222,14 +223,14 @@ impl<'a> WriteContext<'a> {
         }
         let record = &self.workspace.record;
         let SplitRequest { samples, metadata, .. } = *split;
-        if let Err(retry_after) = leases::take(self.node, record, Metered::Samples, samples).await {
-            self.node.precedence().refused(&record.id);
+        if let Err(retry_after) = leases::take(self.node.limits(), record, Metered::Samples, samples).await {
+            self.node.limits().precedence().refused(&record.id);
             self.discard("rate_limited", samples);
             let limit = record.quotas.ingestion_rate.unwrap_or(0.0);
             return Err(WriteError::RateLimited { limit, samples, metadata, retry_after });
         }
         // Charging may have waited for the meta group, and other workspaces may have become busy meanwhile.
-        self.node.precedence().give_way(&record.id).await;
+        self.node.limits().precedence().give_way(&record.id).await;
         Ok(())
     }
 
@@ -244,7 +245,7 @@ impl<'a> WriteContext<'a> {
             }
             metrics::count_ingested(&self.workspace.record.id, outcomes.iter().map(PartOutcome::accepted).sum());
             // While a generation is pending, there is no newer map. The shards are then asked again.
-            if let Some(newer) = self.node.meta().newer_map(&self.workspace.record, Instant::now() + wait).await {
+            if let Some(newer) = self.node.cluster().meta().newer_map(&self.workspace.record, Instant::now() + wait).await {
                 self.workspace = newer;
             }
             wait = MAP_BACKOFF.after(wait);
@@ -288,7 +289,7 @@ impl<'a> WriteContext<'a> {
         if !self.scope.is_all() {
             outcomes.iter_mut().for_each(PartOutcome::hide_growth);
         }
-        if self.node.config().legacy.series_memory_503 && matches!(self.source, Source::RemoteWrite { .. } | Source::Otlp(_)) {
+        if self.node.cluster().config().legacy.series_memory_503 && matches!(self.source, Source::RemoteWrite { .. } | Source::Otlp(_)) {
             outcomes.extend(result::lack_of_memory(&outcomes));
         }
         let mut outcome = conclude(&self.workspace.record.id, std::mem::take(&mut split.rejected), &outcomes);
@@ -306,10 +307,10 @@ impl<'a> WriteContext<'a> {
         let id = &self.workspace.record.id;
         if matches!(outcome.result, Err(WriteError::Unavailable { .. })) {
             // The sender will repeat the whole request.
-            self.node.leases().put_back(Metered::Samples, id, u64::from(split.samples));
+            self.node.limits().leases().put_back(Metered::Samples, id, u64::from(split.samples));
             return;
         }
-        self.node.leases().put_back(Metered::Samples, id, outcomes.iter().map(PartOutcome::deduplicated).sum());
+        self.node.limits().leases().put_back(Metered::Samples, id, outcomes.iter().map(PartOutcome::deduplicated).sum());
         split.discarded.iter().for_each(|(reason, samples)| self.discard(reason, *samples));
         outcome.written.add_dropped(split.dropped);
         if split.exemplars_dropped > 0 {
@@ -320,7 +321,7 @@ impl<'a> WriteContext<'a> {
     /// Counts samples that reach no shard.
     fn discard(&self, reason: &'static str, samples: u32) {
         metrics::count_discarded(&self.workspace.record.id, reason, u64::from(samples));
-        self.node.ledger().discard(&self.workspace.record.id, reason, u64::from(samples));
+        self.node.limits().ledger().discard(&self.workspace.record.id, reason, u64::from(samples));
     }
 }
 

@@ -38,13 +38,13 @@ pub struct LookupError {
 /// # Errors
 /// See [`LookupError`].
 pub async fn look_up(node: &LimitsHandle, local: &LocalShard, part: &QueuedWrite) -> Result<Option<Lookup>, LookupError> {
-    let has_limits = || node.meta().workspace(local.workspace.as_str()).is_some_and(|workspace| is_limited(&workspace.record));
+    let has_limits = || node.cluster().meta().workspace(local.workspace.as_str()).is_some_and(|workspace| is_limited(&workspace.record));
     let may_reject = local.allowance.may_reject(part.rows.len()) || has_limits();
     if !may_reject || local.shard.rules_version() < RulesVersion::V3 || !local.group.is_leader() {
         return Ok(None);
     }
     let early_evictions = local.shard.early_evictions();
-    let since_ms = node.time().latest().saturating_sub(ACTIVE_MS);
+    let since_ms = node.cluster().time().latest().saturating_sub(ACTIVE_MS);
     let lookups = local.shard.possibly_continuing(part.generation, &part.rows, since_ms).into_iter().map(|(shard, rows)| async move {
         let series = encode(rows.iter().map(|(_, fp128)| *fp128));
         // Boxed, because every write would otherwise carry the state of an RPC.
@@ -57,17 +57,22 @@ pub async fn look_up(node: &LimitsHandle, local: &LocalShard, part: &QueuedWrite
 
 /// Asks the replicas of `shard` in turn, the local one first, until one answers.
 async fn ask(node: &LimitsHandle, shard: ShardId, series: Bytes, since_ms: Timestamp) -> Result<Bytes, LookupError> {
-    let asked =
-        RecentSeriesRequest { header: Some(header(&node.cluster_id(), node.store_id().0, TIMEOUT)), shard: shard.0, since_ms, series };
+    let asked = RecentSeriesRequest {
+        header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, TIMEOUT)),
+        shard: shard.0,
+        since_ms,
+        series,
+    };
     let error = match serve(node, &asked, TIMEOUT).await {
         Ok(reply) => return Ok(reply.series),
         Err(error) => error,
     };
-    let stores: Vec<StoreId> = node.meta().get().shards.get(&shard.0).map(|record| record.voting_stores().collect()).unwrap_or_default();
-    let others = node.others();
+    let stores: Vec<StoreId> =
+        node.cluster().meta().get().shards.get(&shard.0).map(|record| record.voting_stores().collect()).unwrap_or_default();
+    let others = node.cluster().others();
     for store in stores {
-        let Some(mut client) = others.get(&store).and_then(|address| node.peers().client(address).ok()) else { continue };
-        if let Some(Ok(reply)) = node.while_heard(store, client.recent_series(request(asked.clone(), TIMEOUT))).await {
+        let Some(mut client) = others.get(&store).and_then(|address| node.cluster().peers().client(address).ok()) else { continue };
+        if let Some(Ok(reply)) = node.cluster().while_heard(store, client.recent_series(request(asked.clone(), TIMEOUT))).await {
             return Ok(reply.into_inner().series);
         }
     }
@@ -81,8 +86,8 @@ async fn ask(node: &LimitsHandle, shard: ShardId, series: Bytes, since_ms: Times
 pub async fn serve(node: &LimitsHandle, asked: &RecentSeriesRequest, left: Duration) -> Result<RecentSeriesReply, LookupError> {
     let shard = ShardId(asked.shard);
     let failed = |reason: String| LookupError { shard, reason };
-    let local = node.answering(shard).ok_or_else(|| failed("no replica answers".to_owned()))?;
-    ready(node, &local, KnownMap::ANY, Instant::now() + left).await.map_err(|error| failed(error.to_string()))?;
+    let local = node.storage().answering(shard).ok_or_else(|| failed("no replica answers".to_owned()))?;
+    ready(node.storage(), &local, KnownMap::ANY, Instant::now() + left).await.map_err(|error| failed(error.to_string()))?;
     let (replica, series, since_ms) = (Arc::clone(&local.shard), decode(&asked.series).collect::<Vec<_>>(), asked.since_ms);
     let found = task::blocking(move || replica.written_since(&series, since_ms)).await.map_err(|error| failed(error.to_string()))?;
     Ok(RecentSeriesReply { series: encode(found.map_err(|error| failed(error.to_string()))?) })

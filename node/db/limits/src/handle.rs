@@ -3,11 +3,11 @@
 use crate::leases::Leases;
 use crate::ledger::Ledger;
 use crate::precedence::Precedence;
-use std::ops::Deref;
+use cluster::ClusterHandle;
 use std::sync::Arc;
 use storage::StorageHandle;
 
-/// The state of this layer, and the layers below it. Dereferences to [`StorageHandle`].
+/// The state of this layer, and the layers below it.
 #[derive(Debug)]
 pub struct LimitsHandle {
     storage: Arc<StorageHandle>,
@@ -21,6 +21,12 @@ impl LimitsHandle {
     #[must_use]
     pub fn new(storage: Arc<StorageHandle>) -> Self {
         Self { storage, leases: Leases::default(), ledger: Ledger::default(), precedence: Precedence::default() }
+    }
+
+    /// The cluster layer.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<ClusterHandle> {
+        self.storage.cluster()
     }
 
     /// The storage layer.
@@ -45,13 +51,5 @@ impl LimitsHandle {
     #[must_use]
     pub fn precedence(&self) -> &Precedence {
         &self.precedence
-    }
-}
-
-impl Deref for LimitsHandle {
-    type Target = StorageHandle;
-
-    fn deref(&self) -> &StorageHandle {
-        &self.storage
     }
 }

@@ -11,12 +11,12 @@
 //! A node's part is what it let in of late, and no less than an equal one: who is within the rate is not refused because a leader died,
 //! for most senders drop what is answered with 429. All parts together are less than twice the rate.
 
-use super::bucket::{Bucket, Rate};
 use crate::LimitsHandle;
 use cluster::peers::{header, request};
 use futures::future::BoxFuture;
 use meta::quotas::Quotas;
 use meta::state::{ShardRecord, WorkspaceRecord};
+use model::bucket::{Bucket, Rate};
 use model::{ShardId, StoreId};
 use parking_lot::Mutex;
 use proto::node::{LeaseReply, LeaseRequest};
@@ -270,18 +270,18 @@ pub fn take<'a>(node: &'a LimitsHandle, workspace: &'a WorkspaceRecord, of: Mete
     Box::pin(async move {
         let Some(rate) = of.rate(&workspace.quotas).filter(|_| number > 0) else { return Ok(()) };
         let wanted = f64::from(number);
-        let own = node.leases().book(of).of(&workspace.id, |id| node.meta().workspace(id).is_some());
+        let own = node.leases().book(of).of(&workspace.id, |id| node.cluster().meta().workspace(id).is_some());
         let mut lease = own.lease.lock().await;
         lease.put_back(std::mem::take(&mut *own.returned.lock()));
-        let mut verdict = lease.take(rate, wanted, node.clock().monotonic());
+        let mut verdict = lease.take(rate, wanted, node.cluster().clock().monotonic());
         if verdict == Verdict::Ask {
-            let asked = lease.ask(node.store_id().0, wanted, node.clock().monotonic());
+            let asked = lease.ask(node.cluster().store_id().0, wanted, node.cluster().clock().monotonic());
             let answer = tokio::time::timeout(PATIENCE, ask(node, &workspace.id, of, rate, asked)).await.ok().flatten();
-            let now = node.clock().monotonic();
+            let now = node.cluster().clock().monotonic();
             verdict = match answer {
                 Some(answer) => lease.heard(answer, rate, wanted, now),
                 None => {
-                    lease.unheard(rate, asked.left, node.others().len() + 1, now);
+                    lease.unheard(rate, asked.left, node.cluster().others().len() + 1, now);
                     lease.take(rate, wanted, now)
                 }
             };
@@ -295,17 +295,17 @@ pub fn take<'a>(node: &'a LimitsHandle, workspace: &'a WorkspaceRecord, of: Mete
 
 /// Asks whoever leads the meta group.
 async fn ask(node: &LimitsHandle, workspace: &str, of: Metered, rate: Rate, asked: Asked) -> Option<Answer> {
-    let others = node.others();
+    let others = node.cluster().others();
     for store in leaders(node) {
-        if store == node.store_id() {
+        if store == node.cluster().store_id() {
             if let Some(answer) = lend_here(node, workspace, of, rate, asked) {
                 return Some(answer);
             }
             continue;
         }
-        let Some(mut client) = others.get(&store).and_then(|address| node.peers().client(address).ok()) else { continue };
+        let Some(mut client) = others.get(&store).and_then(|address| node.cluster().peers().client(address).ok()) else { continue };
         let message = LeaseRequest {
-            header: Some(header(&node.cluster_id(), node.store_id().0, PATIENCE)),
+            header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, PATIENCE)),
             workspace: workspace.to_owned(),
             wanted: asked.wanted,
             left: asked.left,
@@ -315,7 +315,7 @@ async fn ask(node: &LimitsHandle, workspace: &str, of: Metered, rate: Rate, aske
             known_age_ms: asked.known.map_or(0, |(_, age)| u32::try_from(age.as_millis()).unwrap_or(u32::MAX)),
         };
         if let Ok(reply) = client.lease(request(message, PATIENCE)).await {
-            node.leaders().note(ShardId::META, Some(store));
+            node.storage().leaders().note(ShardId::META, Some(store));
             let LeaseReply { granted, level, part } = reply.into_inner();
             return Some(Answer { granted, level, part });
         }
@@ -325,23 +325,23 @@ async fn ask(node: &LimitsHandle, workspace: &str, of: Metered, rate: Rate, aske
 
 /// Stores that may lead the meta group, the likeliest first.
 fn leaders(node: &LimitsHandle) -> Vec<StoreId> {
-    if let Some((_, store)) = node.groups().group(ShardId::META).and_then(|group| group.status().leader) {
+    if let Some((_, store)) = node.cluster().groups().group(ShardId::META).and_then(|group| group.status().leader) {
         return vec![store];
     }
-    let meta = node.meta().get();
-    let hinted = node.leaders().leader(node, &meta, ShardId::META, 0);
+    let meta = node.cluster().meta().get();
+    let hinted = node.storage().leaders().leader(node.storage(), &meta, ShardId::META, 0);
     let members = meta.group.iter().flat_map(ShardRecord::voting_stores).filter(|store| Some(*store) != hinted);
     hinted.into_iter().chain(members).collect()
 }
 
 /// Lends from here; none unless this node leads the meta group.
 fn lend_here(node: &LimitsHandle, workspace: &str, of: Metered, rate: Rate, asked: Asked) -> Option<Answer> {
-    let term = node.meta_leader_term()?;
+    let term = node.cluster().meta_leader_term()?;
     let mut lender = node.leases().book(of).lender.lock();
     if !lender.lent.contains_key(workspace) {
-        lender.lent.retain(|id, _| node.meta().workspace(id).is_some());
+        lender.lent.retain(|id, _| node.cluster().meta().workspace(id).is_some());
     }
-    Some(lender.lend(term, workspace, rate, asked, node.clock().monotonic()))
+    Some(lender.lend(term, workspace, rate, asked, node.cluster().clock().monotonic()))
 }
 
 /// Answers another node; none unless this node leads the meta group.
@@ -352,7 +352,7 @@ pub fn serve(node: &LimitsHandle, request: &LeaseRequest) -> Option<LeaseReply> 
     let of = if *is_of_queries { Metered::Queries } else { Metered::Samples };
     let known = known_level.map(|level| (level, Duration::from_millis(u64::from(*known_age_ms))));
     let asked = Asked { store, wanted: *wanted, left: *left, used: *used, known };
-    let answer = match node.meta().workspace(workspace).and_then(|workspace| of.rate(&workspace.record.quotas)) {
+    let answer = match node.cluster().meta().workspace(workspace).and_then(|workspace| of.rate(&workspace.record.quotas)) {
         Some(rate) => lend_here(node, workspace, of, rate, asked)?,
         // The other node has yet to hear that there is no limit any more.
         None => Answer { granted: *wanted, level: *wanted, part: 1.0 },

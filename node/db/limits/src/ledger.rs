@@ -99,15 +99,15 @@ pub fn flush(node: &LimitsHandle) -> BoxFuture<'_, ()> {
 /// # Errors
 /// The meta group does not answer; the same batch is told the next time.
 pub async fn tell(node: &LimitsHandle) -> Result<(), MetaError> {
-    if node.meta().get().level < LEVEL_USAGE {
+    if node.cluster().meta().get().level < LEVEL_USAGE {
         return Ok(());
     }
     let _alone = node.ledger().telling.lock().await;
     // One that was not heard of before may be under way, and what was counted since then behind it.
     for _ in 0..2 {
         let Some((number, taken)) = node.ledger().next() else { break };
-        let batch = Batch { store: node.store_id().0, start: node.started(), number, taken };
-        propose(node, MetaCommand::Usage { command: UsageCommand::Add { batch } }).await?;
+        let batch = Batch { store: node.cluster().store_id().0, start: node.cluster().started(), number, taken };
+        propose(node.cluster(), MetaCommand::Usage { command: UsageCommand::Add { batch } }).await?;
         node.ledger().done();
     }
     Ok(())

@@ -2,7 +2,7 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | [`bucket`], [`leases`] | the ingestion rate over all nodes: nodes lease it from the leader of the meta group |
+//! | [`leases`] | the ingestion rate over all nodes: nodes lease it from the leader of the meta group |
 //! | [`precedence`] | a workspace beyond that rate gives way to the others |
 //! | [`shares`], [`series`] | limits of active series: split over the shards, which enforce them in apply |
 //! | [`memory`] | the fair shares of workspaces in each node's memory for series |
@@ -10,7 +10,6 @@
 //! | [`ledger`] | what only nodes see, told to the meta group |
 //! | [`usage`] | the exact usage of a workspace |
 
-pub mod bucket;
 pub mod continuing;
 mod handle;
 pub mod leases;

@@ -82,7 +82,7 @@ pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
         let (started, mut before_moves) = (Instant::now(), BTreeMap::new());
         loop {
             rounds.tick().await;
-            let meta = node.meta().get();
+            let meta = node.cluster().meta().get();
             if meta.level < LEVEL_WRITE_RULES_V3 {
                 continue;
             }
@@ -110,7 +110,7 @@ fn measure(
     before_moves: &mut BTreeMap<String, SeriesMemory>,
     is_starting: bool,
 ) -> BTreeMap<String, f64> {
-    let replicas = node.shards().all();
+    let replicas = node.storage().shards().all();
     // Read before the memory, so that no replica gets a measurement from the middle of its replay.
     let replaying: BTreeSet<_> = replicas.iter().filter(|local| !local.is_recovered()).map(|local| local.id).collect();
     let mut by_workspace = BTreeMap::<&str, Vec<(&LocalShard, SeriesMemory)>>::new();
@@ -118,7 +118,7 @@ fn measure(
         by_workspace.entry(local.workspace.as_str()).or_default().push((local.as_ref(), local.shard.series_memory()));
     }
     let used: Vec<_> = by_workspace.values().map(|replicas| total(replicas.iter().map(|(_, memory)| *memory))).collect();
-    let now_ms = node.time().latest();
+    let now_ms = node.cluster().time().latest();
     before_moves.retain(|id, _| meta.workspaces.contains_key(id));
     for (id, used) in by_workspace.keys().zip(&used) {
         let Some(workspace) = meta.workspaces.get(*id) else { continue };
@@ -134,7 +134,7 @@ fn measure(
         if before.bytes() < used.bytes() { (before, used) } else { (used, before) }
     });
     let (least, most): (Vec<_>, Vec<_>) = bounds.unzip();
-    let common = Pool::new(node.shares().heads, &least);
+    let common = Pool::new(node.cluster().shares().heads, &least);
     let mut ratios = BTreeMap::new();
     for (at, (id, replicas)) in by_workspace.into_iter().enumerate() {
         let with_own_most = || [&least[..at], &most[at..=at], &least[at + 1..]].concat();

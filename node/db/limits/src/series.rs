@@ -204,9 +204,9 @@ pub fn run(node: Arc<LimitsHandle>) -> BoxFuture<'static, ()> {
         let mut watch = Watch::default();
         loop {
             rounds.tick().await;
-            let meta = node.meta().get();
-            let leads = node.leads_meta_group();
-            match node.time().now() {
+            let meta = node.cluster().meta().get();
+            let leads = node.cluster().leads_meta_group();
+            match node.cluster().time().now() {
                 Ok(now_ms) if leads && meta.level >= LEVEL_USAGE => watch.round(&node, &meta, now_ms).await,
                 _ => watch = Watch::default(),
             }
@@ -237,7 +237,7 @@ impl Watch {
         self.wanted.retain(|id, _| meta.workspaces.contains_key(id));
         let wanted = std::mem::take(&mut self.wanted).into_values().flatten();
         let request = BudgetsRequest {
-            header: Some(header(&node.cluster_id(), node.store_id().0, TIMEOUT)),
+            header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, TIMEOUT)),
             workspaces: watched.iter().map(|workspace| workspace.id.clone()).collect(),
             wanted: wanted
                 .map(|(shard, new)| ShardBudgets { shard, version: new.version, entry: tsdb::entry::set_budgets(&new) })
@@ -291,13 +291,13 @@ async fn exchange(node: &Arc<LimitsHandle>, meta: &MetaState, mut common: Budget
         let has_replica = |shard| meta.shards.get(&shard).is_some_and(|shard| shard.replicas.iter().any(|replica| replica.store == store));
         BudgetsRequest { wanted: wanted.iter().filter(|budgets| has_replica(budgets.shard)).cloned().collect(), ..common.clone() }
     };
-    let remote = node.others().into_iter().filter(|(store, _)| !node.is_silent(store.0)).map(|(store, address)| {
+    let remote = node.cluster().others().into_iter().filter(|(store, _)| !node.cluster().is_silent(store.0)).map(|(store, address)| {
         let message = request(request_for(store.0), TIMEOUT);
-        async move { Some((store.0, node.peers().client(&address).ok()?.budgets(message).await.ok()?.into_inner())) }
+        async move { Some((store.0, node.cluster().peers().client(&address).ok()?.budgets(message).await.ok()?.into_inner())) }
     });
-    let own = request_for(node.store_id().0);
+    let own = request_for(node.cluster().store_id().0);
     let (remote, local) = futures::join!(join_all(remote), serve(node, &own));
-    remote.into_iter().flatten().chain([(node.store_id().0, local)]).collect()
+    remote.into_iter().flatten().chain([(node.cluster().store_id().0, local)]).collect()
 }
 
 fn decode(of: ShardUse) -> Option<(u64, Told)> {
@@ -310,22 +310,23 @@ fn decode(of: ShardUse) -> Option<(u64, Told)> {
 pub async fn serve(node: &Arc<LimitsHandle>, request: &BudgetsRequest) -> BudgetsReply {
     memory::accept(node, request);
     for ShardBudgets { shard, version, entry } in &request.wanted {
-        if let Some(local) = node.shards().get(ShardId(*shard)) {
+        if let Some(local) = node.storage().shards().get(ShardId(*shard)) {
             local.desk.want(*version, entry.clone());
         }
     }
     let mut shards = Vec::new();
-    let asked = request.workspaces.iter().filter_map(|id| node.meta().workspace(id)).flat_map(|workspace| {
+    let asked = request.workspaces.iter().filter_map(|id| node.cluster().meta().workspace(id)).flat_map(|workspace| {
         let pending = workspace.record.pending.iter().flat_map(|pending| pending.generation.shards.iter().copied());
         pending.chain(workspace.record.all_shards()).collect::<BTreeSet<u64>>()
     });
-    let led: Vec<_> = asked.filter_map(|shard| node.shards().get(ShardId(shard))).filter(|local| local.group.is_leader()).collect();
+    let led: Vec<_> =
+        asked.filter_map(|shard| node.storage().shards().get(ShardId(shard))).filter(|local| local.group.is_leader()).collect();
     for local in led {
         // Read before the use: series that are subtracted twice still count as coming, but no series may count twice.
         let is_outdated = local.shard.counts_by_older_generation();
         let Some(used) = local.shard.budget_use() else { continue };
-        let awaited = local.moving_series(node.time().latest()).saturating_sub(local.shard.arrived_series());
-        let leaving = local.desk.leaving(&local.shard, node.clock().monotonic()).await;
+        let awaited = local.moving_series(node.cluster().time().latest()).saturating_sub(local.shard.arrived_series());
+        let leaving = local.desk.leaving(&local.shard, node.cluster().clock().monotonic()).await;
         let departing = leaving.iter().filter(|to| is_outdated && to.to_shard != local.id.0).map(|to| to.series).sum();
         shards.push(ShardUse { shard: local.id.0, used: used.encode().into(), leaving, departing, awaited });
     }

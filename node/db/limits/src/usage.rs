@@ -93,12 +93,12 @@ pub async fn of(node: &Arc<LimitsHandle>, id: &str) -> Result<Usage, UsageError>
     super::ledger::tell(node).await?;
     let edge = told(node).await?;
     let deadline = Instant::now() + BUDGET;
-    newest(node).await?;
+    newest(node.cluster()).await?;
     let mut shards = ByShard::new();
     loop {
         shards.extend(ask(node, id, &ByShard::new()).await);
         // Looked up anew: a shard that was given up has left what it took in the record.
-        let workspace = node.meta().workspace(id).ok_or_else(|| UsageError::NoWorkspace(id.to_owned()))?;
+        let workspace = node.cluster().meta().workspace(id).ok_or_else(|| UsageError::NoWorkspace(id.to_owned()))?;
         match Usage::sum(&workspace.record, &shards, edge.get(id)) {
             Ok(usage) => return Ok(usage),
             Err(missing) if Instant::now() + PAUSE >= deadline => return Err(UsageError::Shards(missing)),
@@ -129,7 +129,7 @@ pub async fn of_retiring(
 /// # Errors
 /// See [`MetaError`].
 pub async fn told(node: &LimitsHandle) -> Result<BTreeMap<String, Taken>, MetaError> {
-    match propose(node, MetaCommand::Usage { command: UsageCommand::Read }).await? {
+    match propose(node.cluster(), MetaCommand::Usage { command: UsageCommand::Read }).await? {
         MetaResponse::Usage { taken } => Ok(taken),
         other => Err(MetaError::Malformed { reason: format!("unexpected response {other:?}") }),
     }
@@ -139,15 +139,15 @@ pub async fn told(node: &LimitsHandle) -> Result<BTreeMap<String, Taken>, MetaEr
 /// a read barrier is a use, and a shard that nobody uses sleeps.
 pub async fn ask(node: &Arc<LimitsHandle>, workspace: &str, known: &ByShard) -> ByShard {
     let asked = UsageRequest {
-        header: Some(header(&node.cluster_id(), node.store_id().0, ROUND)),
+        header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, ROUND)),
         workspace: workspace.to_owned(),
         known: known.values().map(|told| KnownTaken { shard: told.shard, applied: told.applied }).collect(),
     };
-    let others = node.others().into_iter().map(|(store, address)| {
+    let others = node.cluster().others().into_iter().map(|(store, address)| {
         let asked = asked.clone();
         async move {
-            let mut client = node.peers().client(&address).ok()?;
-            node.while_heard(store, client.usage(request(asked, ROUND))).await?.ok().map(tonic::Response::into_inner)
+            let mut client = node.cluster().peers().client(&address).ok()?;
+            node.cluster().while_heard(store, client.usage(request(asked, ROUND))).await?.ok().map(tonic::Response::into_inner)
         }
     });
     let (others, own) = futures::join!(join_all(others), serve(node, &asked, ROUND));
@@ -162,8 +162,8 @@ pub async fn serve(node: &Arc<LimitsHandle>, request: &UsageRequest, left: Durat
         let is_meant = request.workspace.is_empty() || request.workspace == local.workspace.as_str();
         is_meant && local.group.is_leader() && known.get(&local.id.0) != Some(&applied(local))
     };
-    let told = node.shards().all().into_iter().filter(is_asked).map(|local| async move {
-        ready(node, &local, KnownMap::ANY, deadline).await.ok()?;
+    let told = node.storage().shards().all().into_iter().filter(is_asked).map(|local| async move {
+        ready(node.storage(), &local, KnownMap::ANY, deadline).await.ok()?;
         // Looked up first: what is applied in between is told once more the next time.
         let applied = applied(&local);
         let usage = local.shard.usage();

@@ -42,7 +42,7 @@ pub type ChangedAuthors = BTreeMap<String, BTreeMap<String, Option<GroupAuthor>>
 impl ServiceRecord {
     /// Whether one of its rule groups may read the workspace `source`.
     #[must_use]
-    pub fn group_may_read(&self, (namespace, group): (&str, &str), source: &str) -> bool {
+    pub fn group_may_read(&self, namespace: &str, group: &str, source: &str) -> bool {
         let granted = self.rule_authors.get(namespace).and_then(|groups| groups.get(group));
         self.rule_sources.contains(source) || granted.is_some_and(|granted| granted.sources.contains(source))
     }
@@ -144,7 +144,7 @@ mod tests {
                 ServiceCommand::Authored { command: Box::new(put(false)), authors: [("n".into(), groups)].into() },
                 "add"
             ));
-            assert_eq!(["g", "h"].map(|group| state.workspaces["reader"].service.group_may_read(("n", group), "source")), [may_read, true]);
+            assert_eq!(["g", "h"].map(|group| state.workspaces["reader"].service.group_may_read("n", group, "source")), [may_read, true]);
         }
     }
 

@@ -30,6 +30,7 @@ pub mod apply;
 pub mod audit;
 pub mod backup;
 pub mod blocked;
+pub mod built_in_alerts;
 pub mod ceilings;
 pub mod chosen;
 pub mod clock;

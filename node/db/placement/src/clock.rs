@@ -54,10 +54,13 @@ impl Recorder {
     /// group before [`LEVEL_CLOCK`] has.
     pub(crate) async fn round(&mut self, node: &PlacementHandle, is_leader: bool) -> Result<(), MetaError> {
         self.recorded = self.recorded.filter(|_| is_leader);
-        if node.meta().get().clock.is_none() {
+        if node.cluster().meta().get().clock.is_none() {
             self.observe(node).await?;
         }
-        let (meta, Some(clock), Ok(now_ms)) = (node.meta().get(), node.meta().clock(), node.time().now()) else { return Ok(()) };
+        let (meta, Some(clock), Ok(now_ms)) = (node.cluster().meta().get(), node.cluster().meta().clock(), node.cluster().time().now())
+        else {
+            return Ok(());
+        };
         if !is_leader || meta.level < LEVEL_CLOCK {
             return Ok(());
         }
@@ -69,26 +72,26 @@ impl Recorder {
         // Before the proposal, so that an unknown outcome does not count the same time twice.
         self.recorded = Some(Instant::now());
         let to = clock.advance(now_ms, elapsed_ms);
-        if set(node, meta.clock, to).await? {
+        if set(node.cluster(), meta.clock, to).await? {
             log_change(clock, to);
         }
         Ok(())
     }
 
     async fn observe(&mut self, node: &PlacementHandle) -> Result<(), MetaError> {
-        let mut clock = node.meta().clock();
+        let mut clock = node.cluster().meta().clock();
         if clock.is_none() {
-            let meta = newest(node).await?;
-            let reported_ms = meta.stores.get(&node.store_id().0).map(|store| store.reported_ms).filter(|ms| *ms > 0);
+            let meta = newest(node.cluster()).await?;
+            let reported_ms = meta.stores.get(&node.cluster().store_id().0).map(|store| store.reported_ms).filter(|ms| *ms > 0);
             clock = reported_ms.or(meta.confirmed_ms()).map(ClockState::new);
         }
-        let Ok(now_ms) = node.time().now() else {
-            clock.into_iter().for_each(|clock| node.meta().set_local_clock(clock));
+        let Ok(now_ms) = node.cluster().time().now() else {
+            clock.into_iter().for_each(|clock| node.cluster().meta().set_local_clock(clock));
             return Ok(());
         };
         let from = clock.unwrap_or(ClockState::new(now_ms));
         let to = from.advance(now_ms, elapsed_ms(self.observed.replace(Instant::now())));
-        node.meta().set_local_clock(to);
+        node.cluster().meta().set_local_clock(to);
         log_change(from, to);
         Ok(())
     }

@@ -18,12 +18,12 @@ pub(crate) struct Exclusion {
 impl Exclusion {
     /// Excludes the stores that were impaired in the previous round too, so that they get one round for a transfer.
     pub(crate) fn round(&mut self, node: &PlacementHandle) {
-        let impaired: BTreeSet<StoreId> = node.progress().impaired().into_keys().collect();
+        let impaired: BTreeSet<StoreId> = node.cluster().progress().impaired().into_keys().collect();
         let excluded = &impaired & &self.impaired;
         if !excluded.is_empty() || !self.excluded.is_empty() {
-            let meta = node.meta().get();
-            let overview = Overview::of(node, &meta);
-            for group in node.groups().list() {
+            let meta = node.cluster().meta().get();
+            let overview = Overview::of(node.cluster(), &meta);
+            for group in node.cluster().groups().list() {
                 // A slow leader is better than none.
                 let is_replaceable = overview.has_quorum_of(&meta, &group, |store| !excluded.contains(&store));
                 let voters = group.status().voters.into_iter().filter(|(_, store)| is_replaceable && excluded.contains(store));

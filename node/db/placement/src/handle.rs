@@ -2,17 +2,18 @@
 
 use crate::loads::{Loads, Thresholds};
 use crate::planner::Cost;
+use cluster::ClusterHandle;
 use limits::LimitsHandle;
 use meta::state::{MetaState, WorkspaceRecord};
 use model::StoreId;
 use parking_lot::Mutex;
 use proto::node::{SeenLoad, ShardLoad};
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::StorageHandle;
 
-/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+/// The state of this layer, and the layers below it.
 #[derive(Debug)]
 pub struct PlacementHandle {
     limits: Arc<LimitsHandle>,
@@ -27,6 +28,18 @@ impl PlacementHandle {
         Self { limits, loads: Mutex::default() }
     }
 
+    /// The cluster layer.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<ClusterHandle> {
+        self.limits.cluster()
+    }
+
+    /// The storage layer.
+    #[must_use]
+    pub fn storage(&self) -> &Arc<StorageHandle> {
+        self.limits.storage()
+    }
+
     /// The limits layer.
     #[must_use]
     pub fn limits(&self) -> &Arc<LimitsHandle> {
@@ -35,7 +48,7 @@ impl PlacementHandle {
 
     /// Records the loads that leaders have reported, and forgets shards that no longer exist.
     pub(crate) fn record_loads<'a>(&self, reported: impl Iterator<Item = (StoreId, &'a ShardLoad)>, window: Duration) {
-        let (now, meta) = (self.clock().monotonic(), self.meta().get());
+        let (now, meta) = (self.cluster().clock().monotonic(), self.cluster().meta().get());
         let mut loads = self.loads.lock();
         loads.retain(|shard| meta.shards.contains_key(&shard));
         for (store, load) in reported.filter(|(_, load)| meta.shards.contains_key(&load.shard)) {
@@ -43,7 +56,7 @@ impl PlacementHandle {
             loads.note_leader(load.shard, store);
         }
         // The load under an earlier generation says nothing about the newest one.
-        let now_ms = self.time().latest();
+        let now_ms = self.cluster().time().latest();
         let is_changing = |workspace: &&WorkspaceRecord| {
             workspace.pending.is_some() || workspace.generations.last().is_some_and(|newest| newest.from_ms > now_ms)
         };
@@ -88,13 +101,5 @@ impl PlacementHandle {
     /// See [`Loads::exhausted_shards`].
     pub(crate) fn exhausted_shards(&self, workspace: &WorkspaceRecord, ids_max: u64) -> Vec<u64> {
         self.loads.lock().exhausted_shards(workspace, ids_max)
-    }
-}
-
-impl Deref for PlacementHandle {
-    type Target = LimitsHandle;
-
-    fn deref(&self) -> &LimitsHandle {
-        &self.limits
     }
 }

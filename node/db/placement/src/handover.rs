@@ -25,10 +25,12 @@ pub(crate) struct Heir {
 
 /// Who could lead a group that is led here: the voters that answer, are fit, and lack little.
 pub(crate) fn heirs<'a>(node: &'a PlacementHandle, status: &'a GroupStatus) -> impl Iterator<Item = Heir> + 'a {
-    let unfit = node.liveness().unfit_stores();
+    let unfit = node.cluster().liveness().unfit_stores();
     let last = status.last_log_index.unwrap_or(0);
     let others = status.voters.iter().filter(|(replica, _)| status.is_leader && **replica != status.replica);
-    let is_fit = move |store: StoreId| !unfit.contains(&store) && !node.is_silent_for(store, SILENT_AFTER) && !node.should_avoid(store);
+    let is_fit = move |store: StoreId| {
+        !unfit.contains(&store) && !node.cluster().is_silent_for(store, SILENT_AFTER) && !node.cluster().should_avoid(store)
+    };
     let answering = others.filter(move |(_, store)| is_fit(**store));
     let all = answering.map(move |(replica, store)| {
         let matched = status.matched.get(replica).copied().flatten().unwrap_or(0);
@@ -54,7 +56,7 @@ pub(crate) async fn hand_over(node: &PlacementHandle, group: &raft::Group, Heir 
     metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
     if is_taken {
         tracing::info!(shard = %group.shard(), %store, "leadership transferred");
-    } else if group.status().is_leader && !node.is_impaired() {
+    } else if group.status().is_leader && !node.cluster().is_impaired() {
         // An impaired node tries again in every round, and has logged the cause.
         tracing::warn!(shard = %group.shard(), %store, "leadership transfer timed out");
     }

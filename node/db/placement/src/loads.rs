@@ -275,15 +275,15 @@ pub fn own(node: &PlacementHandle) -> LoadsReply {
             series_ids,
         })
     };
-    let meta_term = node.meta_leader_term();
+    let meta_term = node.cluster().meta_leader_term();
     let seen = if meta_term.is_some() { node.seen_loads() } else { Vec::new() };
-    let state = node.meta().get();
+    let state = node.cluster().meta().get();
     let control_groups = state.shards.values().filter(|record| record.is_control_group()).filter_map(|record| {
-        let status = node.groups().group(ShardId(record.shard))?.status();
+        let status = node.cluster().groups().group(ShardId(record.shard))?.status();
         status.is_leader.then(|| ShardLoad { shard: record.shard, term: status.term, ..ShardLoad::default() })
     });
     LoadsReply {
-        shards: node.shards().all().into_iter().filter_map(load).chain(control_groups).collect(),
+        shards: node.storage().shards().all().into_iter().filter_map(load).chain(control_groups).collect(),
         meta_term: meta_term.unwrap_or(0),
         seen,
     }
@@ -292,14 +292,14 @@ pub fn own(node: &PlacementHandle) -> LoadsReply {
 /// What the nodes that answer within `patience` count, this one included, by store. Those that were silent of late are not asked.
 pub fn of_all(node: &Arc<PlacementHandle>, patience: Duration) -> BoxFuture<'_, Vec<(StoreId, LoadsReply)>> {
     Box::pin(async move {
-        let answering = node.others().into_iter().filter(|(store, _)| !node.is_silent(store.0));
+        let answering = node.cluster().others().into_iter().filter(|(store, _)| !node.cluster().is_silent(store.0));
         let asked = answering.map(|(store, address)| async move {
-            let mut client = node.peers().client(&address).ok()?;
-            let message = LoadsRequest { header: Some(header(&node.cluster_id(), node.store_id().0, patience)) };
+            let mut client = node.cluster().peers().client(&address).ok()?;
+            let message = LoadsRequest { header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, patience)) };
             let reply = tokio::time::timeout(patience, client.loads(request(message, patience))).await.ok()?.ok()?;
             Some((store, reply.into_inner()))
         });
-        join_all(asked).await.into_iter().flatten().chain([(node.store_id(), own(node))]).collect()
+        join_all(asked).await.into_iter().flatten().chain([(node.cluster().store_id(), own(node))]).collect()
     })
 }
 
@@ -310,15 +310,15 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
-            match node.groups().group(ShardId::META) {
+            match node.cluster().groups().group(ShardId::META) {
                 Some(_) => gather(&node).await,
                 None => node.clear_loads(),
             }
-            if !node.leads_meta_group() {
+            if !node.cluster().leads_meta_group() {
                 metrics::set_cluster([0; 5]);
                 continue;
             }
-            let meta = node.meta().get();
+            let meta = node.cluster().meta().get();
             show(&node, &meta);
             if let Err(error) = act(&node, &meta).await {
                 tracing::debug!(%error, "cannot balance the load");
@@ -330,14 +330,14 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 
 async fn gather(node: &Arc<PlacementHandle>) {
     let replies = of_all(node, TIMEOUT).await;
-    let window = node.config().cluster.scale_lead * scaler::LEADS_BETWEEN;
+    let window = node.cluster().config().cluster.scale_lead * scaler::LEADS_BETWEEN;
     node.record_loads(replies.iter().flat_map(|(store, reply)| reply.shards.iter().map(|load| (*store, load))), window);
 }
 
 /// Sets the gauges of what the leader of the meta group watches over.
 fn show(node: &PlacementHandle, meta: &MetaState) {
-    let below = cluster::availability::Overview::of(node, meta).groups_below_target(meta);
-    let silent = meta.stores.keys().filter(|store| node.is_silent(**store)).count();
+    let below = cluster::availability::Overview::of(node.cluster(), meta).groups_below_target(meta);
+    let silent = meta.stores.keys().filter(|store| node.cluster().is_silent(**store)).count();
     let pending = meta.workspaces.values().filter(|workspace| workspace.pending.is_some()).count();
     let draining = meta.stores.values().filter(|store| store.is_draining).count();
     metrics::set_cluster([below, meta.changes.len(), silent, pending, draining]);
@@ -349,14 +349,14 @@ fn shards_min(meta: &MetaState, initial_shards: u32) -> usize {
 }
 
 async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluster::meta_client::MetaError> {
-    let now = node.clock().monotonic();
-    let is_ready = |store: u64| !node.is_silent(store) && !meta.stores.get(&store).is_none_or(|s| s.is_draining);
+    let now = node.cluster().clock().monotonic();
+    let is_ready = |store: u64| !node.cluster().is_silent(store) && !meta.stores.get(&store).is_none_or(|s| s.is_draining);
     let moves = node.plan_leader_moves(meta, is_ready, now);
     for (shard, store) in moves {
         tracing::info!(shard, store, "moving a leader to a less loaded store");
-        propose(node, MetaCommand::PreferLeader { shard, store }).await?;
+        propose(node.cluster(), MetaCommand::PreferLeader { shard, store }).await?;
     }
-    let config = &node.config().cluster;
+    let config = &node.cluster().config().cluster;
     for workspace in meta.workspaces.values() {
         let thresholds = Thresholds {
             samples: config.scale_samples as f64,
@@ -366,12 +366,12 @@ async fn act(node: &Arc<PlacementHandle>, meta: &MetaState) -> Result<(), cluste
         };
         let wanted = node.wanted_shards(workspace, thresholds, now);
         let mut replace = node.exhausted_shards(workspace, config.scale_series_ids);
-        if meta.level < LEVEL_REPLACE_SHARDS || !scaler::may_begin(workspace, node.time().latest(), config.scale_lead) {
+        if meta.level < LEVEL_REPLACE_SHARDS || !scaler::may_begin(workspace, node.cluster().time().latest(), config.scale_lead) {
             replace.clear();
         }
         let same = u32::try_from(workspace.current_shards().len()).ok().filter(|_| !replace.is_empty());
         let Some(shards) = wanted.or(same) else { continue };
-        let begun = scaler::begin_replacing(node, &workspace.id, shards, replace, ScaleReason::Load).await;
+        let begun = scaler::begin_replacing(node.limits(), &workspace.id, shards, replace, ScaleReason::Load).await;
         match begun {
             Ok(MetaResponse::Workspace { .. }) => tracing::info!(workspace = workspace.id, shards, "resharding started"),
             Ok(answer) => tracing::warn!(workspace = workspace.id, shards, ?answer, "resharding refused"),

@@ -46,14 +46,14 @@ enum StepError {
 /// Carries out what concerns the groups that this node leads, until dropped.
 pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (mut changes, mut swept) = (node.meta().watch(), Instant::now());
+        let (mut changes, mut swept) = (node.cluster().meta().watch(), Instant::now());
         loop {
             let meta = changes.newest();
             let groups = if swept.elapsed() >= SWEEP && !planted::is(Bug::FinishUnconfirmed) {
                 swept = Instant::now();
-                node.groups().list()
+                node.cluster().groups().list()
             } else {
-                meta.changes.keys().filter_map(|shard| node.groups().group(ShardId(*shard))).collect()
+                meta.changes.keys().filter_map(|shard| node.cluster().groups().group(ShardId(*shard))).collect()
             };
             let due = groups.iter().filter(|group| group.is_leader()).filter_map(|group| {
                 let status = group.status();
@@ -74,7 +74,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 /// The members of a group whose nodes answer.
 fn reachable(node: &PlacementHandle, status: &GroupStatus) -> BTreeSet<ReplicaId> {
     let members = status.voters.iter().chain(&status.learners);
-    members.filter(|(_, store)| !node.is_silent_for(**store, SILENT_AFTER)).map(|(replica, _)| *replica).collect()
+    members.filter(|(_, store)| !node.cluster().is_silent_for(**store, SILENT_AFTER)).map(|(replica, _)| *replica).collect()
 }
 
 fn step_of(node: &PlacementHandle, meta: &MetaState, status: &GroupStatus, live: BTreeSet<ReplicaId>) -> Option<Step> {
@@ -86,7 +86,7 @@ fn step_of(node: &PlacementHandle, meta: &MetaState, status: &GroupStatus, live:
 /// be outdated.
 async fn carry_on(node: &PlacementHandle, group: &Group, term: u64, expected: Step) -> bool {
     let (shard, mut step) = (group.shard(), expected);
-    let reason = node.meta().get().changes.get(&shard.0).map(|change| tracing::field::debug(change.reason));
+    let reason = node.cluster().meta().get().changes.get(&shard.0).map(|change| tracing::field::debug(change.reason));
     let taken = tokio::time::timeout(STEP_TIME_MAX, async {
         let is_trusted = planted::is(Bug::FinishUnconfirmed) || planted::is(Bug::FinishUncommitted);
         if !step.is_waiting() && !is_trusted {
@@ -120,7 +120,7 @@ async fn carry_on(node: &PlacementHandle, group: &Group, term: u64, expected: St
 /// The meta state is read within `term`, and leadership is confirmed afterwards. A leader that finishes a cancelled change therefore follows
 /// every leader that missed the cancellation, and their joint entries are either in its log or can never commit.
 async fn confirmed_step(node: &PlacementHandle, group: &Group, term: u64) -> Result<Option<Step>, StepError> {
-    let meta = meta_client::newest(node).await?;
+    let meta = meta_client::newest(node.cluster()).await?;
     let index = group.read_barrier().await?;
     group.wait_applied(index, Instant::now() + STEP_TIME_MAX).await?;
     let derive = |live| {
@@ -151,8 +151,8 @@ async fn take(node: &PlacementHandle, group: &Group, step: Step) -> Result<(), S
         Step::RemoveLearners(replicas) => group.remove_learners(replicas).await?,
         Step::Finish { voters, conf_ver } => {
             let (shard, voters) = (group.shard(), voters.into_iter().map(|replica| replica.0).collect());
-            let conf_ver = Some(conf_ver).filter(|_| node.meta().get().level >= LEVEL_FINISH_VERSION);
-            let finished = propose(node, MetaCommand::FinishChange { shard: shard.0, voters, conf_ver }).await?;
+            let conf_ver = Some(conf_ver).filter(|_| node.cluster().meta().get().level >= LEVEL_FINISH_VERSION);
+            let finished = propose(node.cluster(), MetaCommand::FinishChange { shard: shard.0, voters, conf_ver }).await?;
             if let MetaResponse::Conflict { reason, .. } = finished {
                 tracing::warn!(%shard, reason, "the meta group rejected the completion of a replica change");
             }

@@ -56,16 +56,16 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                 _ = rounds.tick() => {}
                 () = placement_changed(&node) => {}
             }
-            let store = node.store_id();
+            let store = node.cluster().store_id();
             refresh_peers(&node);
-            if node.meta().get().removed_stores.contains_key(&store.0) {
+            if node.cluster().meta().get().removed_stores.contains_key(&store.0) {
                 return tracing::error!("{REMOVED}");
             }
-            let before = std::mem::replace(&mut zone_mistake, zones::likely_mistake(&node.meta().get()));
+            let before = std::mem::replace(&mut zone_mistake, zones::likely_mistake(&node.cluster().meta().get()));
             if let Some((zone, other)) = zone_mistake.as_ref().filter(|_| zone_mistake != before) {
                 tracing::warn!(?zone, ?other, "these count as two zones; if they are one, correct --zone");
             }
-            let leads = node.leads_meta_group();
+            let leads = node.cluster().leads_meta_group();
             // After a pause of this process all others look silent: it counts anew.
             if last_round.elapsed() > SETTLE {
                 led_since = None;
@@ -82,7 +82,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 /// Waits until a store joins or leaves, or a change of replicas begins or ends. The next change can then be planned at once.
 async fn placement_changed(node: &PlacementHandle) {
     let counts = |meta: Arc<MetaState>| (meta.stores.len(), meta.changes.len());
-    let mut changes = node.meta().watch();
+    let mut changes = node.cluster().meta().watch();
     let before = counts(changes.newest());
     while counts(changes.newest()) == before {
         if !changes.changed().await {
@@ -93,14 +93,14 @@ async fn placement_changed(node: &PlacementHandle) {
 
 /// Tells Raft where the other stores are, and cluster time whose clocks count.
 pub fn refresh_peers(node: &PlacementHandle) {
-    let others = node.others();
+    let others = node.cluster().others();
     for (store, address) in &others {
-        node.groups().set_peer(*store, address);
+        node.cluster().groups().set_peer(*store, address);
     }
     // Before the meta state is known, all that are known of.
-    let voting = node.meta().get().voting_stores();
+    let voting = node.cluster().meta().get().voting_stores();
     let counted: Vec<StoreId> = others.into_keys().filter(|store| voting.is_empty() || voting.contains(store)).collect();
-    node.time().set_peers(&counted);
+    node.cluster().time().set_peers(&counted);
 }
 
 async fn round(
@@ -110,13 +110,13 @@ async fn round(
     clock: &mut Recorder,
     led_since: Option<Instant>,
 ) -> Result<(), MetaError> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     if meta.cluster_id.is_none() {
         if led_since.is_some()
-            && let Some(group) = node.groups().group(ShardId::META)
+            && let Some(group) = node.cluster().groups().group(ShardId::META)
         {
             let members = group.status().voters.into_iter().map(|(replica, store)| (replica.0, store.0)).collect();
-            propose(node, MetaCommand::FoundCluster { cluster_id: cluster::identity::random_hex(), members }).await?;
+            propose(node.cluster(), MetaCommand::FoundCluster { cluster_id: cluster::identity::random_hex(), members }).await?;
         }
         return Ok(());
     }
@@ -132,23 +132,23 @@ async fn round(
     let is_untold = tells_synced && meta.stores.get(&store.0).is_some_and(|record| record.synced == 0);
     // Shards take no writes after a jump until a majority has reported the new time.
     let has_jumped = |now_ms: i64| u128::from(now_ms.abs_diff(meta.stores[&store.0].reported_ms)) > 2 * REPORT.as_millis();
-    if let Ok(now_ms) = node.time().now()
+    if let Ok(now_ms) = node.cluster().time().now()
         && (is_untold || has_jumped(now_ms) || reported.is_none_or(|at| at.elapsed() >= REPORT))
     {
-        let synced = tells_synced.then(|| node.groups().log_synced());
-        propose(node, MetaCommand::ReportTime { store_id: store.0, now_ms, synced }).await?;
+        let synced = tells_synced.then(|| node.cluster().groups().log_synced());
+        propose(node.cluster(), MetaCommand::ReportTime { store_id: store.0, now_ms, synced }).await?;
         *reported = Some(Instant::now());
     }
     tell_disk(node, &meta, store).await?;
     // Successors that got their ids before the horizon is set would count as lost, too.
-    for lost in node.groups().lost().into_iter().filter(|_| node.horizon().is_known()) {
+    for lost in node.cluster().groups().lost().into_iter().filter(|_| node.storage().horizon().is_known()) {
         // A recovery may have chosen this replica since the round began. Nothing could replace the only voter anyway.
-        let meta = node.meta().get();
+        let meta = node.cluster().meta().get();
         let record =
             meta.record(lost.shard).filter(|record| !record.voting_stores().eq([store]) || meta.is_joining(lost.shard, lost.replica));
         let listed = record.and_then(|record| record.replicas.iter().find(|r| r.replica == lost.replica.0));
         if listed.is_some_and(|replica| !replica.is_lost) {
-            propose(node, MetaCommand::MarkLost { shard: lost.shard.0, replica: lost.replica.0 }).await?;
+            propose(node.cluster(), MetaCommand::MarkLost { shard: lost.shard.0, replica: lost.replica.0 }).await?;
         }
     }
     if let Some(since) = led_since {
@@ -156,11 +156,11 @@ async fn round(
         let level = meta.stores.values().map(|store| store.report.level).min().unwrap_or(0);
         if level > meta.level {
             tracing::info!(level, "every node is upgraded: raising the cluster's feature level");
-            propose(node, MetaCommand::RaiseLevel { level }).await?;
+            propose(node.cluster(), MetaCommand::RaiseLevel { level }).await?;
         }
         found_workspaces(node, &meta).await?;
-        if node.config().auth.is_on && meta.level >= meta::LEVEL_SERVICE && meta.directory.session_keys.is_empty() {
-            propose(node, MetaCommand::Access { command: storage::keys::secrets::session_key(node) }).await?;
+        if node.cluster().config().auth.is_on && meta.level >= meta::LEVEL_SERVICE && meta.directory.session_keys.is_empty() {
+            propose(node.cluster(), MetaCommand::Access { command: storage::keys::secrets::session_key(node.storage()) }).await?;
         }
         tell_silent(node, &meta, since).await?;
         begin_changes(node, &meta, since).await?;
@@ -172,11 +172,13 @@ async fn round(
 /// Tells the meta group how much room this store has, if that matters: it places replicas by it.
 async fn tell_disk(node: &PlacementHandle, meta: &MetaState, store: StoreId) -> Result<(), MetaError> {
     let known = meta.stores.get(&store.0).and_then(|record| record.disk);
-    let Some(disk) = node.disk().filter(|disk| meta.level >= meta::LEVEL_ROOM && DiskRecord::is_outdated_by(known.as_ref(), *disk)) else {
+    let Some(disk) =
+        node.cluster().disk().filter(|disk| meta.level >= meta::LEVEL_ROOM && DiskRecord::is_outdated_by(known.as_ref(), *disk))
+    else {
         return Ok(());
     };
-    let Ok(now_ms) = node.time().now() else { return Ok(()) };
-    propose(node, MetaCommand::ReportDisk { store_id: store.0, disk, now_ms }).await?;
+    let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
+    propose(node.cluster(), MetaCommand::ReportDisk { store_id: store.0, disk, now_ms }).await?;
     Ok(())
 }
 
@@ -186,7 +188,7 @@ async fn tell_silent(node: &PlacementHandle, meta: &MetaState, led_since: Instan
     if led >= SETTLE
         && let Some(command) = Silence::observe(node, meta, led).report(meta)
     {
-        propose(node, command).await?;
+        propose(node.cluster(), command).await?;
     }
     Ok(())
 }
@@ -197,28 +199,28 @@ async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since:
     if led_since.elapsed() < SETTLE {
         return Ok(());
     }
-    let Ok(now_ms) = node.time().now() else { return Ok(()) };
-    let costs = node.shard_costs(meta, node.clock().monotonic());
+    let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
+    let costs = node.shard_costs(meta, node.cluster().clock().monotonic());
     let silence = Silence::observe(node, meta, led_since.elapsed());
-    let timed_out = silence.timed_out(meta, node.config().cluster.replace_after);
+    let timed_out = silence.timed_out(meta, node.cluster().config().cluster.replace_after);
     let seen = Seen { silent: timed_out.iter().copied().chain(silence.wiped(meta)).collect(), costs, leaders: node.shard_leaders() };
     for shard in planner::hopeless(meta, &seen.silent) {
         tracing::warn!(shard, "replica change cancelled: a node that it needs is unreachable or low on disk space");
-        propose(node, MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
+        propose(node.cluster(), MetaCommand::CancelChange { shard, rest_until_ms: None }).await?;
     }
     // A removed store can never return, so removal waits for the full timeout: its address may only have gone to another node.
     for store_id in planner::superseded(meta, &timed_out) {
         tracing::info!(store = store_id, "removing a lost store: its node has a new disk");
-        propose(node, MetaCommand::RemoveStore { store_id }).await?;
+        propose(node.cluster(), MetaCommand::RemoveStore { store_id }).await?;
     }
     for Wanted { shard, conf_ver, add, remove, reason, leader } in planner::plan(meta, &seen) {
         tracing::info!(shard, ?add, ?remove, ?reason, "replica change started");
-        let begun = propose(node, MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms }).await?;
+        let begun = propose(node.cluster(), MetaCommand::BeginChange { shard, conf_ver, add, remove, reason, now_ms }).await?;
         if let MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } = begun {
             tracing::warn!(shard, reason, "replica change refused");
         } else if let Some(store) = leader {
             tracing::info!(shard, store, "moving a leader to a store that can send its snapshot now");
-            propose(node, MetaCommand::PreferLeader { shard, store }).await?;
+            propose(node.cluster(), MetaCommand::PreferLeader { shard, store }).await?;
         }
     }
     Ok(())
@@ -226,9 +228,9 @@ async fn begin_changes(node: &Arc<PlacementHandle>, meta: &MetaState, led_since:
 
 /// What this node reports of its store. Placement adds up the limits of all stores, so a higher one would overload nodes with an older binary.
 fn report(node: &PlacementHandle) -> StoreReport {
-    let mut report = store_report(node.config(), &node.identity().incarnation);
-    if node.meta().get().level >= meta::LEVEL_MANY_GROUPS {
-        report.groups_max = node.config().cluster.groups_max();
+    let mut report = store_report(node.cluster().config(), &node.cluster().identity().incarnation);
+    if node.cluster().meta().get().level >= meta::LEVEL_MANY_GROUPS {
+        report.groups_max = node.cluster().config().cluster.groups_max();
     }
     report
 }
@@ -240,7 +242,7 @@ fn report(node: &PlacementHandle) -> StoreReport {
 pub fn register(node: &PlacementHandle, store_id: Option<u64>) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
     Box::pin(async move {
         let command = MetaCommand::RegisterStore { store_id, report: report(node) };
-        let response = propose(node, command).await?;
+        let response = propose(node.cluster(), command).await?;
         if let MetaResponse::Conflict { id, reason } = &response {
             tracing::error!(store = id, reason, "this store is not accepted by its cluster");
         }
@@ -250,7 +252,7 @@ pub fn register(node: &PlacementHandle, store_id: Option<u64>) -> BoxFuture<'_, 
 
 /// Creates `default` and `system` once all founders are known and time is confirmed.
 async fn found_workspaces(node: &PlacementHandle, meta: &MetaState) -> Result<(), MetaError> {
-    let founders = node.founders().len();
+    let founders = node.cluster().founders().len();
     if meta.stores.len() < founders || meta.confirmed_ms().is_none() {
         return Ok(());
     }
@@ -258,20 +260,20 @@ async fn found_workspaces(node: &PlacementHandle, meta: &MetaState) -> Result<()
         if meta.workspaces.contains_key(id) {
             continue;
         }
-        let Ok(now_ms) = node.time().now() else { return Ok(()) };
+        let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
         let command = MetaCommand::CreateWorkspace {
             id: id.to_owned(),
             alias: None,
             placement_key: rand::rng().random(),
-            wrapped_key: node.keys().new_workspace_key(id),
+            wrapped_key: node.storage().keys().new_workspace_key(id),
             kms_key_arn: None,
-            shards: node.config().cluster.initial_shards,
-            limits: default_limits(node.config()),
+            shards: node.cluster().config().cluster.initial_shards,
+            limits: default_limits(node.cluster().config()),
             tags: std::collections::BTreeMap::new(),
             client_token: None,
             now_ms,
         };
-        propose(node, command).await?;
+        propose(node.cluster(), command).await?;
     }
     Ok(())
 }

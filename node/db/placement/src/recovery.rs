@@ -101,7 +101,7 @@ struct Observed {
 pub fn recover<'a>(node: &'a PlacementHandle, names: &'a [&'a str], is_accepted: bool) -> BoxFuture<'a, Result<Report, RecoveryError>> {
     Box::pin(async move {
         let (lost, first) = identify(node, names).await?;
-        let mut report = Report::new(&first.meta, &lost, &first.plan, false, node.time().latest());
+        let mut report = Report::new(&first.meta, &lost, &first.plan, false, node.cluster().time().latest());
         match first.plan.get(&ShardId::META.0) {
             Some(Outcome::Empty) => return Err(RecoveryError::NoMetaCopy),
             Some(Outcome::Postponed { .. }) => return Err(postponed(report)),
@@ -115,7 +115,7 @@ pub fn recover<'a>(node: &'a PlacementHandle, names: &'a [&'a str], is_accepted:
             }
             tokio::time::sleep(PAUSE).await;
         }
-        report = Report::new(&node.meta().get(), &lost, &done, true, node.time().latest());
+        report = Report::new(&node.cluster().meta().get(), &lost, &done, true, node.cluster().time().latest());
         if report.groups.iter().any(|group| group.loss == Loss::Unknown) { Err(postponed(report)) } else { Ok(report) }
     })
 }
@@ -126,7 +126,7 @@ fn postponed(report: Report) -> RecoveryError {
 
 /// Resolves `names` to stores, checks that none of them is alive and that all others are, and plans.
 async fn identify(node: &PlacementHandle, names: &[&str]) -> Result<(BTreeSet<u64>, Observed), RecoveryError> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let (mut surveys, failures) = call_all(node, &meta, &BTreeSet::new(), &Action::Survey).await;
     // An interrupted recovery may have fenced stores on some survivors only.
     let fenced: BTreeSet<u64> = surveys.values().flat_map(|survey| &survey.fenced).copied().collect();
@@ -174,7 +174,7 @@ async fn call_all(node: &PlacementHandle, meta: &MetaState, lost: &BTreeSet<u64>
 async fn observe(node: &PlacementHandle, lost: &BTreeSet<u64>, (surveys, mut failures): Replies) -> Result<Observed, RecoveryError> {
     let revision = surveys.values().map(|survey| survey.seen_revision).max().unwrap_or(0);
     let stale = || MetaError::Unavailable { reason: "this node has not received the newest cluster metadata".to_owned() };
-    let meta = node.meta().reached(revision, Instant::now() + FETCH_TIMEOUT).await.ok_or_else(stale)?;
+    let meta = node.cluster().meta().reached(revision, Instant::now() + FETCH_TIMEOUT).await.ok_or_else(stale)?;
     let missing = meta.stores.keys().filter(|store| !lost.contains(store) && !surveys.contains_key(store));
     let joined = |store: u64| RecoveryError::Survivor { node: label(&meta, store), reason: "it has only just joined".to_owned() };
     let failures: Vec<RecoveryError> = missing.map(|store| failures.remove(store).unwrap_or_else(|| joined(*store))).collect();
@@ -186,11 +186,11 @@ async fn observe(node: &PlacementHandle, lost: &BTreeSet<u64>, (surveys, mut fai
 
 /// Takes the next step and adds the groups that it decides to `done`. Succeeds only if nothing is left to do or to wait for.
 async fn advance(node: &PlacementHandle, lost: &BTreeSet<u64>, done: &mut Plan) -> Result<(), RecoveryError> {
-    let replies = call_all(node, &node.meta().get(), lost, &Action::Fence(lost.clone())).await;
+    let replies = call_all(node, &node.cluster().meta().get(), lost, &Action::Fence(lost.clone())).await;
     let observed = observe(node, lost, replies).await?;
     let Observed { meta, surveys, plan } = &observed;
     keep_worst(done, plan);
-    let now_ms = node.time().latest();
+    let now_ms = node.cluster().time().latest();
     let groups = decisions(&observed, now_ms);
     if !groups.is_empty() || lost.iter().any(|store| !meta.lost_stores.contains_key(store)) {
         record(node, &observed, Decision { lost: lost.clone(), groups, newer_state: None, lost_contents: BTreeSet::new(), now_ms }).await?;
@@ -236,7 +236,7 @@ fn decisions(Observed { meta, surveys, plan }: &Observed, now_ms: i64) -> Vec<Gr
 async fn record(node: &PlacementHandle, Observed { meta, surveys, plan }: &Observed, mut decision: Decision) -> Result<(), RecoveryError> {
     tracing::warn!(lost = ?decision.lost, ?plan, "recovering from the permanent loss of nodes");
     match plan.get(&ShardId::META.0) {
-        None => match propose(node, MetaCommand::Recover { decision }).await? {
+        None => match propose(node.cluster(), MetaCommand::Recover { decision }).await? {
             MetaResponse::Conflict { reason, .. } => Err(RecoveryError::Rejected { reason }),
             _ => Ok(()),
         },
@@ -244,7 +244,7 @@ async fn record(node: &PlacementHandle, Observed { meta, surveys, plan }: &Obser
             // On an older state, the survivors would destroy the replicas that were placed since.
             if surveys.values().all(|survey| survey.applied_revision < meta.revision) {
                 decision.newer_state = serde_json::to_string(&**meta).ok();
-                decision.lost_contents = cluster::contents::unavailable(node, meta).await;
+                decision.lost_contents = cluster::contents::unavailable(node.cluster(), meta).await;
             }
             survivor::call(node, meta, restart.store, &Action::RestartMeta(*restart, decision)).await.map(drop)
         }
@@ -258,9 +258,9 @@ async fn record(node: &PlacementHandle, Observed { meta, surveys, plan }: &Obser
 pub fn warnings(node: &PlacementHandle, meta: &MetaState) -> Vec<String> {
     let gaps = meta.workspaces.values().flat_map(|workspace| workspace.service.gaps.iter().map(move |gap| (&workspace.id, gap)));
     let losses = gaps.filter(|(_, gap)| gap.cause.is_recovery()).map(|(id, gap)| gap.describe(id));
-    let is_incomplete = node.raft_identity().fenced().iter().any(|store| meta.stores.contains_key(&store.0));
+    let is_incomplete = node.cluster().raft_identity().fenced().iter().any(|store| meta.stores.contains_key(&store.0));
     let incomplete = is_incomplete.then(|| "a recovery is not complete: run `flotilla ctl recover --accept-loss` again".to_owned());
-    incomplete.into_iter().chain(losses).chain(cluster::copies::warnings(node, meta)).collect()
+    incomplete.into_iter().chain(losses).chain(cluster::copies::warnings(node.cluster(), meta)).collect()
 }
 
 #[cfg(test)]

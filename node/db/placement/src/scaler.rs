@@ -113,8 +113,8 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
-            let steps = node.shards().all().into_iter().filter_map(|local| {
-                let workspace = local.group.is_leader().then(|| node.meta().workspace(local.workspace.as_str()))??;
+            let steps = node.storage().shards().all().into_iter().filter_map(|local| {
+                let workspace = local.group.is_leader().then(|| node.cluster().meta().workspace(local.workspace.as_str()))??;
                 let step = next_step(&workspace.record, local.id.0, &local.shard.map_state())?;
                 Some(carry_on(&node, local, workspace, step))
             });
@@ -146,7 +146,7 @@ async fn carry_on(node: &Arc<PlacementHandle>, local: Arc<LocalShard>, workspace
 }
 
 async fn tell(node: &Arc<PlacementHandle>, shard: ShardId, step: &Step, command: MetaCommand) {
-    match propose(node, command).await {
+    match propose(node.cluster(), command).await {
         Ok(MetaResponse::Workspace { .. }) => tracing::info!(%shard, ?step, "shard map"),
         Ok(answer) => tracing::warn!(%shard, ?step, ?answer, "the meta group rejected it"),
         Err(error) => tracing::debug!(%shard, ?step, %error, "shard map update postponed"),
@@ -158,11 +158,11 @@ async fn tell(node: &Arc<PlacementHandle>, shard: ShardId, step: &Step, command:
 /// # Errors
 /// See [`MetaError`].
 pub async fn keep_up(node: &PlacementHandle, meta: &MetaState) -> Result<(), MetaError> {
-    let Ok(now_ms) = node.time().now() else { return Ok(()) };
+    let Ok(now_ms) = node.cluster().time().now() else { return Ok(()) };
     for workspace in meta.workspaces.values() {
         if let Some(command @ MetaCommand::AbortScale { .. }) = overdue(workspace, now_ms) {
             tracing::info!(workspace = workspace.id, ?command, "shard map");
-            propose(node, command).await?;
+            propose(node.cluster(), command).await?;
         }
     }
     Ok(())
@@ -182,9 +182,11 @@ fn overdue(workspace: &WorkspaceRecord, now_ms: i64) -> Option<MetaCommand> {
 /// Forgets generations older than retention, once the shards that go with them have told what they took; asked of the meta group's leader.
 /// Where they have not, the generations stay until the next time.
 pub async fn retire(node: &Arc<PlacementHandle>, meta: &MetaState) {
-    let Ok(now_ms) = node.time().now() else { return };
+    let Ok(now_ms) = node.cluster().time().now() else { return };
     for workspace in meta.workspaces.values() {
-        let Some(MetaCommand::RetireGenerations { id, before_ms, .. }) = overdue(workspace, node.meta().safe_ms(now_ms)) else { continue };
+        let Some(MetaCommand::RetireGenerations { id, before_ms, .. }) = overdue(workspace, node.cluster().meta().safe_ms(now_ms)) else {
+            continue;
+        };
         let (over, shards) = workspace.retiring(before_ms);
         // Expired cold days can return only as long as their generation exists.
         let end_ms = workspace.generations.get(over).map_or(before_ms, |next| next.from_ms);
@@ -204,11 +206,11 @@ async fn forget(
     before_ms: i64,
     shards: &BTreeSet<u64>,
 ) -> Result<(), UsageError> {
-    let taken = match node.meta().get().level >= LEVEL_USAGE {
+    let taken = match node.cluster().meta().get().level >= LEVEL_USAGE {
         true => usage::of_retiring(node.limits(), workspace, shards).await?,
         false => Vec::new(),
     };
-    propose(node, MetaCommand::RetireGenerations { id: workspace.id.clone(), before_ms, taken }).await?;
+    propose(node.cluster(), MetaCommand::RetireGenerations { id: workspace.id.clone(), before_ms, taken }).await?;
     Ok(())
 }
 
@@ -235,11 +237,11 @@ pub(crate) async fn begin_replacing(
     reason: ScaleReason,
 ) -> Result<MetaResponse, ScaleError> {
     let newest_ms = admin::newest_sample(node.storage(), workspace).await?;
-    let now_ms = node.time().now().map_err(|e| ScaleError::Time(e.to_string()))?;
-    if !node.meta().trusts(now_ms) {
+    let now_ms = node.cluster().time().now().map_err(|e| ScaleError::Time(e.to_string()))?;
+    if !node.cluster().meta().trusts(now_ms) {
         return Err(ScaleError::Provisional);
     }
-    let lead = node.config().cluster.scale_lead;
+    let lead = node.cluster().config().cluster.scale_lead;
     let ms = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
     let from_ms = now_ms.max(newest_ms).saturating_add(ms(lead));
     let command = MetaCommand::BeginScale {
@@ -252,7 +254,7 @@ pub(crate) async fn begin_replacing(
         reason,
         now_ms,
     };
-    Ok(propose(node, command).await?)
+    Ok(propose(node.cluster(), command).await?)
 }
 
 #[cfg(test)]

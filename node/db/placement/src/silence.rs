@@ -24,16 +24,16 @@ impl Silence {
     /// Observes from a node that has led the meta group for `led`.
     #[must_use]
     pub fn observe(node: &PlacementHandle, meta: &MetaState, led: Duration) -> Self {
-        let is_unusable = |store: u64| node.is_silent(store) || node.progress().impairment(StoreId(store)).is_some();
+        let is_unusable = |store: u64| node.cluster().is_silent(store) || node.cluster().progress().impairment(StoreId(store)).is_some();
         let unreachable = meta.stores.keys().copied().filter(|store| is_unusable(*store)).collect();
-        let (now_ms, now) = (node.time().now().ok(), node.clock().monotonic());
-        let others = meta.stores.keys().copied().filter(|store| *store != node.store_id().0);
-        let silence = |store: u64| node.liveness().last_seen(StoreId(store)).map_or(led, |at| now.saturating_sub(at).min(led));
+        let (now_ms, now) = (node.cluster().time().now().ok(), node.cluster().clock().monotonic());
+        let others = meta.stores.keys().copied().filter(|store| *store != node.cluster().store_id().0);
+        let silence = |store: u64| node.cluster().liveness().last_seen(StoreId(store)).map_or(led, |at| now.saturating_sub(at).min(led));
         Self {
             unreachable,
             observed: others.map(|store| (store, silence(store))).collect(),
             now_ms,
-            safe_ms: now_ms.map(|now_ms| node.meta().safe_ms(now_ms)),
+            safe_ms: now_ms.map(|now_ms| node.cluster().meta().safe_ms(now_ms)),
         }
     }
 

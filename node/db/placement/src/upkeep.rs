@@ -31,13 +31,13 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         let mut failed: Option<Instant> = None;
         loop {
             rounds.tick().await;
-            if !node.is_fit() {
+            if !node.cluster().is_fit() {
                 hand_over_all(&node).await;
                 continue;
             }
             transferred.retain(|_, at| at.elapsed() < COOL_DOWN);
-            leads_since.retain(|shard, _| node.groups().group(*shard).is_some());
-            for group in node.groups().list() {
+            leads_since.retain(|shard, _| node.cluster().groups().group(*shard).is_some());
+            for group in node.cluster().groups().list() {
                 if !group.is_leader() {
                     leads_since.remove(&group.shard());
                     continue;
@@ -49,7 +49,8 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                 let Some(preferred) = preferred_leader(&node, status.shard).filter(|_| since.elapsed() >= COOL_DOWN && !is_cooling) else {
                     continue;
                 };
-                if let Some(heir) = heirs(&node, &status).find(|heir| heir.store == preferred && !node.availability().is_opening(preferred))
+                if let Some(heir) =
+                    heirs(&node, &status).find(|heir| heir.store == preferred && !node.cluster().availability().is_opening(preferred))
                 {
                     transferred.insert(status.shard, Instant::now());
                     if !hand_over(&node, &group, heir).await {
@@ -64,7 +65,7 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 /// Hands over every leadership that somebody else can take, each to the voter that lacks least; tells whether there was any. Groups that
 /// are in use go first.
 async fn hand_over_all(node: &PlacementHandle) -> bool {
-    let mut groups = node.groups().list();
+    let mut groups = node.cluster().groups().list();
     groups.retain(raft::Group::is_leader);
     groups.sort_by_cached_key(raft::Group::is_asleep);
     let mut given: BTreeMap<StoreId, usize> = BTreeMap::new();
@@ -82,9 +83,15 @@ async fn hand_over_all(node: &PlacementHandle) -> bool {
 
 /// The store that should lead, unless it is this one.
 fn preferred_leader(node: &PlacementHandle, shard: ShardId) -> Option<StoreId> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let goes = |replica: u64| meta.changes.get(&shard.0).is_some_and(|change| change.remove.contains(&replica));
-    meta.shards.get(&shard.0)?.replicas.first().filter(|r| !goes(r.replica)).map(|r| StoreId(r.store)).filter(|s| *s != node.store_id())
+    meta.shards
+        .get(&shard.0)?
+        .replicas
+        .first()
+        .filter(|r| !goes(r.replica))
+        .map(|r| StoreId(r.store))
+        .filter(|s| *s != node.cluster().store_id())
 }
 
 /// Gives away every leadership that another replica can take, before this node stops: each to the voter that has most of the log, which
@@ -92,7 +99,7 @@ fn preferred_leader(node: &PlacementHandle, shard: ShardId) -> Option<StoreId> {
 pub fn give_away(node: &PlacementHandle) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let all = async { while hand_over_all(node).await {} };
-        let groups = u32::try_from(node.groups().list().len()).unwrap_or(u32::MAX);
+        let groups = u32::try_from(node.cluster().groups().list().len()).unwrap_or(u32::MAX);
         let _ = tokio::time::timeout(GIVE_AWAY_MAX + GIVE_AWAY_PER_GROUP * groups, all).await;
     })
 }
@@ -108,10 +115,11 @@ pub fn hibernation(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         loop {
             rounds.tick().await;
             exclusion.round(&node);
-            let starts = node.liveness().process_starts();
+            let starts = node.cluster().liveness().process_starts();
             let is_new = |store: &StoreId| starts.get(store) != known.get(store);
-            let silent = node.others().into_keys().filter(|store| is_new(store) || node.is_silent_for(*store, SILENT_AFTER));
-            node.groups().hibernate(silent.chain(node.progress().impaired().into_keys()).collect()).await;
+            let silent =
+                node.cluster().others().into_keys().filter(|store| is_new(store) || node.cluster().is_silent_for(*store, SILENT_AFTER));
+            node.cluster().groups().hibernate(silent.chain(node.cluster().progress().impaired().into_keys()).collect()).await;
             known = starts;
         }
     })
@@ -124,16 +132,16 @@ pub fn disk(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             rounds.tick().await;
-            let data = node.config().node.data.clone();
+            let data = node.cluster().config().node.data.clone();
             // A file system may take its time to answer, a slow or remote one most of all.
             let stat = task::blocking(move || rustix::fs::statvfs(&data)).await;
             let free = stat.ok().and_then(Result::ok).map_or(u64::MAX, |s| s.f_bavail.saturating_mul(s.f_frsize));
-            let reserve = node.config().storage.min_free_bytes;
+            let reserve = node.cluster().config().storage.min_free_bytes;
             if free != u64::MAX {
                 metrics::set_disk(free, free < reserve);
             }
-            if node.disk_state().record(free, reserve) {
-                if node.disk_state().is_full() {
+            if node.cluster().disk_state().record(free, reserve) {
+                if node.cluster().disk_state().is_full() {
                     tracing::error!(free_bytes = free, min_free_bytes = reserve, "too little free disk space: writes are refused");
                 } else {
                     tracing::info!(free_bytes = free, "enough disk space is free again: writes are accepted");

@@ -81,7 +81,7 @@ impl Question {
         let mut route = self.route(node, shard);
         for attempt in first.. {
             let deadline = self.memory.replica_deadline(self.deadline);
-            let outcome = match node.answering(shard) {
+            let outcome = match node.storage().answering(shard) {
                 // Every other attempt asks elsewhere: the own replica may be the one that is cut off.
                 Some(local) if attempt % 2 == 0 => self.ask_here(node, local, |answer| answer).await,
                 _ => Box::pin(self.ask_remote(node, shard, &mut route, deadline)).await.inspect_err(|error| self.memory.note_error(error)),
@@ -91,7 +91,7 @@ impl Question {
                     answer.stats.attempts = attempt + 1;
                     return Ok(answer);
                 }
-                Err(error) => wait_to_retry(node, &self.workspace, error, attempt, self.deadline).await?,
+                Err(error) => wait_to_retry(node.storage(), &self.workspace, error, attempt, self.deadline).await?,
             }
         }
         Err(ReadError::Cancelled)
@@ -108,16 +108,17 @@ impl Question {
         local: Arc<LocalShard>,
         then: impl FnOnce(ShardAnswer) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        let (shard, store, deadline) = (local.id, node.store_id(), self.memory.replica_deadline(self.deadline));
+        let (shard, store, deadline) = (local.id, node.cluster().store_id(), self.memory.replica_deadline(self.deadline));
         let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
-        let here = Box::pin(Execution::ready(node, local, self.spec.clone(), &self.memory, deadline, Arc::clone(&self.cancelled)));
+        let here =
+            Box::pin(Execution::ready(node.storage(), local, self.spec.clone(), &self.memory, deadline, Arc::clone(&self.cancelled)));
         let elsewhere = |other| self.open(node, shard, other, deadline).map_ok(Either::Right);
         let execution = match self.route(node, shard).respond(store, here.map_ok(Either::Left), elsewhere).await? {
             Either::Left(execution) => execution,
             Either::Right(response) => {
                 let answer =
                     Box::pin(self.receive(node, shard, response, deadline)).await.inspect_err(|error| self.memory.note_error(error))?;
-                return node.compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
+                return node.cluster().compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
             }
         };
         let budget = self.budget.clone();
@@ -132,7 +133,7 @@ impl Question {
 
     fn route<'a>(&self, node: &'a QueryHandle, shard: ShardId) -> Route<'a> {
         let start_ms = self.spec.fragment.time_range().map_or(i64::MIN, |(after_ms, _)| after_ms);
-        Route::new(node, shard, start_ms, Some(&self.memory))
+        Route::new(node.storage(), shard, start_ms, Some(&self.memory))
     }
 
     async fn ask_remote(
@@ -156,7 +157,7 @@ impl Question {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Response, ReadError>> {
         Box::pin(async move {
-            let mut client = client_of(node, shard, store)?;
+            let mut client = client_of(node.storage(), shard, store)?;
             let left = deadline.saturating_duration_since(Instant::now());
             let message = self.message(node, shard, left);
             let response = async {
@@ -168,7 +169,7 @@ impl Question {
                     }
                 }
             };
-            wait_for(node, shard, store, deadline, response.map_err(|status: tonic::Status| error_of(shard, &status))).await
+            wait_for(node.storage(), shard, store, deadline, response.map_err(|status: tonic::Status| error_of(shard, &status))).await
         })
     }
 
@@ -187,7 +188,7 @@ impl Question {
                 }
                 answer.bytes += payload.len() as u64;
                 let (fragment, budget) = (Arc::clone(&self.spec.fragment), self.budget.clone());
-                let frame = node.compute(move || Frame::decode(&payload, &fragment, &budget)).await;
+                let frame = node.cluster().compute(move || Frame::decode(&payload, &fragment, &budget)).await;
                 let frame = frame.map_err(|e| unavailable(e.to_string()))?;
                 let frame = frame.map_err(|error| match error {
                     DecodeError::Budget(error) => ReadError::OverBudget(error),
@@ -196,12 +197,12 @@ impl Question {
                 answer.push(frame, &self.budget)?;
                 if let Some(report) = report {
                     let report = report_of(&report);
-                    self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.config().cold))?;
+                    self.memory.downloads().charge(report.downloaded, Downloaded::limit(&node.cluster().config().cold))?;
                     return Ok(answer.finish(report));
                 }
             }
         };
-        wait_for(node, shard, store, deadline, frames).await
+        wait_for(node.storage(), shard, store, deadline, frames).await
     }
 
     fn message(&self, node: &QueryHandle, shard: ShardId, left: Duration) -> ExecuteRequest {
@@ -211,7 +212,7 @@ impl Question {
             shards: shards.iter().map(|shard| shard.0).collect(),
         };
         ExecuteRequest {
-            header: Some(header(&node.cluster_id(), node.store_id().0, left)),
+            header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, left)),
             workspace: self.workspace.clone(),
             shard: shard.0,
             known_revision: self.spec.known_revision,

@@ -43,7 +43,7 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub(crate) fn new(node: &QueryHandle, class: Class) -> Self {
-        let admission = node.admit_read(matches!(class, Class::Rule { .. }));
+        let admission = node.storage().admit_read(matches!(class, Class::Rule { .. }));
         Self { class, admission, slot: Mutex::default(), large_slot: None, cold_slot: None, queued: Duration::ZERO }
     }
 

@@ -48,7 +48,7 @@ fn compiled(node: &QueryHandle, rule: &BlockedQuery) -> Arc<Pattern> {
     if let Some(pattern) = node.blocked_patterns().lock().get(&key) {
         return Arc::clone(pattern);
     }
-    let pattern = Arc::new(Pattern::new(rule, node.config().query.parser_options()));
+    let pattern = Arc::new(Pattern::new(rule, node.cluster().config().query.parser_options()));
     let bytes = size_of::<Pattern>() + 2 * rule.pattern.len() + pattern.regex.as_ref().map_or(0, model::regex::Regex::cost);
     node.blocked_patterns().lock().insert(key, Arc::clone(&pattern), bytes as u64);
     pattern

@@ -139,10 +139,10 @@ pub fn patience(deadline: Instant) -> Instant {
 /// The budget of a query that holds so many samples at most, and ends at `deadline` or when `cancelled` becomes true.
 #[must_use]
 pub fn budget(node: &QueryHandle, memory: &Claim, samples_max: u64, deadline: Instant, cancelled: &Arc<AtomicBool>) -> Budget {
-    let monotonic_deadline = node.clock().monotonic() + deadline.saturating_duration_since(Instant::now());
-    Budget::with_deadline(samples_max, memory.bytes_max(), Arc::clone(node.clock()), monotonic_deadline, Arc::clone(cancelled))
+    let monotonic_deadline = node.cluster().clock().monotonic() + deadline.saturating_duration_since(Instant::now());
+    Budget::with_deadline(samples_max, memory.bytes_max(), Arc::clone(node.cluster().clock()), monotonic_deadline, Arc::clone(cancelled))
         .with_shared_memory(memory.shared())
-        .with_workers(node.query_workers().clone())
+        .with_workers(node.storage().query_workers().clone())
 }
 
 /// Evaluates a query over the series of one workspace, or of several together.
@@ -214,7 +214,7 @@ impl Run<'_> {
         self.begin_again();
         let has = |member: &&mut Member| shards_in_range(&member.workspace.record, i64::MIN, i64::MAX).contains(&shard);
         let member = self.members.iter_mut().find(has).ok_or(ReadError::StaleMap { shard })?;
-        let newer = self.node.meta().newer_map(&member.workspace.record, self.job.deadline).await;
+        let newer = self.node.cluster().meta().newer_map(&member.workspace.record, self.job.deadline).await;
         *member = member.renewed(newer.ok_or(ReadError::StaleMap { shard })?);
         Ok(())
     }
@@ -330,7 +330,7 @@ impl Run<'_> {
     ) -> Result<Here, QueryError> {
         let [(question, shards)] = questions else { return Ok(Here::Elsewhere) };
         let (Some(only), 1) = (shards.first(), shards.len()) else { return Ok(Here::Elsewhere) };
-        let Some(local) = self.node.answering(*only) else { return Ok(Here::Elsewhere) };
+        let Some(local) = self.node.storage().answering(*only) else { return Ok(Here::Elsewhere) };
         let (mut gather, distributed) = (Gather::new(distributed, &self.job.budget), Arc::clone(distributed));
         let answer = question.ask_here(self.node, local, move |answer| {
             let ShardAnswer { frames, held, stats } = answer;
@@ -446,7 +446,7 @@ impl Run<'_> {
     }
 
     async fn fetch(&self, member: &Member, id: SelectId, spec: ReadSpec) -> Result<Vec<(SelectId, Vec<RawSeries>)>, ReadError> {
-        let found = scatter(self.node, &member.workspace.record, spec, patience(self.job.deadline), &self.job.cancelled).await?;
+        let found = scatter(self.node.storage(), &member.workspace.record, spec, patience(self.job.deadline), &self.job.cancelled).await?;
         let mut gathered = vec![(id, Vec::new())];
         for part in found {
             if let Found::Samples(series) = part {
@@ -493,5 +493,5 @@ fn add(gather: &mut Gather, answers: Vec<Frames>) -> Result<(), EvalError> {
 }
 
 async fn compute<T: Send + 'static>(node: &QueryHandle, work: impl FnOnce() -> T + Send + 'static) -> Result<T, QueryError> {
-    node.compute(work).await.map_err(|_| QueryError::Aborted)
+    node.cluster().compute(work).await.map_err(|_| QueryError::Aborted)
 }

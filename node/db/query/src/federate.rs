@@ -57,8 +57,8 @@ pub async fn run(
     external: Labels,
     client: Client,
 ) -> Result<(Vec<u8>, Claim, Vec<String>), RemoteReadError> {
-    let end_ms = node.time().latest();
-    let lookback_ms = i64::try_from(node.config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
+    let end_ms = node.cluster().time().latest();
+    let lookback_ms = i64::try_from(node.cluster().config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
     let selections = [Selection { matcher_sets, start_ms: end_ms.saturating_sub(lookback_ms), end_ms, newest_only: true }];
     let warnings = Gaps::find(workspaces, [(selections[0].start_ms, end_ms)]).check(false).map_err(QueryError::from)?;
     let mut session = Session::admit(node, workspaces, Purpose::Federate, &selections, client).await?;

@@ -6,6 +6,7 @@
 use crate::QueryHandle;
 use base::scope::Scope;
 use cluster::view::Workspace;
+use db_client::query::Barriers;
 use futures::future::try_join_all;
 use meta::otlp::Delta;
 use meta::quotas::Quotas;
@@ -14,7 +15,6 @@ use model::{Labels, Matcher};
 use promql::Fragment;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use storage::read::barriers::Barriers;
 use storage::read::fragment_service::{Found, ReadError, ReadSpec};
 use storage::read::scatter::scatter;
 use tokio::time::Instant;
@@ -113,7 +113,7 @@ impl Federation {
         for member in &self.0 {
             let Some(matcher_sets) = member.selectors(&spec.matcher_sets) else { continue };
             let spec = ReadSpec { matcher_sets, ..spec.clone() };
-            reads.push(async move { Ok((member, scatter(node, &member.workspace.record, spec, deadline, cancelled).await?)) });
+            reads.push(async move { Ok((member, scatter(node.storage(), &member.workspace.record, spec, deadline, cancelled).await?)) });
         }
         try_join_all(reads).await
     }

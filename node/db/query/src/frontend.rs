@@ -136,7 +136,7 @@ async fn run_charged(
     let prepared = began.elapsed();
     let deadline = began + request.timeout;
     let active = node.active().enter(info(node, workspaces, &request));
-    let own_max = node.config().query.max_samples as u64;
+    let own_max = node.cluster().config().query.max_samples as u64;
     let samples_max = workspaces.least(|quotas| quotas.max_samples_per_query).map_or(own_max, |limit| limit.min(own_max));
     let mut attempts = Attempts::new(node, class);
     let (answer, memory) = loop {
@@ -161,16 +161,16 @@ async fn run_charged(
     let timings = Timings { queued, prepared, evaluated: began.elapsed() - prepared - queued };
     let downloaded = attempts.downloaded();
     log::note(node, workspaces, &request, result.stats.samples_queryable, downloaded, &timings);
-    let cost_warnings = crate::cost_plan::warnings(workspaces, plan.fragments(), node.clock().now_ms());
+    let cost_warnings = crate::cost_plan::warnings(workspaces, plan.fragments(), node.cluster().clock().now_ms());
     Ok(Answer { result, shards, is_partial, gaps, cost_warnings, plan: explained, timings, downloaded, memory })
 }
 
 /// Takes the query from the rate of each workspace that it reads, or from none.
 pub(crate) async fn charge(node: &QueryHandle, workspaces: &Federation) -> Result<(), QueryError> {
     for (charged, member) in workspaces.members().iter().enumerate() {
-        if leases::take(node, &member.workspace.record, Metered::Queries, 1).await.is_err() {
+        if leases::take(node.limits(), &member.workspace.record, Metered::Queries, 1).await.is_err() {
             let before = &workspaces.members()[..charged];
-            before.iter().for_each(|member| node.leases().put_back(Metered::Queries, member.id(), 1));
+            before.iter().for_each(|member| node.limits().leases().put_back(Metered::Queries, member.id(), 1));
             metrics::count_refused_query(member.id(), "rate_limited");
             return Err(QueryError::RateExceeded);
         }
@@ -186,7 +186,7 @@ pub(crate) fn info(node: &QueryHandle, workspaces: &Federation, request: &QueryR
         end_ms: request.params.end_ms,
         step_ms: request.params.step_ms,
         client: request.client.clone(),
-        arrived_ms: node.clock().now_ms(),
+        arrived_ms: node.cluster().clock().now_ms(),
     }
 }
 
@@ -212,7 +212,7 @@ pub(crate) async fn wait(node: &QueryHandle, workspaces: &Federation, active: &A
         },
     };
     if let (Ok(_), Some(only)) = (&place, workspaces.only()) {
-        node.precedence().give_way(only.id()).await;
+        node.limits().precedence().give_way(only.id()).await;
     }
     let reason = match &place {
         Err(QueryError::TooMany(TooManyQueries::Workspace { .. })) => {
@@ -262,7 +262,7 @@ pub(crate) fn give_back(node: &QueryHandle, workspaces: &Federation, place: Plac
     }
     metrics::count_paced_query(workspace);
     let resting = place.rest();
-    node.tasks().spawn("rest of a place", async move {
+    node.cluster().tasks().spawn("rest of a place", async move {
         tokio::time::sleep(time).await;
         drop(resting);
     });
@@ -357,7 +357,7 @@ impl Query<'_> {
         let answer = engine::evaluate(self.node, self.workspaces, job).await?;
         let looked_at = answer.output.stats.samples_queryable;
         for (member, samples) in self.workspaces.members().iter().zip(parts(looked_at, &read_of(self.workspaces, &answer.shards))) {
-            self.node.ledger().queried(member.id(), samples);
+            self.node.limits().ledger().queried(member.id(), samples);
         }
         Ok(answer)
     }
@@ -400,7 +400,7 @@ impl Upstream for Query<'_> {
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, QueryError> {
-        self.node.compute(work).await.map_err(|_| QueryError::Aborted)
+        self.node.cluster().compute(work).await.map_err(|_| QueryError::Aborted)
     }
 }
 

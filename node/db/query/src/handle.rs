@@ -7,13 +7,14 @@ use crate::cache::ResultCache;
 use crate::log::QueryLog;
 use crate::pace::Pace;
 use crate::usage::{Outbox, Tracker};
+use cluster::ClusterHandle;
 use limits::LimitsHandle;
 use model::lru::ByteLru;
 use model::regex::RegexCache;
-use std::ops::Deref;
 use std::sync::Arc;
+use storage::StorageHandle;
 
-/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+/// The state of this layer, and the layers below it.
 #[derive(Debug)]
 pub struct QueryHandle {
     limits: Arc<LimitsHandle>,
@@ -35,22 +36,34 @@ impl QueryHandle {
     /// Creates the layer. Starts no task.
     #[must_use]
     pub fn new(limits: Arc<LimitsHandle>) -> Self {
-        let config = &limits.config().query;
+        let config = &limits.cluster().config().query;
         Self {
             slots: QuerySlots::new(config.max_concurrency),
             stream_slots: QuerySlots::new(config.max_concurrency / 2),
             large_slots: QuerySlots::part_of(config.max_concurrency, 4),
-            cold_slots: QuerySlots::with_queue_of(limits.config().cold.query_concurrency, config.max_concurrency),
+            cold_slots: QuerySlots::with_queue_of(limits.cluster().config().cold.query_concurrency, config.max_concurrency),
             pace: Pace::default(),
             active: ActiveQueries::default(),
             query_log: QueryLog::default(),
             usage: Tracker::default(),
             usage_outbox: Outbox::default(),
-            results: ResultCache::new(limits.shares().results, config.cache_min_time),
+            results: ResultCache::new(limits.cluster().shares().results, config.cache_min_time),
             patterns: RegexCache::default(),
             blocked_patterns: blocked::Cache::new(ByteLru::new(blocked::CACHE_BYTES)),
             limits,
         }
+    }
+
+    /// The cluster layer.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<ClusterHandle> {
+        self.limits.cluster()
+    }
+
+    /// The storage layer.
+    #[must_use]
+    pub fn storage(&self) -> &Arc<StorageHandle> {
+        self.limits.storage()
     }
 
     /// The limits layer.
@@ -124,13 +137,5 @@ impl QueryHandle {
     #[must_use]
     pub fn patterns(&self) -> &RegexCache {
         &self.patterns
-    }
-}
-
-impl Deref for QueryHandle {
-    type Target = LimitsHandle;
-
-    fn deref(&self) -> &LimitsHandle {
-        &self.limits
     }
 }

@@ -80,7 +80,7 @@ pub(super) fn note(
 ) {
     for member in workspaces.members() {
         if let Some(logging) = member.workspace.record.service.query_logging.as_ref().filter(|logging| samples > logging.threshold) {
-            let mut line = line(member.id(), request, samples, timings, node.clock().now_ms());
+            let mut line = line(member.id(), request, samples, timings, node.cluster().clock().now_ms());
             if !downloaded.is_empty() {
                 line["message"]["coldRequests"] = downloaded.requests.to_string().into();
                 line["message"]["coldBytes"] = downloaded.bytes.to_string().into();
@@ -157,7 +157,8 @@ pub fn flush(node: &QueryHandle) -> BoxFuture<'_, ()> {
         if waiting.is_empty() {
             return;
         }
-        let (count, path, is_full) = (waiting.len() as u64, node.config().node.data.join(FOLDER), node.disk_state().is_full());
+        let (count, path, is_full) =
+            (waiting.len() as u64, node.cluster().config().node.data.join(FOLDER), node.cluster().disk_state().is_full());
         let bytes = Arc::clone(&node.query_log().folder_bytes);
         let write = move || {
             let mut bytes = bytes.lock();

@@ -53,7 +53,7 @@ impl Lookup<'_> {
 
     async fn find_in(&self, member: &Member, spec: ReadSpec) -> Result<Vec<Labels>, ReadError> {
         let mut all = Vec::new();
-        for found in scatter(self.node, &member.workspace.record, spec, self.deadline, self.cancelled).await? {
+        for found in scatter(self.node.storage(), &member.workspace.record, spec, self.deadline, self.cancelled).await? {
             if let Found::Series(series) = found {
                 all.extend(series.into_iter().map(|labels| member.labels(labels)));
             }

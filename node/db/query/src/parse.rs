@@ -14,12 +14,12 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 /// # Errors
 /// The text is not a query, exceeds a limit, or the query threads are overloaded.
 pub async fn query(node: &QueryHandle, text: &str) -> Result<Expr, QueryError> {
-    let options = node.config().query.parser_options();
+    let options = node.cluster().config().query.parser_options();
     if text.len() <= INLINE_BYTES_MAX {
         return Ok(promql::parse_cached(text, options, node.patterns())?);
     }
     let text = text.to_owned();
-    Ok(node.compute(move || promql::parse_with(&text, options)).await.map_err(|_| QueryError::Aborted)??)
+    Ok(node.cluster().compute(move || promql::parse_with(&text, options)).await.map_err(|_| QueryError::Aborted)??)
 }
 
 /// Parses the selectors of one request.
@@ -27,10 +27,10 @@ pub async fn query(node: &QueryHandle, text: &str) -> Result<Expr, QueryError> {
 /// # Errors
 /// As [`query`].
 pub async fn selectors(node: &QueryHandle, texts: &[&str]) -> Result<Vec<Vec<Matcher>>, QueryError> {
-    let limits = node.config().query.lengths;
+    let limits = node.cluster().config().query.lengths;
     if texts.iter().map(|text| text.len()).sum::<usize>() <= INLINE_BYTES_MAX {
         return Ok(promql::parse_selectors(texts, limits)?);
     }
     let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
-    Ok(node.compute(move || promql::parse_selectors(&texts, limits)).await.map_err(|_| QueryError::Aborted)??)
+    Ok(node.cluster().compute(move || promql::parse_selectors(&texts, limits)).await.map_err(|_| QueryError::Aborted)??)
 }

@@ -2,8 +2,6 @@
 
 mod request;
 mod samples;
-
-pub use samples::histogram as wire_histogram;
 mod stream;
 
 pub use request::{BODY_BYTES_MAX, RequestError};
@@ -58,8 +56,8 @@ pub async fn run(
     external: Labels,
     client: Client,
 ) -> Result<(Response, Vec<String>), RemoteReadError> {
-    let regex_bytes_max = node.config().query.lengths.regex_bytes;
-    let mut request = node.compute(move || request::decode(&body, regex_bytes_max)).await.map_err(|_| QueryError::Aborted)??;
+    let regex_bytes_max = node.cluster().config().query.lengths.regex_bytes;
+    let mut request = node.cluster().compute(move || request::decode(&body, regex_bytes_max)).await.map_err(|_| QueryError::Aborted)??;
     // As in Prometheus, a client that names an external label asks for the series that lack it.
     for matcher in request.selections.iter_mut().flat_map(|selection| &mut selection.matcher_sets).flatten() {
         if matcher.op == MatchOp::Equal && external.get(&matcher.name) == Some(&matcher.value) {

@@ -99,7 +99,7 @@ impl Session {
         frontend::charge(node, workspaces).await?;
         blocked::check(node, workspaces, || selector_texts(selections))?;
         selections.iter().for_each(|one| usage::note_selectors(node, workspaces, &one.matcher_sets, one.start_ms, None));
-        let request = describe(purpose, selections, client, node.config().query.timeout);
+        let request = describe(purpose, selections, client, node.cluster().config().query.timeout);
         let deadline = began + request.timeout;
         let active = node.active().enter(frontend::info(node, workspaces, &request));
         let stream_slot = match purpose {
@@ -152,7 +152,7 @@ impl Session {
 
     /// Samples that a response may hold in memory.
     pub(crate) fn samples_max(&self) -> u64 {
-        let own = self.node.config().query.max_samples as u64;
+        let own = self.node.cluster().config().query.max_samples as u64;
         self.workspaces.least(|quotas| quotas.max_samples_per_query).map_or(own, |limit| limit.min(own))
     }
 
@@ -168,12 +168,12 @@ impl Session {
 
     /// Runs `work` on the query threads.
     pub(crate) async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, QueryError> {
-        self.node.compute(work).await.map_err(|_| QueryError::Aborted)
+        self.node.cluster().compute(work).await.map_err(|_| QueryError::Aborted)
     }
 
     /// Adds samples to the usage of a workspace.
     fn meter(&self, workspace: &str, samples: u64) {
-        self.node.ledger().queried(workspace, samples);
+        self.node.limits().ledger().queried(workspace, samples);
         self.samples_read.fetch_add(samples, Ordering::Relaxed);
     }
 }

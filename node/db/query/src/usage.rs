@@ -1,22 +1,19 @@
-//! Notes which metrics the reads of this node ask for. The [`Sender`] adds the notes to the [`State`] that the control
+//! Notes which metrics the reads of this node ask for. The [`Sender`] adds the notes to the [`State`](metric_usage::State) that the control
 //! group of each workspace replicates, and `cost::usage` analyzes that state.
 //!
 //! A query that was seen before costs one hash of its text and a few increments.
 
-mod fact;
 mod sender;
-mod state;
 mod tally;
 
-pub use fact::{BROAD_MAX, Demand, Fact, Names, age_class_ms};
-pub use sender::{Commit, Sender, expired_before_ms, observation_ms};
-pub use state::{Merge, Seen, State};
-pub use tally::{BYTES_MAX, Batch, Tracker};
+pub use sender::Sender;
+pub use tally::Tracker;
 
 pub(crate) use sender::Outbox;
 
 use crate::QueryHandle;
 use crate::federation::{Federation, Member, WORKSPACE_LABEL};
+use metric_usage::{Demand, Fact, Names, age_class_ms};
 use model::{Matcher, Timestamp};
 use promql::Plan;
 use promql::usage::{exact_name, needed_labels, selectors};
@@ -72,7 +69,7 @@ pub fn note_selectors(
 
 /// Returns the cluster time, or `None` if this node does not record queries.
 fn now_ms(node: &QueryHandle) -> Option<Timestamp> {
-    node.config().query.tracks_usage.then(|| node.clock().now_ms().saturating_add(node.usage().clock_offset_ms()))
+    node.cluster().config().query.tracks_usage.then(|| node.cluster().clock().now_ms().saturating_add(node.usage().clock_offset_ms()))
 }
 
 /// What one request asks of one workspace.

@@ -69,7 +69,7 @@ struct Asked<'a> {
 impl Asked<'_> {
     fn message(&self, node: &StorageHandle, shard: ShardId, left: Duration) -> AdminRequest {
         AdminRequest {
-            header: Some(header(&node.cluster_id(), node.store_id().0, left)),
+            header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, left)),
             workspace: self.workspace.to_owned(),
             shard: shard.0,
             known_revision: self.known_revision,
@@ -84,11 +84,11 @@ impl Asked<'_> {
     async fn ask(&self, node: &Arc<StorageHandle>, shard: ShardId, store: StoreId, deadline: Instant) -> Result<AdminReply, String> {
         let left = deadline.saturating_duration_since(Instant::now());
         let message = self.message(node, shard, left);
-        if store == node.store_id() {
+        if store == node.cluster().store_id() {
             return serve(node, &message, left).await.map_err(|status| status.message().to_owned());
         }
-        let address = node.others().remove(&store).ok_or_else(|| format!("store {store} is not known"))?;
-        let mut client = node.peers().client(&address).map_err(|e| e.to_string())?;
+        let address = node.cluster().others().remove(&store).ok_or_else(|| format!("store {store} is not known"))?;
+        let mut client = node.cluster().peers().client(&address).map_err(|e| e.to_string())?;
         client.admin(request(message, left)).await.map(Response::into_inner).map_err(|status| status.message().to_owned())
     }
 }
@@ -111,7 +111,7 @@ pub fn delete_series<'a>(
         let mut done: BTreeSet<ShardId> = BTreeSet::new();
         for attempt in 0.. {
             // Looked up anew each time: a shard that knows a newer map refuses until this node knows it too.
-            let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
+            let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
             let known_revision = known.record.decided_rev;
             let kind = admin_request::Kind::Delete;
             let asked = Asked { workspace, known_revision, kind, matcher_sets, start_ms, end_ms, series: &[] };
@@ -129,7 +129,7 @@ pub fn delete_series<'a>(
                 }
             }
             let Some(error) = failed else { return Ok(()) };
-            let is_out_of_room = matches!(&error, AdminError::Unavailable { shard, .. } if node.is_out_of_room(*shard));
+            let is_out_of_room = matches!(&error, AdminError::Unavailable { shard, .. } if node.cluster().is_out_of_room(*shard));
             if is_out_of_room || Instant::now() + PAUSE >= deadline {
                 return Err(error);
             }
@@ -147,7 +147,7 @@ async fn ask_leader(
     attempt: usize,
     deadline: Instant,
 ) -> Result<AdminReply, String> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let store = node.leaders().leader(node, &meta, shard, attempt).ok_or_else(|| "its replicas are not known".to_owned())?;
     // One that hangs is left for another.
     let until = deadline.min(Instant::now() + ATTEMPT_MAX);
@@ -166,7 +166,7 @@ async fn ask_leader(
 /// # Errors
 /// See [`AdminError`]: one that does not answer fails the call.
 pub async fn newest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result<Timestamp, AdminError> {
-    let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
+    let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
     let known_revision = known.record.decided_rev;
     let kind = admin_request::Kind::NewestSample;
     let asked = Asked { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[] };
@@ -214,11 +214,11 @@ pub async fn newest_on(
 /// See [`AdminError`]; all other replicas have done it, or tried.
 pub fn clean_tombstones<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) -> BoxFuture<'a, Result<(), AdminError>> {
     Box::pin(async move {
-        let known = node.meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
+        let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
         let known_revision = known.record.decided_rev;
         let kind = admin_request::Kind::CleanTombstones;
         let asked = Asked { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[] };
-        let meta = node.meta().get();
+        let meta = node.cluster().meta().get();
         let deadline = Instant::now() + CLEAN_BUDGET;
         let replicas = shards_in_range(&known.record, i64::MIN, i64::MAX).into_iter().flat_map(|shard| {
             let replicas = meta.shards.get(&shard.0).map(|record| record.replicas.clone()).unwrap_or_default();
@@ -235,7 +235,7 @@ pub fn clean_tombstones<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) ->
 
 async fn clean(node: &StorageHandle, local: &LocalShard) -> Result<Result<(), StoreError>, JoinError> {
     let (_alone, shard) = (node.acquire_rewrite_permit().await, Arc::clone(&local.shard));
-    node.blocking_until_shutdown(move |stop| shard.clean_tombstones(stop)).await
+    node.cluster().blocking_until_shutdown(move |stop| shard.clean_tombstones(stop)).await
 }
 
 /// Waits briefly for the leader to replace the cold objects that hold deleted samples. Returns whether it has.
@@ -286,7 +286,7 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                     return Err(Status::unavailable("the replica is not the leader"));
                 }
                 // A delete makes room, so it is taken as long as followers with as little would take it.
-                if node.disk_state().is_reserve_spent() {
+                if node.cluster().disk_state().is_reserve_spent() {
                     return Err(Status::unavailable("too little free disk space"));
                 }
                 let response =

@@ -91,7 +91,7 @@ impl ColdTier {
 /// The default is the last `--cold.after` on which all nodes agreed, so every node gives the same answer.
 #[must_use]
 pub fn after(node: &StorageHandle, workspace: &Workspace) -> Option<Duration> {
-    after_ms(&node.meta().get(), &workspace.record).map(|ms| Duration::from_millis(ms.unsigned_abs()))
+    after_ms(&node.cluster().meta().get(), &workspace.record).map(|ms| Duration::from_millis(ms.unsigned_abs()))
 }
 
 pub(crate) fn after_ms(meta: &MetaState, workspace: &WorkspaceRecord) -> Option<i64> {

@@ -12,8 +12,8 @@ const UNPROTECTED_RPC: &str =
 #[must_use]
 pub fn own(node: &StorageHandle) -> Option<Conditions> {
     let conditions = Conditions {
-        is_rpc_unprotected: is_rpc_unprotected(node.config()),
-        health: Some(node.health()).filter(|health| *health != Health::default()),
+        is_rpc_unprotected: is_rpc_unprotected(node.cluster().config()),
+        health: Some(node.cluster().health()).filter(|health| *health != Health::default()),
         cold: cold::health::own(node),
         missing_keys: node.keys().missing(),
         failed_key_probes: u32::try_from(node.keys().failed_probes()).unwrap_or(u32::MAX),
@@ -31,8 +31,8 @@ pub fn log_at_start(config: &Config) {
 /// Returns one line for each condition of each node of the cluster.
 #[must_use]
 pub fn warnings(node: &StorageHandle, meta: &MetaState) -> Vec<String> {
-    let mut all = node.conditions().all();
-    all.extend(own(node).map(|conditions| (node.store_id(), conditions)));
+    let mut all = node.cluster().conditions().all();
+    all.extend(own(node).map(|conditions| (node.cluster().store_id(), conditions)));
     let mut lines = Vec::from_iter(cold::health::pause(meta));
     for (store, conditions) in all {
         let Some(record) = meta.stores.get(&store.0) else { continue };

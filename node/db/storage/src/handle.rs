@@ -15,7 +15,6 @@ use model::{ReplicaId, ShardId};
 use parking_lot::Mutex;
 use raft::{StateMachine, StateMachineError};
 use std::fmt;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tsdb::store::ShardStore;
@@ -51,7 +50,7 @@ pub struct StorageParts {
     pub control_machines: ControlMachines,
 }
 
-/// The state of this layer, and the layers below it. Dereferences to [`ClusterHandle`].
+/// The state of this layer, and the layers below it.
 #[derive(Debug)]
 pub struct StorageHandle {
     cluster: Arc<ClusterHandle>,
@@ -134,7 +133,7 @@ impl StorageHandle {
     /// Begins a read that arrives at this node.
     #[must_use]
     pub fn admit_read(&self, is_rule: bool) -> Admission {
-        self.query_memory.admit(self.query_memory.ticket(self.time().latest(), self.store_id().0, is_rule))
+        self.query_memory.admit(self.query_memory.ticket(self.cluster().time().latest(), self.cluster().store_id().0, is_rule))
     }
 
     /// Begins this node's part of a read of another node. An older version sends no ticket.
@@ -205,21 +204,13 @@ impl StorageHandle {
     /// An impaired node reads from other nodes.
     #[must_use]
     pub fn answering(&self, shard: ShardId) -> Option<Arc<LocalShard>> {
-        let is_behind = |local: &LocalShard| self.disk_state().is_reserve_spent() && !local.group.status().is_leader;
-        self.shards.serving(shard).filter(|local| !is_behind(local) && !self.is_impaired())
+        let is_behind = |local: &LocalShard| self.cluster().disk_state().is_reserve_spent() && !local.group.status().is_leader;
+        self.shards.serving(shard).filter(|local| !is_behind(local) && !self.cluster().is_impaired())
     }
 
     /// Whether the process has time for what can wait.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.idle.load(Ordering::Relaxed)
-    }
-}
-
-impl Deref for StorageHandle {
-    type Target = ClusterHandle;
-
-    fn deref(&self) -> &ClusterHandle {
-        &self.cluster
     }
 }

@@ -8,14 +8,12 @@
 //! |---|---|
 //! | `file` | `keys.json` |
 //! | [`wrap`] | opens a workspace's keys and wraps them |
-//! | [`documents`] | seals the configurations of scrapers with a workspace's keys |
 //! | [`external`], `kms`, `vault` | asks who keeps the keys that workspaces name |
 //! | [`fetch`] | gets such keys for replicas here, for as long as it takes |
 //! | `early` | finds the keys that a restarted node has opened with a replaced wrapping |
 //! | [`probe`] | checks that external keys could be fetched again |
 //! | [`restart`] | keeps a restarted node unready while it lacks a key that others hold |
 
-pub mod documents;
 pub(crate) mod early;
 pub mod external;
 pub mod fetch;

@@ -1,6 +1,5 @@
 //! Reads from shards: at the local replica, and by RPC at the replicas on other nodes.
 
-pub mod barriers;
 pub mod changes;
 pub mod downloads;
 mod duplicates;

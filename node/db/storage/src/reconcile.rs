@@ -107,7 +107,7 @@ impl ReconcileError {
 /// Follows the meta state until dropped.
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut changes = node.meta().watch();
+        let mut changes = node.cluster().meta().watch();
         let mut confirmed = None;
         let mut early_keys = node.keys().seal.encrypts().then(EarlyKeys::default);
         loop {
@@ -151,7 +151,7 @@ async fn reconcile(node: &Arc<StorageHandle>, meta: &MetaState, confirmed: &mut 
     if meta.cluster_id.is_none() {
         return true;
     }
-    node.availability().retain_listed(meta);
+    node.cluster().availability().retain_listed(meta);
     node.leaders().retain_listed(meta);
     let mut done = set_horizon(node, meta, confirmed).await;
     // After a start strays wait for the meta group, which may have no leader yet: only their own successors wait with them.
@@ -178,9 +178,9 @@ async fn set_horizon(node: &Arc<StorageHandle>, meta: &MetaState, confirmed: &mu
 async fn open_all(node: &Arc<StorageHandle>, meta: &MetaState, records: Vec<&ShardRecord>) -> bool {
     let (mut done, mut openings) = (true, Vec::new());
     for record in records {
-        let Some(replica) = meta.replica_on(ShardId(record.shard), node.store_id()) else { continue };
+        let Some(replica) = meta.replica_on(ShardId(record.shard), node.cluster().store_id()) else { continue };
         // A lost replica waits to be replaced: trying again changes nothing.
-        if replica.is_lost || node.groups().lost().iter().any(|lost| lost.replica.0 == replica.replica) {
+        if replica.is_lost || node.cluster().groups().lost().iter().any(|lost| lost.replica.0 == replica.replica) {
             continue;
         }
         if !node.horizon().is_known() && !is_stored(node.db(), ShardId(record.shard), ReplicaId(replica.replica)) {
@@ -188,7 +188,7 @@ async fn open_all(node: &Arc<StorageHandle>, meta: &MetaState, records: Vec<&Sha
             continue;
         }
         if record.workspace.is_empty() {
-            if node.groups().group(ShardId(record.shard)).is_none() {
+            if node.cluster().groups().group(ShardId(record.shard)).is_none() {
                 let replica = ReplicaId(replica.replica);
                 let opened = if record.is_control_group() {
                     open_control(node, meta, record, replica).await
@@ -248,17 +248,17 @@ fn not_opened(node: &StorageHandle, record: &ShardRecord, replica: ReplicaId, er
         cause => cause,
     };
     // An error that hits every replica, or a full disk, is not cured by abandoning intact data.
-    let overview = Overview::of(node, &node.meta().get());
+    let overview = Overview::of(node.cluster(), &node.cluster().meta().get());
     let others_work = is_quorum(record, |other| other.replica != replica.0 && overview.cause(other).is_none());
-    let is_replaceable = others_work && !node.disk_state().is_full();
-    let is_timed_out = node.availability().note_failure(replica, cause, is_replaceable, node.clock().monotonic());
+    let is_replaceable = others_work && !node.cluster().disk_state().is_full();
+    let is_timed_out = node.cluster().availability().note_failure(replica, cause, is_replaceable, node.cluster().clock().monotonic());
     if is_timed_out || (halt == Some(Halt::Damage) && is_quorum(record, |other| other.replica != replica.0)) {
-        let lost = node.groups().give_up(shard, replica);
+        let lost = node.cluster().groups().give_up(shard, replica);
         tracing::error!(%error, "{lost}");
         return;
     }
     if halt == Some(Halt::UnknownFormat) {
-        node.groups().note_unopened(HaltedReplica { shard, replica, halt: Halt::UnknownFormat, reason: error.to_string() });
+        node.cluster().groups().note_unopened(HaltedReplica { shard, replica, halt: Halt::UnknownFormat, reason: error.to_string() });
     }
     if error.lacks_key() {
         // Told once for the workspace, when its key was missed.
@@ -299,7 +299,7 @@ async fn remove_strays(node: &StorageHandle, meta: &MetaState, strays: Vec<Shard
 pub fn strays(node: &StorageHandle, meta: &MetaState) -> Vec<ShardIdentity> {
     let is_listed = |identity: &ShardIdentity| {
         let replicas = meta.record(identity.shard).map_or(&[][..], |record| &record.replicas);
-        replicas.iter().any(|r| r.replica == identity.replica.0 && r.store == node.store_id().0)
+        replicas.iter().any(|r| r.replica == identity.replica.0 && r.store == node.cluster().store_id().0)
     };
     node.db().shards().into_iter().filter(|identity| !is_listed(identity)).collect()
 }
@@ -314,7 +314,7 @@ async fn is_confirmed(node: &StorageHandle, meta: &MetaState, confirmed: &mut Op
 
 /// The revision that everything decided before the call has led to, if the meta group answers soon: successors wait to be opened meanwhile.
 async fn confirm(node: &StorageHandle) -> Option<u64> {
-    match tokio::time::timeout(CONFIRMATION, meta_client::propose(node, MetaCommand::Confirm)).await {
+    match tokio::time::timeout(CONFIRMATION, meta_client::propose(node.cluster(), MetaCommand::Confirm)).await {
         Ok(Ok(MetaResponse::Revision { revision })) => Some(revision),
         Ok(Ok(_)) | Err(_) => None,
         Ok(Err(error)) => {
@@ -337,9 +337,9 @@ pub fn open_meta(node: &Arc<StorageHandle>, replica: ReplicaId) -> BoxFuture<'_,
         } else {
             node.db().create_shard(ShardIdentity { shard: ShardId::META, replica, workspace: workspace.clone() })?
         };
-        let machine = MetaMachine::open(store, node.meta().clone())?;
+        let machine = MetaMachine::open(store, node.cluster().meta().clone())?;
         let spec = GroupSpec { shard: ShardId::META, replica, workspace, is_new: !known && node.horizon().is_before(replica) };
-        let group = node.groups().create(spec, Arc::clone(&machine) as Arc<dyn raft::StateMachine>).await?;
+        let group = node.cluster().groups().create(spec, Arc::clone(&machine) as Arc<dyn raft::StateMachine>).await?;
         node.set_meta_machine(Some(machine));
         tracing::info!(%replica, "replica of the meta group open");
         Ok(group)
@@ -357,7 +357,7 @@ async fn open_control(node: &Arc<StorageHandle>, meta: &MetaState, record: &Shar
     })
     .await??;
     let spec = GroupSpec { shard, replica, workspace, is_new: !known && node.horizon().is_before(replica) };
-    let group = node.groups().create(spec, machine).await?;
+    let group = node.cluster().groups().create(spec, machine).await?;
     initialize(node, meta, record, &group).await?;
     tracing::info!(%shard, %replica, "replica of a control group open");
     Ok(())
@@ -371,7 +371,7 @@ async fn initialize(node: &StorageHandle, meta: &MetaState, record: &ShardRecord
         let founded = group.initialize(voters).await;
         // Another founder may have asked for a vote in between: then the group is founded, and its log brings the rest.
         if founded.is_err() && !group.is_initialized() {
-            node.groups().close(group.shard()).await?;
+            node.cluster().groups().close(group.shard()).await?;
             founded?;
         }
     }
@@ -397,21 +397,26 @@ async fn open(node: &Arc<StorageHandle>, meta: &MetaState, record: &ShardRecord,
     .await??;
     let machine = Arc::new(ShardMachine::new(Arc::clone(&shard)));
     let spec = GroupSpec { shard: id, replica, workspace: workspace.clone(), is_new: !known && node.horizon().is_before(replica) };
-    let group = node.groups().create(spec, machine).await?;
+    let group = node.cluster().groups().create(spec, machine).await?;
     initialize(node, meta, record, &group).await?;
     let local = Arc::new(LocalShard::new(id, replica, workspace, shard, group, WriteQueue::default()));
-    let runner = Runner::new(Arc::clone(&local), Arc::clone(node.time()), node.meta().clone(), Arc::clone(node.disk_state()))
-        .with_new_series_in(Arc::clone(node.head_room()))
-        .with_cold_grace(node.config().cold.delete_after)
-        .without_key_up_to(node.keys().seal.clone(), node.shares().heads / KEYLESS_SHARE);
+    let runner = Runner::new(
+        Arc::clone(&local),
+        Arc::clone(node.cluster().time()),
+        node.cluster().meta().clone(),
+        Arc::clone(node.cluster().disk_state()),
+    )
+    .with_new_series_in(Arc::clone(node.head_room()))
+    .with_cold_grace(node.cluster().config().cold.delete_after)
+    .without_key_up_to(node.keys().seal.clone(), node.cluster().shares().heads / KEYLESS_SHARE);
     let closed = local.closed.clone();
-    node.tasks().spawn("shard runner", async move {
+    node.cluster().tasks().spawn("shard runner", async move {
         tokio::select! {
             () = runner.run() => {}
             () = closed.cancelled() => {}
         }
     });
-    node.tasks().spawn("shard recovery", recover(Arc::clone(&local)));
+    node.cluster().tasks().spawn("shard recovery", recover(Arc::clone(&local)));
     tracing::info!(shard = %id, %replica, workspace = record.workspace, "replica open");
     node.shards().insert(local);
     Ok(())
@@ -453,7 +458,7 @@ fn release(node: &StorageHandle, id: ShardId, replica: ReplicaId) {
         local.closed.cancel();
     }
     // The successor of a lost replica may be open already.
-    if id == ShardId::META && node.groups().group(id).is_none_or(|group| group.replica() == replica) {
+    if id == ShardId::META && node.cluster().groups().group(id).is_none_or(|group| group.replica() == replica) {
         node.set_meta_machine(None);
     }
 }
@@ -465,14 +470,14 @@ fn release(node: &StorageHandle, id: ShardId, replica: ReplicaId) {
 pub fn close(node: &StorageHandle, id: ShardId, replica: ReplicaId) -> BoxFuture<'_, Result<(), ReconcileError>> {
     Box::pin(async move {
         release(node, id, replica);
-        Ok(node.groups().close(id).await?)
+        Ok(node.cluster().groups().close(id).await?)
     })
 }
 
 async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), ReconcileError> {
     let (id, replica) = (stray.shard, stray.replica);
     release(node, id, replica);
-    node.groups().destroy(replica).await?;
+    node.cluster().groups().destroy(replica).await?;
     let db = node.db().clone();
     task::blocking(move || db.destroy_shard(id, replica)).await??;
     if !node.db().shards().iter().any(|other| other.workspace == stray.workspace) {
@@ -485,9 +490,9 @@ async fn destroy(node: &StorageHandle, stray: &ShardIdentity) -> Result<(), Reco
 /// A shard's share of the node's storage budget.
 fn shard_config(node: &StorageHandle) -> ShardConfig {
     ShardConfig {
-        head_bytes_max: node.shares().heads,
+        head_bytes_max: node.cluster().shares().heads,
         log_bytes_max: LOG_SINCE_CHECKPOINT_MAX,
-        cold_settle: node.config().cold.settle,
+        cold_settle: node.cluster().config().cold.settle,
         ..ShardConfig::default()
     }
 }

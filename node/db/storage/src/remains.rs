@@ -102,7 +102,7 @@ pub fn survey<'a>(node: &'a Arc<StorageHandle>, broken: &'a BTreeSet<u64>) -> Bo
         inspections.results.lock().retain(|replica, _| broken.contains(&replica.0));
         if let Ok(permit) = Arc::clone(&inspections.running).try_acquire_owned() {
             let (of, unread) = (Arc::clone(node), stored.iter().filter(|one| !inspections.is_read(one.replica)).cloned().collect());
-            node.tasks().spawn("inspection of lost replicas", async move {
+            node.cluster().tasks().spawn("inspection of lost replicas", async move {
                 inspect_all(&of, unread).await;
                 drop(permit);
             });
@@ -116,9 +116,10 @@ pub fn survey<'a>(node: &'a Arc<StorageHandle>, broken: &'a BTreeSet<u64>) -> Bo
 async fn inspect_all(node: &Arc<StorageHandle>, replicas: Vec<ShardIdentity>) {
     for identity in replicas {
         // Nothing else asks for the key of a replica that is marked as lost.
-        let has_key = node.meta().workspace(identity.workspace.as_str()).is_none_or(|workspace| fetch::take(node, &workspace.record));
+        let has_key =
+            node.cluster().meta().workspace(identity.workspace.as_str()).is_none_or(|workspace| fetch::take(node, &workspace.record));
         let (of, replica) = (Arc::clone(node), identity.replica);
-        let work = move || inspect(of.groups().stored_log(), of.db(), &of.keys().seal, of.store_id(), &identity);
+        let work = move || inspect(of.cluster().groups().stored_log(), of.db(), &of.keys().seal, of.cluster().store_id(), &identity);
         let result = task::blocking(work).await.unwrap_or_else(|aborted| Err(aborted.into())).map_err(|error| {
             tracing::warn!(%replica, %error, "cannot read a lost replica");
             if has_key { error.cause() } else { Cause::MissingKey }
@@ -141,13 +142,13 @@ pub fn revive(node: &Arc<StorageHandle>, restart: Restart, proposal: Option<Byte
             return Ok(false);
         };
         let shard = stopped.shard;
-        if node.groups().group(shard).is_some_and(|group| group.replica() == replica && group.halted().is_some()) {
+        if node.cluster().groups().group(shard).is_some_and(|group| group.replica() == replica && group.halted().is_some()) {
             reconcile::close(node, shard, replica).await?;
         }
-        node.groups().revive(stopped, restart.term, proposal).await?;
+        node.cluster().groups().revive(stopped, restart.term, proposal).await?;
         inspections.results.lock().remove(&replica);
         // Its last failure would make the next survey report it as lost again.
-        node.availability().note_failure(replica, Cause::Opening, false, node.clock().monotonic());
+        node.cluster().availability().note_failure(replica, Cause::Opening, false, node.cluster().clock().monotonic());
         inspections.revived.notify_one();
         if shard == ShardId::META {
             reconcile::open_meta(node, replica).await?;
@@ -162,11 +163,11 @@ pub fn revive(node: &Arc<StorageHandle>, restart: Restart, proposal: Option<Byte
 /// # Errors
 /// The replica cannot be read.
 pub fn show_committed_meta(node: &StorageHandle, replica: ReplicaId) -> Result<(), ReconcileError> {
-    let (stored, engine, seal) = (node.db().open_shard(ShardId::META, replica)?, node.groups().stored_log(), &node.keys().seal);
-    let stopped = StoppedReplica { shard: ShardId::META, replica, store: node.store_id(), checkpoint: stored.point() };
+    let (stored, engine, seal) = (node.db().open_shard(ShardId::META, replica)?, node.cluster().groups().stored_log(), &node.keys().seal);
+    let stopped = StoppedReplica { shard: ShardId::META, replica, store: node.cluster().store_id(), checkpoint: stored.point() };
     let committed = recover::inspect(engine, seal, &stopped)?.and_then(|log| log.committed);
     let mut entries = recover::proposals(engine, seal, &stopped)?;
     entries.retain(|entry| Some(entry.point.index) <= committed);
-    MetaMachine::open(stored, node.meta().clone())?.apply(entries)?;
+    MetaMachine::open(stored, node.cluster().meta().clone())?.apply(entries)?;
     Ok(())
 }

@@ -38,12 +38,12 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {
             let mut pause = ROUND;
-            let meta = node.meta().get();
+            let meta = node.cluster().meta().get();
             for workspace in meta.workspaces.values() {
                 for record in workspace.service.retention_rules.iter().filter(|record| record.rule.cost_plan.is_empty()) {
-                    let is_leader = node.leads_meta_group();
-                    let Some(now_ms) = node.time().now().ok().filter(|_| is_leader) else { continue };
-                    let now_ms = node.meta().safe_ms(now_ms);
+                    let is_leader = node.cluster().leads_meta_group();
+                    let Some(now_ms) = node.cluster().time().now().ok().filter(|_| is_leader) else { continue };
+                    let now_ms = node.cluster().meta().safe_ms(now_ms);
                     if due(&meta, workspace, record, now_ms).is_some()
                         && let Err(error) = carry_out(&node, &workspace.id, record, now_ms).await
                     {
@@ -63,14 +63,14 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
 /// Whether a rule has something to delete now.
 #[must_use]
 pub fn is_due(node: &StorageHandle, meta: &MetaState, workspace: &WorkspaceRecord, record: &RetentionRecord) -> bool {
-    node.time().now().is_ok_and(|now_ms| due(meta, workspace, record, node.meta().safe_ms(now_ms)).is_some())
+    node.cluster().time().now().is_ok_and(|now_ms| due(meta, workspace, record, node.cluster().meta().safe_ms(now_ms)).is_some())
 }
 
 /// Deletes what has expired by the rule of a cost plan, unless the rule has changed. After a failure, which is logged, the rule stays due.
 pub fn carry_out_generated<'a>(node: &'a Arc<StorageHandle>, id: &'a str, record: &'a RetentionRecord) -> BoxFuture<'a, ()> {
     Box::pin(async move {
-        let Ok(now_ms) = node.time().now() else { return };
-        if let Err(error) = carry_out(node, id, record, node.meta().safe_ms(now_ms)).await {
+        let Ok(now_ms) = node.cluster().time().now() else { return };
+        if let Err(error) = carry_out(node, id, record, node.cluster().meta().safe_ms(now_ms)).await {
             tracing::warn!(workspace = id, selector = record.rule.selector, %error, "retention rule not carried out");
             metrics::count_retention_delete(false);
         }
@@ -86,12 +86,12 @@ fn due(meta: &MetaState, workspace: &WorkspaceRecord, record: &RetentionRecord, 
 
 async fn carry_out(node: &Arc<StorageHandle>, id: &str, record: &RetentionRecord, now_ms: Timestamp) -> Result<(), RetentionError> {
     // This node may have lost its leadership, and the rule may have been removed since.
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     let workspace = meta.workspaces.get(id).filter(|workspace| workspace.service.retention_rules.contains(record));
     let Some((first_ms, last_ms)) = workspace.and_then(|workspace| due(&meta, workspace, record, now_ms)) else { return Ok(()) };
     admin::delete_series(node, id, first_ms, last_ms, &[record.rule.compile()?]).await?;
     let command = ServiceCommand::AdvanceRetention { from: record.clone(), deleted_before_ms: last_ms + 1 };
-    propose(node, MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await?;
+    propose(node.cluster(), MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms }).await?;
     tracing::info!(workspace = id, selector = record.rule.selector, before_ms = last_ms + 1, "expired samples deleted");
     metrics::count_retention_delete(true);
     Ok(())

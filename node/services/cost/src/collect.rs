@@ -5,21 +5,17 @@ use super::existing::Existing;
 use super::measure::{Measured, Reads};
 use super::recommend::recommend;
 use super::report::{MetricCost, Report};
+use crate::CostHandle;
 use crate::usage::{self, Reader, Usage};
-use futures::FutureExt;
+use db_client::CallError;
+use db_client::statistics::Statistics;
 use futures::future::BoxFuture;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
-use query::engine::QueryError;
-use query::federation::Federation;
-use rules::RulesHandle;
-use rules::evaluator::definition::{self, LoadError};
-use rules::group::CallError;
+use rule_definitions::definition::{self, LoadError, Namespace};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use storage::read::fragment_service::ReadError;
-use storage::read::memory::Claim;
 
 /// The memory of a metric's figures, its recommendation and their JSON, without texts.
 const METRIC_BYTES: usize = 1024;
@@ -28,17 +24,13 @@ const TEXT_BYTES: usize = 48;
 /// A text exists this often at the peak.
 const TEXT_COPIES: usize = 4;
 
-/// A request for the report of one workspace.
+/// What the report of one workspace needs besides its measurements.
 #[derive(Debug)]
-pub struct ReportRequest<'a> {
-    /// The workspace, as the limits of queries take it.
-    pub workspaces: &'a Federation,
-    /// Its record.
-    pub workspace: &'a WorkspaceRecord,
-    /// The client, for the list of active queries.
-    pub client: &'a str,
-    /// The labels that access policies for the workspace refer to.
-    pub policy_labels: BTreeSet<String>,
+pub struct ReportInputs {
+    workspace: WorkspaceRecord,
+    namespaces: Vec<Arc<Namespace>>,
+    policy_labels: BTreeSet<String>,
+    usage: Usage,
 }
 
 /// Why there is no report.
@@ -50,46 +42,56 @@ pub enum ReportError {
     /// The rules cannot be read.
     #[error(transparent)]
     Rules(#[from] LoadError),
-    /// The request is not admitted, or a shard does not answer.
-    #[error(transparent)]
-    Query(#[from] QueryError),
 }
 
-/// Returns the report with all metrics, and the claim that holds its memory. The cluster must have the level [`meta::LEVEL_COST`].
-///
-/// # Errors
-/// Any input is missing. A report is never partial.
-pub fn collect<'a>(node: &'a Arc<RulesHandle>, request: ReportRequest<'a>) -> BoxFuture<'a, Result<(Report, Claim), ReportError>> {
-    let ReportRequest { workspaces, workspace, client, policy_labels } = request;
-    Box::pin(async move {
-        let mut namespaces = Vec::new();
-        for (name, stored) in &workspace.service.rules {
-            namespaces.extend(definition::load(node, &workspace.id, name, stored).await?.ok());
-        }
-        let usage = usage::read(node, &workspace.id).await?;
-        let inputs = Arc::new((workspace.clone(), namespaces, policy_labels, usage));
-        let attempt = |memory: Claim, deadline| {
-            let inputs = Arc::clone(&inputs);
-            async move {
-                let now_ms = node.time().latest();
-                let (reads, (.., usage)) = (Reads { node, workspace, memory: &memory, deadline }, &*inputs);
-                let mut measured = reads.measure(now_ms).await?;
-                if usage.is_observed(now_ms) {
-                    measured.established = Some(reads.established(now_ms, usage.observation_ms).await?);
-                }
-                let assembled = node.compute(move || {
-                    let (workspace, namespaces, policy_labels, usage) = &*inputs;
-                    assemble(measured, usage, &Existing::new(workspace, namespaces, policy_labels.clone()), now_ms, &memory)
-                });
-                Ok(assembled.await.map_err(|_| QueryError::Aborted)??)
+impl ReportInputs {
+    /// Reads the rules and the readers of a workspace. `policy_labels` are the labels that access policies for it refer to.
+    ///
+    /// # Errors
+    /// Any input is missing. A report is never partial.
+    pub fn read<'a>(
+        node: &'a CostHandle,
+        workspace: &'a WorkspaceRecord,
+        policy_labels: BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<Arc<Self>, ReportError>> {
+        Box::pin(async move {
+            let mut namespaces = Vec::new();
+            for (name, stored) in &workspace.service.rules {
+                namespaces.extend(definition::load(&node.definitions, &workspace.id, name, stored).await?.ok());
             }
-            .boxed()
-        };
-        Ok(query::statistics::run(node.query(), workspaces, ("cost report", client), attempt).await?)
-    })
+            let usage = usage::read(node, &workspace.id).await?;
+            Ok(Arc::new(Self { workspace: workspace.clone(), namespaces, policy_labels, usage }))
+        })
+    }
+
+    /// Measures the workspace, and returns the report with all metrics. The cluster must have the level [`meta::LEVEL_COST`].
+    ///
+    /// # Errors
+    /// A shard does not answer, or the report needs too much memory.
+    pub fn report<S: Statistics>(self: Arc<Self>, node: &CostHandle, statistics: S) -> BoxFuture<'_, Result<Report, S::Error>> {
+        Box::pin(async move {
+            let now_ms = node.metadata.time().latest();
+            let reads = Reads { statistics: &statistics, workspace: &self.workspace };
+            let mut measured = reads.measure(now_ms).await?;
+            if self.usage.is_observed(now_ms) {
+                measured.established = Some(reads.established(now_ms, self.usage.observation_ms).await?);
+            }
+            let assembled = node.local.compute(move || {
+                let existing = Existing::new(&self.workspace, &self.namespaces, self.policy_labels.clone());
+                assemble(measured, &self.usage, &existing, now_ms, &statistics)
+            });
+            assembled.await?
+        })
+    }
 }
 
-fn assemble(measured: Measured, usage: &Usage, existing: &Existing, now_ms: Timestamp, memory: &Claim) -> Result<Report, ReadError> {
+fn assemble<S: Statistics>(
+    measured: Measured,
+    usage: &Usage,
+    existing: &Existing,
+    now_ms: Timestamp,
+    memory: &S,
+) -> Result<Report, S::Error> {
     let mut metrics = Vec::new();
     let always_needed_bytes = text_bytes(&existing.labels);
     for (name, (series, volume)) in measured.metrics {

@@ -8,7 +8,7 @@ use model::labels::METRIC_NAME;
 use model::{Matcher, WorkspaceId};
 use relabel::{Action, RelabelRule};
 use relabel::{Relabel, Relabelled};
-use rules::evaluator::definition::Namespace;
+use rule_definitions::definition::Namespace;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

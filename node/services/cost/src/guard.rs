@@ -2,9 +2,11 @@
 //!
 //! It keeps no state that a new leader needs, and changes rules by compare-and-set.
 
+use crate::CostHandle;
 use crate::usage::ended::{self, Ended};
 use crate::usage::{self, Source, Usage};
-use cluster::meta_client::{MetaError, newest, propose};
+use db_client::CallError;
+use db_client::MetaError;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use meta::conditional::{Conditional, Expectation, Part};
@@ -19,8 +21,6 @@ use model::backoff::Backoff;
 use model::labels::METRIC_NAME;
 use model::regex::RegexError;
 use model::{MatchOp, Matcher, Timestamp};
-use rules::RulesHandle;
-use rules::group::CallError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,7 @@ struct Inputs {
 }
 
 impl Inputs {
-    fn of(node: &RulesHandle, meta: &MetaState, workspace: &WorkspaceRecord) -> Self {
+    fn of(node: &CostHandle, meta: &MetaState, workspace: &WorkspaceRecord) -> Self {
         let owners = meta
             .workspaces
             .values()
@@ -73,7 +73,7 @@ struct Reviewed {
 }
 
 /// Reviews the workspaces that have a plan while this node leads the meta group. Runs until dropped.
-pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
+pub fn run(node: Arc<CostHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut reviewed = BTreeMap::new();
         loop {
@@ -85,9 +85,9 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
 }
 
 /// Returns the workspaces to review now, and notes that in `reviewed`.
-fn select(node: &RulesHandle, reviewed: &mut BTreeMap<String, Reviewed>) -> Vec<String> {
-    let (meta, mut before, mut selected) = (node.meta().get(), std::mem::take(reviewed), Vec::new());
-    if !node.leads_meta_group() {
+fn select(node: &CostHandle, reviewed: &mut BTreeMap<String, Reviewed>) -> Vec<String> {
+    let (meta, mut before, mut selected) = (node.metadata.view().get(), std::mem::take(reviewed), Vec::new());
+    if !node.metadata.is_leader() {
         return selected;
     }
     for workspace in meta.workspaces.values().filter(|workspace| workspace.service.has_cost_plan()) {
@@ -104,12 +104,12 @@ fn select(node: &RulesHandle, reviewed: &mut BTreeMap<String, Reviewed>) -> Vec<
     selected
 }
 
-fn due_rules<'a>(node: &RulesHandle, meta: &MetaState, workspace: &'a WorkspaceRecord) -> Vec<&'a RetentionRecord> {
+fn due_rules<'a>(node: &CostHandle, meta: &MetaState, workspace: &'a WorkspaceRecord) -> Vec<&'a RetentionRecord> {
     let generated = workspace.service.retention_rules.iter().filter(|record| !record.rule.cost_plan.is_empty());
-    generated.filter(|record| storage::retention::is_due(node, meta, workspace, record)).collect()
+    generated.filter(|record| node.retention.is_due(meta, workspace, record)).collect()
 }
 
-fn review_and_log(node: Arc<RulesHandle>, id: String) -> BoxFuture<'static, ()> {
+fn review_and_log(node: Arc<CostHandle>, id: String) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         if let Err(error) = review(&node, &id).await {
             tracing::warn!(workspace = id, %error, "cannot check the readers of a cost plan");
@@ -118,17 +118,17 @@ fn review_and_log(node: Arc<RulesHandle>, id: String) -> BoxFuture<'static, ()> 
 }
 
 /// Ends the entries that have a reader. If there are none, carries out one rule, so that each delete directly follows its own check.
-async fn review(node: &Arc<RulesHandle>, id: &str) -> Result<(), ReviewError> {
-    let meta = newest(node).await?;
+async fn review(node: &CostHandle, id: &str) -> Result<(), ReviewError> {
+    let meta = node.metadata.newest().await?;
     let Some(workspace) = meta.workspaces.get(id) else { return Ok(()) };
     let due = due_rules(node, &meta, workspace).first().map(|record| (*record).clone());
     let usage = if due.is_some() { usage::read(node, id).await? } else { usage::read_declared(node, id).await? };
-    let (record, checked, now_ms) = (workspace.clone(), due.clone(), node.time().latest());
+    let (record, checked, now_ms) = (workspace.clone(), due.clone(), node.metadata.time().latest());
     let find = move || (conflicts(&record, checked.as_ref(), &usage, now_ms), usage);
-    let (found, usage) = node.compute(find).await.map_err(CallError::unavailable)?;
+    let (found, usage) = node.local.compute(find).await.map_err(CallError::unavailable)?;
     if found.is_empty() {
         if let Some(due) = due.filter(|_| usage.is_observed(now_ms)) {
-            storage::retention::carry_out_generated(node.storage(), id, &due).await;
+            node.retention.carry_out(id, &due).await;
         }
         return Ok(());
     }
@@ -167,12 +167,12 @@ fn conflicts(workspace: &WorkspaceRecord, due: Option<&RetentionRecord>, usage: 
 }
 
 /// Replaces a list of rules, unless it has changed since `meta`. That ends the entries of so many `metrics`.
-async fn replace(node: &RulesHandle, meta: &MetaState, part: Part, command: ServiceCommand, metrics: usize) -> Result<(), MetaError> {
-    let (id, now_ms) = (part.workspace().unwrap_or_default().to_owned(), node.time().latest());
+async fn replace(node: &CostHandle, meta: &MetaState, part: Part, command: ServiceCommand, metrics: usize) -> Result<(), MetaError> {
+    let (id, now_ms) = (part.workspace().unwrap_or_default().to_owned(), node.metadata.time().latest());
     let precondition = Precondition::OneOf(meta.version_of(&part).into_iter().collect());
     let command = MetaCommand::Serve { id: id.clone(), command, token: None, now_ms };
     let change = Box::new(Conditional { expectation: Expectation { part, precondition, author: None }, command, now_ms });
-    if matches!(propose(node, MetaCommand::Conditional { change }).await?, MetaResponse::Workspace { .. }) {
+    if matches!(node.metadata.propose(MetaCommand::Conditional { change }).await?, MetaResponse::Workspace { .. }) {
         tracing::warn!(workspace = id, metrics, "entries of a cost plan have ended because of new readers; see `flotilla ctl cost status`");
     }
     Ok(())

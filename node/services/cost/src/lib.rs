@@ -3,7 +3,6 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | [`usage`] | Which queries, rules and dashboards read which metrics |
-//! | [`dashboards`] | The stored and built-in Grafana dashboards |
 //! | `report` | The types of the report |
 //! | `collect` | Reads all inputs, and assembles the report |
 //! | `measure` | Series, samples and bytes from all shards |
@@ -14,13 +13,14 @@
 
 mod assess;
 mod collect;
-pub mod dashboards;
 mod existing;
 pub mod guard;
+mod handle;
 mod measure;
 mod recommend;
 mod report;
 pub mod usage;
 
-pub use collect::{ReportError, ReportRequest, collect};
+pub use collect::{ReportError, ReportInputs};
+pub use handle::CostHandle;
 pub use report::{MetricCost, MetricState, Recommendation, Remedy, Report, Savings, Tiers};

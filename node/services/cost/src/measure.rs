@@ -1,19 +1,10 @@
 //! Reads the active series of each metric, and its samples and bytes on one day, from all shards.
 
+use db_client::statistics::Statistics;
 use meta::retention::DAY_MS;
 use meta::state::WorkspaceRecord;
-use model::labels::METRIC_NAME;
-use model::{ShardId, Timestamp};
-use query::CancelOnDrop;
-use rules::RulesHandle;
+use model::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
-use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
-use storage::read::memory::Claim;
-use storage::read::scatter::{scatter, shards_in_range};
-use storage::shard::desk::ACTIVE_MS;
-use tokio::time::Instant;
-use tsdb::cardinality::Cardinality;
-use tsdb::error::Corruption;
 use tsdb::volume::{DayVolume, Volume};
 
 /// The time that one sample stands for if no series has two.
@@ -41,16 +32,14 @@ pub(super) struct Measured {
 }
 
 /// The reads of one attempt.
-pub(super) struct Reads<'a> {
-    pub(super) node: &'a RulesHandle,
+pub(super) struct Reads<'a, S> {
+    pub(super) statistics: &'a S,
     pub(super) workspace: &'a WorkspaceRecord,
-    pub(super) memory: &'a Claim,
-    pub(super) deadline: Instant,
 }
 
-impl Reads<'_> {
+impl<S: Statistics> Reads<'_, S> {
     /// Measures yesterday, or today if that has samples of a longer time.
-    pub(super) async fn measure(&self, now_ms: Timestamp) -> Result<Measured, ReadError> {
+    pub(super) async fn measure(&self, now_ms: Timestamp) -> Result<Measured, S::Error> {
         let today_ms = now_ms.div_euclid(DAY_MS) * DAY_MS;
         let mut day = self.day(today_ms - DAY_MS).await?;
         if day.covered_ms(today_ms) < DAY_MS {
@@ -64,14 +53,14 @@ impl Reads<'_> {
         let is_resharded = self.workspace.generations.iter().skip(1).any(|generation| compared.contains(&generation.from_ms));
         let mut measured = day.into_measured(today_ms);
         measured.has_churn &= !is_resharded;
-        for active in self.active_series(now_ms).await?.series_by_metric {
+        for active in self.statistics.active_series(now_ms).await?.series_by_metric {
             measured.metrics.entry(active.name).or_default().0 = active.count;
         }
         Ok(measured)
     }
 
     /// Returns the metrics that had samples before the observation period, or else at the beginning of the time that is kept of them.
-    pub(super) async fn established(&self, now_ms: Timestamp, observation_ms: i64) -> Result<BTreeSet<String>, ReadError> {
+    pub(super) async fn established(&self, now_ms: Timestamp, observation_ms: i64) -> Result<BTreeSet<String>, S::Error> {
         let began_ms = now_ms.saturating_sub(observation_ms);
         // The index of a stored day does not tell when on that day a series began.
         let before_ms =
@@ -83,53 +72,15 @@ impl Reads<'_> {
             let own_end_ms = oldest_kept(i64::from(record.rule.days) * DAY_MS);
             reads.extend(record.rule.compile().ok().filter(|_| own_end_ms > end_ms).map(|matchers| (vec![matchers], own_end_ms)));
         }
-        let (cancel, mut names) = (CancelOnDrop::default(), BTreeSet::new());
+        let mut names = BTreeSet::new();
         for (matcher_sets, end_ms) in reads {
-            let spec = ReadSpec::new(ReadKind::LabelValues { label: METRIC_NAME.to_owned() }, end_ms - ESTABLISHED_WINDOW_MS, end_ms);
-            let spec = ReadSpec { matcher_sets, memory: Some(self.memory.clone()), ..spec };
-            for found in Box::pin(scatter(self.node, self.workspace, spec, self.deadline, &cancel.cancelled)).await? {
-                if let Found::Texts(texts) = found {
-                    names.extend(texts);
-                }
-            }
+            names.extend(self.statistics.metric_names(matcher_sets, end_ms - ESTABLISHED_WINDOW_MS..=end_ms).await?);
         }
         Ok(names)
     }
 
-    async fn active_series(&self, now_ms: Timestamp) -> Result<Cardinality, ReadError> {
-        let shards = shards_in_range(self.workspace, i64::MIN, i64::MAX).len();
-        let kind = ReadKind::Cardinality { shards, label: Some(METRIC_NAME.to_owned()) };
-        let spec = ReadSpec { limit: Some(usize::MAX), ..ReadSpec::new(kind, now_ms.saturating_sub(ACTIVE_MS), i64::MAX) };
-        self.read(spec, |answers| Cardinality::merge(answers, usize::MAX)).await
-    }
-
-    async fn day(&self, start_ms: Timestamp) -> Result<StoredDay, ReadError> {
-        let merge = move |answers: Vec<&[u8]>| {
-            let mut volume = DayVolume::default();
-            answers.into_iter().try_for_each(|answer| volume.add_encoded(answer))?;
-            Ok(StoredDay { start_ms, volume })
-        };
-        self.read(ReadSpec::new(ReadKind::DayVolume, start_ms, start_ms + DAY_MS - 1), merge).await
-    }
-
-    async fn read<T: Send + 'static>(
-        &self,
-        spec: ReadSpec,
-        merge: impl FnOnce(Vec<&[u8]>) -> Result<T, Corruption> + Send + 'static,
-    ) -> Result<T, ReadError> {
-        let (cancel, spec) = (CancelOnDrop::default(), ReadSpec { memory: Some(self.memory.clone()), ..spec });
-        let found = Box::pin(scatter(self.node, self.workspace, spec, self.deadline, &cancel.cancelled)).await?;
-        let merged = self.node.compute(move || {
-            merge(
-                found
-                    .iter()
-                    .filter_map(|found| if let Found::Cardinality(answer) = found { Some(answer.as_slice()) } else { None })
-                    .collect(),
-            )
-        });
-        let shard = ShardId(self.workspace.current_shards().first().copied().unwrap_or_default());
-        let merged = merged.await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
-        merged.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
+    async fn day(&self, start_ms: Timestamp) -> Result<StoredDay, S::Error> {
+        Ok(StoredDay { start_ms, volume: self.statistics.day_volume(start_ms).await? })
     }
 }
 

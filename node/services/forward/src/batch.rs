@@ -3,11 +3,11 @@
 //! Cuts depend only on the samples, because a strict receiver refuses a request that mixes repeated samples with new ones.
 
 use crate::client::Client;
-use model::{Labels, Sample, Timestamp};
+use db_client::shards::{Exemplars, LedShard};
+use model::{Labels, Timestamp};
 use relabel::Relabelled;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use storage::shard::LocalShard;
 use tsdb::TimeRange;
 use tsdb::forward::{Position, Progress};
 use tsdb::record::Value;
@@ -17,8 +17,6 @@ use tsdb::view::{Unsent, UnsentPage};
 const BYTES_MAX: usize = 4 << 20;
 /// An exemplar is observed up to a scrape interval before its sample.
 const EXEMPLAR_LOOKBACK_MS: i64 = 300_000;
-
-pub(crate) type Exemplars = BTreeMap<u32, Vec<(Labels, Sample)>>;
 
 /// Whole series that are sent together. Only a batch with a single series can be too large for one request.
 #[derive(Clone, Debug, Default)]
@@ -156,10 +154,9 @@ pub(crate) struct ExemplarMarks(BTreeMap<u32, Timestamp>);
 
 impl ExemplarMarks {
     /// Returns the exemplars that go with the open round.
-    pub(crate) async fn unsent(&mut self, local: &LocalShard, progress: &Progress) -> Exemplars {
+    pub(crate) async fn unsent(&mut self, local: &dyn LedShard, progress: &Progress) -> Exemplars {
         let after_ms = progress.next_ms.map_or(progress.cursor_ms, |next_ms| next_ms.min(progress.cursor_ms)) - EXEMPLAR_LOOKBACK_MS;
-        let (shard, range) = (Arc::clone(&local.shard), TimeRange { after_ms, to_ms: progress.cursor_ms });
-        let mut all = base::task::blocking(move || shard.read_view().exemplars_by_id(range)).await.unwrap_or_default();
+        let mut all = local.exemplars(TimeRange { after_ms, to_ms: progress.cursor_ms }).await;
         self.0.retain(|sid, _| all.contains_key(sid));
         all.iter_mut().for_each(|(sid, list)| list.retain(|(_, exemplar)| Some(&exemplar.timestamp_ms) > self.0.get(sid)));
         all

@@ -11,14 +11,13 @@ use alerting::receivers::without_secrets;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
+use db_client::shards::{LedShard, Shards};
 use fetch::{FetchError, Poster, SentSecrets};
 use meta::forwarding::Origin;
-use model::ShardId;
 use relabel::Relabel;
 use scrape_config::destination::Destination;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::LocalShard;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tsdb::forward::{Cause, Loss, Totals};
@@ -59,11 +58,11 @@ impl Client {
         origin: Origin,
     ) -> Result<Self, SettingsError> {
         let rules = settings.relabel.clone();
-        let relabel = node.compute(move || Relabel::of_job(&rules)).await.map_err(unavailable)??;
+        let relabel = node.local.compute(move || Relabel::of_job(&rules)).await.map_err(unavailable)??;
         Ok(Self {
             node: Arc::clone(node),
             relabel,
-            poster: Poster::new(node.fetcher(), node.config(), origin == Origin::Api, settings.queue.requests_max),
+            poster: Poster::new(&node.fetcher, node.local.config(), origin == Origin::Api, settings.queue.requests_max),
             workspace: workspace.to_owned(),
             signer: settings.sigv4.clone().map(|identity| Signer::new(node, identity)),
             in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX),
@@ -94,7 +93,7 @@ impl Client {
     async fn send(&self, mut batch: Arc<Batch>, mut delivery: Delivery<'_>, totals: &mut Totals) -> Option<Batch> {
         let (queue, mut body, mut pause) = (self.settings.queue, None, Duration::ZERO);
         loop {
-            let (now_ms, (first_ms, _)) = (self.node.time().latest(), batch.range()?);
+            let (now_ms, (first_ms, _)) = (self.node.metadata.time().latest(), batch.range()?);
             if let Some(oldest_ms) = queue.age_ms_max.map(|age_ms| now_ms - age_ms).filter(|oldest_ms| first_ms < *oldest_ms) {
                 let [old, rest] = Arc::unwrap_or_clone(batch).split(|one| one.samples.partition_point(|one| one.timestamp_ms < oldest_ms));
                 self.metrics.count_dropped("too_old", old.samples);
@@ -134,7 +133,7 @@ impl Client {
 
     fn loss(&self, cause: Cause, batch: &Batch) -> Loss {
         let (first_ms, last_ms) = batch.range().unwrap_or_default();
-        Loss { cause, first_ms, last_ms, samples: batch.samples as u64, at_ms: self.node.time().latest(), message: String::new() }
+        Loss { cause, first_ms, last_ms, samples: batch.samples as u64, at_ms: self.node.metadata.time().latest(), message: String::new() }
     }
 
     /// `body` keeps the encoded batch for the next attempt.
@@ -145,23 +144,26 @@ impl Client {
         };
         self.metrics.count_request(batch.samples, body.len());
         let response = self.post(body, is_backlog).await?;
-        Ok((classify(&response, batch.samples, self.settings.is_version_2, self.node.clock().now_ms(), || describe(&response))?, response))
+        Ok((
+            classify(&response, batch.samples, self.settings.is_version_2, self.node.local.clock().now_ms(), || describe(&response))?,
+            response,
+        ))
     }
 
     async fn encode(&self, batch: Arc<Batch>) -> Result<Bytes, Failure> {
         if !self.settings.is_version_2 {
             return self.compress(move || encode::version_1(&batch)).await;
         }
-        let workspace = self.node.meta().workspace(&self.workspace);
-        let shards = workspace.iter().flat_map(|workspace| workspace.record.current_shards());
-        let replicas: Vec<_> = shards.filter_map(|shard| self.node.shards().get(ShardId(*shard))).collect();
-        self.compress(move || encode::version_2(&batch, |name| family_of(&replicas, name))).await
+        let workspace = self.node.metadata.view().workspace(&self.workspace);
+        let current = workspace.map(|workspace| workspace.record.current_shards().to_vec()).unwrap_or_default();
+        let shards = Arc::clone(&self.node.shards);
+        self.compress(move || encode::version_2(&batch, |name| family_of(&*shards, &current, name))).await
     }
 
     async fn compress(&self, encode: impl FnOnce() -> Vec<u8> + Send + 'static) -> Result<Bytes, Failure> {
         // The copy frees the room that the encoder has reserved for the worst case.
         let work = move || snap::raw::Encoder::new().compress_vec(&encode()).ok().map(|body| Bytes::copy_from_slice(&body));
-        Ok(self.node.compute(work).await.ok().flatten().ok_or(FetchError::Busy)?)
+        Ok(self.node.local.compute(work).await.ok().flatten().ok_or(FetchError::Busy)?)
     }
 
     async fn post(&self, body: Bytes, is_backlog: bool) -> Result<Response<Bytes>, Failure> {
@@ -171,9 +173,6 @@ impl Client {
             false => ("application/x-protobuf", "0.1.0"),
         };
         let exchange = Box::pin(async {
-            if let Some(interceptor) = self.node.interceptor() {
-                return Ok(interceptor(url.expose(), body).await);
-            }
             let mut headers = match &self.signer {
                 Some(signer) => signer.sign(self, content_type, &body).await?,
                 None => HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),
@@ -182,6 +181,9 @@ impl Client {
             headers.insert("x-prometheus-remote-write-version", HeaderValue::from_static(version));
             if is_backlog {
                 headers.insert(BACKLOG_HEADER, HeaderValue::from_static("true"));
+            }
+            if let Some(interceptor) = self.node.interceptor() {
+                return Ok(interceptor(url.expose(), headers, body).await);
             }
             let response = self.poster.post(url.expose(), http, headers, body).await?;
             if let Some(signer) = self.signer.as_ref().filter(|_| response.status() == StatusCode::FORBIDDEN) {
@@ -193,13 +195,12 @@ impl Client {
     }
 
     /// With protocol 1.0, sends the metadata of a shard at each interval. A failure waits for the next one.
-    pub(crate) async fn send_metadata(&self, local: &LocalShard) {
+    pub(crate) async fn send_metadata(&self, local: &dyn LedShard) {
         let Some((interval, count_max)) = self.settings.metadata.filter(|_| !self.settings.is_version_2) else { return };
         loop {
             sleep(interval).await;
-            let mut families = Vec::new();
             let Some(_permit) = self.reserve(0).await else { return };
-            local.shard.families(None, |name, known| families.push((name.to_owned(), known.clone())));
+            let mut families = local.families();
             while !families.is_empty() {
                 let part = families.split_off(families.len().saturating_sub(count_max));
                 let send = async { self.post(self.compress(move || encode::metadata(&part)).await?, false).await };
@@ -220,10 +221,6 @@ fn describe(response: &Response<Bytes>) -> String {
 }
 
 /// Finds the metadata of a metric in the replicas on this node.
-fn family_of(replicas: &[Arc<LocalShard>], name: &str) -> Option<Known> {
-    FAMILY_SUFFIXES.into_iter().filter_map(|suffix| name.strip_suffix(suffix)).find_map(|family| {
-        let mut found = Vec::new();
-        replicas.iter().for_each(|local| local.shard.families(Some(family), |_, known| found.push(known.clone())));
-        found.into_iter().max_by_key(|known| known.since_ms)
-    })
+fn family_of(shards: &dyn Shards, current: &[u64], name: &str) -> Option<Known> {
+    FAMILY_SUFFIXES.into_iter().filter_map(|suffix| name.strip_suffix(suffix)).find_map(|family| shards.family(current, family))
 }

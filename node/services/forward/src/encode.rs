@@ -3,7 +3,7 @@
 use crate::batch::Batch;
 use model::{Labels, Timestamp, varint};
 use prost::Message;
-use query::remote_read::wire_histogram;
+use proto::histogram::to_wire;
 use std::collections::HashMap;
 use tsdb::metadata::Known;
 use tsdb::record::{Record, Value};
@@ -110,7 +110,7 @@ fn put_sample(out: &mut Vec<u8>, record: &Record, histogram_field: u8, start_ms:
             put_number(out, 3, start_ms.cast_unsigned());
         }),
         Value::Histogram(histogram) => put_message(out, histogram_field, |out| {
-            out.extend(wire_histogram(record.timestamp_ms, histogram).encode_to_vec());
+            out.extend(to_wire(record.timestamp_ms, histogram).encode_to_vec());
             put_number(out, 17, start_ms.cast_unsigned());
         }),
     }

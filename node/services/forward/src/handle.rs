@@ -1,18 +1,21 @@
 //! The handle that the functions of this crate take.
 
-use axum::http::Response;
+use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
+use db_client::keys::WorkspaceKeys;
+use db_client::shards::Shards;
+use db_client::{LocalNode, Messenger, Metadata, Peers};
+use fetch::Fetcher;
 use futures::future::BoxFuture;
 use model::ShardId;
 use parking_lot::Mutex;
-use scraper::ScraperHandle;
+use scrape_config::destination::Destination;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-/// Answers requests in place of the network, for simulations. It is given the URL and the body.
-pub type Interceptor = Arc<dyn Fn(&str, Bytes) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
+/// Answers requests in place of the network, for simulations. It is given the URL, the headers and the body.
+pub type Interceptor = Arc<dyn Fn(&str, HeaderMap, Bytes) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
 
 /// A workspace, and the ID of one of its destinations.
 pub(crate) type Key = (String, u64);
@@ -40,18 +43,43 @@ pub struct Troubled {
     pub losses: Vec<String>,
 }
 
-/// The state of this layer, and the layers below it. Dereferences to [`ScraperHandle`].
+/// Returns the entries of `remote_write` that this node's `prometheus.yml` gives to a workspace.
+pub type FileDestinations = Box<dyn Fn(&str) -> Option<Arc<[Destination]>> + Send + Sync>;
+
+/// The interfaces that this service uses, and its state on this node.
 pub struct ForwardHandle {
-    collector: Arc<ScraperHandle>,
+    pub(crate) local: Arc<dyn LocalNode>,
+    pub(crate) metadata: Arc<dyn Metadata>,
+    pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) messenger: Arc<dyn Messenger>,
+    pub(crate) shards: Arc<dyn Shards>,
+    pub(crate) keys: Arc<dyn WorkspaceKeys>,
+    pub(crate) fetcher: Fetcher,
+    pub(crate) file_destinations: FileDestinations,
     findings: Mutex<BTreeMap<Key, Findings>>,
     interceptor: OnceLock<Interceptor>,
 }
 
 impl ForwardHandle {
-    /// Creates the layer. Starts no task.
+    /// Creates the service. Starts no task.
     #[must_use]
-    pub fn new(collector: Arc<ScraperHandle>) -> Self {
-        Self { collector, findings: Mutex::default(), interceptor: OnceLock::new() }
+    pub fn new<D>(db: &Arc<D>, fetcher: Fetcher, file_destinations: FileDestinations) -> Self
+    where
+        D: LocalNode + Metadata + Peers + Messenger + Shards + WorkspaceKeys + 'static,
+    {
+        let db = || Arc::clone(db);
+        Self {
+            local: db(),
+            metadata: db(),
+            peers: db(),
+            messenger: db(),
+            shards: db(),
+            keys: db(),
+            fetcher,
+            file_destinations,
+            findings: Mutex::default(),
+            interceptor: OnceLock::new(),
+        }
     }
 
     /// Returns the workspaces with problems.
@@ -84,14 +112,6 @@ impl ForwardHandle {
             Some(findings) => self.findings.lock().insert(key.clone(), findings),
             None => self.findings.lock().remove(key),
         };
-    }
-}
-
-impl Deref for ForwardHandle {
-    type Target = ScraperHandle;
-
-    fn deref(&self) -> &ScraperHandle {
-        &self.collector
     }
 }
 

@@ -25,8 +25,7 @@ mod sign;
 pub mod status;
 mod supervisor;
 
-pub use handle::{ForwardHandle, Interceptor, Troubled};
-pub use status::serve_remote;
+pub use handle::{FileDestinations, ForwardHandle, Interceptor, Troubled};
 pub use supervisor::run;
 
 /// Marks a request with old samples, which a Flotilla receiver may import.

@@ -70,6 +70,6 @@ impl Metrics {
     }
 
     pub(crate) fn remove(&self, node: &ForwardHandle) {
-        node.exposition().iter().for_each(|exposition| exposition.remove(&self.0));
+        node.local.exposition().iter().for_each(|exposition| exposition.remove(&self.0));
     }
 }

@@ -6,11 +6,11 @@
 use crate::ForwardHandle;
 use crate::sender::ROUND_MS_MAX;
 use crate::status::reports;
+use db_client::shards::LedShard;
 use model::Timestamp;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use storage::shard::LocalShard;
 use tokio::time::Instant;
 use tsdb::forward::Progress;
 
@@ -37,11 +37,11 @@ impl Pace {
     pub(crate) async fn end_of_round(
         &mut self,
         node: &ForwardHandle,
-        local: &LocalShard,
+        local: &dyn LedShard,
         id: u64,
         wanted: RangeInclusive<Timestamp>,
     ) -> Option<Timestamp> {
-        let starts: Vec<Timestamp> = local.shard.generations().iter().map(|generation| generation.from_ms).collect();
+        let starts: Vec<Timestamp> = local.generations().iter().map(|generation| generation.from_ms).collect();
         if allowed_end(self.slowest_ms, &starts, &wanted) != Some(*wanted.end()) {
             self.refresh(node, local, id).await;
         }
@@ -51,10 +51,10 @@ impl Pace {
         end_ms
     }
 
-    async fn refresh(&mut self, node: &ForwardHandle, local: &LocalShard, id: u64) {
-        let Some(workspace) = node.meta().workspace(local.workspace.as_str()) else { return };
-        let (now_ms, mut others) = (node.time().latest(), workspace.record.all_shards());
-        others.remove(&local.id.0);
+    async fn refresh(&mut self, node: &ForwardHandle, local: &dyn LedShard, id: u64) {
+        let Some(workspace) = node.metadata.view().workspace(local.workspace()) else { return };
+        let (now_ms, mut others) = (node.metadata.time().latest(), workspace.record.all_shards());
+        others.remove(&local.id().0);
         let mut all = if others.is_empty() { Vec::new() } else { reports(node, &workspace.record).await };
         all.retain(|report| report.destination == id && others.remove(&report.shard));
         self.silent_since =
@@ -68,13 +68,13 @@ impl Pace {
 /// Delays an open round near the start of a generation, until the shards that held its series before have sent their late samples.
 ///
 /// A delayed sender can write to both generations at once, after all cursors have passed the start.
-pub(crate) async fn wait_for_predecessors(node: &ForwardHandle, local: &LocalShard, progress: &Progress, interval: Duration) {
-    let Some((workspace, first_ms)) = node.meta().workspace(local.workspace.as_str()).zip(progress.oldest_unsent_ms()) else { return };
-    let (generations, mut starts) = (local.shard.generations(), BTreeMap::new());
+pub(crate) async fn wait_for_predecessors(node: &ForwardHandle, local: &dyn LedShard, progress: &Progress, interval: Duration) {
+    let Some((workspace, first_ms)) = node.metadata.view().workspace(local.workspace()).zip(progress.oldest_unsent_ms()) else { return };
+    let (generations, mut starts) = (local.generations(), BTreeMap::new());
     for (old, new) in generations.iter().zip(generations.iter().skip(1)) {
-        if new.shards.contains(&local.id) && (first_ms - ROUND_MS_MAX..=progress.cursor_ms).contains(&new.from_ms) {
+        if new.shards.contains(&local.id()) && (first_ms - ROUND_MS_MAX..=progress.cursor_ms).contains(&new.from_ms) {
             // Series move only to added shards, and from removed ones.
-            let givers = old.shards.iter().filter(|shard| !old.shards.contains(&local.id) || !new.shards.contains(shard));
+            let givers = old.shards.iter().filter(|shard| !old.shards.contains(&local.id()) || !new.shards.contains(shard));
             starts.extend(givers.map(|shard| (shard.0, new.from_ms)));
         }
     }

@@ -5,14 +5,12 @@ use crate::batch::{Batch, Batcher, ExemplarMarks};
 use crate::client::{Client, Delivery};
 use crate::handle::LastError;
 use crate::pace::{Pace, wait_for_predecessors};
+use db_client::shards::{LedShard, ShardError};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::read::fragment_service::ReadError;
-use storage::read::unsent;
-use storage::shard::LocalShard;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tsdb::forward::{Cause, ForwardEntry, Loss, Position, Progress, RoundId, Totals};
 
@@ -29,27 +27,14 @@ const SETTINGS_POLL: Duration = Duration::from_millis(200);
 #[derive(Debug, thiserror::Error)]
 enum RoundError {
     #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error("the shard is unavailable: {reason}")]
-    Unavailable { reason: String },
+    Shard(#[from] ShardError),
     #[error("the round was ended by a seek or by another leader")]
     Closed,
 }
 
-fn unavailable(reason: impl ToString) -> RoundError {
-    RoundError::Unavailable { reason: reason.to_string() }
-}
-
-/// Returns the progress of all destinations of a replica, or `None` if the node is stopping.
-pub(crate) async fn progress_of(local: &LocalShard) -> Option<Vec<Progress>> {
-    let shard = Arc::clone(&local.shard);
-    base::task::blocking(move || shard.forwarding()).await.ok()
-}
-
 pub(crate) struct Sender {
     pub(crate) client: Arc<Client>,
-    pub(crate) local: Arc<LocalShard>,
-    pub(crate) term: u64,
+    pub(crate) local: Arc<dyn LedShard>,
     /// The ID of the destination.
     pub(crate) id: u64,
     pub(crate) seeks: u64,
@@ -79,31 +64,31 @@ impl Sender {
                     }
                 }
             };
-            tokio::join!(rounds, Box::pin(self.client.send_metadata(&self.local)));
+            tokio::join!(rounds, Box::pin(self.client.send_metadata(&*self.local)));
         })
     }
 
     /// Sends the open round, begins one, or waits.
     async fn step(&self, memory: &mut Memory) -> Result<(), RoundError> {
         let (node, interval) = (&self.client.node, self.client.settings.queue.interval);
-        let mut all = progress_of(&self.local).await.into_iter().flatten();
+        let mut all = self.local.progress().await.into_iter().flatten();
         let Some(progress) = all.find(|progress| progress.round.destination == self.id && progress.seeks == self.seeks) else {
             sleep(SETTINGS_POLL).await;
             return Ok(());
         };
         if let Some(position) = progress.position {
-            wait_for_predecessors(node, &self.local, &progress, interval).await;
+            wait_for_predecessors(node, &*self.local, &progress, interval).await;
             return self.send_round(&progress, position, memory).await;
         }
         if let Some(next_round) = memory.next_round.take() {
             sleep_until(next_round).await;
             return Ok(());
         }
-        let settled_ms = node.time().now().map_err(unavailable)? - SETTLE_MS;
+        let settled_ms = node.metadata.time().now().map_err(ShardError::unavailable)? - SETTLE_MS;
         let to_ms = match progress.next_ms.filter(|next_ms| *next_ms <= settled_ms) {
             Some(next_ms) => {
                 let wanted = next_ms..=settled_ms.min(next_ms + ROUND_MS_MAX - 1);
-                let Some(to_ms) = memory.pace.end_of_round(node, &self.local, self.id, wanted).await else { return Ok(()) };
+                let Some(to_ms) = memory.pace.end_of_round(node, &*self.local, self.id, wanted).await else { return Ok(()) };
                 to_ms
             }
             None if progress.late_ms.is_some() => settled_ms,
@@ -113,7 +98,7 @@ impl Sender {
             }
         };
         memory.next_round = (to_ms == settled_ms).then(|| Instant::now() + interval);
-        self.commit(&ForwardEntry::Begin { round: progress.round, to_ms }).await?;
+        self.local.commit(&ForwardEntry::Begin { round: progress.round, to_ms }).await?;
         memory.begun = Some(progress.round);
         Ok(())
     }
@@ -124,7 +109,7 @@ impl Sender {
         let is_resumed = memory.begun.take() != Some(round);
         let mut batcher = Batcher::new(Arc::clone(client), from);
         if client.settings.sends_exemplars && from.is_in_order {
-            batcher = batcher.with_exemplars(memory.exemplars.unsent(&self.local, progress).await);
+            batcher = batcher.with_exemplars(memory.exemplars.unsent(&*self.local, progress).await);
         }
         let deliver = |batch: Result<_, RoundError>| {
             async move {
@@ -155,7 +140,7 @@ impl Sender {
             }
             if to != from {
                 self.expired_by_rule(progress).into_iter().for_each(|loss| totals.add_loss(loss));
-                self.commit(&ForwardEntry::Progress { round, from, to, totals }).await?;
+                self.local.commit(&ForwardEntry::Progress { round, from, to, totals }).await?;
                 from = to;
             }
             if let Some(outcome) = outcome {
@@ -168,11 +153,18 @@ impl Sender {
     /// Returns the part of the open round in which a retention rule has deleted its series.
     fn expired_by_rule(&self, progress: &Progress) -> Option<Loss> {
         let node = &self.client.node;
-        let workspace = node.meta().workspace(self.local.workspace.as_str())?;
+        let workspace = node.metadata.view().workspace(self.local.workspace())?;
         let record = workspace.record.service.retention_rules.iter().max_by_key(|record| record.deleted_before_ms)?;
         let (first_ms, last_ms) = (progress.oldest_unsent_ms()?, progress.cursor_ms.min(record.deleted_before_ms? - 1));
         let message = "only the series that retention rules have deleted".to_owned();
-        (first_ms <= last_ms).then(|| Loss { cause: Cause::Retention, first_ms, last_ms, samples: 0, at_ms: node.time().latest(), message })
+        (first_ms <= last_ms).then(|| Loss {
+            cause: Cause::Retention,
+            first_ms,
+            last_ms,
+            samples: 0,
+            at_ms: node.metadata.time().latest(),
+            message,
+        })
     }
 
     /// Reads a page whenever the batches of the previous one have been taken.
@@ -181,20 +173,12 @@ impl Sender {
         let next = move |mut batcher: Batcher| {
             async move {
                 let Some(from) = batcher.next_page() else { return Ok(None) };
-                let page = unsent::page(node, &self.local, round, from).await?.ok_or(RoundError::Closed)?;
-                let (batches, batcher) = node.compute(move || (batcher.add(page), batcher)).await.map_err(unavailable)?;
+                let page = self.local.unsent(round, from).await?.ok_or(RoundError::Closed)?;
+                let (batches, batcher) = node.local.compute(move || (batcher.add(page), batcher)).await.map_err(ShardError::unavailable)?;
                 Ok::<_, RoundError>(Some((stream::iter(batches).map(Ok), batcher)))
             }
             .boxed()
         };
         stream::try_unfold(batcher, next).try_flatten().boxed()
-    }
-
-    /// Proposes an entry in this term, and waits until this replica has applied it.
-    async fn commit(&self, entry: &ForwardEntry) -> Result<(), RoundError> {
-        if self.client.node.disk_state().is_reserve_spent() {
-            return Err(unavailable("too little free disk space"));
-        }
-        self.local.group.propose(tsdb::entry::forward(entry), Some(self.term)).await.map(drop).map_err(unavailable)
     }
 }

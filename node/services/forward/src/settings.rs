@@ -40,7 +40,7 @@ impl Reader {
         origin: Origin,
     ) -> Result<Destination, SettingsError> {
         let (all, missing) = match origin {
-            Origin::File => (scraper::file::destinations(node, &workspace.id).unwrap_or_default(), SettingsError::NotInFile),
+            Origin::File => ((node.file_destinations)(&workspace.id).unwrap_or_default(), SettingsError::NotInFile),
             Origin::Api => (self.open(node, workspace).await?, SettingsError::Unreadable),
         };
         let found = all.iter().find(|destination| destination.name == name).ok_or(missing)?;
@@ -52,10 +52,10 @@ impl Reader {
         if let Some((_, all)) = self.opened.as_ref().filter(|(version, _)| *version == forwarding.version) {
             return Ok(Arc::clone(all));
         }
-        let keys = node.keys().document_keys(workspace).await.map_err(unavailable)?;
+        let keys = node.keys.document_keys(workspace).await.map_err(unavailable)?;
         let sealed = forwarding.configuration.clone();
         let parse = move || Some(parse_tenant(&keys.open_scraper(DOCUMENT_ID, &sealed?)?).ok()?.0);
-        let all = node.compute(parse).await.map_err(unavailable)?.unwrap_or_default();
+        let all = node.local.compute(parse).await.map_err(unavailable)?.unwrap_or_default();
         Ok(Arc::clone(&self.opened.insert((forwarding.version, all.into())).1))
     }
 }

@@ -20,10 +20,10 @@ pub(crate) struct Signer {
 impl Signer {
     pub(crate) fn new(node: &ForwardHandle, mut identity: AwsIdentity) -> Self {
         if identity.region.is_empty() {
-            identity.region.clone_from(&node.config().aws.region);
+            identity.region.clone_from(&node.local.config().aws.region);
         }
         Self {
-            provider: provider(node.config(), node.clock(), identity.keys.as_ref(), &identity.profile),
+            provider: provider(node.local.config(), node.local.clock(), identity.keys.as_ref(), &identity.profile),
             identity,
             role: RoleCache::default(),
         }
@@ -54,7 +54,7 @@ impl Signer {
 
     /// Returns the body of a successful response.
     async fn ask_sts(&self, client: &Client, own: &Credentials, form: String) -> Result<Bytes, Failure> {
-        let url = client.node.config().aws.sts_endpoint.clone().unwrap_or_else(|| aws::endpoint("sts", &self.identity.region));
+        let url = client.node.local.config().aws.sts_endpoint.clone().unwrap_or_else(|| aws::endpoint("sts", &self.identity.region));
         let headers = self.headers(client, own, Service::Sts, &url, aws::FORM_TYPE, form.as_bytes())?;
         let http = HttpClient { proxy: client.settings.http.proxy.clone(), follow_redirects: false, ..HttpClient::default() };
         let (head, body) = client.poster.post(&url, &http, headers, form.into()).await?.into_parts();
@@ -76,6 +76,6 @@ impl Signer {
     ) -> Result<HeaderMap, Failure> {
         let url = egress::parse_url(url).ok_or(Failure::Signature)?;
         let request = Query { service, region: &self.identity.region, url: &url, content_type, body };
-        signed_headers(request, credentials, client.node.clock().now_ms()).ok_or(Failure::Signature)
+        signed_headers(request, credentials, client.node.local.clock().now_ms()).ok_or(Failure::Signature)
     }
 }

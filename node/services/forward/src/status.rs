@@ -1,10 +1,10 @@
 //! The progress of a workspace's destinations, gathered from the leaders of its shards.
 
 use crate::ForwardHandle;
-use crate::sender::progress_of;
-use crate::supervisor::led_shards;
 use bytes::Bytes;
-use control_groups::{CallError, Service, encode};
+use db_client::shards::LedShard;
+use db_client::state::encode;
+use db_client::{CallError, Envelope, Serve, Service};
 use futures::future::{BoxFuture, join_all};
 use meta::forwarding::{Destination, Origin};
 use meta::state::WorkspaceRecord;
@@ -12,8 +12,6 @@ use model::{StoreId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use storage::read::fragment_service::{KnownMap, ready};
-use storage::shard::LocalShard;
 use tokio::time::Instant;
 use tsdb::forward::{self, Cause, Progress, Totals};
 
@@ -120,7 +118,7 @@ pub fn gather<'a>(node: &'a ForwardHandle, workspace: &'a WorkspaceRecord) -> Bo
         let (destinations, deadline) = (&workspace.service.forwarding.destinations, Instant::now() + STATUS_TIMEOUT);
         loop {
             let all = if destinations.is_empty() { Vec::new() } else { reports(node, workspace).await };
-            let (shards, now_ms) = (workspace.all_shards(), node.time().latest());
+            let (shards, now_ms) = (workspace.all_shards(), node.metadata.time().latest());
             let destinations: Vec<_> = destinations.iter().map(|one| assemble(one, &all, shards.clone(), now_ms)).collect();
             if destinations.iter().all(|one| one.lag_seconds.is_some()) || Instant::now() >= deadline {
                 return Status { destinations };
@@ -156,35 +154,37 @@ fn assemble((name, of): (&String, &Destination), all: &[Report], mut missing: BT
 
 /// Asks the nodes of a workspace once. Omits the shards that do not answer, or have not applied the latest seek.
 pub(crate) async fn reports(node: &ForwardHandle, workspace: &WorkspaceRecord) -> Vec<Report> {
-    let (meta, id) = (node.meta().get(), workspace.id.as_str());
+    let (meta, id) = (node.metadata.view().get(), workspace.id.as_str());
     let records = workspace.all_shards().into_iter().filter_map(|shard| meta.shards.get(&shard));
     let stores: BTreeSet<StoreId> = records.flat_map(|record| &record.replicas).map(|replica| StoreId(replica.store)).collect();
     let ask = |store| -> BoxFuture<'_, Option<Vec<Report>>> {
-        let reply =
-            control_groups::send(node, store, id, (Service::Forwarding, Bytes::new()), RPC_TIMEOUT, move |_| serve_remote(node, id));
-        Box::pin(async move { node.while_heard(store, Box::pin(reply)).await?.ok() })
+        let message = Envelope { service: Service::Forwarding, workspace: id, payload: Bytes::new(), local: node };
+        let reply = node.messenger.ask(store, message, RPC_TIMEOUT);
+        Box::pin(async move { node.peers.while_heard(store, Box::pin(reply)).await?.ok() })
     };
     let seeks: BTreeMap<u64, u64> = workspace.service.forwarding.destinations.values().map(|one| (one.id, one.seeks)).collect();
     let all = join_all(stores.into_iter().map(ask)).await.into_iter().flatten().flatten();
     all.filter(|report| seeks.get(&report.destination).is_some_and(|seeks| report.seeks >= *seeks)).collect()
 }
 
-/// Returns the encoded reports of the shards of a workspace that this node leads.
-pub fn serve_remote<'a>(node: &'a ForwardHandle, workspace: &'a str) -> BoxFuture<'a, Bytes> {
-    Box::pin(async move {
-        let led = led_shards(node, node.meta().workspace(workspace).map(|known| known.record.all_shards()).unwrap_or_default());
-        let all = join_all(led.into_iter().map(|(local, _)| async move { reports_of(node, &local).await })).await;
-        encode(&Ok::<Vec<Report>, CallError>(all.into_iter().flatten().flatten().collect())).unwrap_or_default()
-    })
+impl Serve for ForwardHandle {
+    /// Returns the encoded reports of the shards of a workspace that this node leads.
+    fn serve<'a>(&'a self, workspace: &'a str, _: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move {
+            let led = self.shards.led(self.metadata.view().workspace(workspace).map(|known| known.record.all_shards()).unwrap_or_default());
+            let all = join_all(led.into_iter().map(|local| async move { reports_of(self, &*local).await })).await;
+            encode(&Ok::<Vec<Report>, CallError>(all.into_iter().flatten().flatten().collect())).unwrap_or_default()
+        })
+    }
 }
 
-async fn reports_of(node: &ForwardHandle, local: &LocalShard) -> Option<Vec<Report>> {
-    Box::pin(ready(node, local, KnownMap::ANY, Instant::now() + BARRIER_TIMEOUT)).await.ok()?;
+async fn reports_of(node: &ForwardHandle, local: &dyn LedShard) -> Option<Vec<Report>> {
+    local.confirm(Instant::now() + BARRIER_TIMEOUT).await.then_some(())?;
     let report = |progress: Progress| {
-        let findings = node.findings(&(local.workspace.as_str().to_owned(), progress.round.destination));
-        let error = findings.error.or_else(|| findings.senders.get(&local.id)?.lock().clone());
+        let findings = node.findings(&(local.workspace().to_owned(), progress.round.destination));
+        let error = findings.error.or_else(|| findings.senders.get(&local.id())?.lock().clone());
         Report {
-            shard: local.id.0,
+            shard: local.id().0,
             destination: progress.round.destination,
             seeks: progress.seeks,
             rounds: (progress.round.number + u64::from(progress.position.is_some()), progress.round.number),
@@ -196,8 +196,8 @@ async fn reports_of(node: &ForwardHandle, local: &LocalShard) -> Option<Vec<Repo
             dropped: progress.totals.dropped,
             losses: progress.totals.losses.into_iter().map(Into::into).collect(),
             url: findings.url,
-            error: error.map(|error| format!("{}: {error}", node.config().node.name)),
+            error: error.map(|error| format!("{}: {error}", node.local.config().node.name)),
         }
     };
-    Some(progress_of(local).await?.into_iter().map(report).collect())
+    Some(local.progress().await?.into_iter().map(report).collect())
 }

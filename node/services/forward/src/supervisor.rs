@@ -4,19 +4,19 @@ use crate::ForwardHandle;
 use crate::client::Client;
 use crate::handle::{Findings, Key, LastError};
 use crate::metrics::Metrics;
-use crate::sender::{Sender, progress_of};
+use crate::sender::Sender;
 use crate::settings::{Reader, SettingsError};
 use crate::status::waiting_since_ms;
+use db_client::shards::LedShard;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::forwarding::{Destination, Origin};
 use meta::state::WorkspaceRecord;
 use model::time::format_time;
 use model::{ShardId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::shard::LocalShard;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tsdb::forward::Cause;
 
@@ -24,7 +24,6 @@ use tsdb::forward::Cause;
 const POLL: Duration = Duration::from_millis(500);
 /// The pause after a key provider has failed.
 const KEY_PAUSE: Duration = Duration::from_secs(5);
-const LEADER_SILENCE: Duration = Duration::from_secs(2);
 const BEHIND_MS: i64 = 300_000;
 const BEHIND_WITH_ERRORS_MS: i64 = 60_000;
 const RECENT_LOSS_MS: i64 = 3_600_000;
@@ -33,7 +32,7 @@ const RECENT_LOSS_MS: i64 = 3_600_000;
 #[must_use]
 pub fn run(node: Arc<ForwardHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (mut meta, mut running) = (node.meta().watch(), BTreeMap::<(String, String), CancellationToken>::new());
+        let (mut meta, mut running) = (node.metadata.view().watch(), BTreeMap::<(String, String), CancellationToken>::new());
         loop {
             running.retain(|_, ended| !ended.is_cancelled());
             for workspace in meta.newest().workspaces.values() {
@@ -42,7 +41,9 @@ pub fn run(node: Arc<ForwardHandle>) -> BoxFuture<'static, ()> {
                     running.entry((workspace.id.clone(), name.clone())).or_insert_with(|| {
                         let ended = CancellationToken::new();
                         let task = Task { key: (workspace.id.clone(), destination.id), name: name.clone(), ..Task::default() };
-                        node.tasks().spawn("remote write destination", Box::pin(task.run(Arc::clone(&node), ended.clone().drop_guard())));
+                        node.local
+                            .tasks()
+                            .spawn("remote write destination", Box::pin(task.run(Arc::clone(&node), ended.clone().drop_guard())));
                         ended
                     });
                 }
@@ -58,8 +59,7 @@ pub fn run(node: Arc<ForwardHandle>) -> BoxFuture<'static, ()> {
 
 /// A sender, which stops when this is dropped.
 struct Running {
-    local: Arc<LocalShard>,
-    term: u64,
+    local: Arc<dyn LedShard>,
     seeks: u64,
     error: LastError,
     _guard: DropGuard,
@@ -80,10 +80,10 @@ struct Task {
 impl Task {
     /// Runs until the destination is removed.
     async fn run(mut self, node: Arc<ForwardHandle>, _ended: DropGuard) {
-        while let Some(workspace) = node.meta().workspace(&self.key.0)
+        while let Some(workspace) = node.metadata.view().workspace(&self.key.0)
             && let Some(destination) = workspace.record.service.forwarding.destinations.get(&self.name).filter(|one| one.id == self.key.1)
         {
-            let (led, mut error) = (led_shards(&node, workspace.record.all_shards()), None);
+            let (led, mut error) = (node.shards.led(workspace.record.all_shards()), None);
             if !led.is_empty() {
                 error = self.update_client(&node, &workspace.record, destination.origin).await.err();
             }
@@ -103,7 +103,7 @@ impl Task {
     }
 
     async fn update_client(&mut self, node: &Arc<ForwardHandle>, workspace: &WorkspaceRecord, origin: Origin) -> Result<(), SettingsError> {
-        node.copies().unpaused().now_or_never().ok_or(SettingsError::PausedClone)?;
+        node.local.unpaused().now_or_never().ok_or(SettingsError::PausedClone)?;
         let settings = self.reader.find(node, workspace, &self.name, origin).await?;
         if self.client.as_ref().is_none_or(|client| client.settings != settings) {
             self.senders.clear();
@@ -112,22 +112,23 @@ impl Task {
         Ok(())
     }
 
-    fn update_senders(&mut self, node: &ForwardHandle, led: &[(Arc<LocalShard>, u64)], destination: &Destination) {
+    fn update_senders(&mut self, node: &ForwardHandle, led: &[Arc<dyn LedShard>], destination: &Destination) {
         let Some(client) = self.client.as_ref().filter(|_| !destination.is_paused) else { return self.senders.clear() };
-        let is_led = |running: &Running| led.iter().any(|(local, term)| Arc::ptr_eq(local, &running.local) && *term == running.term);
+        let is_led =
+            |running: &Running| led.iter().any(|local| local.closed() == running.local.closed() && local.term() == running.local.term());
         self.senders.retain(|_, running| running.seeks == destination.seeks && is_led(running));
-        for (local, term) in led {
-            self.senders.entry(local.id).or_insert_with(|| {
-                let (stop, error, term, seeks) = (local.closed.child_token(), LastError::default(), *term, destination.seeks);
+        for local in led {
+            self.senders.entry(local.id()).or_insert_with(|| {
+                let (stop, error, seeks) = (local.closed().child_token(), LastError::default(), destination.seeks);
                 let (client, id) = (Arc::clone(client), destination.id);
-                let sender = Sender { client, local: Arc::clone(local), term, id, seeks, error: Arc::clone(&error) };
-                node.tasks().spawn("remote write sender", stop.clone().run_until_cancelled_owned(sender.run()).map(drop));
-                Running { local: Arc::clone(local), term, seeks, error, _guard: stop.drop_guard() }
+                let sender = Sender { client, local: Arc::clone(local), id, seeks, error: Arc::clone(&error) };
+                node.local.tasks().spawn("remote write sender", stop.clone().run_until_cancelled_owned(sender.run()).map(drop));
+                Running { local: Arc::clone(local), seeks, error, _guard: stop.drop_guard() }
             });
         }
     }
 
-    async fn publish(&mut self, node: &ForwardHandle, led: &[(Arc<LocalShard>, u64)], of: &Destination, error: Option<&SettingsError>) {
+    async fn publish(&mut self, node: &ForwardHandle, led: &[Arc<dyn LedShard>], of: &Destination, error: Option<&SettingsError>) {
         let url = self.client.as_ref().map(|client| client.settings.public_url());
         let metrics = (!led.is_empty()).then(|| Metrics::new(&self.key.0, &self.name, url.as_deref().unwrap_or_default()));
         if metrics != self.metrics {
@@ -138,13 +139,13 @@ impl Task {
             return node.set_findings(&self.key, None);
         };
         let mut all = Vec::new();
-        for (local, _) in led {
-            all.extend(progress_of(local).await.into_iter().flatten().filter(|progress| progress.round.destination == of.id));
+        for local in led {
+            all.extend(local.progress().await.into_iter().flatten().filter(|progress| progress.round.destination == of.id));
         }
         if !all.is_empty() {
             self.oldest_unsent_ms = all.iter().filter_map(tsdb::forward::Progress::oldest_unsent_ms).min();
         }
-        let now_ms = node.time().latest();
+        let now_ms = node.metadata.time().latest();
         let since_ms = all.iter().filter_map(waiting_since_ms).min().map(|since_ms| since_ms.min(now_ms));
         let losses = all.iter().flat_map(|progress| &progress.totals.losses);
         let loss_ms = losses.filter(|loss| loss.cause != Cause::Seek).map(|loss| loss.at_ms).max();
@@ -157,20 +158,4 @@ impl Task {
         let has_loss = loss_ms.is_some_and(|loss_ms| now_ms - loss_ms < RECENT_LOSS_MS);
         node.set_findings(&self.key, Some(Findings { url, error: error.map(ToString::to_string), senders, is_behind, has_loss }));
     }
-}
-
-/// Returns the shards that this node leads, with their terms.
-///
-/// Also wakes the replicas whose leader is gone. A shard can hibernate with a backlog, and no write may come to wake it.
-pub(crate) fn led_shards(node: &ForwardHandle, shards: BTreeSet<u64>) -> Vec<(Arc<LocalShard>, u64)> {
-    let mut led = Vec::new();
-    for local in shards.into_iter().filter_map(|shard| node.shards().serving(ShardId(shard))) {
-        let status = local.group.status();
-        if status.is_leader {
-            led.push((local, status.term));
-        } else if local.group.is_asleep() && status.leader.is_none_or(|(_, store)| node.is_silent_for(store, LEADER_SILENCE)) {
-            local.group.stir();
-        }
-    }
-    led
 }

@@ -9,19 +9,18 @@ pub mod fallback;
 use crate::RulesHandle;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::meta_client::{self, MetaError};
+use db_client::MetaError;
 use futures::future::BoxFuture;
 use meta::backup::Task;
+use meta::built_in_alerts::{TAG, digest, is_unchanged};
 use meta::content::BUILT_IN_NAMESPACE as NAMESPACE;
 use meta::service::{DefinitionVersion, ServiceCommand};
-use meta::state::WorkspaceRecord;
 use meta::{LEVEL_RULER, MetaCommand, MetaResponse, MetaState};
 use model::WorkspaceId;
 use std::sync::Arc;
 use std::time::Duration;
 
 const RULE_FILE: &str = include_str!("../../../../deploy/helm/flotilla/files/alerts.yml");
-const TAG: &str = "flotilla:alerts";
 /// How often a node checks whether it leads, while a step is due.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
@@ -29,15 +28,15 @@ const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 /// Installs, updates or removes the rules while this node leads the meta group. Runs until dropped.
 pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let config = &node.config().self_metrics;
+        let config = &node.local.config().self_metrics;
         let wanted = (config.has_alerts && config.interval.is_some()).then(|| STANDARD.encode(RULE_FILE));
-        let mut changes = node.meta().watch();
+        let mut changes = node.metadata.view().watch();
         loop {
             if next_step(&changes.newest(), wanted.as_deref()).is_none() {
                 if !changes.changed().await {
                     return;
                 }
-            } else if !node.leads_meta_group() {
+            } else if !node.metadata.is_leader() {
                 tokio::time::sleep(RETRY).await;
             } else {
                 let pause = take_step(&node, wanted.as_deref()).await.unwrap_or_else(|error| {
@@ -50,33 +49,13 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Returns whether a workspace has rules other than the unchanged built-in ones.
-#[must_use]
-pub fn has_user_rules(workspace: &WorkspaceRecord) -> bool {
-    let is_builtin = |name: &str| workspace.id == WorkspaceId::SYSTEM && name == NAMESPACE && is_unchanged(workspace);
-    workspace.service.rules.keys().any(|name| !is_builtin(name))
-}
-
-/// Returns whether a restore pauses the rules of a namespace. The built-in alerts, edited or not, watch the new cluster from its start.
-#[must_use]
-pub fn is_pausable(workspace: &str, namespace: &str) -> bool {
-    workspace != WorkspaceId::SYSTEM || namespace != NAMESPACE
-}
-
-/// Returns the command that removes the built-in alerts from `system`, unless they have been edited.
-#[must_use]
-pub fn removal(workspace: &WorkspaceRecord) -> Option<ServiceCommand> {
-    let stored = workspace.service.rules.get(NAMESPACE).filter(|_| workspace.id == WorkspaceId::SYSTEM && is_unchanged(workspace))?;
-    Some(ServiceCommand::SwapNamespace { name: NAMESPACE.to_owned(), expected: Some(stored.into()), data: None })
-}
-
 /// Returns how long to wait before the next step.
 async fn take_step(node: &RulesHandle, wanted: Option<&str>) -> Result<Duration, MetaError> {
     // An outdated view could take a deleted namespace for one that was never installed.
-    let meta = meta_client::newest(node).await?;
-    let (Some(command), Ok(now_ms)) = (next_step(&meta, wanted), node.time().now()) else { return Ok(RETRY) };
+    let meta = node.metadata.newest().await?;
+    let (Some(command), Ok(now_ms)) = (next_step(&meta, wanted), node.metadata.time().now()) else { return Ok(RETRY) };
     let command = MetaCommand::Serve { id: WorkspaceId::SYSTEM.to_owned(), command, token: None, now_ms };
-    if let MetaResponse::Full { reason, .. } = meta_client::propose(node, command).await? {
+    if let MetaResponse::Full { reason, .. } = node.metadata.propose(command).await? {
         tracing::warn!(reason, "cannot store the built-in alert rules");
         return Ok(RETRY_AFTER_REFUSAL);
     }
@@ -105,18 +84,10 @@ fn next_step(meta: &MetaState, wanted: Option<&str>) -> Option<ServiceCommand> {
     }
 }
 
-fn is_unchanged(system: &WorkspaceRecord) -> bool {
-    let data = system.service.rules.get(NAMESPACE).and_then(|stored| stored.data.inline());
-    data.is_some_and(|data| system.tags.get(TAG) == Some(&digest(data)))
-}
-
-fn digest(data: &str) -> String {
-    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(data.as_bytes()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use meta::built_in_alerts::has_user_rules;
     use meta::testing;
 
     fn cluster() -> MetaState {

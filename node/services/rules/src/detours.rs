@@ -20,12 +20,12 @@ impl<K: Ord> Detours<K> {
         let detour = self.0.lock().get(key).copied();
         detour
             .filter(|(store, since)| since.elapsed() < DETOUR_LIFETIME && is_usable(node, *store))
-            .map_or(node.store_id(), |(store, _)| store)
+            .map_or(node.local.store_id(), |(store, _)| store)
     }
 
     /// Passes the attempts from `failed` to the node with the next ID.
     pub(crate) fn pass_on(&self, node: &RulesHandle, key: K, failed: StoreId) {
-        let meta = node.meta().get();
+        let meta = node.metadata.view().get();
         let usable = meta
             .stores
             .keys()
@@ -40,5 +40,5 @@ impl<K: Ord> Detours<K> {
 }
 
 fn is_usable(node: &RulesHandle, store: StoreId) -> bool {
-    !node.is_silent(store.0) && !node.should_avoid(store)
+    !node.peers.is_silent(store) && !node.peers.should_avoid(store)
 }

@@ -7,8 +7,7 @@ use crate::RulesHandle;
 use alerting::receivers::webhook_body;
 use alerting::template::notification::{Alert, Data, KeyValues, Status};
 use futures::future::{BoxFuture, join_all};
-use meta::MetaState;
-use model::{ShardId, StoreId};
+use model::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,13 +22,13 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Watches the groups if a webhook is configured. Runs until dropped.
 pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let config = &node.config().emergency;
+        let config = &node.local.config().emergency;
         let Some(url) = &config.webhook_url else { return };
         let mut outages = Outages::default();
         loop {
             tokio::time::sleep((config.after / 4).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX)).await;
             let leaderless = leaderless_groups(&node).await;
-            outages.observe(&leaderless, Instant::now(), node.clock().now_ms());
+            outages.observe(&leaderless, Instant::now(), node.local.clock().now_ms());
             let Some(report) = outages.report(config.after, Instant::now()) else { continue };
             if send(&node, url.expose(), ("alertname", ALERT_NAME), &report, describe).await {
                 outages.delivered(report, Instant::now());
@@ -39,28 +38,11 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
 }
 
 async fn leaderless_groups(node: &RulesHandle) -> BTreeSet<ShardId> {
-    let meta = node.meta().get();
+    let meta = node.metadata.view().get();
     let control_groups = meta.shards.values().filter(|record| record.is_control_group()).map(|record| ShardId(record.shard));
     let groups: Vec<ShardId> = std::iter::once(ShardId::META).chain(control_groups).collect();
-    let results = join_all(groups.iter().map(|group| has_leader(node, &meta, *group))).await;
+    let results = join_all(groups.iter().map(|group| node.peers.has_leader(*group, PROBE_TIMEOUT))).await;
     groups.into_iter().zip(results).filter(|(_, has_leader)| !has_leader).map(|(group, _)| group).collect()
-}
-
-/// Asks for a read barrier, because a leader that has lost its quorum still calls itself the leader.
-async fn has_leader(node: &RulesHandle, meta: &MetaState, group: ShardId) -> bool {
-    let confirm = |store: StoreId| async move {
-        let deadline = Instant::now() + PROBE_TIMEOUT;
-        matches!(tokio::time::timeout_at(deadline, node.barrier().confirm(group, store, deadline)).await, Ok(Ok(_)))
-    };
-    let known = node.groups().group(group).and_then(|local| local.status().leader);
-    if let Some((_, store)) = known
-        && confirm(store).await
-    {
-        return true;
-    }
-    let record = if group == ShardId::META { meta.group.as_ref() } else { meta.shards.get(&group.0) };
-    let stores: Vec<StoreId> = record.map_or_else(|| node.others().into_keys().collect(), |record| record.voting_stores().collect());
-    join_all(stores.into_iter().map(confirm)).await.contains(&true)
 }
 
 /// The current outages, and what the webhook was told. A key `K` identifies an outage.
@@ -140,7 +122,7 @@ pub(crate) async fn send<K>(
     report: &Report<K>,
     describe: impl Fn(&K) -> (KeyValues, KeyValues),
 ) -> bool {
-    if node.copies().has(cluster::copies::Restriction::Paused) {
+    if node.local.is_paused() {
         return false;
     }
     let body = body(node, label, report, describe);
@@ -153,7 +135,7 @@ pub(crate) async fn send<K>(
 }
 
 fn body<K>(node: &RulesHandle, label: (&str, &str), report: &Report<K>, describe: impl Fn(&K) -> (KeyValues, KeyValues)) -> String {
-    let config = node.config();
+    let config = node.local.config();
     let group_labels = pairs(&[label, ("cluster", &config.cluster.name), ("node", &config.node.name)]);
     let alert = |key: &K, starts_at_ms: i64, ends_at_ms: Option<i64>| {
         let (mut labels, annotations) = describe(key);
@@ -169,7 +151,7 @@ fn body<K>(node: &RulesHandle, label: (&str, &str), report: &Report<K>, describe
         }
     };
     let firing = report.firing.iter().map(|(key, since_ms)| alert(key, *since_ms, None));
-    let resolved = report.resolved.iter().map(|(key, since_ms)| alert(key, *since_ms, Some(node.clock().now_ms())));
+    let resolved = report.resolved.iter().map(|(key, since_ms)| alert(key, *since_ms, Some(node.local.clock().now_ms())));
     let alerts = firing.chain(resolved).collect();
     let matchers: Vec<String> = group_labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
     let group_key = format!("{{}}:{{{}}}", matchers.join(", "));

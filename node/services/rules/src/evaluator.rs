@@ -5,33 +5,27 @@
 //!
 //! | Module | Runs on | Responsibility |
 //! |---|---|---|
-//! | [`definition`], [`settings`] | any node | Parsed namespaces and rule settings, and their cache |
-//! | [`upload`] | any node | The checks of a rule file before it is stored |
 //! | `state` | all replicas | Cursors, alerts, and the commands that change them |
 //! | `scheduler`, `driver`, `slots`, `commit` | the leader | Which groups exist, when and where they run, and committing their results |
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | [`backfill`] | any node | The evaluation of past slots |
-//! | [`status`], `external`, [`destination`] | the leader | The health and alerts of rules; sending to external Alertmanagers |
+//! | [`status`], `external` | the leader | The health and alerts of rules; sending to external Alertmanagers |
 
 pub mod backfill;
 mod cache;
 mod commit;
-pub mod definition;
-pub mod destination;
 mod driver;
 mod executor;
 pub(crate) mod external;
 mod orphans;
 mod queries;
 mod scheduler;
-pub mod settings;
 mod slots;
 mod sources;
 mod stale;
 mod state;
 pub mod status;
-pub mod upload;
 mod writer;
 
 pub(crate) use cache::Cache;
@@ -42,6 +36,6 @@ pub(crate) use queries::samples_of;
 pub use scheduler::Volatile;
 pub(crate) use scheduler::run;
 pub(crate) use state::apply;
-pub use state::{Command, Commit, Cursor, Edit, GroupId, Outcome, Output, SharedAlerts, State};
+pub use state::{Command, Commit, Cursor, Edit, GroupId, Outcome, SharedAlerts, State};
 pub(crate) use status::serve;
 pub use status::{Request, Response};

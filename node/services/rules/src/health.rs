@@ -16,7 +16,7 @@ pub struct Failing {
 /// Returns the failing workspaces among those that this node leads. Reads only the memory of the leaders.
 #[must_use]
 pub fn failing_workspaces(node: &RulesHandle) -> Failing {
-    let leaders: Vec<Arc<Leader>> = node.workspace_leaders().list();
+    let leaders: Vec<Arc<Leader>> = node.leaders().list();
     let ids =
         |fails: fn(&Leader) -> bool| leaders.iter().filter(|leader| fails(leader)).map(|leader| leader.workspace().to_owned()).collect();
     Failing {

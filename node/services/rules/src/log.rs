@@ -26,7 +26,7 @@ pub(crate) struct Log<'a> {
 impl<'a> Log<'a> {
     /// Returns `None` unless the workspace has a logging configuration.
     pub(crate) fn of(node: &'a RulesHandle, workspace: &'a str) -> Option<Self> {
-        let log_group_arn = node.meta().workspace(workspace)?.record.service.logging.as_ref()?.log_group_arn.clone();
+        let log_group_arn = node.metadata.view().workspace(workspace)?.record.service.logging.as_ref()?.log_group_arn.clone();
         Some(Self { node, workspace, log_group_arn })
     }
 
@@ -49,8 +49,7 @@ impl<'a> Log<'a> {
         for (name, value) in fields.iter().copied().chain([("log", text)]) {
             message[name] = value[..value.floor_char_boundary(TEXT_BYTES_MAX)].into();
         }
-        let line =
-            json!({"timestamp": self.node.clock().now_ms(), "workspaceId": self.workspace, "message": message, "component": component});
-        query::log::record(self.node.query(), &self.log_group_arn, &line);
+        let line = json!({"timestamp": self.node.local.clock().now_ms(), "workspaceId": self.workspace, "message": message, "component": component});
+        self.node.querier.log(&self.log_group_arn, &line);
     }
 }

@@ -9,8 +9,8 @@ use crate::owned_rules::{ChangeError, problem};
 use crate::rpc::{Message, ask_leader};
 use crate::{ScraperHandle, file, monitors};
 use base::task::isolated;
-use control_groups::{CallError, ensure_control_group};
-use cost::dashboards::OriginKind;
+use db_client::CallError;
+use documents::dashboards::OriginKind;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -30,7 +30,7 @@ pub(crate) type Problems = Mutex<BTreeMap<(String, OriginKind), Vec<Problem>>>;
 
 /// Returns the workspaces and origins that this node is configured for.
 fn configured(node: &ScraperHandle) -> BTreeSet<(String, OriginKind)> {
-    let (sources, settings) = (node.files().sources(), &node.config().dashboards);
+    let (sources, settings) = (node.files().sources(), &node.local.config().dashboards);
     let directory = settings.directory.as_ref().map(|_| (settings.workspace.clone(), OriginKind::File));
     monitors::dashboards::workspaces(&sources).map(|workspace| (workspace.clone(), OriginKind::ConfigMap)).chain(directory).collect()
 }
@@ -50,7 +50,7 @@ pub fn problems<'a>(node: &'a ScraperHandle, workspace: &'a str) -> BoxFuture<'a
             if !is_read_only(node, workspace, kind) {
                 continue;
             }
-            if node.meta().get().level < documents::LEVEL_ATTACHMENTS {
+            if node.metadata.view().get().level < documents::LEVEL_ATTACHMENTS {
                 problems.push(problem(subject, ChangeError::NeedsUpgrade));
                 continue;
             }
@@ -68,8 +68,8 @@ pub fn problems<'a>(node: &'a ScraperHandle, workspace: &'a str) -> BoxFuture<'a
 
 /// Answers [`Message::DashboardProblems`].
 pub(crate) fn report(node: &ScraperHandle, workspace: &str, kind: OriginKind) -> Result<Option<Vec<Problem>>, CallError> {
-    node.rules().leader(workspace).ok_or_else(|| CallError::unavailable("it has no leader"))?;
-    Ok(node.dashboard_problems().lock().get(&(workspace.to_owned(), kind)).cloned())
+    node.leaderships.leadership(workspace).ok_or_else(|| CallError::unavailable("it has no leader"))?;
+    Ok(node.dashboard_problems.lock().get(&(workspace.to_owned(), kind)).cloned())
 }
 
 /// Follows each configured origin. Runs until dropped.
@@ -92,15 +92,15 @@ pub(crate) async fn run(node: Arc<ScraperHandle>) {
 
 async fn follow_while_leading(node: Arc<ScraperHandle>, workspace: String, kind: OriginKind) {
     for round in 0..u64::MAX {
-        if let Some(leader) = node.rules().leader(&workspace) {
+        if let Some(leader) = node.leaderships.leadership(&workspace) {
             let work = follow(Arc::clone(&node), workspace.clone(), kind).boxed();
             leader.ended().run_until_cancelled(isolated("provisioned dashboards", work)).await;
-        } else if node.meta().workspace(&workspace).is_none() {
+        } else if node.metadata.view().workspace(&workspace).is_none() {
             if round == QUIET_ROUNDS {
                 tracing::warn!(workspace, "dashboards are configured for a workspace that does not exist");
             }
-        } else if node.meta().get().level >= documents::LEVEL_ATTACHMENTS
-            && let Err(error) = ensure_control_group(&node, &workspace).await
+        } else if node.metadata.view().get().level >= documents::LEVEL_ATTACHMENTS
+            && let Err(error) = node.messenger.ensure_control_group(&workspace).await
         {
             tracing::debug!(workspace, %error, "cannot assign a control group for dashboards");
         }
@@ -110,7 +110,7 @@ async fn follow_while_leading(node: Arc<ScraperHandle>, workspace: String, kind:
 
 async fn follow(node: Arc<ScraperHandle>, workspace: String, kind: OriginKind) {
     let provisioner = Provisioner { node: &node, workspace: &workspace, kind };
-    match &node.config().dashboards.directory {
+    match &node.local.config().dashboards.directory {
         Some(directory) if kind == OriginKind::File => file::dashboards::follow(directory, &provisioner).await,
         _ => monitors::dashboards::follow(&node, &workspace, &provisioner).await,
     }

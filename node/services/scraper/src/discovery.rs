@@ -148,7 +148,7 @@ fn bytes_max(caller: &Caller) -> u64 {
 }
 
 /// Parses target groups, and gives each the label that names its origin.
-fn parse(bytes: &[u8], is_json: bool, is_tenant: bool, (name, value): (&str, &str)) -> Result<Vec<Arc<TargetGroup>>, String> {
+fn parse(bytes: &[u8], is_json: bool, is_tenant: bool, name: &str, value: &str) -> Result<Vec<Arc<TargetGroup>>, String> {
     let parsed = scrape_config::discovery::parse_groups(bytes, is_json);
     let groups = parsed.map_err(|error| if is_tenant { error.without_body() } else { error.to_string() })?;
     let label = |mut group: TargetGroup| {

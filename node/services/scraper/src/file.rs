@@ -130,7 +130,7 @@ pub struct FileStatus {
 #[must_use]
 pub fn status(node: &ScraperHandle, workspace: &str) -> Option<FileStatus> {
     let state = node.files().state();
-    let config = state.config.as_ref().filter(|_| node.config().scrape.workspace == workspace)?;
+    let config = state.config.as_ref().filter(|_| node.local.config().scrape.workspace == workspace)?;
     let is_current = state.errors().next().is_none();
     Some(FileStatus { redacted: config.has_content().then(|| Arc::clone(&config.redacted)), is_current, loaded_ms: state.loaded_ms })
 }
@@ -138,18 +138,18 @@ pub fn status(node: &ScraperHandle, workspace: &str) -> Option<FileStatus> {
 /// Returns the URLs of the Alertmanagers that `relabel_configs` in this node's file drops, if the file is that of `workspace`.
 #[must_use]
 pub fn dropped_alertmanagers(node: &ScraperHandle, workspace: &str) -> BTreeSet<String> {
-    if node.config().scrape.workspace == workspace { node.files().alertmanagers.borrow().dropped.clone() } else { BTreeSet::new() }
+    if node.local.config().scrape.workspace == workspace { node.files().alertmanagers.borrow().dropped.clone() } else { BTreeSet::new() }
 }
 
 /// Returns the entries of `remote_write` in this node's file, if they apply to `workspace`.
 #[must_use]
 pub fn destinations(node: &ScraperHandle, workspace: &str) -> Option<Arc<[Destination]>> {
-    node.files().state.borrow().config.as_ref().filter(|_| node.config().scrape.workspace == workspace)?.remote_write.clone()
+    node.files().state.borrow().config.as_ref().filter(|_| node.local.config().scrape.workspace == workspace)?.remote_write.clone()
 }
 
 /// Returns this node's file, if it is that of `workspace`.
 fn loaded(node: &ScraperHandle, workspace: &str) -> Option<Arc<Loaded>> {
-    node.files().state().config.filter(|_| node.config().scrape.workspace == workspace)
+    node.files().state().config.filter(|_| node.local.config().scrape.workspace == workspace)
 }
 
 /// Whether this node's file has a rule file for the namespace `name` that differs from `data`, which is in base64.
@@ -167,10 +167,10 @@ pub fn reverts_settings(node: &ScraperHandle, workspace: &str, command: &Service
 /// The workspaces for which this node knows the configuration file, or knows that another node has had one.
 #[must_use]
 pub fn workspaces(node: &ScraperHandle) -> BTreeSet<String> {
-    let meta = node.meta().get();
+    let meta = node.metadata.view().get();
     let marked = meta.workspaces.values().filter(|record| workspace::is_marked(record)).map(|record| record.id.clone());
     let has_content = node.files().state.borrow().config.as_ref().is_some_and(|config| config.has_content());
-    let own = Some(&node.config().scrape.workspace).filter(|id| has_content && meta.workspaces.contains_key(*id));
+    let own = Some(&node.local.config().scrape.workspace).filter(|id| has_content && meta.workspaces.contains_key(*id));
     marked.chain(own.cloned()).collect()
 }
 
@@ -231,7 +231,7 @@ async fn refresh_off_reactor(node: &Arc<ScraperHandle>, when: Read) -> bool {
 
 /// Reads the files and publishes the outcome. Blocks.
 fn refresh(node: &ScraperHandle, when: Read) {
-    let (files, settings) = (node.files(), node.config());
+    let (files, settings) = (node.files(), node.local.config());
     let mut watched = files.watched.lock();
     let (mut state, mut is_changed) = (files.state(), false);
     if let Some(path) = &settings.scrape.sources_file {
@@ -242,7 +242,7 @@ fn refresh(node: &ScraperHandle, when: Read) {
                 if *files.sources() != sources {
                     files.sources.send_replace(Arc::new(sources));
                 }
-                state.loaded_ms = node.clock().now_ms();
+                state.loaded_ms = node.local.clock().now_ms();
             }
         }
     }
@@ -252,7 +252,7 @@ fn refresh(node: &ScraperHandle, when: Read) {
             is_changed = true;
             if let Some(config) = accept(path, result, &mut state.config_error, when) {
                 config.warnings.iter().for_each(|warning| tracing::warn!(file = warning.subject, "{}", warning.message));
-                (state.config, state.loaded_ms) = (Some(Arc::new(config)), node.clock().now_ms());
+                (state.config, state.loaded_ms) = (Some(Arc::new(config)), node.local.clock().now_ms());
                 state.generation += 1;
             }
         }

@@ -8,57 +8,69 @@ use crate::monitors::routing;
 use crate::queue::WriteQueue;
 use crate::scheduler::Scheduler;
 use crate::supervisor::Leaders;
+use db_client::keys::WorkspaceKeys;
+use db_client::leadership::Leaderships;
+use db_client::scrape::ScrapeWriter;
+use db_client::{LocalNode, Messenger, Metadata, Peers};
 use fetch::{Caller, Fetcher};
-use limits::LimitsHandle;
-use rules::RulesHandle;
+use rule_definitions::RuleDefinitions;
 use scrape_config::source::Access;
-use std::ops::Deref;
 use std::sync::Arc;
 
-/// The state of this layer, and the layers below it. Dereferences to [`LimitsHandle`].
+/// The interfaces that this service uses, and its state on this node.
 #[derive(Debug)]
 pub struct ScraperHandle {
-    rules: Arc<RulesHandle>,
+    pub(crate) local: Arc<dyn LocalNode>,
+    pub(crate) metadata: Arc<dyn Metadata>,
+    pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) messenger: Arc<dyn Messenger>,
+    pub(crate) writer: Arc<dyn ScrapeWriter>,
+    pub(crate) keys: Arc<dyn WorkspaceKeys>,
+    pub(crate) leaderships: Arc<dyn Leaderships>,
+    pub(crate) documents: Arc<dyn documents::Transport>,
+    pub(crate) rule_definitions: Arc<RuleDefinitions>,
     files: Files,
     fetcher: Fetcher,
-    leaders: Leaders,
-    lists: Lists,
-    scheduler: Scheduler,
-    queue: WriteQueue,
-    watches: Watches,
-    routing_problems: routing::Problems,
-    dashboard_problems: dashboards::Problems,
+    pub(crate) leaders: Leaders,
+    pub(crate) lists: Lists,
+    pub(crate) scheduler: Scheduler,
+    pub(crate) queue: WriteQueue,
+    pub(crate) watches: Watches,
+    pub(crate) routing_problems: routing::Problems,
+    pub(crate) dashboard_problems: dashboards::Problems,
 }
 
 impl ScraperHandle {
-    /// Creates the layer. Starts no task.
+    /// Creates the service. Starts no task.
     #[must_use]
-    pub fn new(rules: Arc<RulesHandle>) -> Self {
-        let cluster = rules.ingest().cluster();
-        let (known, registered) = (Arc::clone(cluster), Arc::clone(cluster));
+    pub fn new<D: LocalNode + Metadata + Peers + Messenger + ScrapeWriter + WorkspaceKeys + 'static>(
+        db: &Arc<D>,
+        leaderships: Arc<dyn Leaderships>,
+        documents: Arc<dyn documents::Transport>,
+        rule_definitions: Arc<RuleDefinitions>,
+        fetcher: Fetcher,
+    ) -> Self {
+        let db = || Arc::clone(db);
         Self {
+            local: db(),
+            metadata: db(),
+            peers: db(),
+            messenger: db(),
+            writer: db(),
+            keys: db(),
+            leaderships,
+            documents,
+            rule_definitions,
             files: Files::default(),
-            fetcher: Fetcher::new(
-                cluster.config(),
-                cluster.tasks().clone(),
-                move || known.addresses(),
-                move || registered.registered_addresses(),
-            ),
+            fetcher,
             leaders: Leaders::default(),
             lists: Lists::default(),
             scheduler: Scheduler::default(),
-            queue: WriteQueue::new(cluster),
+            queue: WriteQueue::new(db().shares().scrape_queue),
             watches: Watches::default(),
             routing_problems: routing::Problems::default(),
             dashboard_problems: dashboards::Problems::default(),
-            rules,
         }
-    }
-
-    /// The rules layer.
-    #[must_use]
-    pub fn rules(&self) -> &Arc<RulesHandle> {
-        &self.rules
     }
 
     /// The operator's files on this node.
@@ -75,45 +87,5 @@ impl ScraperHandle {
 
     pub(crate) fn caller(&self, access: &Access) -> Caller {
         Caller { access: access.clone(), sources: self.files.watch_sources() }
-    }
-
-    pub(crate) fn leaders_of_scrapes(&self) -> &Leaders {
-        &self.leaders
-    }
-
-    pub(crate) fn lists(&self) -> &Lists {
-        &self.lists
-    }
-
-    pub(crate) fn routing_problems(&self) -> &routing::Problems {
-        &self.routing_problems
-    }
-
-    pub(crate) fn dashboard_problems(&self) -> &dashboards::Problems {
-        &self.dashboard_problems
-    }
-
-    pub(crate) fn scheduler(&self) -> &Scheduler {
-        &self.scheduler
-    }
-
-    /// The samples that wait to be written.
-    #[must_use]
-    pub fn queue(&self) -> &WriteQueue {
-        &self.queue
-    }
-
-    /// The watches of Kubernetes objects, which all jobs share.
-    #[must_use]
-    pub fn watches(&self) -> &Watches {
-        &self.watches
-    }
-}
-
-impl Deref for ScraperHandle {
-    type Target = LimitsHandle;
-
-    fn deref(&self) -> &LimitsHandle {
-        &self.rules
     }
 }

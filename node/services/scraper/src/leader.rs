@@ -9,11 +9,11 @@ use crate::definitions::{DefinitionStream, Definitions};
 use crate::discovery::discover;
 use crate::list::{List, Origin, Version};
 use crate::{ScraperHandle, file, metrics, monitors, scrapers, sync};
+use db_client::leadership::WorkspaceLeader;
 use futures::StreamExt;
 use futures::stream::{BoxStream, SelectAll};
 use parking_lot::Mutex;
 use pools::{Discovered, Pools};
-use rules::group::Leader;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -34,17 +34,17 @@ struct Withdraw<'a>(&'a ScraperHandle, &'a str);
 
 impl Drop for Withdraw<'_> {
     fn drop(&mut self) {
-        self.0.leaders_of_scrapes().remove(self.1);
-        self.0.lists().set_faulty_pools(self.1, 0);
+        self.0.leaders.remove(self.1);
+        self.0.lists.set_faulty_pools(self.1, 0);
     }
 }
 
 /// Runs until dropped.
-pub(crate) async fn run(node: Arc<ScraperHandle>, leadership: Arc<Leader>) {
-    let _withdraw = Withdraw(&node, leadership.workspace());
+pub(crate) async fn run(node: Arc<ScraperHandle>, workspace: String, leadership: Arc<dyn WorkspaceLeader>) {
+    let _withdraw = Withdraw(&node, &workspace);
     let (pools, changed) = (Mutex::new(Pools::new(Instant::now())), Notify::new());
     // Discovery goes on while a list is being built.
-    tokio::join!(follow(&node, leadership.workspace(), &pools, &changed), publish(&node, &leadership, &pools, &changed));
+    tokio::join!(follow(&node, &workspace, &pools, &changed), publish(&node, &workspace, &*leadership, &pools, &changed));
 }
 
 fn definitions(node: &Arc<ScraperHandle>, workspace: &str, origin: Origin) -> DefinitionStream {
@@ -78,20 +78,19 @@ async fn follow(node: &Arc<ScraperHandle>, workspace: &str, pools: &Mutex<Pools>
     }
 }
 
-async fn publish(node: &ScraperHandle, leadership: &Leader, pools: &Mutex<Pools>, changed: &Notify) {
-    let workspace = leadership.workspace();
-    let Some(created_ms) = node.meta().workspace(workspace).map(|known| known.record.created_ms) else { return };
+async fn publish(node: &ScraperHandle, workspace: &str, leadership: &dyn WorkspaceLeader, pools: &Mutex<Pools>, changed: &Notify) {
+    let Some(created_ms) = node.metadata.view().workspace(workspace).map(|known| known.record.created_ms) else { return };
     sync::adopt(node, workspace).await;
     // The version that this leader has published last, and whether the current definitions have been published in full.
     let (mut published, mut is_settled) = (None, false);
     loop {
         let is_changed = timeout(ROUND, changed.notified()).await.is_ok();
-        if !is_changed && is_settled && node.lists().get(workspace).map(|list| list.version) == published {
+        if !is_changed && is_settled && node.lists.get(workspace).map(|list| list.version) == published {
             continue;
         }
         sleep(DEBOUNCE).await;
         let began = Instant::now();
-        let (draft, previous) = (pools.lock().draft(workspace, began), node.lists().get(workspace));
+        let (draft, previous) = (pools.lock().draft(workspace, began), node.lists.get(workspace));
         let (is_starting, is_waiting, held) = (draft.is_starting, draft.is_waiting, previous.clone());
         let build = move || {
             let (pools, findings) = draft.build(previous.as_deref());
@@ -111,12 +110,12 @@ async fn publish(node: &ScraperHandle, leadership: &Leader, pools: &Mutex<Pools>
             if !is_same || held != published {
                 let Version { term, sequence, .. } = held.unwrap_or_default();
                 let version = Version { created_ms, term: term.max(leadership.term()), sequence: sequence + 1 };
-                node.lists().install(workspace, List { version, ..list });
+                node.lists.install(workspace, List { version, ..list });
                 published = Some(version);
             }
             is_settled = !is_waiting;
-            node.lists().set_faulty_pools(workspace, findings.faulty_pools);
-            node.leaders_of_scrapes().set(workspace, findings);
+            node.lists.set_faulty_pools(workspace, findings.faulty_pools);
+            node.leaders.set(workspace, findings);
         }
         // Targets that change all the time take at most half of a core.
         sleep(pause).await;

@@ -35,5 +35,4 @@ mod supervisor;
 mod sync;
 
 pub use handle::ScraperHandle;
-pub use rpc::serve_remote;
 pub use supervisor::{start, stop, warnings};

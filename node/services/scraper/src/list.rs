@@ -9,7 +9,7 @@ pub(crate) mod transfer;
 pub(crate) use alerting::alertmanager::Shared;
 
 use crate::definitions::Pool;
-use ingest::scrape::JobRules;
+use db_client::scrape::CompiledJob;
 use scrape_config::discovery::Discovery;
 use scrape_config::job::Job;
 use scrape_config::source::Access;
@@ -85,7 +85,7 @@ pub(crate) struct Spec {
     rules: [CompiledRules; 9],
 }
 
-type CompiledRules = OnceCell<Result<Arc<JobRules>, String>>;
+type CompiledRules = OnceCell<Result<Arc<dyn CompiledJob>, String>>;
 
 /// Some targets of a pool.
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The lists that this node holds, and those that the other nodes have announced.
 
+use crate::ScraperHandle;
 use crate::list::{List, Version};
-use cluster::ClusterHandle;
 use model::StoreId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -71,8 +71,8 @@ impl Lists {
     }
 
     /// Drops the lists of deleted workspaces and the announcements of removed nodes.
-    pub(crate) fn remove_deleted(&self, node: &ClusterHandle) {
-        let meta = node.meta().get();
+    pub(crate) fn remove_deleted(&self, node: &ScraperHandle) {
+        let meta = node.metadata.view().get();
         self.change(|state| {
             let before = state.held.len();
             state.held.retain(|workspace, list| is_of_current(node, workspace, list.version));
@@ -108,8 +108,8 @@ impl Lists {
         }
     }
 
-    pub(crate) fn announcement(&self, node: &ClusterHandle) -> Announcement {
-        Announcement { store: node.store_id().0, process: node.started(), ..self.state.lock().own.clone() }
+    pub(crate) fn announcement(&self, node: &ScraperHandle) -> Announcement {
+        Announcement { store: node.local.store_id().0, process: node.local.started(), ..self.state.lock().own.clone() }
     }
 
     /// Records the announcement of another node, unless a later one has overtaken it.
@@ -127,20 +127,20 @@ impl Lists {
     }
 
     /// The announcements of the other processes that answer pings.
-    pub(crate) fn reachable(&self, node: &ClusterHandle) -> Vec<Arc<Announcement>> {
-        let (mut all, processes) = (self.announced(), node.liveness().process_starts());
+    pub(crate) fn reachable(&self, node: &ScraperHandle) -> Vec<Arc<Announcement>> {
+        let (mut all, processes) = (self.announced(), node.peers.process_starts());
         all.retain(|other| processes.get(&StoreId(other.store)) == Some(&other.process) && is_reachable(node, StoreId(other.store)));
         all
     }
 }
 
-pub(crate) fn is_reachable(node: &ClusterHandle, store: StoreId) -> bool {
-    !node.is_silent_for(store, UNREACHABLE_AFTER) && (store == node.store_id() || !node.should_avoid(store))
+pub(crate) fn is_reachable(node: &ScraperHandle, store: StoreId) -> bool {
+    !node.peers.is_silent_for(store, UNREACHABLE_AFTER) && (store == node.local.store_id() || !node.peers.should_avoid(store))
 }
 
 /// Whether a list belongs to the workspace that has this ID now.
-pub(crate) fn is_of_current(node: &ClusterHandle, workspace: &str, version: Version) -> bool {
-    node.meta().workspace(workspace).is_some_and(|current| current.record.created_ms == version.created_ms)
+pub(crate) fn is_of_current(node: &ScraperHandle, workspace: &str, version: Version) -> bool {
+    node.metadata.view().workspace(workspace).is_some_and(|current| current.record.created_ms == version.created_ms)
 }
 
 #[cfg(test)]

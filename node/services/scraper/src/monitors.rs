@@ -85,7 +85,7 @@ fn follow_pools(node: Arc<ScraperHandle>, workspace: String, lists: Lists) -> im
             match Box::pin(translate(std::mem::take(&mut pools), listing.objects, &mut credentials, read)).await {
                 Ok(updated) => {
                     pools = updated;
-                    let previous = node.lists().get(&workspace);
+                    let previous = node.lists.get(&workspace);
                     let previous = previous.iter().flat_map(|list| &list.pools).filter(|(_, pool)| pool.origin == Origin::Monitors);
                     pools.inherit(previous.map(|(name, pool)| (name, &*pool.spec)), &listing.unread);
                     (definitions.pools, definitions.is_partial) = (pools.pools(), !listing.unread.is_empty());

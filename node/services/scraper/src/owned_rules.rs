@@ -5,14 +5,14 @@ use crate::{ScraperHandle, file, monitors};
 use alerting::rules::RuleFile;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::identity::random_hex;
-use cluster::meta_client::{self, MetaError};
+use db_client::MetaError;
+use db_client::random_hex;
 use meta::backup::Task;
 use meta::content::{Content, ContentId};
 use meta::service::{Definition, DefinitionVersion, ServiceCommand};
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, MetaState};
-use rules::evaluator::upload::{self, UploadError};
+use rule_definitions::upload::{self, UploadError};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -55,7 +55,7 @@ pub(crate) enum ChangeError {
 /// and the caller repeats it while there are any. It writes nothing if this node sees the namespaces as they should be.
 pub async fn sync(node: &ScraperHandle, workspace: &str, owner: &str, files: &BTreeMap<String, Vec<u8>>, kept: &[String]) -> Vec<Problem> {
     let is_due = |(name, step): &(&str, Step)| !matches!(step, Step::Remove { .. }) || !kept.iter().any(|prefix| name.starts_with(prefix));
-    if node.meta().workspace(workspace).is_some_and(|known| !plan(&known.record.service.rules, owner, files).iter().any(is_due)) {
+    if node.metadata.view().workspace(workspace).is_some_and(|known| !plan(&known.record.service.rules, owner, files).iter().any(is_due)) {
         return Vec::new();
     }
     let record = match newest_record(node, workspace).await {
@@ -150,8 +150,8 @@ fn has_content(namespace: &Definition, data: &str) -> bool {
 
 async fn take(node: &ScraperHandle, workspace: &str, owner: &str, name: &str, step: Step) -> Result<(), ChangeError> {
     if let Step::Create { data, .. } | Step::Replace { data, .. } = &step {
-        check_name(name, node.meta().get().level)?;
-        check_sources(&upload::check(node.rules(), workspace, name, data).await?)?;
+        check_name(name, node.metadata.view().get().level)?;
+        check_sources(&upload::check(&node.rule_definitions, workspace, name, data).await?)?;
     }
     let swap = |stored, data| ServiceCommand::SwapNamespace { name: name.to_owned(), expected: Some(stored), data };
     let (done, command) = match step {
@@ -184,7 +184,7 @@ pub(crate) fn check_sources(file: &RuleFile) -> Result<(), ChangeError> {
 
 /// Returns the workspace with every change that was committed before the call, unless it must not be changed now.
 pub(crate) async fn newest_record(node: &ScraperHandle, workspace: &str) -> Result<WorkspaceRecord, ChangeError> {
-    let meta = meta_client::newest(node).await?;
+    let meta = node.metadata.newest().await?;
     check_changeable(&meta)?;
     meta.workspaces.get(workspace).cloned().ok_or_else(|| ChangeError::NoWorkspace { id: workspace.to_owned() })
 }
@@ -206,8 +206,8 @@ pub(crate) async fn change(node: &ScraperHandle, workspace: &str, command: Servi
 
 /// Commits a command whose response is a workspace. `command` is given the cluster time.
 pub(crate) async fn propose(node: &ScraperHandle, command: impl FnOnce(i64) -> MetaCommand) -> Result<(), ChangeError> {
-    let now_ms = node.time().now().map_err(|error| ChangeError::NoTime { reason: error.to_string() })?;
-    match meta_client::propose(node, command(now_ms)).await? {
+    let now_ms = node.metadata.time().now().map_err(|error| ChangeError::NoTime { reason: error.to_string() })?;
+    match node.metadata.propose(command(now_ms)).await? {
         MetaResponse::Workspace { .. } => Ok(()),
         MetaResponse::NotFound { id } => Err(ChangeError::NoWorkspace { id }),
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(ChangeError::Refused { reason }),

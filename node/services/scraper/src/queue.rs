@@ -6,10 +6,9 @@ use crate::scheduler::TICK_MS;
 use crate::{ScraperHandle, metrics};
 use backlog::{Backlog, Waiting};
 use base::task::isolated;
-use cluster::ClusterHandle;
+use db_client::scrape::ScrapeBatch;
+use db_client::write::WriteFailureKind;
 use futures::future::join_all;
-use ingest::scrape::{Batch, write_batch};
-use ingest::write::WriteError;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +28,8 @@ pub struct WriteQueue {
 }
 
 impl WriteQueue {
-    pub(crate) fn new(node: &Arc<ClusterHandle>) -> Self {
-        Self { backlog: Mutex::new(Backlog::new(usize::try_from(node.shares().scrape_queue).unwrap_or(usize::MAX))) }
+    pub(crate) fn new(bytes_max: u64) -> Self {
+        Self { backlog: Mutex::new(Backlog::new(usize::try_from(bytes_max).unwrap_or(usize::MAX))) }
     }
 }
 
@@ -51,7 +50,7 @@ impl WriteStatus {
 /// One batch of a target.
 #[derive(Debug)]
 pub(crate) struct Write {
-    pub(crate) batch: Arc<Batch>,
+    pub(crate) batch: Box<dyn ScrapeBatch>,
     /// When the workspace was created. A later one with the same ID does not get the batch.
     pub(crate) created_ms: i64,
     pub(crate) status: WriteStatus,
@@ -60,9 +59,9 @@ pub(crate) struct Write {
 /// Queues a batch and returns at once. The batches of one target are written in order, and are retried after 503 and 429.
 pub(crate) fn push(node: &Arc<ScraperHandle>, workspace: &str, target_hash: u64, write: Write) {
     let bytes = write.batch.bytes() + size_of::<Waiting<Write>>();
-    let mut backlog = node.queue().backlog.lock();
+    let mut backlog = node.queue.backlog.lock();
     if backlog.push(workspace, Waiting { target: target_hash, bytes, value: write }) {
-        node.tasks().spawn("scrape writer", run_writer(Arc::clone(node), workspace.to_owned()));
+        node.local.tasks().spawn("scrape writer", run_writer(Arc::clone(node), workspace.to_owned()));
     }
     while let Some((workspace, dropped)) = backlog.evict() {
         metrics::scrapes::count_dropped(&workspace, dropped.batch.samples());
@@ -76,7 +75,7 @@ pub(crate) fn push(node: &Arc<ScraperHandle>, workspace: &str, target_hash: u64,
 pub(crate) async fn flush(node: &ScraperHandle, timeout: Duration) {
     let deadline = Instant::now() + timeout;
     loop {
-        let bytes = node.queue().backlog.lock().total_bytes();
+        let bytes = node.queue.backlog.lock().total_bytes();
         if bytes == 0 {
             return;
         }
@@ -91,9 +90,9 @@ pub(crate) async fn flush(node: &ScraperHandle, timeout: Duration) {
 async fn run_writer(node: Arc<ScraperHandle>, workspace: String) {
     let mut pause = None;
     loop {
-        let until_release = Duration::from_millis((RELEASE_MS - node.time().latest()).rem_euclid(TICK_MS).unsigned_abs());
+        let until_release = Duration::from_millis((RELEASE_MS - node.metadata.time().latest()).rem_euclid(TICK_MS).unsigned_abs());
         sleep(pause.unwrap_or(until_release)).await;
-        let (round, has_more) = node.queue().backlog.lock().take(&workspace);
+        let (round, has_more) = node.queue.backlog.lock().take(&workspace);
         let retries = join_all(round.iter().map(|waiting| write(&node, &workspace, &waiting.value))).await;
         let retry_after = retries.iter().flatten().min().map(|after| (*after).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX));
         // While some writes succeed, the batches that wait behind them go on at once.
@@ -101,7 +100,7 @@ async fn run_writer(node: Arc<ScraperHandle>, workspace: String) {
         pause = if has_more && has_progressed { Some(Duration::ZERO) } else { retry_after };
         let bytes = round.iter().map(|waiting| waiting.bytes).sum();
         let again = round.into_iter().zip(retries).filter_map(|(waiting, retry)| retry.map(|_| waiting)).collect();
-        let mut backlog = node.queue().backlog.lock();
+        let mut backlog = node.queue.backlog.lock();
         let has_work = backlog.finish(&workspace, bytes, again);
         metrics::scrapes::set_queue_bytes(&workspace, backlog.bytes(&workspace));
         if !has_work {
@@ -112,16 +111,14 @@ async fn run_writer(node: Arc<ScraperHandle>, workspace: String) {
 
 /// Makes one attempt. Returns when to repeat it, or `None` if its result is final.
 async fn write(node: &ScraperHandle, id: &str, write: &Write) -> Option<Duration> {
-    let workspace = node.meta().workspace(id).filter(|known| known.record.created_ms == write.created_ms)?;
-    let Some(result) = isolated("scrape writer", Box::pin(write_batch(node.rules().ingest(), &workspace, &write.batch))).await else {
+    let workspace = node.metadata.view().workspace(id).filter(|known| known.record.created_ms == write.created_ms)?;
+    let Some(result) = isolated("scrape writer", write.batch.write(&workspace)).await else {
         metrics::scrapes::count_dropped(id, write.batch.samples());
         return None;
     };
     write.status.set(result.as_ref().err().map(ToString::to_string));
-    match result.err()? {
-        WriteError::RateLimited { retry_after, .. } | WriteError::NoRoom { retry_after } | WriteError::Unavailable { retry_after, .. } => {
-            Some(retry_after)
-        }
-        _ => None,
+    match result.err()?.kind {
+        WriteFailureKind::RateLimited(retry_after) | WriteFailureKind::Unavailable(retry_after) => Some(retry_after),
+        WriteFailureKind::Rejected | WriteFailureKind::Invalid => None,
     }
 }

@@ -4,8 +4,9 @@ use crate::ScraperHandle;
 use crate::lists::Announcement;
 use crate::status::Filter;
 use bytes::Bytes;
-use control_groups::{CallError, Service, decode, encode};
-use cost::dashboards::OriginKind;
+use db_client::state::{decode, encode};
+use db_client::{CallError, Envelope, Serve, Service};
+use documents::dashboards::OriginKind;
 use futures::future::BoxFuture;
 use model::StoreId;
 use serde::de::DeserializeOwned;
@@ -39,31 +40,30 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     workspace: &str,
     message: &Message,
 ) -> Result<T, CallError> {
-    let payload = encode(message).map_err(CallError::malformed)?;
-    let serve = |payload| serve_local(node, workspace, payload);
-    let reply = Box::pin(control_groups::send(node, store, workspace, (Service::Collector, payload), TIMEOUT, serve));
-    node.while_heard(store, reply).await.unwrap_or_else(|| Err(CallError::unavailable(format_args!("node {store} is unreachable"))))
+    let reply = Box::pin(node.messenger.ask(store, envelope(node, workspace, message)?, TIMEOUT));
+    node.peers.while_heard(store, reply).await.unwrap_or_else(|| Err(CallError::unavailable(format_args!("node {store} is unreachable"))))
 }
 
 /// Sends a message to the leader of a workspace, and repeats it while there is none.
 pub(crate) async fn ask_leader<T: DeserializeOwned>(node: &ScraperHandle, workspace: &str, message: &Message) -> Result<T, CallError> {
-    Box::pin(control_groups::call(node, workspace, (Service::Collector, message), |payload| serve_local(node, workspace, payload))).await
+    node.messenger.ask_leader(envelope(node, workspace, message)?).await
 }
 
-async fn serve_local(node: &ScraperHandle, workspace: &str, payload: Bytes) -> Bytes {
-    serve_remote(node, workspace, &payload).await
+fn envelope<'a>(node: &'a ScraperHandle, workspace: &'a str, message: &Message) -> Result<Envelope<'a>, CallError> {
+    Ok(Envelope { service: Service::Collector, workspace, payload: encode(message).map_err(CallError::malformed)?, local: node })
 }
 
-/// Serves an encoded message of another node's collector, and returns the encoded result.
-pub fn serve_remote<'a>(node: &'a ScraperHandle, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
-    Box::pin(async move { serve(node, workspace, payload).unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default()) })
+impl Serve for ScraperHandle {
+    fn serve<'a>(&'a self, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move { serve(self, workspace, payload).unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default()) })
+    }
 }
 
 fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {
     fn reply<T: Serialize>(response: T) -> Result<Bytes, CallError> {
         encode(&Ok::<T, CallError>(response)).map_err(CallError::malformed)
     }
-    let lists = node.lists();
+    let lists = &node.lists;
     match decode(payload).map_err(CallError::malformed)? {
         Message::Announce(announcement) => {
             lists.receive(announcement);
@@ -73,6 +73,6 @@ fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<Bytes,
         Message::Outline => reply(lists.get(workspace).map(|list| list.outline())),
         Message::Pieces(wanted) => reply(lists.get(workspace).map(|list| list.reply(wanted)).unwrap_or_default()),
         Message::Report(filter) => reply(crate::supervisor::report(node, workspace, &filter)?),
-        Message::Outcomes(filter, from) => reply(node.scheduler().outcomes(workspace, &filter, from)),
+        Message::Outcomes(filter, from) => reply(node.scheduler.outcomes(workspace, &filter, from)),
     }
 }

@@ -84,7 +84,7 @@ impl Scheduler {
 
 /// The reachable other nodes that report that they are fit.
 pub(crate) fn fit_others(node: &ScraperHandle) -> Vec<Arc<Announcement>> {
-    let (mut others, unfit, meta) = (node.lists().reachable(node), node.liveness().unfit_stores(), node.meta().get());
+    let (mut others, unfit, meta) = (node.lists.reachable(node), node.peers.unfit_stores(), node.metadata.view().get());
     others.retain(|other| !unfit.contains(&StoreId(other.store)) && !meta.is_draining(StoreId(other.store)));
     others
 }
@@ -100,8 +100,8 @@ struct Ticker {
 
 /// Runs until dropped.
 pub(crate) async fn run(node: Arc<ScraperHandle>) {
-    node.copies().unpaused().await;
-    let (mut ticker, mut changes) = (Ticker::default(), node.lists().watch());
+    node.local.unpaused().await;
+    let (mut ticker, mut changes) = (Ticker::default(), node.lists.watch());
     loop {
         let pause_ms = ticker.tick(&node);
         tokio::select! {
@@ -114,14 +114,14 @@ pub(crate) async fn run(node: Arc<ScraperHandle>) {
 impl Ticker {
     /// Does what is due. Returns the time until the next tick, or `None` if there is no work until a list arrives.
     fn tick(&mut self, node: &Arc<ScraperHandle>) -> Option<i64> {
-        let (scheduler, lists, monotonic) = (node.scheduler(), node.lists().with_pools(), node.clock().monotonic());
+        let (scheduler, lists, monotonic) = (&node.scheduler, node.lists.with_pools(), node.local.clock().monotonic());
         let mut workspaces = scheduler.workspaces.lock();
         if lists.is_empty() && workspaces.is_empty() {
             return None;
         }
         let mut has_stalled = false;
-        scheduler.contact.send_modify(|contact| has_stalled = contact.observe(monotonic, node.time().majority_seen_at()));
-        let Some(now_ms) = node.time().now().ok().filter(|_| !scheduler.running.is_closed()) else { return Some(TICK_MS) };
+        scheduler.contact.send_modify(|contact| has_stalled = contact.observe(monotonic, node.metadata.time().majority_seen_at()));
+        let Some(now_ms) = node.metadata.time().now().ok().filter(|_| !scheduler.running.is_closed()) else { return Some(TICK_MS) };
         let offset_ms = now_ms.saturating_sub(i64::try_from(monotonic.as_millis()).unwrap_or(i64::MAX));
         if self.offset_ms.replace(offset_ms).is_some_and(|before_ms| offset_ms.saturating_sub(before_ms).saturating_abs() > JUMP_MS) {
             workspaces.values_mut().for_each(|plan| (plan.schedule, plan.owners) = Default::default());
@@ -137,14 +137,14 @@ impl Ticker {
             }
         }
         // A node that is stopping keeps its targets until the others have taken over, and takes none of theirs.
-        let (is_fit, is_leaving) = (node.is_fit(), node.lists().is_leaving());
+        let (is_fit, is_leaving) = (node.local.is_fit(), node.lists.is_leaving());
         let is_in_contact = scheduler.contact.borrow().unbroken_for() >= CURRENT_AFTER;
         let mut next_ms = now_ms - now_ms.rem_euclid(TICK_MS) + TICK_MS;
         workspaces.retain(|id, plan| {
-            let Some(list) = node.lists().get(id) else { return false };
-            let owners = Owners::new(node.store_id(), is_fit, &self.others, id, plan.required(list.version, monotonic));
+            let Some(list) = node.lists.get(id) else { return false };
+            let owners = Owners::new(node.local.store_id(), is_fit, &self.others, id, plan.required(list.version, monotonic));
             if !is_leaving && (list.version, &owners) != (plan.version, &plan.owners) {
-                plan.update(node.store_id(), id, &list, owners, now_ms);
+                plan.update(node.local.store_id(), id, &list, owners, now_ms);
             }
             let is_list_current = is_in_contact && self.others.iter().all(|other| other.versions.get(id) <= Some(&list.version));
             while let Some(action) = plan.schedule.pop(now_ms, is_list_current) {
@@ -157,7 +157,7 @@ impl Ticker {
             next_ms = plan.schedule.next_due_ms().map_or(next_ms, |due_ms| due_ms.min(next_ms));
             !list.pools.is_empty() || plan.schedule.next_due_ms().is_some()
         });
-        Some((next_ms - node.time().now().unwrap_or(now_ms)).clamp(1, TICK_MS))
+        Some((next_ms - node.metadata.time().now().unwrap_or(now_ms)).clamp(1, TICK_MS))
     }
 }
 

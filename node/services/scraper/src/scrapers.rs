@@ -6,7 +6,7 @@ mod tests;
 
 use crate::ScraperHandle;
 use crate::definitions::{DefinitionStream, Definitions, Pool, Problem};
-use cluster::view::{MetaChanges, Workspace};
+use db_client::{MetaChanges, Workspace};
 use futures::StreamExt;
 use meta::content::Content;
 use meta::scraper::Scraper;
@@ -27,7 +27,7 @@ const GRACE: Duration = Duration::from_secs(120);
 /// The workspaces for which this node knows the scrapers.
 #[must_use]
 pub fn workspaces(node: &ScraperHandle) -> BTreeSet<String> {
-    let meta = node.meta().get();
+    let meta = node.metadata.view().get();
     meta.workspaces.values().filter(|record| !record.service.scrapers.is_empty()).map(|record| record.id.clone()).collect()
 }
 
@@ -36,7 +36,7 @@ pub fn follow(node: &Arc<ScraperHandle>, workspace: &str) -> DefinitionStream {
     let follower = Follower {
         node: Arc::clone(node),
         workspace: workspace.to_owned(),
-        changes: node.meta().watch(),
+        changes: node.metadata.view().watch(),
         sources: node.files().watch_sources(),
         grace_end: Instant::now() + GRACE,
         seen: None,
@@ -114,7 +114,8 @@ impl Follower {
     async fn next_change(&mut self) -> Definitions {
         loop {
             self.changes.newest();
-            let (workspace, sources) = (self.node.meta().workspace(&self.workspace), Arc::clone(&self.sources.borrow_and_update()));
+            let (workspace, sources) =
+                (self.node.metadata.view().workspace(&self.workspace), Arc::clone(&self.sources.borrow_and_update()));
             let is_seen = self.seen.as_ref().is_some_and(|seen| {
                 seen.0.as_ref().map(Arc::as_ptr) == workspace.as_ref().map(Arc::as_ptr) && Arc::ptr_eq(&seen.1, &sources)
             });

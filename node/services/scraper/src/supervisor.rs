@@ -4,7 +4,7 @@ use crate::leader::{self, Findings};
 use crate::status::{Filter, Report};
 use crate::{ScraperHandle, dashboards, file, monitors, queue, scheduler, scrapers, sync};
 use base::task::isolated;
-use control_groups::{CallError, ensure_control_group};
+use db_client::CallError;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Leaders {
 
 /// Starts the background tasks. They sleep while nothing is configured.
 pub fn start(node: &Arc<ScraperHandle>) {
-    let tasks = node.tasks();
+    let tasks = node.local.tasks();
     tasks.spawn("scrape leaders", run(Arc::clone(node)));
     tasks.spawn("AlertmanagerConfig objects", monitors::routing::run(Arc::clone(node)));
     tasks.spawn("provisioned dashboards", dashboards::run(Arc::clone(node)));
@@ -52,12 +52,12 @@ pub fn start(node: &Arc<ScraperHandle>) {
 
 /// Hands this node's targets to the others, finishes the running scrapes and writes the queue. Returns within 13 s.
 pub async fn stop(node: &ScraperHandle) {
-    if !node.lists().with_pools().is_empty() {
-        node.lists().leave();
+    if !node.lists.with_pools().is_empty() {
+        node.lists.leave();
         // Without the announcement, the others take over when pings tell them that this node is stopping.
         let _ = timeout(HANDOVER_MAX, sync::announce_to_all(node)).await;
     }
-    let _ = timeout(SCRAPES_MAX, node.scheduler().stop()).await;
+    let _ = timeout(SCRAPES_MAX, node.scheduler.stop()).await;
     queue::flush(node, FLUSH_MAX).await;
 }
 
@@ -65,8 +65,8 @@ pub async fn stop(node: &ScraperHandle) {
 /// The mistakes of tenants are no warnings.
 #[must_use]
 pub fn warnings(node: &ScraperHandle) -> Vec<String> {
-    let mut faulty = node.lists().announcement(node).faulty_pools;
-    faulty.extend(node.lists().reachable(node).iter().flat_map(|other| other.faulty_pools.clone()));
+    let mut faulty = node.lists.announcement(node).faulty_pools;
+    faulty.extend(node.lists.reachable(node).iter().flat_map(|other| other.faulty_pools.clone()));
     let line = |(workspace, count)| {
         format!("{count} scrape job(s) or source(s) of monitors do not work as written; see `flotilla ctl targets --workspace {workspace}`")
     };
@@ -76,14 +76,14 @@ pub fn warnings(node: &ScraperHandle) -> Vec<String> {
 /// The workspaces for which this node knows definitions or holds pools.
 pub(crate) fn scraped_workspaces(node: &ScraperHandle) -> BTreeSet<String> {
     let defined = [file::workspaces(node), monitors::workspaces(node), scrapers::workspaces(node)].into_iter().flatten();
-    defined.chain(node.lists().with_pools().into_keys()).filter(|id| node.meta().workspace(id).is_some()).collect()
+    defined.chain(node.lists.with_pools().into_keys()).filter(|id| node.metadata.view().workspace(id).is_some()).collect()
 }
 
 /// Returns what the leader of a workspace knows beyond its list, if the leader is on this node.
 pub(crate) fn report(node: &ScraperHandle, workspace: &str, filter: &Filter) -> Result<Report, CallError> {
-    node.rules().leader(workspace).ok_or_else(|| CallError::unavailable("it has no leader"))?;
-    let (store, version) = (node.store_id().0, node.lists().get(workspace).map(|list| list.version));
-    let findings = node.leaders_of_scrapes().0.lock().get(workspace).cloned();
+    node.leaderships.leadership(workspace).ok_or_else(|| CallError::unavailable("it has no leader"))?;
+    let (store, version) = (node.local.store_id().0, node.lists.get(workspace).map(|list| list.version));
+    let findings = node.leaders.0.lock().get(workspace).cloned();
     match findings {
         Some(findings) => Ok(Report { store, version, is_configured: true, ..findings.report(filter) }),
         None if scraped_workspaces(node).contains(workspace) => Err(CallError::unavailable("its leader has not read the scrape jobs yet")),
@@ -99,8 +99,8 @@ struct Running {
 }
 
 async fn run(node: Arc<ScraperHandle>) {
-    let (mut meta, mut lists) = (node.meta().watch(), node.lists().watch());
-    let config = &node.config().scrape;
+    let (mut meta, mut lists) = (node.metadata.view().watch(), node.lists.watch());
+    let config = &node.local.config().scrape;
     let has_files = config.has_files();
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
     let mut assigning = None::<CancellationToken>;
@@ -108,7 +108,7 @@ async fn run(node: Arc<ScraperHandle>) {
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         let state = meta.newest();
-        node.lists().remove_deleted(&node);
+        node.lists.remove_deleted(&node);
         let wanted = scraped_workspaces(&node);
         running.iter_mut().filter(|(workspace, _)| wanted.contains(*workspace)).for_each(|(_, leader)| leader.wanted_at = Instant::now());
         running.retain(|_, leader| !leader.ended.is_cancelled() && leader.wanted_at.elapsed() < LINGER);
@@ -121,7 +121,7 @@ async fn run(node: Arc<ScraperHandle>) {
             wanted.iter().filter(|id| state.workspaces.get(*id).is_some_and(|record| record.control_group.is_none())).cloned().collect();
         if !unassigned.is_empty() && assigning.as_ref().is_none_or(CancellationToken::is_cancelled) {
             let done = assigning.insert(CancellationToken::new()).clone().drop_guard();
-            node.tasks().spawn("control groups for scraping", assign(Arc::clone(&node), unassigned, done));
+            node.local.tasks().spawn("control groups for scraping", assign(Arc::clone(&node), unassigned, done));
         }
         if has_files || !wanted.is_empty() || !running.is_empty() {
             rounds.tick().await;
@@ -136,7 +136,7 @@ async fn run(node: Arc<ScraperHandle>) {
 
 async fn assign(node: Arc<ScraperHandle>, workspaces: Vec<String>, _done: DropGuard) {
     for workspace in workspaces {
-        if let Err(error) = ensure_control_group(&node, &workspace).await {
+        if let Err(error) = node.messenger.ensure_control_group(&workspace).await {
             tracing::debug!(workspace, %error, "cannot assign a control group for scraping");
             sleep(ROUND).await;
         }
@@ -144,16 +144,17 @@ async fn assign(node: Arc<ScraperHandle>, workspaces: Vec<String>, _done: DropGu
 }
 
 fn start_leader(node: &Arc<ScraperHandle>, workspace: &str) -> Option<Running> {
-    let leadership = node.rules().leader(workspace).filter(|leader| !leader.ended().is_cancelled())?;
+    let leadership = node.leaderships.leadership(workspace).filter(|leader| !leader.ended().is_cancelled())?;
     let ended = leadership.ended().child_token();
+    let id = workspace.to_owned();
     let (own, done) = (Arc::clone(node), ended.clone().drop_guard());
     let work = ended.clone().run_until_cancelled_owned(async move {
         // A panic restarts only the scrapes' leader, and leaves the rules of the workspace alone.
         let _done = done;
-        isolated("scrape leader", Box::pin(leader::run(own, leadership))).await;
+        isolated("scrape leader", Box::pin(leader::run(own, id, leadership))).await;
         sleep(RESTART_PAUSE).await;
     });
-    node.tasks().spawn("scrape leader", async move {
+    node.local.tasks().spawn("scrape leader", async move {
         work.await;
     });
     Some(Running { _guard: ended.clone().drop_guard(), ended, wanted_at: Instant::now() })

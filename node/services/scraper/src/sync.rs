@@ -6,7 +6,7 @@ use crate::ScraperHandle;
 use crate::list::transfer::{Outline, Piece, Pieces};
 use crate::lists::{Announcement, is_of_current, is_reachable};
 use crate::rpc::{Message, ask};
-use control_groups::CallError;
+use db_client::CallError;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -30,8 +30,8 @@ const ADOPTION_MAX: Duration = Duration::from_secs(10);
 
 /// Exchanges announcements with a node. A node that cannot understand them needs none, which is no error.
 async fn announce(node: &ScraperHandle, store: StoreId) -> Result<(), CallError> {
-    match ask::<Announcement>(node, store, "", &Message::Announce(node.lists().announcement(node))).await {
-        Ok(theirs) => node.lists().receive(theirs),
+    match ask::<Announcement>(node, store, "", &Message::Announce(node.lists.announcement(node))).await {
+        Ok(theirs) => node.lists.receive(theirs),
         Err(CallError::Malformed { .. }) => {}
         Err(error) => return Err(error),
     }
@@ -40,20 +40,20 @@ async fn announce(node: &ScraperHandle, store: StoreId) -> Result<(), CallError>
 
 /// Exchanges announcements with all reachable nodes. Returns whether all of them have answered.
 pub(crate) async fn announce_to_all(node: &ScraperHandle) -> bool {
-    let stores = node.others().into_keys().filter(|store| is_reachable(node, *store));
+    let stores = node.peers.others().into_keys().filter(|store| is_reachable(node, *store));
     join_all(stores.map(|store| announce(node, store))).await.iter().all(Result::is_ok)
 }
 
 /// Keeps the other nodes informed of this node's lists. Runs until dropped.
 pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
-    let (node, mut changes) = (&*node, node.lists().watch());
+    let (node, mut changes) = (&*node, node.lists.watch());
     // For each node: its process, the number of the announcement that it has, and since when.
     let mut informed: BTreeMap<StoreId, (Option<u64>, u64, Instant)> = BTreeMap::new();
     let (mut sending, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let (own, processes, others) = (node.lists().announcement(node), node.liveness().process_starts(), node.others());
+        let (own, processes, others) = (node.lists.announcement(node), node.peers.process_starts(), node.peers.others());
         informed.retain(|store, _| others.contains_key(store));
-        let mut is_idle = own.faulty_pools.is_empty() && node.lists().with_pools().is_empty();
+        let mut is_idle = own.faulty_pools.is_empty() && node.lists.with_pools().is_empty();
         for store in others.into_keys().filter(|_| own.number > 0) {
             let (process, number) = (processes.get(&store).copied(), own.number);
             if informed.get(&store).is_some_and(|known| (known.0, known.1) == (process, number) && known.2.elapsed() < ANNOUNCE_AGAIN) {
@@ -82,9 +82,9 @@ pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
 /// For each workspace, the reachable nodes that have a newer list than this node, the newest first.
 pub(crate) fn newer_lists(node: &ScraperHandle) -> BTreeMap<String, Vec<StoreId>> {
     let mut newer: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for other in node.lists().reachable(node) {
+    for other in node.lists.reachable(node) {
         for (workspace, version) in &other.versions {
-            if node.lists().get(workspace).is_none_or(|held| held.version < *version) && is_of_current(node, workspace, *version) {
+            if node.lists.get(workspace).is_none_or(|held| held.version < *version) && is_of_current(node, workspace, *version) {
                 newer.entry(workspace.clone()).or_default().push((*version, StoreId(other.store)));
             }
         }
@@ -98,15 +98,15 @@ pub(crate) fn newer_lists(node: &ScraperHandle) -> BTreeMap<String, Vec<StoreId>
 
 /// Fetches newer lists as they are announced. Runs until dropped.
 pub(crate) async fn run_fetcher(node: Arc<ScraperHandle>) {
-    let (node, mut changes) = (&*node, node.lists().watch());
+    let (node, mut changes) = (&*node, node.lists.watch());
     loop {
         let fetches = futures::stream::iter(newer_lists(node));
         fetches
             .for_each_concurrent(FETCHES_MAX, |(workspace, stores)| async move { fetch_from_any(node, &workspace, &stores).await })
             .await;
         // An announcement can arrive before the ping reply of its process, or before this node knows its workspace.
-        let own = node.lists().announcement(node).versions;
-        let is_behind = node.lists().announced().iter().any(|other| other.versions.iter().any(|(id, version)| own.get(id) < Some(version)));
+        let own = node.lists.announcement(node).versions;
+        let is_behind = node.lists.announced().iter().any(|other| other.versions.iter().any(|(id, version)| own.get(id) < Some(version)));
         tokio::select! {
             _ = changes.changed() => {}
             () = sleep(ROUND), if is_behind => {}
@@ -125,7 +125,7 @@ async fn fetch_from_any(node: &ScraperHandle, workspace: &str, stores: &[StoreId
 
 /// Copies the list of `store`, if it is newer than that of this node.
 pub(crate) async fn fetch(node: &ScraperHandle, store: StoreId, workspace: &str) -> Result<(), CallError> {
-    let held = node.lists().get(workspace);
+    let held = node.lists.get(workspace);
     let mut pieces = Pieces::of(held.as_deref());
     for _ in 0..OUTLINES_MAX {
         let is_wanted = |outline: &Outline| {
@@ -137,7 +137,7 @@ pub(crate) async fn fetch(node: &ScraperHandle, store: StoreId, workspace: &str)
         loop {
             let missing = match pieces.assemble(&outline) {
                 Ok(list) => {
-                    node.lists().install(workspace, list);
+                    node.lists.install(workspace, list);
                     return Ok(());
                 }
                 Err(missing) => missing,
@@ -156,7 +156,7 @@ pub(crate) async fn fetch(node: &ScraperHandle, store: StoreId, workspace: &str)
 pub(crate) async fn adopt(node: &ScraperHandle, workspace: &str) {
     let adoption = async {
         // Without cluster time, this node does not know yet which nodes are reachable.
-        while node.time().now().is_err() || !announce_to_all(node).await {
+        while node.metadata.time().now().is_err() || !announce_to_all(node).await {
             sleep(ANNOUNCE_PAUSE).await;
         }
         while let Some(stores) = newer_lists(node).remove(workspace) {

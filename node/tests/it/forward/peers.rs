@@ -102,14 +102,3 @@ async fn one_prometheus_yml_gives_the_same_labels_from_prometheus_and_flotilla()
     assert_eq!(labels, expected);
     assert!(labels.len() == 4 && labels.iter().all(|labels| labels.contains("edge/app")), "{labels:?}");
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn prometheus_yml_sends_nothing_without_the_compatibility_flag() {
-    let (dir, target, of_file, of_api) = (tempfile::tempdir().unwrap(), Peer::start(), Mock::healthy().await, Mock::healthy().await);
-    let config = CONFIG.replace("URL", &of_file.url) + &target.jobs(&["app"]);
-    let node = Single::start(&[&flag(&write(&dir, "prometheus.yml", &config)), LOOPBACK]);
-    // Another destination shows when samples would have been sent.
-    Sender::at(Caller::unpooled(&node.url)).await.set(&[destination("api", &of_api.url, json!({}))]).await;
-    of_api.await_samples(18);
-    assert!(of_file.requests().is_empty());
-}

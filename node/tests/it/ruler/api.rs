@@ -10,7 +10,7 @@ const RULES: &str = "
 groups:
 - name: b
   rules:
-  - {alert: Firing, expr: vector(1), labels: {severity: page}}
+  - {alert: Firing, expr: vector(14), labels: {severity: page}, annotations: {summary: high}}
   - {alert: Pending, expr: vector(1), for: 1h, labels: {severity: ticket}}
 - name: a
   rules:
@@ -61,6 +61,16 @@ async fn check_filters(cluster: &Cluster) {
     }
 }
 
+async fn check_status(cluster: &Cluster) {
+    let alert = cluster.rule("Firing", "state", "firing").await["alerts"][0].take();
+    assert_eq!(alert["labels"], json!({"alertname": "Firing", "severity": "page"}));
+    assert_eq!((&alert["annotations"], &alert["value"]), (&json!({"summary": "high"}), &json!("1.4e+01")));
+    assert_eq!(model::time::parse_time(alert["activeAt"].as_str().unwrap()).unwrap(), cluster.times("ALERTS{alertname='Firing'}").await[0]);
+    assert!(cluster.data("/api/v1/alerts").await["alerts"].as_array().unwrap().contains(&alert));
+    let one = cluster.rule("one", "health", "ok").await;
+    assert_eq!((&one["samplesRead"], &one["samplesWritten"]), (&json!(0), &json!(1)), "{one}");
+}
+
 async fn check_configuration(cluster: &Cluster) {
     let root = "/prometheus/config/v1/rules";
     let send = async |method: Method, path: &str, body: &str| cluster.send(method, &format!("{root}{path}"), body).await.with_text();
@@ -98,6 +108,7 @@ fn check_commands(cluster: &Cluster) {
     let starts = |words: &str| list.lines().any(|line| line.split_whitespace().collect::<Vec<_>>().join(" ").starts_with(words));
     assert!(starts("main b Firing alerting firing ok") && starts("more g more recording"), "{list}");
     assert!(starts("main/c/failing: rule result is not a vector or scalar"), "{list}");
+    assert_eq!(cluster.ctl(&["delete", "main"]).unwrap(), "deleted namespace \"main\"\n");
     cluster.ctl(&["delete", "more", "g"]).unwrap();
     assert!(cluster.ctl(&["delete", "more"]).unwrap_err().contains("does not exist"));
 
@@ -110,6 +121,7 @@ fn check_commands(cluster: &Cluster) {
 async fn rules_are_listed_filtered_and_edited() {
     let cluster = Cluster::start(1, RULES, &[]);
     check_filters(&cluster).await;
+    check_status(&cluster).await;
     check_configuration(&cluster).await;
     check_commands(&cluster);
 }
@@ -142,4 +154,15 @@ async fn a_principal_with_a_label_policy_can_neither_define_rules_nor_read_alert
         let denied = join_all([&deployer, &reader, &writer].map(|who| is_denied(who, &method, path))).await;
         assert_eq!(denied, expected, "{method} {path}");
     }
+}
+
+#[tokio::test]
+async fn a_query_that_times_out_on_its_shard_fails_only_its_rule() {
+    let slow = "{record: slow, expr: 'max_over_time(quantile_over_time(0.5, sin(clock)[1m:1ms])[5m:1ms])'}";
+    let rules = format!(
+        "groups: [{{name: a, rules: [{{record: clock, expr: time()}}]}}, {{name: b, rules: [{slow}, {{record: after, expr: '1'}}]}}]"
+    );
+    let cluster = Cluster::start(1, &rules, &["--query.timeout=1s"]);
+    assert!(cluster.rule("slow", "lastError", "query timed out in expression evaluation").await["evaluationTime"].as_f64() > Some(0.5));
+    cluster.rule("after", "health", "ok").await;
 }

@@ -1,8 +1,9 @@
 //! `flotilla ctl rules backfill`.
 
 use super::Cluster;
-use super::evaluation::write_histogram;
-use crate::support::{now_ms, series};
+use crate::support::{now_ms, remote_write, send, series};
+use crate::wire::{Request1, Series1, whole_histogram};
+use reqwest::Method;
 use serde_json::Value;
 
 const RULES: &str = "
@@ -23,6 +24,12 @@ groups:
   rules:
   - {record: colliding, expr: '{__name__=~\"input|third\"}'}
 ";
+
+async fn write_histogram(cluster: &Cluster, time_ms: i64) {
+    let labels = series(&[("__name__", "h")], &[]).labels;
+    let timeseries = vec![Series1 { labels, histograms: vec![whole_histogram(time_ms, 4)], ..Series1::default() }];
+    send(remote_write(cluster.request(0, Method::POST, "/api/v1/write"), &Request1 { timeseries, metadata: Vec::new() })).await.success();
+}
 
 #[tokio::test]
 async fn a_backfill_writes_what_the_group_would_have_written() {

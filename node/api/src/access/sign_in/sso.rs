@@ -63,14 +63,14 @@ async fn sign_in(node: &ApiHandle, provider: &Provider, head: &Parts, body: Body
     let (person, mut roles) = match serde_json::from_slice::<Step>(&bytes).map_err(|_| SignInError::Malformed)? {
         Step::Code(authorization) => (identify(node, provider, &authorization).await?, Vec::new()),
         Step::Choice { ticket, role } => {
-            let person = gate.with_view(node, &node.meta().get(), |view| view.redeem(&ticket, node.clock().now_ms()));
+            let person = gate.with_view(node, &node.cluster().meta().get(), |view| view.redeem(&ticket, node.cluster().clock().now_ms()));
             (person.ok_or(SignInError::Ticket)?, vec![role])
         }
     };
     trail.details.set_web_identity(&person.identity.issuer, &person.identity.subject);
     trail.details.add_target("session", &person.name);
     let environment = environment(node, head);
-    let trusting = || gate.with_view(node, &node.meta().get(), |view| view.roles_for(&person, &environment));
+    let trusting = || gate.with_view(node, &node.cluster().meta().get(), |view| view.roles_for(&person, &environment));
     if roles.is_empty() {
         roles = trusting();
     }
@@ -78,7 +78,7 @@ async fn sign_in(node: &ApiHandle, provider: &Provider, head: &Parts, body: Body
     if roles.is_empty() && is_worth_another_look(node, &person.identity.subject).await.map_err(SignInError::Refused)? {
         roles = trusting();
     }
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     match roles.as_slice() {
         [] => Err(SignInError::NoRole { name: person.name.clone(), groups: groups_of(&person) }),
         [role] => {
@@ -103,7 +103,8 @@ async fn identify(node: &ApiHandle, provider: &Provider, authorization: &Authori
     let tokens = provider.exchange(authorization).await?;
     let issuers = node.gate().issuers();
     let (issuer, client_id) = (&provider.config.issuer, &provider.config.client_id);
-    let verify = || Person::verify(&issuers.current(), issuer, client_id, &tokens.id, &authorization.nonce_secret, node.clock().now_ms());
+    let verify =
+        || Person::verify(&issuers.current(), issuer, client_id, &tokens.id, &authorization.nonce_secret, node.cluster().clock().now_ms());
     let verified = match verify() {
         Err(TokenError::UnknownKey { issuer } | TokenError::NoKeys { issuer }) => match issuers.renew(&issuer).await {
             Renewal::Current => verify(),

@@ -11,11 +11,11 @@ use model::time::format_time;
 use std::collections::BTreeMap;
 
 pub(super) fn shown(node: &ApiHandle, listed: &[Listed]) -> Vec<Backup> {
-    let (meta, own) = (node.meta().get(), node.cluster_id());
+    let (meta, own) = (node.cluster().meta().get(), node.cluster().cluster_id());
     let state = &meta.backup;
     let readable = || listed.iter().filter_map(|one| Some((one, one.manifest.as_ref().ok()?, damage(state, one).is_some())));
     let candidates = readable().filter(|(one, ..)| one.cluster == own).map(|(_, manifest, is_damaged)| (manifest, is_damaged));
-    let plan = Policy::new(&node.config().backup, &meta, jobs::now_ms(node)).plan(candidates);
+    let plan = Policy::new(&node.cluster().config().backup, &meta, jobs::now_ms(node.cluster())).plan(candidates);
     // The undamaged backups that have each workspace of each cluster, oldest first.
     let mut holders: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for (one, manifest, _) in readable().filter(|(.., is_damaged)| !is_damaged) {

@@ -31,7 +31,7 @@ pub(super) struct Heard {
 impl Heard {
     pub(super) async fn of(node: &Arc<ApiHandle>) -> Self {
         let mut heard = Self::default();
-        for status in node.groups().list().iter().map(raft::Group::status) {
+        for status in node.cluster().groups().list().iter().map(raft::Group::status) {
             if let Some((_, store)) = status.leader {
                 heard.leads(status.shard.0, (status.term, store.0));
             }
@@ -45,8 +45,8 @@ impl Heard {
                 heard.loads = reply.seen.into_iter().map(|load| (load.shard, load)).collect();
             }
         }
-        let meta = node.meta().get();
-        let overview = Overview::of(node, &meta);
+        let meta = node.cluster().meta().get();
+        let overview = Overview::of(node.cluster(), &meta);
         heard.leaders.retain(|shard, (_, store)| current_leader(&meta, &overview, ShardId(*shard), Some(*store)).is_some());
         heard
     }
@@ -59,8 +59,8 @@ impl Heard {
 
 pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     // Read first, so that a node that becomes silent meanwhile counts either here or in the overview.
-    let longest_silence_ms = u64::try_from(node.longest_silence().as_millis()).ok();
-    let overview = Overview::of(node, meta);
+    let longest_silence_ms = u64::try_from(node.cluster().longest_silence().as_millis()).ok();
+    let overview = Overview::of(node.cluster(), meta);
     let unavailable = overview.unavailable(meta).map(|(record, replica, cause)| UnavailableReplica {
         shard: record.shard,
         replica: replica.replica,
@@ -69,8 +69,8 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     });
     let leader_of = |group: &raft::Group| current_leader(meta, &overview, group.shard(), group.status().leader.map(|(_, store)| store.0));
     let is_leaderless = |group: &&raft::Group| leader_of(group).is_none() && !meta.is_joining(group.shard(), group.status().replica);
-    let leaderless: Vec<u64> = node.groups().list().iter().filter(is_leaderless).map(|group| group.shard().0).collect();
-    let leader = node.groups().group(ShardId::META).as_ref().and_then(leader_of);
+    let leaderless: Vec<u64> = node.cluster().groups().list().iter().filter(is_leaderless).map(|group| group.shard().0).collect();
+    let leader = node.cluster().groups().group(ShardId::META).as_ref().and_then(leader_of);
     let seen = Observations::of(node, meta, &overview);
     let assessment = assess(meta, &seen);
     Status {
@@ -80,7 +80,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
         cluster_id: meta.cluster_id.clone(),
         revision: meta.revision,
         level: meta.level,
-        node: node.store_id().0,
+        node: node.cluster().store_id().0,
         meta_leader: leader,
         nodes: meta.stores.len(),
         silent_nodes: seen.unreachable.into_iter().collect(),
@@ -92,7 +92,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
         groups: meta.records().count(),
         groups_at_target: meta.records().count() - overview.groups_below_target(meta),
         unavailable_replicas: unavailable.collect(),
-        groups_here: node.groups().list().len(),
+        groups_here: node.cluster().groups().list().len(),
         groups_without_leader_here: leaderless,
         changes: meta.changes.len(),
         warnings: seen.warnings,
@@ -103,12 +103,12 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
 
 /// Describes why a store is impaired, if it is.
 pub(super) fn impairment(node: &ApiHandle, store: u64) -> Option<String> {
-    node.faulty_nodes().get(&StoreId(store)).map(|impairment| node.describe(*impairment))
+    node.cluster().faulty_nodes().get(&StoreId(store)).map(|impairment| node.cluster().describe(*impairment))
 }
 
 pub(super) fn store(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> Node {
     let id = store.store_id;
-    let state = match (store.is_draining, node.is_silent(id), held(meta, id)) {
+    let state = match (store.is_draining, node.cluster().is_silent(id), held(meta, id)) {
         (true, _, 0) => NodeState::Drained,
         (true, _, _) => NodeState::Draining,
         (false, true, _) => NodeState::Silent,

@@ -59,7 +59,7 @@ impl Monitor {
 /// Includes the state of the certificates of `tls` in this node's report, starting now.
 pub fn report_certificates(node: &ApiHandle, tls: Tls) {
     node.monitor().tls.get_or_init(|| tls);
-    node.conditions().set_findings(certificate_findings(node));
+    node.cluster().conditions().set_findings(certificate_findings(node));
 }
 
 /// Sets or clears this node's warning about the import of Prometheus's blocks.
@@ -80,12 +80,12 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
         let mut was_leaderless = BTreeSet::new();
         loop {
             tokio::time::sleep(ROUND).await;
-            let (meta, leaderless) = (node.meta().get(), BTreeSet::from_iter(node.leaderless_groups()));
+            let (meta, leaderless) = (node.cluster().meta().get(), BTreeSet::from_iter(node.cluster().leaderless_groups()));
             // A report outlasts an election, so it names only the groups that had no leader in two rounds.
             let leaderless_groups = leaderless.intersection(&was_leaderless).copied().take(REPORTED_MAX).collect();
-            node.conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
+            node.cluster().conditions().set_findings(Health { leaderless_groups, ..findings(&node, &meta) });
             was_leaderless = leaderless;
-            node.monitor().note_drains(&meta, node.clock().monotonic());
+            node.monitor().note_drains(&meta, node.cluster().clock().monotonic());
             let verdict = recent_assessment(&node).verdict;
             for candidate in Verdict::ALL {
                 metrics::set_verdict(candidate.name(), candidate == verdict);
@@ -96,38 +96,39 @@ pub fn run(node: Arc<ApiHandle>) -> BoxFuture<'static, ()> {
 
 /// Returns an assessment that is at most [`ASSESSMENT_LIFETIME`] old.
 pub(super) fn recent_assessment(node: &ApiHandle) -> Arc<Assessment> {
-    let (mut cached, now) = (node.monitor().assessment.lock(), node.clock().monotonic());
+    let (mut cached, now) = (node.monitor().assessment.lock(), node.cluster().clock().monotonic());
     if let Some((_, assessment)) = cached.as_ref().filter(|(at, _)| now.saturating_sub(*at) < ASSESSMENT_LIFETIME) {
         return Arc::clone(assessment);
     }
-    let meta = node.meta().get();
-    let assessment = Arc::new(assess(&meta, &Observations::of(node, &meta, &Overview::of(node, &meta))));
+    let meta = node.cluster().meta().get();
+    let assessment = Arc::new(assess(&meta, &Observations::of(node, &meta, &Overview::of(node.cluster(), &meta))));
     *cached = Some((now, Arc::clone(&assessment)));
     assessment
 }
 
 fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
-    let shards = node.shards().all();
+    let shards = node.storage().shards().all();
     let damaged = shards.iter().filter(|local| local.shard.damaged_days().iter().any(|(_, has_samples)| *has_samples));
     // Only the leader knows how much data it has to send.
     let overdue = meta.changes.values().filter(|change| {
         let shard = ShardId(change.shard);
-        let bytes = node.shards().get(shard).map_or(0, |local| local.shard.stored_bytes());
-        node.groups().group(shard).is_some_and(|group| group.is_leader()) && is_overdue(change, bytes, node.time().latest())
+        let bytes = node.storage().shards().get(shard).map_or(0, |local| local.shard.stored_bytes());
+        node.cluster().groups().group(shard).is_some_and(|group| group.is_leader())
+            && is_overdue(change, bytes, node.cluster().time().latest())
     });
     let troubled = node.forward().troubled();
     let failing = rules::health::failing_workspaces(node.rules());
-    let needs_rebuild = node.db().damaged_files().is_ok_and(|files| files.iter().any(|file| !file.can_be_dropped()));
+    let needs_rebuild = node.storage().db().damaged_files().is_ok_and(|files| files.iter().any(|file| !file.can_be_dropped()));
     Health {
-        has_database_errors: needs_rebuild || node.db().background_errors() > 0,
+        has_database_errors: needs_rebuild || node.storage().db().background_errors() > 0,
         damaged_shards: damaged.map(|local| local.id.0).take(REPORTED_MAX).collect(),
         overdue_changes: overdue.map(|change| change.shard).collect(),
         failing_rules: failing.rules.into_iter().take(REPORTED_MAX).collect(),
         failing_notifications: failing.notifications.into_iter().take(REPORTED_MAX).collect(),
-        unreadable_cold_days: impact::unreadable_workspaces(node).into_iter().take(REPORTED_MAX).collect(),
+        unreadable_cold_days: impact::unreadable_workspaces(node.storage()).into_iter().take(REPORTED_MAX).collect(),
         forwarding_behind: troubled.behind.into_iter().take(REPORTED_MAX).collect(),
         forwarding_losses: troubled.losses.into_iter().take(REPORTED_MAX).collect(),
-        lacks_cold_backups: impact::lacks_backups(node),
+        lacks_cold_backups: impact::lacks_backups(node.storage()),
         ..certificate_findings(node)
     }
 }

@@ -32,14 +32,15 @@ pub(crate) struct Observations {
 
 /// Returns the `warnings` of the status. Each of them makes the cluster degraded.
 fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
-    let (clock, recovery) = (Vec::from_iter(placement::clock::warning(node)), placement::recovery::warnings(node.placement(), meta));
+    let (clock, recovery) =
+        (Vec::from_iter(placement::clock::warning(node.cluster())), placement::recovery::warnings(node.placement(), meta));
     [
-        storage::conditions::warnings(node, meta),
+        storage::conditions::warnings(node.storage(), meta),
         clock,
         Vec::from_iter(node.monitor().import_warning.lock().clone()),
         recovery,
         crate::access::grants::warnings(node, meta),
-        backup::health::warnings(node, meta),
+        backup::health::warnings(node.cluster(), meta),
         scraper::warnings(node.scraper()),
     ]
     .concat()
@@ -48,19 +49,27 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
 impl Observations {
     /// Collects the current observations of this node. O(replicas).
     pub(crate) fn of(node: &ApiHandle, meta: &MetaState, overview: &Overview) -> Self {
-        let unreachable: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| node.is_silent(*store)).collect();
+        let unreachable: BTreeSet<u64> = meta.stores.keys().copied().filter(|store| node.cluster().is_silent(*store)).collect();
         let mut reports: BTreeMap<u64, Health> =
-            node.conditions().all().into_iter().filter_map(|(store, conditions)| Some((store.0, conditions.health?))).collect();
+            node.cluster().conditions().all().into_iter().filter_map(|(store, conditions)| Some((store.0, conditions.health?))).collect();
         reports.retain(|store, _| meta.stores.contains_key(store) && !unreachable.contains(store));
-        reports.insert(node.store_id().0, Health { leaderless_groups: node.leaderless_groups(), ..node.health() });
-        let backup = &node.config().backup;
+        reports.insert(
+            node.cluster().store_id().0,
+            Health { leaderless_groups: node.cluster().leaderless_groups(), ..node.cluster().health() },
+        );
+        let backup = &node.cluster().config().backup;
         Self {
-            now_ms: node.time().latest(),
+            now_ms: node.cluster().time().latest(),
             unreachable,
-            impaired: node.faulty_nodes().into_iter().map(|(store, impairment)| (store.0, node.describe(impairment))).collect(),
+            impaired: node
+                .cluster()
+                .faulty_nodes()
+                .into_iter()
+                .map(|(store, impairment)| (store.0, node.cluster().describe(impairment)))
+                .collect(),
             unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
             reports,
-            stalled_drains: node.monitor().stalled_drains(node.clock().monotonic()),
+            stalled_drains: node.monitor().stalled_drains(node.cluster().clock().monotonic()),
             backup_interval: backup.interval.filter(|_| backup.store.location.is_some()),
             not_ready: crate::health::missing(node),
             warnings: warnings(node, meta),

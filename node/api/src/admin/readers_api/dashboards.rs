@@ -9,8 +9,8 @@ use crate::prometheus::ruler::{success, unavailable};
 use api_types::workspace::{self as answers, DashboardList, DashboardSummary, Uploaded};
 use axum::response::Response;
 use bytes::Bytes;
-use cost::dashboards::{Details, Origin, OriginKind, Parsed, add_built_in, built_in, decompress, details};
-use cost::usage::dashboards::Dashboard;
+use cost::usage::{Source, Unparsed};
+use documents::dashboards::{Dashboard, Details, Origin, OriginKind, Parsed, add_built_in, built_in, decompress, details};
 use documents::{Change, Document, Error, Kind, Refusal};
 use meta::precondition::Precondition;
 use scraper::ScraperHandle;
@@ -58,7 +58,7 @@ impl Dashboards<'_> {
                 Whole { summary: summary(&node, &workspace, name, &document)?, dashboard: decompress(attachment).map_err(internal)? };
             Ok(etag::tagged(respond::json(success(whole)), document.version()))
         };
-        self.node.compute(show).await.map_err(unavailable)?
+        self.node.cluster().compute(show).await.map_err(unavailable)?
     }
 
     pub(super) async fn put(&self, name: &str, body: Bytes, precondition: Precondition) -> Result<Response, ApiError> {
@@ -102,11 +102,11 @@ impl Dashboards<'_> {
             add_built_in(&workspace, &mut all);
             all.into_iter().map(|(name, document)| summary(&node, &workspace, name, &document)).collect()
         };
-        self.node.compute(describe).await.map_err(unavailable)?
+        self.node.cluster().compute(describe).await.map_err(unavailable)?
     }
 
     async fn parse(&self, body: Bytes) -> Result<Parsed, ApiError> {
-        self.node.compute(move || Parsed::new(&body, Origin::default())).await.map_err(unavailable)?.map_err(ApiError::bad_data)
+        self.node.cluster().compute(move || Parsed::new(&body, Origin::default())).await.map_err(unavailable)?.map_err(ApiError::bad_data)
     }
 
     async fn stored(&self, name: &str) -> Result<Option<Document>, ApiError> {
@@ -136,7 +136,13 @@ fn summary(node: &ScraperHandle, workspace: &str, name: String, document: &Docum
 }
 
 fn uploaded(name: &str, dashboard: &Dashboard, warning: Option<String>) -> Response {
-    rule_lists::success(json!(Uploaded { selectors: dashboard.selectors.len(), unparsed: dashboard.unparsed(name) }), warning)
+    rule_lists::success(
+        json!(Uploaded {
+            selectors: dashboard.selectors.len(),
+            unparsed: Unparsed::list(Source::Dashboard, name, dashboard.unparsed.clone())
+        }),
+        warning,
+    )
 }
 
 fn missing(name: &str) -> ApiError {

@@ -24,7 +24,7 @@ const HIDDEN: &str = "# The configuration is hidden because it can hold credenti
 
 /// `GET /scrapers/{id}`. A configuration that cannot be opened is left out, and the status says why.
 pub(in crate::amp) async fn describe(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
-    let (id, meta) = (input.part("scraper"), newest(node).await?);
+    let (id, meta) = (input.part("scraper"), newest(node.cluster()).await?);
     let (workspace, scraper) = meta.scraper(id).ok_or_else(|| no_scraper(id))?;
     let mut reader = Reader::new(node.scraper());
     let mut body = summary(node, &mut reader, workspace, id, scraper).await;
@@ -40,7 +40,7 @@ pub(in crate::amp) async fn describe(node: &ApiHandle, input: &Input, granted: &
 /// `GET /scrapers`. A scraper must match one value of each filter.
 pub(in crate::amp) async fn list(node: &ApiHandle, input: &Input, granted: &Granted) -> Result<Response, ControlError> {
     let page = input.page()?;
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     let after = page::start(input, LIST, |id| meta.scraper(id).is_some())?;
     let passes =
         |filter: &str, value: Option<&str>| input.params(filter).next().is_none() || input.params(filter).any(|one| Some(one) == value);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The JSON of `data.explain`.
 pub(super) fn to_json(node: &ApiHandle, plan: &ExplainedNode, answer: &Answer) -> Vec<u8> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let shard = |stats: &ShardStats| {
         let ShardStats { shard, store, report, series, samples, bytes, attempts } = stats;
         let mut value = json!({

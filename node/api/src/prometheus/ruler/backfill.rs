@@ -9,8 +9,8 @@ use crate::http::params::Params;
 use crate::http::respond;
 use api_types::rules as answers;
 use axum::response::{IntoResponse, Response};
+use rule_definitions::definition;
 use rules::evaluator::backfill::{BackfillError, Backfilled, Batch, backfill};
-use rules::evaluator::definition;
 
 const SLOTS_DEFAULT: usize = 240;
 const SLOTS_MAX: u32 = 10_000;
@@ -23,7 +23,7 @@ pub(super) async fn answer(
     name: &str,
     params: &Params,
 ) -> Result<Response, ApiError> {
-    let (start_ms, now_ms) = (params.time("start")?, node.time().now().map_err(unavailable)?);
+    let (start_ms, now_ms) = (params.time("start")?, node.cluster().time().now().map_err(unavailable)?);
     let end_ms = params.time_or("end", now_ms)?.min(now_ms);
     if end_ms < start_ms {
         return Err(ApiError::invalid_parameter("start", "it must be in the past, and not after the end"));
@@ -32,7 +32,8 @@ pub(super) async fn answer(
     let workspace = newest_workspace(node, id).await?;
     let missing = || ApiError::new(ErrorType::NotFound, "group does not exist");
     let stored = workspace.record.service.rules.get(namespace).ok_or_else(missing)?;
-    let loaded = definition::load(node.rules(), id, namespace, stored).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
+    let loaded =
+        definition::load(node.rule_definitions(), id, namespace, stored).await.map_err(unavailable)?.map_err(ApiError::bad_data)?;
     let group = loaded.groups.get(name).ok_or_else(missing)?;
     // A backfill copies history that the author of the group did not share.
     if let Err(refusal) = sources::authorize(node, granted, &group.definition.mimir.source_tenants) {
@@ -40,7 +41,7 @@ pub(super) async fn answer(
     }
     let start_ms = start_ms.max(now_ms.saturating_sub(workspace.record.limits.retention_ms));
     let batch = Batch { start_ms, end_ms: end_ms.max(0), slots_max, is_continued: params.get("continued") == "true" };
-    match Box::pin(backfill(node.rules(), &workspace, (namespace, group), batch)).await {
+    match Box::pin(backfill(node.rules(), &workspace, namespace, group, batch)).await {
         Ok(done) => Ok(respond::json(success(shown(done)))),
         Err(error @ BackfillError::Unavailable { .. }) => Err(unavailable(error)),
         Err(error @ BackfillError::Rule { .. }) => Err(ApiError::new(ErrorType::Execution, error)),

@@ -19,7 +19,7 @@ use meta::precondition::{Precondition, Version};
 use meta::service::{Definition, DefinitionVersion, ServiceCommand};
 use promql::Options;
 use rand::RngExt;
-use rules::evaluator::definition::{self, check_expr};
+use rule_definitions::definition::{self, check_expr};
 use scraper::owned_rules::Notes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,16 +49,16 @@ pub(super) async fn get(
     namespace: Option<String>,
     group: Option<String>,
 ) -> Result<Response, ApiError> {
-    let (workspace, options) = (newest_workspace(node, id).await?, node.config().query.parser_options());
+    let (workspace, options) = (newest_workspace(node, id).await?, node.cluster().config().query.parser_options());
     let hidden = granted.hidden_namespaces(node, workspace.record.service.rules.keys().filter(|_| namespace.is_none()));
     let mut stored = Vec::new();
     for (name, definition) in &workspace.record.service.rules {
         if namespace.as_ref().is_none_or(|wanted| wanted == name) && !hidden.contains(name) {
-            stored.push((name.clone(), contents::fetch(node, definition).await.map_err(unavailable)?));
+            stored.push((name.clone(), contents::fetch(node.cluster(), definition).await.map_err(unavailable)?));
         }
     }
     let version = namespace.as_ref().and_then(|name| workspace.record.service.rules.get(name)).map(Definition::tag);
-    let is_required = namespace.is_some() || node.config().legacy.empty_rules_404;
+    let is_required = namespace.is_some() || node.cluster().config().legacy.empty_rules_404;
     let render = move || {
         let mut namespaces: Vec<(&String, Vec<RuleGroup>)> = match &namespace {
             Some(name) => vec![(name, groups_of(stored.first().map(|(_, stored)| stored), options)?)],
@@ -78,7 +78,7 @@ pub(super) async fn get(
         }
         Ok((namespaces_to_yaml(namespaces.iter().map(|(name, groups)| (name.as_str(), groups.as_slice()))), version))
     };
-    node.compute(render).await.map_err(unavailable)?.map(|(text, version)| condition::tagged(yaml_response(text), version))
+    node.cluster().compute(render).await.map_err(unavailable)?.map(|(text, version)| condition::tagged(yaml_response(text), version))
 }
 
 /// The version of a group depends on that group alone, so edits of other groups of its namespace do not conflict with it.
@@ -101,8 +101,8 @@ pub(super) async fn admit_group(
     granted: &Granted,
     body: Bytes,
 ) -> Result<Result<RuleGroup, Response>, ApiError> {
-    let options = node.config().query.parser_options();
-    let parsed = node.compute(move || parse_group(&body, &|text| check_expr(text, options))).await.map_err(unavailable)?;
+    let options = node.cluster().config().query.parser_options();
+    let parsed = node.cluster().compute(move || parse_group(&body, &|text| check_expr(text, options))).await.map_err(unavailable)?;
     let group = parsed.map_err(ApiError::bad_data)?;
     // The other groups of the namespace were admitted when they were stored.
     if let Err(rejection) = sources::admit(node, granted, id, std::slice::from_ref(&group)).await {
@@ -125,8 +125,8 @@ pub(super) async fn put_group(
     body: Bytes,
     precondition: Precondition,
 ) -> Result<Response, ApiError> {
-    check_name(namespace, node.meta().get().level).map_err(control_error)?;
-    let options = node.config().query.parser_options();
+    check_name(namespace, node.cluster().meta().get().level).map_err(control_error)?;
+    let options = node.cluster().config().query.parser_options();
     let group = match admit_group(node, id, granted, body).await? {
         Ok(group) => group,
         Err(denial) => return Ok(denial),
@@ -157,7 +157,7 @@ pub(super) async fn put_file(
     body: Bytes,
     precondition: Precondition,
 ) -> Result<Response, ApiError> {
-    check_name(namespace, node.meta().get().level).map_err(control_error)?;
+    check_name(namespace, node.cluster().meta().get().level).map_err(control_error)?;
     edit(node, id, namespace, Origin::File(granted), &precondition, move |_| Ok(Some(STANDARD.encode(&body)))).await
 }
 
@@ -169,7 +169,7 @@ pub(super) async fn delete(
     group: Option<String>,
     precondition: Precondition,
 ) -> Result<Response, ApiError> {
-    let options = node.config().query.parser_options();
+    let options = node.cluster().config().query.parser_options();
     let of_namespace = if group.is_none() { precondition.clone() } else { Precondition::None };
     let remove = move |stored: Stored| {
         let Some(name) = &group else {
@@ -199,9 +199,9 @@ async fn edit(
         let stored = workspace.record.service.rules.get(name).cloned();
         let (expected, apply) = (stored.as_ref().map(DefinitionVersion::from), Arc::clone(&apply));
         let holds = precondition.holds(stored.as_ref().map(Definition::tag));
-        let stored = contents::fetch_optional(node, stored.as_ref()).await;
+        let stored = contents::fetch_optional(node.cluster(), stored.as_ref()).await;
         let current = stored.iter().flatten().find(|_| !holds).map(|stored| stored.data.clone());
-        let data = node.compute(move || apply(stored)).await.map_err(unavailable)??;
+        let data = node.cluster().compute(move || apply(stored)).await.map_err(unavailable)??;
         if !holds {
             let failed = ApiError::new(ErrorType::PreconditionFailed, precondition.failure(format_args!("the namespace {name:?}")));
             // A repeated request finds its own result.
@@ -225,7 +225,7 @@ async fn edit(
         let swap = ServiceCommand::SwapNamespace { name: name.to_owned(), expected, data };
         let command = editor.sign(node, swap, name, vec![(name.to_owned(), sources::of(&file.groups))]);
         if change(node, id, command, None).await? {
-            propagation::wait(node).await;
+            propagation::wait(node.cluster()).await;
             return Ok(accepted(&notes));
         }
         pause(began, name).await?;

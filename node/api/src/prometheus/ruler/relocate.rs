@@ -77,7 +77,7 @@ impl Move {
 
 /// Moves a group, and starts again if another edit of its namespaces came in between. `body` is the group as it is to be stored.
 pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked: Move, body: Bytes) -> Result<Response, ApiError> {
-    check_name(&asked.target, node.meta().get().level).map_err(control_error)?;
+    check_name(&asked.target, node.cluster().meta().get().level).map_err(control_error)?;
     if asked.source != asked.target {
         if let Err(refusal) = asked.authorize(node, granted) {
             return Ok(refusal.into_response());
@@ -92,7 +92,7 @@ pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked:
     let (asked, began) = (Arc::new(asked), Instant::now());
     loop {
         if let Some(notes) = attempt(node, id, &editor, Arc::clone(&asked), Arc::clone(&group)).await? {
-            propagation::wait(node).await;
+            propagation::wait(node.cluster()).await;
             return Ok(accepted(&notes));
         }
         pause(began, &asked.source).await?;
@@ -101,10 +101,10 @@ pub(super) async fn answer(node: &ApiHandle, id: &str, granted: &Granted, asked:
 
 /// Returns `None` if a concurrent edit has won.
 async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, group: Arc<RuleGroup>) -> Result<Option<Notes>, ApiError> {
-    let (workspace, options) = (newest_workspace(node, id).await?, node.config().query.parser_options());
+    let (workspace, options) = (newest_workspace(node, id).await?, node.cluster().config().query.parser_options());
     let (definitions, mut stored) = (&workspace.record.service.rules, Vec::new());
     for name in BTreeSet::from([asked.source.clone(), asked.target.clone()]) {
-        let fetched = contents::fetch_optional(node, definitions.get(&name)).await.map_err(unavailable)?;
+        let fetched = contents::fetch_optional(node.cluster(), definitions.get(&name)).await.map_err(unavailable)?;
         stored.push((name, fetched));
     }
     let target = asked.target.clone();
@@ -117,7 +117,7 @@ async fn attempt(node: &ApiHandle, id: &str, editor: &Editor, asked: Arc<Move>, 
         let read: Vec<_> = namespaces.iter().map(|(name, groups)| (name.clone(), sources::of(groups))).collect();
         Ok(is_due.then(|| (namespaces.into_iter().map(|(name, groups)| (name, to_data(&groups))).collect::<BTreeMap<_, _>>(), read)))
     };
-    let Some((files, read)) = node.compute(edit).await.map_err(unavailable)?? else { return Ok(Some(Notes::default())) };
+    let Some((files, read)) = node.cluster().compute(edit).await.map_err(unavailable)?? else { return Ok(Some(Notes::default())) };
     let mut notes = Notes { warnings: check_together(node, id, &files).await.map_err(control_error)?, is_reverted: false };
     let mut commands = Vec::new();
     for (name, data) in files {

@@ -14,7 +14,7 @@ use meta::LEVEL_RULE_DEFAULTS;
 use meta::conditional::{Expectation, Part};
 use meta::service::ServiceCommand;
 use query::federation::Federation;
-use rules::evaluator::settings::{self, Settings};
+use rule_definitions::settings::{self, Settings};
 use scraper::file::{Section, dropped_alertmanagers, override_warning, reverts_settings};
 use scraper::owned_rules::Notes;
 use serde_json::json;
@@ -23,9 +23,9 @@ use serde_json::json;
 pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> Result<Response, ApiError> {
     let (mut active, mut dropped) = (Vec::new(), Vec::new());
     for member in workspaces.members() {
-        let settings = settings::of(node.rules(), &member.workspace).await.map_err(unavailable)?;
+        let settings = settings::of(node.rule_definitions(), &member.workspace).await.map_err(unavailable)?;
         let id = &member.workspace.record.id;
-        for alertmanager in node.rules().external_alertmanagers(id, &settings) {
+        for alertmanager in node.rule_definitions().external_alertmanagers(id, &settings) {
             let listed = json!({"url": alertmanager.url});
             if !active.contains(&listed) {
                 active.push(listed);
@@ -38,9 +38,10 @@ pub(super) async fn alertmanagers(node: &ApiHandle, workspaces: &Federation) -> 
 
 /// Returns the settings without their passwords.
 pub(super) async fn get(node: &ApiHandle, id: &str) -> Result<Response, ApiError> {
-    let meta = newest(node).await.map_err(unavailable)?;
-    let settings =
-        settings::of_record(node.rules(), meta.workspaces.get(id).ok_or_else(|| no_workspace(id))?).await.map_err(unavailable)?;
+    let meta = newest(node.cluster()).await.map_err(unavailable)?;
+    let settings = settings::of_record(node.rule_definitions(), meta.workspaces.get(id).ok_or_else(|| no_workspace(id))?)
+        .await
+        .map_err(unavailable)?;
     let version = condition::version(&meta, &Part::RuleSettings(id.to_owned()));
     Ok(condition::tagged(respond::json(success(settings.redacted())), version))
 }
@@ -52,14 +53,14 @@ pub(super) async fn put(node: &ApiHandle, id: &str, body: Bytes, expectation: Op
         let settings = Settings::parse(&text).map_err(ApiError::bad_data)?;
         Ok::<_, ApiError>(((!text.trim().is_empty()).then_some(text), settings.has_rule_defaults()))
     };
-    let (text, has_rule_defaults) = node.compute(validate).await.map_err(unavailable)??;
+    let (text, has_rule_defaults) = node.cluster().compute(validate).await.map_err(unavailable)??;
     if has_rule_defaults {
         ensure_level(node, LEVEL_RULE_DEFAULTS)?;
     }
     let command = ServiceCommand::PutRuleSettings { text };
     let is_reverted = reverts_settings(node.scraper(), id, &command);
     change(node, id, command, expectation).await?;
-    propagation::wait(node).await;
-    let warning = node.meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
+    propagation::wait(node.cluster()).await;
+    let warning = node.cluster().meta().workspace(id).and_then(|workspace| override_warning(&workspace.record, &Section::RULE_SETTINGS));
     Ok(accepted(&Notes { warnings: Vec::from_iter(warning), is_reverted }))
 }

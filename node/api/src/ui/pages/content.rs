@@ -4,7 +4,7 @@ use crate::http::user_json;
 use model::labels::quote;
 use model::time::{parse_duration, parse_duration_or_seconds, parse_time};
 use promql::Options;
-use rules::evaluator::definition::check_expr;
+use rule_definitions::definition::check_expr;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use crate::ctl::rules::in_file;
 use api_types::workspace::{DashboardList, DashboardSummary, Uploaded};
 use axum::http::Method;
 use base::client::escape;
-use cost::dashboards::{FILE_BYTES_MAX, FileError};
+use documents::dashboards::{FILE_BYTES_MAX, FileError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -17,7 +17,7 @@ const STALL_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Returns a state in which each shard of the job is uploaded or left out.
 pub(super) async fn wait(attempt: &Attempt) -> Result<(Arc<MetaState>, Job)> {
-    let (mut changes, mut updated) = (attempt.node.meta().watch(), (attempt.job.updated_ms, Instant::now()));
+    let (mut changes, mut updated) = (attempt.node.cluster().meta().watch(), (attempt.job.updated_ms, Instant::now()));
     let mut blocked_since = None;
     loop {
         let meta = changes.newest();
@@ -30,7 +30,7 @@ pub(super) async fn wait(attempt: &Attempt) -> Result<(Arc<MetaState>, Job)> {
             updated = (job.updated_ms, Instant::now());
         }
         // Shards without a majority get the time that the others take, and then some more.
-        let overview = Overview::of(&attempt.node, &meta);
+        let overview = Overview::of(attempt.node.cluster(), &meta);
         let blocked: Option<Vec<String>> = pending.iter().map(|(shard, _)| without_majority(&meta, &overview, *shard)).collect();
         blocked_since = blocked.as_ref().and(blocked_since.or_else(|| Some(Instant::now())));
         let reasons = match blocked {

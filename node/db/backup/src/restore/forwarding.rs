@@ -13,7 +13,7 @@ impl Restoration<'_> {
     pub(super) async fn forwarding(&self, target: &Target) -> Result<()> {
         let (node, job, stored) = (&self.attempt.node, &self.attempt.job, &target.settings.record);
         let forwarding = &stored.service.forwarding;
-        let workspace = node.meta().workspace(&target.id).filter(|one| one.record.service.forwarding.configuration.is_none());
+        let workspace = node.cluster().meta().workspace(&target.id).filter(|one| one.record.service.forwarding.configuration.is_none());
         let (Some(workspace), Some(sealed)) = (workspace, &forwarding.configuration) else { return Ok(()) };
         let (old_keys, new_keys) = (self.document_keys(stored).await?, self.document_keys(&workspace.record).await?);
         // One that does not open is restored as it is, and the status says so.
@@ -28,7 +28,7 @@ impl Restoration<'_> {
         });
         let command =
             MetaCommand::Serve { id: target.id.clone(), command: ServiceCommand::Forward { command }, token: None, now_ms: job.updated_ms };
-        match Box::pin(propose(node, command)).await.map_err(BackupError::unavailable)? {
+        match Box::pin(propose(node.cluster(), command)).await.map_err(BackupError::unavailable)? {
             MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => {
                 Err(BackupError::refused(format_args!("cannot restore the destinations of workspace {}: {reason}", target.id)))
             }

@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 10;
 
 impl Restoration<'_> {
     fn can_record(&self) -> bool {
-        self.attempt.node.meta().get().level >= LEVEL_GAPS
+        self.attempt.node.cluster().meta().get().level >= LEVEL_GAPS
     }
 
     pub(super) fn ensure_can_record(&self) -> Result<()> {
@@ -61,7 +61,7 @@ impl Restoration<'_> {
     /// Gives `default` or `system` a gap if the restore does not take it over. It exists all the same, and would look complete.
     pub(super) async fn mark_built_in(&self, id: &str) -> Result<()> {
         let is_untouched = self.parameters.workspace.is_none() && !self.attempt.job.workspaces.contains(id);
-        match self.attempt.node.meta().workspace(id).filter(|workspace| is_untouched && workspace.record.is_built_in()) {
+        match self.attempt.node.cluster().meta().workspace(id).filter(|workspace| is_untouched && workspace.record.is_built_in()) {
             Some(workspace) => self.add_gap(id, Gap::new(self.whole_range(&workspace.record), GapCause::LeftOut)).await,
             None => Ok(()),
         }
@@ -87,7 +87,7 @@ impl Restoration<'_> {
         let left_out: Vec<&str> = self.left_out.iter().map(String::as_str).collect();
         problems.extend(names(&left_out).map(|names| format!("it left out {names}")));
         let mut with_gaps = Vec::new();
-        for (target, workspace) in targets.iter().filter_map(|target| Some((target, node.meta().workspace(&target.id)?))) {
+        for (target, workspace) in targets.iter().filter_map(|target| Some((target, node.cluster().meta().workspace(&target.id)?))) {
             let (inherited, current) = (&target.settings.record.service, &workspace.record.service);
             if !inherited.gaps.is_empty() && !current.gaps.is_empty() {
                 with_gaps.push(target.id.as_str());
@@ -97,7 +97,7 @@ impl Restoration<'_> {
             let is_checked = may_be_expired && !self.parameters.skips_expired && !self.left_out.contains(&target.id);
             let retained_ms = now_ms.saturating_sub(workspace.record.limits.retention_ms);
             if let Some(range) = target.range.filter(|(_, last_ms)| is_checked && *last_ms >= retained_ms)
-                && !has_series(node, &workspace.record, range).await?
+                && !has_series(node.storage(), &workspace.record, range).await?
             {
                 let advice = retention::advice(target, self.archive.manifest.started_ms, now_ms);
                 problems.push(format!("all samples of workspace {} are past its retention rules; {advice}", target.id));

@@ -63,7 +63,7 @@ impl Restoration<'_> {
                 self.mark_built_in(&entry.id).await?;
                 continue;
             };
-            let keys = workspace_keys(&self.attempt.node, &settings.record).await;
+            let keys = workspace_keys(self.attempt.node.storage(), &settings.record).await;
             let Some(keys) = self.unless_locked(&entry.id, keys).await? else { continue };
             let (record, mut damage) = (&mut settings.record, None);
             for name in &entry.listings {
@@ -76,7 +76,7 @@ impl Restoration<'_> {
             retention::lengthen(record, parameters.retention_ms.unwrap_or(0));
             // The user may have cancelled such a rule after the backup, or may be restoring what it has deleted.
             record.service.retention_rules.iter_mut().for_each(|one| one.restart_delay(archive.manifest.started_ms, now_ms));
-            let retained_ms = self.attempt.node.meta().safe_ms(now_ms).saturating_sub(record.limits.retention_ms);
+            let retained_ms = self.attempt.node.cluster().meta().safe_ms(now_ms).saturating_sub(record.limits.retention_ms);
             let gaps = crate::gaps::of(record).into_iter().filter_map(|gap| gap.within(parameters.range));
             record.service.gaps = gaps.filter(|gap| gap.last_ms >= retained_ms).collect();
             if !record.service.gaps.is_empty() {

@@ -34,13 +34,13 @@ pub struct Request {
 /// There is no such backup or several clusters have one, its key is not here, or the restore would overwrite something.
 pub fn resolve<'a>(node: &'a StorageHandle, store: &'a Store, Request { mut restore, backup }: Request) -> BoxFuture<'a, Result<Restore>> {
     Box::pin(async move {
-        let meta = Box::pin(newest(node)).await.map_err(BackupError::unavailable)?;
+        let meta = Box::pin(newest(node.cluster())).await.map_err(BackupError::unavailable)?;
         let default = meta.workspaces.get(WorkspaceId::DEFAULT).filter(|_| meta.workspaces.contains_key(WorkspaceId::SYSTEM));
         let default = default.ok_or_else(|| BackupError::unavailable("the cluster is still bootstrapping"))?;
         restore.backup = match backup {
             Some(id) => id,
             None => {
-                let destination = Destination { cluster: &node.cluster_id(), created_ms: default.created_ms };
+                let destination = Destination { cluster: &node.cluster().cluster_id(), created_ms: default.created_ms };
                 choice::newest(&archive::list(store).await?, restore.workspace.as_deref(), destination)?
             }
         };
@@ -70,7 +70,7 @@ async fn ensure_empty(node: &StorageHandle, meta: &MetaState, default: &Workspac
         if !workspace.is_built_in() {
             return refuse(&format!("it has the workspace {}", workspace.id));
         }
-        if rules::builtin::has_user_rules(workspace) || workspace.service.alert_manager.is_some() {
+        if meta::built_in_alerts::has_user_rules(workspace) || workspace.service.alert_manager.is_some() {
             return refuse(&format!("workspace {} has rules or an Alertmanager definition", workspace.id));
         }
     }
@@ -81,7 +81,7 @@ async fn ensure_empty(node: &StorageHandle, meta: &MetaState, default: &Workspac
     let has_filled = |job: &Job| {
         matches!(job.task, Task::Restore(_)) && job.state == JobState::Succeeded && job.workspaces.contains(WorkspaceId::DEFAULT)
     };
-    let last_ms = if manifest.cluster == node.cluster_id() || meta.backup.jobs.iter().any(has_filled) {
+    let last_ms = if manifest.cluster == node.cluster().cluster_id() || meta.backup.jobs.iter().any(has_filled) {
         manifest.started_ms
     } else {
         // A sender delivers what it has buffered, as far back as the windows allow. The index of series knows only whole days.
@@ -97,6 +97,6 @@ async fn ensure_empty(node: &StorageHandle, meta: &MetaState, default: &Workspac
 /// Whether a workspace has samples on the days of a time range.
 pub(super) async fn has_series(node: &StorageHandle, workspace: &WorkspaceRecord, (first_ms, last_ms): Range) -> Result<bool> {
     let spec = ReadSpec { limit: Some(1), ..ReadSpec::new(ReadKind::Series, first_ms, last_ms) };
-    let found = Box::pin(scatter(node, workspace, spec, Instant::now() + node.config().query.timeout, &Arc::default())).await;
+    let found = Box::pin(scatter(node, workspace, spec, Instant::now() + node.cluster().config().query.timeout, &Arc::default())).await;
     Ok(found.map_err(BackupError::unavailable)?.iter().any(|found| matches!(found, Found::Series(series) if !series.is_empty())))
 }

@@ -21,12 +21,12 @@ impl Restoration<'_> {
     /// Waits until the nodes have room for `day`, or until no cooling is left that would make room.
     pub(super) async fn await_room(&self, day: &[Item]) -> Result<()> {
         let (node, bytes) = (&self.attempt.node, day.iter().map(|item| item.bytes).sum());
-        let (config, mut noted) = (&node.config().cold, String::new());
+        let (config, mut noted) = (&node.cluster().config().cold, String::new());
         while config.store.location.is_some() {
-            let meta = node.meta().get();
-            let Some(short) = short_node(&meta, bytes, |store| node.is_silent(store)) else { break };
+            let meta = node.cluster().meta().get();
+            let Some(short) = short_node(&meta, bytes, |store| node.cluster().is_silent(store)) else { break };
             let restored = meta.backup.running().map(|job| job.workspaces.clone()).unwrap_or_default();
-            let Some(reason) = pending(&admin::status(node.ingest().limits().storage()).await, &restored) else { break };
+            let Some(reason) = pending(&admin::status(node.storage()).await, &restored) else { break };
             let problem = format!("node {} has no room for the next day; {reason}", short.report.name);
             if problem != noted {
                 self.attempt.change(BackupCommand::Note { problem: problem.clone() }).await?;

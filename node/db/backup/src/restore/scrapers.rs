@@ -4,16 +4,17 @@ use super::Restoration;
 use super::plan::Target;
 use crate::error::{BackupError, Result};
 use auth::Directory;
+use db_client::keys::DocumentKeys;
 use meta::backup::BackupCommand;
 use meta::content::{Content, ContentId};
 use meta::state::WorkspaceRecord;
-use storage::keys::documents::DocumentKeys;
 
 impl Restoration<'_> {
     /// Call it once the workspace exists. Each configuration is sealed again, because the workspace may have other keys now.
     pub(super) async fn scrapers(&self, target: &Target) -> Result<()> {
         let stored = &target.settings.record;
-        let Some(workspace) = self.attempt.node.meta().workspace(&target.id).filter(|_| !stored.service.scrapers.is_empty()) else {
+        let Some(workspace) = self.attempt.node.cluster().meta().workspace(&target.id).filter(|_| !stored.service.scrapers.is_empty())
+        else {
             return Ok(());
         };
         let (old_keys, new_keys) = (self.document_keys(stored).await?, self.document_keys(&workspace.record).await?);
@@ -32,21 +33,21 @@ impl Restoration<'_> {
     /// Refuses identities that an older node cannot decode, because some are disabled or a policy names a newer action.
     pub(super) fn check_actions(&self, directory: &Directory) -> Result<()> {
         let level = meta::LEVEL_DISABLED_CREDENTIALS;
-        if self.attempt.node.meta().get().level < level && directory.has_disabled() {
+        if self.attempt.node.cluster().meta().get().level < level && directory.has_disabled() {
             return Err(BackupError::unavailable(format!("the disabled tokens and roles in the backup need feature level {level}")));
         }
         let attached = directory.users.values().map(|user| &user.attached).chain(directory.groups.values().map(|group| &group.attached));
         let inline = attached.chain(directory.roles.values().map(|role| &role.attached)).flat_map(|attached| attached.inline.values());
         let of_tokens = directory.tokens.values().filter_map(|token| token.policy.as_ref());
         let mut documents = directory.policies.values().chain(inline).chain(of_tokens);
-        if let Some((_, level)) = documents.find_map(|one| meta::actions::missing(one, self.attempt.node.meta().get().level)) {
+        if let Some((_, level)) = documents.find_map(|one| meta::actions::missing(one, self.attempt.node.cluster().meta().get().level)) {
             return Err(BackupError::unavailable(format!("the policies in the backup need feature level {level}")));
         }
         Ok(())
     }
 
     pub(super) async fn document_keys(&self, record: &WorkspaceRecord) -> Result<DocumentKeys> {
-        let keys = self.attempt.node.keys().document_keys(record).await;
+        let keys = self.attempt.node.storage().keys().document_keys(record).await;
         keys.map_err(|error| BackupError::Key { owner: format!("workspace {}", record.id), cause: error.to_string() })
     }
 }

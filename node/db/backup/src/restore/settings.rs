@@ -43,14 +43,14 @@ impl Restoration<'_> {
             self.ceilings(&identities).await?;
             let (mut directory, mut audit) = identities.into_parts();
             for record in &mut audit {
-                record.action = meta::actions::recorded(record.action, self.attempt.node.meta().get().level);
+                record.action = meta::actions::recorded(record.action, self.attempt.node.cluster().meta().get().level);
             }
             if self.parameters.disables_credentials {
                 directory.disable_credentials();
             }
             self.check_actions(&directory)?;
             // An older node cannot decode a command with session keys.
-            let has_level = self.attempt.node.meta().get().level >= meta::LEVEL_RESTORED_SESSIONS;
+            let has_level = self.attempt.node.cluster().meta().get().level >= meta::LEVEL_RESTORED_SESSIONS;
             for piece in pieces(directory).into_iter().filter(|piece| has_level || piece.session_keys.is_empty()) {
                 self.attempt.change(BackupCommand::PutIdentities { directory: Box::new(piece) }).await?;
             }
@@ -58,7 +58,7 @@ impl Restoration<'_> {
         }
         for target in prepared {
             // A workspace that was deleted meanwhile stays deleted.
-            let Some(workspace) = self.attempt.node.meta().workspace(&target.id) else { continue };
+            let Some(workspace) = self.attempt.node.cluster().meta().workspace(&target.id) else { continue };
             silences::write(&self.attempt.node, &target.id, target.settings.silences.clone()).await?;
             documents::write(&self.attempt.node, &target.id, &target.settings).await?;
             self.scale(&workspace.record, &target.settings.record).await?;
@@ -68,21 +68,22 @@ impl Restoration<'_> {
 
     async fn workspace(&self, target: &Target) -> Result<()> {
         let mut record = Box::new(WorkspaceRecord { id: target.id.clone(), ..target.settings.record.clone() });
-        if record.service.has_cost_plan() && self.attempt.node.meta().get().level < meta::LEVEL_COST_PLANS {
+        if record.service.has_cost_plan() && self.attempt.node.cluster().meta().get().level < meta::LEVEL_COST_PLANS {
             return Err(BackupError::unavailable(format!("the cost plans in the backup need feature level {}", meta::LEVEL_COST_PLANS)));
         }
-        if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.meta().get().level < LEVEL_SCRAPERS {
+        if !std::mem::take(&mut record.service.scrapers).is_empty() && self.attempt.node.cluster().meta().get().level < LEVEL_SCRAPERS {
             return Err(BackupError::unavailable(format!("the scrapers in the backup need feature level {LEVEL_SCRAPERS}")));
         }
-        if std::mem::take(&mut record.service.forwarding).configuration.is_some() && self.attempt.node.meta().get().level < LEVEL_FORWARDING
+        if std::mem::take(&mut record.service.forwarding).configuration.is_some()
+            && self.attempt.node.cluster().meta().get().level < LEVEL_FORWARDING
         {
             return Err(BackupError::unavailable(format!("the destinations in the backup need feature level {LEVEL_FORWARDING}")));
         }
-        if record.service.cold_after_days.is_some() && self.attempt.node.meta().get().level < meta::LEVEL_COLD {
+        if record.service.cold_after_days.is_some() && self.attempt.node.cluster().meta().get().level < meta::LEVEL_COLD {
             return Err(BackupError::unavailable(format!("coldAfterDays in the backup needs feature level {}", meta::LEVEL_COLD)));
         }
         let otlp_level = record.service.otlp.level();
-        if self.attempt.node.meta().get().level < otlp_level {
+        if self.attempt.node.cluster().meta().get().level < otlp_level {
             return Err(BackupError::unavailable(format!("the OTLP settings in the backup need feature level {otlp_level}")));
         }
         self.check_receivers(&record).await?;
@@ -98,10 +99,10 @@ impl Restoration<'_> {
         }
         self.rewrap(&record).await?;
         self.remove_built_in_alerts(&target.id).await?;
-        let is_paused = record.service.rules.keys().any(|namespace| rules::builtin::is_pausable(&target.id, namespace));
+        let is_paused = record.service.rules.keys().any(|namespace| meta::built_in_alerts::is_pausable(&target.id, namespace));
         let service = &mut record.service;
         // An older node cannot decode them.
-        if self.attempt.node.meta().get().level < meta::LEVEL_MIMIR_RULES {
+        if self.attempt.node.cluster().meta().get().level < meta::LEVEL_MIMIR_RULES {
             service.rule_sources.clear();
         }
         let (rules, alert_manager) = (std::mem::take(&mut service.rules), service.alert_manager.take());
@@ -124,7 +125,7 @@ impl Restoration<'_> {
     /// Refuses an Alertmanager definition with an integration that an older node cannot run.
     async fn check_receivers(&self, record: &WorkspaceRecord) -> Result<()> {
         let level = meta::LEVEL_MORE_RECEIVERS;
-        if self.attempt.node.meta().get().level >= level {
+        if self.attempt.node.cluster().meta().get().level >= level {
             return Ok(());
         }
         let Some(data) = record.service.alert_manager.as_ref().and_then(|stored| stored.data.inline()).map(str::to_owned) else {
@@ -139,11 +140,11 @@ impl Restoration<'_> {
     /// A workspace that is restored alone meets the other workspaces as they are now. With access control, its restorer may be unable to
     /// read them, so it gets no grants. Without it, only a source whose ID has passed to another workspace is left out.
     pub(super) fn drop_ended_grants(&self, record: &mut WorkspaceRecord) {
-        let meta = self.attempt.node.meta().get();
+        let meta = self.attempt.node.cluster().meta().get();
         if self.parameters.workspace.is_some() {
             let is_own = |source: &str| source == record.id && self.parameters.rename.is_none();
             let is_same = |source: &str| meta.workspaces.get(source).is_some_and(|one| one.created_ms <= self.archive.manifest.started_ms);
-            record.service.retain_sources(|source| is_own(source) || !self.attempt.node.config().auth.is_on && is_same(source));
+            record.service.retain_sources(|source| is_own(source) || !self.attempt.node.cluster().config().auth.is_on && is_same(source));
         }
         if meta.level < meta::LEVEL_GRANTS {
             record.service.clear_authors();
@@ -154,9 +155,9 @@ impl Restoration<'_> {
     /// These workspaces exist already, and keep their data keys because they may hold samples.
     async fn rewrap(&self, record: &WorkspaceRecord) -> Result<()> {
         let node = &self.attempt.node;
-        let lacks_one = node.meta().workspace(&record.id).is_some_and(|existing| existing.record.service.kms_key_arn.is_none());
+        let lacks_one = node.cluster().meta().workspace(&record.id).is_some_and(|existing| existing.record.service.kms_key_arn.is_none());
         let Some(arn) = record.service.kms_key_arn.clone().filter(|_| record.is_built_in() && lacks_one) else { return Ok(()) };
-        match Box::pin(rewrap(node, &record.id, Some(arn))).await {
+        match Box::pin(rewrap(node.storage(), &record.id, Some(arn))).await {
             Ok(_) => Ok(()),
             Err(KeyChangeError::Provider(error)) => {
                 Err(BackupError::Key { owner: format!("workspace {}", record.id), cause: error.to_string() })
@@ -167,17 +168,17 @@ impl Restoration<'_> {
 
     /// A workspace that is restored late keeps its definitions. This lets the backup's version of the built-in alerts replace a default one.
     async fn remove_built_in_alerts(&self, id: &str) -> Result<()> {
-        let existing = self.attempt.node.meta().workspace(id).filter(|existing| existing.record.awaits_restore());
-        let Some(command) = existing.and_then(|existing| rules::builtin::removal(&existing.record)) else { return Ok(()) };
+        let existing = self.attempt.node.cluster().meta().workspace(id).filter(|existing| existing.record.awaits_restore());
+        let Some(command) = existing.and_then(|existing| meta::built_in_alerts::removal(&existing.record)) else { return Ok(()) };
         let command = MetaCommand::Serve { id: id.to_owned(), command, token: None, now_ms: self.attempt.job.updated_ms };
-        Box::pin(propose(&self.attempt.node, command)).await.map(drop).map_err(BackupError::unavailable)
+        Box::pin(propose(self.attempt.node.cluster(), command)).await.map(drop).map_err(BackupError::unavailable)
     }
 
     /// Begins to reshard `default` or `system` if it had more shards. Other workspaces are created with their number of shards.
     async fn scale(&self, existing: &WorkspaceRecord, stored: &WorkspaceRecord) -> Result<()> {
         let shards = stored.current_shards().len();
         if existing.is_built_in() && existing.pending.is_none() && existing.current_shards().len() < shards {
-            let begun = Box::pin(scaler::begin(&self.attempt.node, &existing.id, shards as u32, ScaleReason::Asked)).await;
+            let begun = Box::pin(scaler::begin(self.attempt.node.ingest.limits(), &existing.id, shards as u32, ScaleReason::Asked)).await;
             if let MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } = begun.map_err(BackupError::unavailable)? {
                 tracing::warn!(workspace = existing.id, shards, reason, "the restored workspace keeps fewer shards than it had");
             }
@@ -186,7 +187,7 @@ impl Restoration<'_> {
     }
 
     async fn new_key(&self, record: &WorkspaceRecord) -> Result<Option<String>> {
-        let keys = self.attempt.node.keys();
+        let keys = self.attempt.node.storage().keys();
         let Some(arn) = &record.service.kms_key_arn else { return Ok(keys.new_workspace_key(&record.id)) };
         let wrapped = Box::pin(keys.new_workspace_key_under(&record.id, arn)).await;
         wrapped.map(Some).map_err(|error| BackupError::Key { owner: format!("workspace {}", record.id), cause: error.to_string() })
@@ -195,7 +196,7 @@ impl Restoration<'_> {
     /// Sets the ceilings that the operator has not set here. Those of the cluster come last, because they would lower the limits of a
     /// workspace whose own ceilings are higher.
     async fn ceilings(&self, identities: &Identities) -> Result<()> {
-        let (node, meta) = (&self.attempt.node, self.attempt.node.meta().get());
+        let (node, meta) = (&self.attempt.node, self.attempt.node.cluster().meta().get());
         let of_workspaces = identities.ceilings.iter().filter(|(key, _)| *key != CLUSTER);
         for (key, ceilings) in of_workspaces.chain(identities.ceilings.get_key_value(CLUSTER)) {
             if meta.level < LEVEL_CEILINGS {
@@ -203,7 +204,7 @@ impl Restoration<'_> {
             }
             if !meta.ceilings.contains_key(key) {
                 let command = MetaCommand::SetCeilings { id: (key != CLUSTER).then(|| key.clone()), ceilings: ceilings.clone() };
-                Box::pin(propose(node, command)).await.map_err(BackupError::unavailable)?;
+                Box::pin(propose(node.cluster(), command)).await.map_err(BackupError::unavailable)?;
             }
         }
         Ok(())
@@ -212,8 +213,9 @@ impl Restoration<'_> {
     /// Adds the records to the audit log, which ignores those that it has.
     async fn audit_log(&self, records: &[Record]) -> Result<()> {
         let (node, started_ms) = (&self.attempt.node, self.attempt.job.started_ms);
-        let (store, safe_ms, retention_ms) = (RESTORED_STORE, node.meta().safe_ms(started_ms), node.config().audit.retention_ms());
-        let has_put = node.meta().get().level >= LEVEL_AUDIT;
+        let (store, safe_ms, retention_ms) =
+            (RESTORED_STORE, node.cluster().meta().safe_ms(started_ms), node.cluster().config().audit.retention_ms());
+        let has_put = node.cluster().meta().get().level >= LEVEL_AUDIT;
         for (number, page) in (1..).zip(records.chunks(if has_put { PUT_RECORDS_MAX } else { PAGE_MAX })) {
             let command = if has_put {
                 AuditCommand::Put { put: Put { store, safe_ms, retention_ms, records: page.to_vec() } }
@@ -221,7 +223,7 @@ impl Restoration<'_> {
                 let records = page.iter().map(|record| Record { details: Details::default(), ..record.clone() }).collect();
                 AuditCommand::Append { batch: Batch { store, start: started_ms.cast_unsigned(), number, now_ms: safe_ms, records } }
             };
-            Box::pin(propose(node, MetaCommand::Audit { command })).await.map_err(BackupError::unavailable)?;
+            Box::pin(propose(node.cluster(), MetaCommand::Audit { command })).await.map_err(BackupError::unavailable)?;
         }
         Ok(())
     }

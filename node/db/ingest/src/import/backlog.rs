@@ -41,7 +41,7 @@ impl Backlog {
     pub async fn read(node: &IngestHandle, workspace: &Workspace, version: Version, body: Bytes) -> Result<Self, WriteError> {
         let memory = reserve(node, workspace, claimed_bytes(&body).min(BODY_BYTES_MAX)).await?;
         let window_ms = workspace.record.limits.late_window_ms.max(workspace.record.limits.out_of_order_window_ms);
-        let live_from_ms = node.time().now().map_err(UnavailableCause::NoTime)?.saturating_sub(window_ms) + MARGIN_MS;
+        let live_from_ms = node.cluster().time().now().map_err(UnavailableCause::NoTime)?.saturating_sub(window_ms) + MARGIN_MS;
         let survey = move || {
             let _memory = memory;
             Self::survey(version, body, live_from_ms)

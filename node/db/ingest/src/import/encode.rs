@@ -1,7 +1,6 @@
 //! Turns decoded series into batches: relabels and validates them, applies retention, and places them by day and generation.
 
 use super::ImportError;
-use super::summary::{RETENTION_RULE, Summary, TOO_OLD, message};
 use crate::admit::{AdmitLimits, admit_labels};
 use crate::decode::{BUCKETS_MAX, BadHistogram};
 use crate::split::bytes_of;
@@ -9,6 +8,7 @@ use crate::twins;
 use base::scope::Scope;
 use bytes::Bytes;
 use cluster::view::Workspace;
+use db_client::import_summary::{RETENTION_RULE, Summary, TOO_OLD, message};
 use exchange::json_lines::SECONDS;
 use meta::retention::RetentionRule;
 use model::generation::GenerationList;

@@ -65,7 +65,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
     };
     let (id, batch_id): (_, u128) = (&workspace.record.id, rand::rng().random());
     loop {
-        let current = node.meta().workspace(id).ok_or(ImportError::NoWorkspace)?;
+        let current = node.cluster().meta().workspace(id).ok_or(ImportError::NoWorkspace)?;
         let (now, then) = (&current.record, &workspace.record);
         if now.service.retention_rules != then.service.retention_rules || now.generations != then.generations {
             return Ok(None);
@@ -76,7 +76,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
             PartOutcome::Unfinished(error) => error.to_string(),
             PartOutcome::NeedsLabels => format!("shard {shard} took the batch for a write"),
         };
-        if Instant::now() + 5 * RETRY_PAUSE >= deadline || node.is_shutting_down() {
+        if Instant::now() + 5 * RETRY_PAUSE >= deadline || node.cluster().is_shutting_down() {
             return Err(ImportError::Unavailable { reason });
         }
         tokio::time::sleep(RETRY_PAUSE).await;

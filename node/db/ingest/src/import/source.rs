@@ -1,13 +1,13 @@
 //! The inputs of an import. Each can stop when a step is full, and continue in the next.
 
-use super::ImportError;
 use super::encode::{Encoder, Fate, Routed};
+use super::{ImportError, Series};
 use crate::admit::series_text;
 use crate::split::bytes_of;
 use bytes::Bytes;
 use exchange::chunk::{Chunk, ChunkError, for_each_float, for_each_histogram};
 use exchange::frame::{self, FrameError};
-use model::{Labels, Sample};
+use model::Labels;
 use std::sync::Arc;
 use tsdb::chunk::{PageCoder, Samples};
 use tsdb::import::{Batch, Run};
@@ -28,17 +28,6 @@ pub enum Source {
     Internal(Vec<Series>),
     /// Series from a backup. They were admitted when they were first written, so their labels are taken as they are.
     Restored(Vec<(Labels, Samples)>),
-}
-
-/// A series with samples in any order.
-#[derive(Clone, Debug, Default)]
-pub struct Series {
-    /// Its labels.
-    pub labels: Labels,
-    /// Floats without start times.
-    pub floats: Vec<Sample>,
-    /// Histograms, and floats with start times.
-    pub records: Vec<Record>,
 }
 
 /// An input that is encoded step by step.

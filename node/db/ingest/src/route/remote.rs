@@ -26,7 +26,7 @@ pub(super) async fn write(
     parts: Vec<Open>,
     left: Duration,
 ) -> Vec<(Open, Outcome)> {
-    let call = Call { node, meta, workspace, store, deadline: Instant::now() + left, may_relay: node.is_impaired() };
+    let call = Call { node, meta, workspace, store, deadline: Instant::now() + left, may_relay: node.cluster().is_impaired() };
     let may_pack = meta.level >= LEVEL_PACKED_ROWS;
     let pack = |part: &Open| {
         let packed = if may_pack && !part.kind.is_import() { node.series_ids().pack(part.shard, &part.rows) } else { None };
@@ -77,19 +77,20 @@ impl Call<'_> {
         let Self { node, meta, workspace, store, deadline, may_relay } = *self;
         Box::pin(async move {
             let record = meta.stores.get(&store.0).ok_or_else(|| Outcome::Unavailable(format!("store {store} is not known")))?;
-            let mut client = node.peers().client(&record.report.rpc_address).map_err(|error| Outcome::Unavailable(error.to_string()))?;
+            let mut client =
+                node.cluster().peers().client(&record.report.rpc_address).map_err(|error| Outcome::Unavailable(error.to_string()))?;
             let left = deadline.saturating_duration_since(Instant::now());
             let shards: Vec<ShardId> = parts.iter().map(|part| ShardId(part.shard)).collect();
-            let header = Some(header(&node.cluster_id(), node.store_id().0, left));
+            let header = Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, left));
             let message = WriteRequest { header, workspace: workspace.to_owned(), parts, may_relay };
-            let error = match node.while_heard(store, client.write(request(message, left))).await {
+            let error = match node.cluster().while_heard(store, client.write(request(message, left))).await {
                 Some(Ok(reply)) if reply.get_ref().parts.len() == shards.len() => return Ok(reply.into_inner().parts),
                 Some(Ok(_)) => "the reply has another number of parts".to_owned(),
                 Some(Err(status)) => status.to_string(),
                 None => "the node does not answer pings, or is impaired".to_owned(),
             };
             tracing::debug!(store = store.0, error, "no response to a forwarded write");
-            shards.into_iter().for_each(|shard| node.leaders().note(shard, None));
+            shards.into_iter().for_each(|shard| node.storage().leaders().note(shard, None));
             // The request may have arrived.
             Err(Outcome::Unknown)
         })
@@ -124,8 +125,8 @@ pub fn serve(node: &IngestHandle, request: WriteRequest, left: Duration) -> BoxF
                 };
                 let copy = may_relay.then(|| part.clone());
                 let outcome = match (write_part(node, part, left).await, copy) {
-                    (Outcome::NotLeader(Some(store)), Some(part)) if store != node.store_id() => {
-                        let meta = node.meta().get();
+                    (Outcome::NotLeader(Some(store)), Some(part)) if store != node.cluster().store_id() => {
+                        let meta = node.cluster().meta().get();
                         let call = Call { node, meta: &meta, workspace, store, deadline, may_relay: false };
                         call.send(vec![part]).await.map_or_else(|outcome| outcome, |replies| outcome_of(&replies[0]))
                     }
@@ -153,7 +154,7 @@ fn unpack(node: &IngestHandle, part: &mut WritePart, bytes_left: &mut usize) -> 
         return Some(Vec::new());
     }
     // Without a replica, `write_local` refuses the part.
-    let Some(local) = node.shards().get(ShardId(part.shard)) else { return Some(Vec::new()) };
+    let Some(local) = node.storage().shards().get(ShardId(part.shard)) else { return Some(Vec::new()) };
     let unpacked = packed::unpack(&local.shard, &part.rows, bytes_left);
     let Unpacked { rows, ids } = unpacked.inspect_err(|error| tracing::debug!(shard = part.shard, %error, "cannot unpack rows")).ok()?;
     part.rows = rows;

@@ -57,8 +57,7 @@ pub struct Contents {
     pub exemplars: u32,
 }
 
-/// The reason under which samples are counted that rules drop.
-pub const RELABEL: &str = "relabel";
+pub use db_client::import_summary::RELABEL;
 
 /// What the translation of an OTLP request finds beside its samples.
 #[derive(Clone, Debug, Default)]

@@ -5,23 +5,13 @@ use super::parts::{Adding, OpenParts};
 use super::scratch::Scratch;
 use crate::admit::{AdmitLimits, admit_labels, series_text};
 use crate::decode::{BUCKETS_MAX, BadHistogram, LabelBytes};
+use db_client::write::RuleSample;
 use model::histogram::FloatHistogram;
-use model::{GenerationList, Labels, Sample, Timestamp};
+use model::{GenerationList, Sample};
 use tsdb::record::{Record, Value};
 
 /// What the labels and the sample of a series typically take in a request.
 const SERIES_BYTES: usize = 400;
-
-/// One result of a recording or alerting rule.
-#[derive(Clone, Debug)]
-pub struct RuleSample {
-    /// The series, including `__name__`.
-    pub labels: Labels,
-    /// The evaluation time.
-    pub timestamp_ms: Timestamp,
-    /// A float, a stale marker or a native histogram.
-    pub value: Value,
-}
 
 /// Validates the samples and sorts them into one part per shard.
 pub(crate) fn split_rule_samples(samples: &[RuleSample], generations: &GenerationList, hash_key: u64, admit: &AdmitLimits) -> SplitRequest {

@@ -4,19 +4,10 @@ use super::{UnavailableCause, WriteError};
 use crate::admit::AdmitLimits;
 use crate::split::{RuleSample, ShardWrite, SplitRequest, split_rule_samples};
 use cluster::view::Workspace;
+use db_client::write::OwnSample;
 use model::hash::{fp128, placement_hash};
-use model::{Labels, Sample};
 use std::collections::BTreeMap;
 use tsdb::rows::{RowsBuilder, push_label};
-
-/// A series of the node's own with its sample.
-#[derive(Clone, Debug, PartialEq)]
-pub struct OwnSample {
-    /// Sorted labels, `__name__` included.
-    pub labels: Labels,
-    /// Value at the time of the rendering.
-    pub sample: Sample,
-}
 
 /// Splits samples by the workspace's shard map.
 pub(super) fn split(workspace: &Workspace, own: &[OwnSample]) -> SplitRequest {

@@ -93,8 +93,8 @@ impl OtlpRequest {
         }
         let budget = (EXPANSION * body.len()).clamp(BUDGET_BYTES_MIN, EXPANDED_BYTES_MAX);
         room.grow(node, budget).await?;
-        let now_ms = node.time().estimate().unwrap_or_else(|_| node.clock().now_ms());
-        let lookback_ms = i64::try_from(node.config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
+        let now_ms = node.cluster().time().estimate().unwrap_or_else(|_| node.cluster().clock().now_ms());
+        let lookback_ms = i64::try_from(node.cluster().config().query.lookback_delta.as_millis()).unwrap_or(i64::MAX);
         Ok(Self { message: body, room, budget: budget.into(), now_ms, lookback_ms })
     }
 

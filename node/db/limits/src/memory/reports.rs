@@ -57,17 +57,17 @@ pub(crate) fn moving(meta: &MetaState, told: &BTreeMap<u64, Told>, now_ms: Times
 /// Passes what the meta leader sent to the local replicas, so that each is prepared to lead.
 pub(crate) fn accept(node: &LimitsHandle, request: &BudgetsRequest) {
     for room in &request.rooms {
-        if let Some(local) = node.shards().get(ShardId(room.shard)) {
+        if let Some(local) = node.storage().shards().get(ShardId(room.shard)) {
             local.allowance.set_followers(room.bytes);
         }
     }
-    for local in node.shards().all() {
+    for local in node.storage().shards().all() {
         local.desk.set_moving(request.moving.iter().find(|moving| moving.to_shard == local.id.0).map_or(0, |moving| moving.series));
     }
 }
 
 /// Returns the room of the local replicas that do not lead. A leader knows its own.
 pub(crate) fn follower_rooms(node: &LimitsHandle) -> Vec<ShardRoom> {
-    let followers = node.shards().all().into_iter().filter(|local| !local.group.is_leader());
+    let followers = node.storage().shards().all().into_iter().filter(|local| !local.group.is_leader());
     followers.filter_map(|local| Some(ShardRoom { shard: local.id.0, bytes: local.allowance.local_room_bytes()? })).collect()
 }

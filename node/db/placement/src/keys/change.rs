@@ -50,11 +50,11 @@ pub enum KeyChangeError {
 /// See [`KeyChangeError`].
 pub fn rotate<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture<'a, Result<WorkspaceRecord, KeyChangeError>> {
     Box::pin(async move {
-        let record = known(node, id).await?;
-        let mut keys = node.keys().open_keys(&record).await?;
+        let record = known(node.storage(), id).await?;
+        let mut keys = node.storage().keys().open_keys(&record).await?;
         keys.push(random_key());
-        let made_ms = node.time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
-        replace(node, &record, &keys, record.service.kms_key_arn.clone(), made_ms).await
+        let made_ms = node.cluster().time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
+        replace(node.storage(), &record, &keys, record.service.kms_key_arn.clone(), made_ms).await
     })
 }
 
@@ -73,7 +73,7 @@ pub fn rewrap<'a>(node: &'a StorageHandle, id: &'a str, arn: Option<String>) -> 
 
 /// The workspace as it is by now: another node may have changed its key, or made it, a moment ago.
 async fn known(node: &StorageHandle, id: &str) -> Result<WorkspaceRecord, KeyChangeError> {
-    let meta = newest(node).await?;
+    let meta = newest(node.cluster()).await?;
     if meta.level < LEVEL_KEYS {
         return Err(KeyChangeError::Level);
     }
@@ -93,7 +93,7 @@ async fn replace(
     let wrapped_key = node.keys().wrap(&id, kms_key_arn.as_deref(), newest).await?;
     let history = KeyHistory { older: wrap_older(&id, keys), made_ms };
     let command = KeyCommand::Replace { id, replaces, wrapped_key, kms_key_arn, history };
-    match propose(node, MetaCommand::Keys { command }).await? {
+    match propose(node.cluster(), MetaCommand::Keys { command }).await? {
         MetaResponse::Workspace { workspace } => Ok(*workspace),
         MetaResponse::NotFound { id } => Err(KeyChangeError::NoWorkspace(id)),
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(KeyChangeError::Refused(reason)),
@@ -104,14 +104,14 @@ async fn replace(
 /// Gives workspaces another data key when theirs is as old as `--storage.key-rotation`, while this node leads the meta group. Runs until dropped.
 pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let Some(age) = node.config().keys.rotation.filter(|_| node.keys().seal.encrypts()) else { return };
+        let Some(age) = node.cluster().config().keys.rotation.filter(|_| node.storage().keys().seal.encrypts()) else { return };
         let mut rounds = tokio::time::interval((age / ROUNDS_OF_AGE).min(ROUND_MAX));
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
-            let meta = node.meta().get();
-            let leads = node.leads_meta_group();
-            let Some(now_ms) = node.time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
+            let meta = node.cluster().meta().get();
+            let leads = node.cluster().leads_meta_group();
+            let Some(now_ms) = node.cluster().time().now().ok().filter(|_| leads && meta.level >= LEVEL_KEYS) else { continue };
             for id in due(&meta, age, now_ms) {
                 match rotate(&node, &id).await {
                     Ok(_) => tracing::info!(workspace = id, "data key rotated"),

@@ -45,10 +45,10 @@ enum ShredError {
 /// Runs until dropped.
 pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut changes = node.meta().watch();
+        let mut changes = node.cluster().meta().watch();
         loop {
             let meta = changes.newest();
-            let store_id = node.store_id().0;
+            let store_id = node.cluster().store_id().0;
             let is_due = meta.may_hold_old_keys(store_id) && meta.stores.contains_key(&store_id);
             metrics::set_old_keys_on_disk(is_due);
             if !is_due {
@@ -72,7 +72,7 @@ pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
 }
 
 async fn tell(node: &PlacementHandle, command: KeyCommand) {
-    match propose(node, MetaCommand::Keys { command }).await {
+    match propose(node.cluster(), MetaCommand::Keys { command }).await {
         Ok(_) => tracing::info!("removed wrapped keys are erased from this disk"),
         Err(error) => tracing::debug!(%error, "cannot report the erasure of old keys yet"),
     }
@@ -81,23 +81,23 @@ async fn tell(node: &PlacementHandle, command: KeyCommand) {
 /// Whether what `meta` has let go of is in use no more here: replicas of deleted workspaces are destroyed, and the own replica of the meta group
 /// knows of it.
 fn is_time(node: &PlacementHandle, meta: &MetaState) -> bool {
-    let is_member = node.db().shards().iter().any(|known| known.shard == ShardId::META);
-    let revision = node.meta_machine().map(|machine| machine.revision());
+    let is_member = node.storage().db().shards().iter().any(|known| known.shard == ShardId::META);
+    let revision = node.storage().meta_machine().map(|machine| machine.revision());
     let knows = if is_member { revision >= Some(meta.shredding.revision) } else { true };
-    knows && reconcile::strays(node, meta).is_empty()
+    knows && reconcile::strays(node.storage(), meta).is_empty()
 }
 
 /// Tells whether nothing is left.
 async fn shred(node: &Arc<PlacementHandle>) -> Result<bool, ShredError> {
-    let machine = node.meta_machine();
-    if let (Some(machine), Some(group)) = (machine, node.groups().group(ShardId::META)) {
+    let machine = node.storage().meta_machine();
+    if let (Some(machine), Some(group)) = (machine, node.cluster().groups().group(ShardId::META)) {
         let writer = Arc::clone(&machine);
         if let Some(point) = task::blocking(move || writer.checkpoint()).await?? {
             group.checkpointed(point).await?;
             group.purge(point, LAG_PATIENCE).await?;
         }
     }
-    node.groups().rewrite_log().await?;
-    let db = node.db().clone();
+    node.cluster().groups().rewrite_log().await?;
+    let db = node.storage().db().clone();
     Ok(task::blocking(move || db.forget_pages(ShardId::META)).await??)
 }

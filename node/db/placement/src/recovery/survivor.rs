@@ -37,12 +37,12 @@ pub(super) enum Action {
 /// Has `store`, which may be this node's, carry out `action`.
 pub(super) async fn call(node: &PlacementHandle, meta: &MetaState, store: u64, action: &Action) -> Result<Survey, RecoveryError> {
     let reply = async {
-        if store == node.store_id().0 {
+        if store == node.cluster().store_id().0 {
             return act(node, action.clone()).await;
         }
-        let address = node.others().remove(&StoreId(store)).ok_or("its address is unknown")?;
-        let mut client = node.peers().client(&address).map_err(|error| error.to_string())?;
-        let header = Some(header(&node.cluster_id(), node.store_id().0, TIMEOUT));
+        let address = node.cluster().others().remove(&StoreId(store)).ok_or("its address is unknown")?;
+        let mut client = node.cluster().peers().client(&address).map_err(|error| error.to_string())?;
+        let header = Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, TIMEOUT));
         let call = client.recovery(request(RecoveryRequest { header, to_store: store, action: encode(action) }, TIMEOUT));
         match tokio::time::timeout(TIMEOUT, call).await {
             Ok(Ok(reply)) => decode(&reply.into_inner().survey).map_err(|error| error.to_string()),
@@ -60,8 +60,8 @@ pub(super) async fn call(node: &PlacementHandle, meta: &MetaState, store: u64, a
 /// The request is for another store or is malformed, or its action failed.
 pub fn serve<'a>(node: &'a PlacementHandle, request: &'a RecoveryRequest) -> BoxFuture<'a, Result<Bytes, tonic::Status>> {
     Box::pin(async move {
-        if request.to_store != node.store_id().0 {
-            return Err(tonic::Status::failed_precondition(format!("store {} has its address now", node.store_id())));
+        if request.to_store != node.cluster().store_id().0 {
+            return Err(tonic::Status::failed_precondition(format!("store {} has its address now", node.cluster().store_id())));
         }
         let action = decode(&request.action).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
         act(node, action).await.map(|survey| encode(&survey)).map_err(tonic::Status::unavailable)
@@ -74,7 +74,7 @@ async fn act(node: &PlacementHandle, action: Action) -> Result<Survey, String> {
         Action::Fence(stores) => {
             fence::add(node.cluster(), stores).await.map_err(|error| format!("cannot store the lost nodes: {error}"))?;
             // Only on the operator's request: a restart stays recorded, and its replica can be lost again later.
-            let restarts: Vec<Restart> = node.meta().get().restarts.values().copied().collect();
+            let restarts: Vec<Restart> = node.cluster().meta().get().restarts.values().copied().collect();
             for restart in restarts {
                 remains::revive(node.storage(), restart, None).await.map_err(|error| error.to_string())?;
             }
@@ -90,34 +90,34 @@ async fn act(node: &PlacementHandle, action: Action) -> Result<Survey, String> {
 }
 
 async fn stand_alone(node: &PlacementHandle, shard: ShardId, restart: Restart, proposal: Option<Bytes>) -> Result<(), String> {
-    let group = node.groups().group(shard).filter(|group| group.replica().0 == restart.replica);
+    let group = node.cluster().groups().group(shard).filter(|group| group.replica().0 == restart.replica);
     let group = group.ok_or_else(|| format!("replica {} is not open", restart.replica))?;
-    group.stand_alone(node.store_id(), restart.term, proposal).await.map_err(|error| error.to_string())
+    group.stand_alone(node.cluster().store_id(), restart.term, proposal).await.map_err(|error| error.to_string())
 }
 
 async fn survey(node: &PlacementHandle) -> Survey {
-    let (meta, store) = (node.meta().get(), node.store_id().0);
-    let machine = node.meta_machine();
+    let (meta, store) = (node.cluster().meta().get(), node.cluster().store_id().0);
+    let machine = node.storage().meta_machine();
     let mut survey = Survey {
         store,
         seen_revision: meta.revision,
         applied_revision: machine.map_or(0, |machine| machine.revision()),
-        fenced: node.raft_identity().fenced().into_iter().map(|store| store.0).collect(),
-        reachable: node.others().into_keys().map(|store| store.0).filter(|store| !node.is_silent(*store)).collect(),
-        broken: node.groups().lost().iter().map(|lost| lost.replica.0).collect(),
+        fenced: node.cluster().raft_identity().fenced().into_iter().map(|store| store.0).collect(),
+        reachable: node.cluster().others().into_keys().map(|store| store.0).filter(|store| !node.cluster().is_silent(*store)).collect(),
+        broken: node.cluster().groups().lost().iter().map(|lost| lost.replica.0).collect(),
         level: meta::LEVEL,
         ..Survey::default()
     };
     // Listed before the running replicas, so that one which opens meanwhile is not taken for empty.
-    survey.stopped = node.db().shards().iter().map(|stored| (stored.replica.0, Cause::Opening.name().to_owned())).collect();
-    for group in node.groups().list().into_iter().filter(|group| group.halted().is_none()) {
+    survey.stopped = node.storage().db().shards().iter().map(|stored| (stored.replica.0, Cause::Opening.name().to_owned())).collect();
+    for group in node.cluster().groups().list().into_iter().filter(|group| group.halted().is_none()) {
         let Ok(raft::LogState { term, last, voters }) = group.log_state().await else { continue };
         let (shard, replica, last) = (group.shard().0, group.replica().0, last.map(|last| (last.term, last.index)));
         survey.stopped.remove(&replica);
-        survey.times_ms.extend(node.shards().get(group.shard()).map(|local| (replica, local.shard.time_ms())));
+        survey.times_ms.extend(node.storage().shards().get(group.shard()).map(|local| (replica, local.shard.time_ms())));
         survey.logs.push(ReplicaLog { shard, replica, term, last, voters, is_leader: group.is_leader() });
     }
-    for (_, replica, cause) in Overview::of(node, &meta).unavailable(&meta).filter(|(_, replica, _)| replica.store == store) {
+    for (_, replica, cause) in Overview::of(node.cluster(), &meta).unavailable(&meta).filter(|(_, replica, _)| replica.store == store) {
         if matches!(cause, Cause::Lost | Cause::Damaged) {
             survey.broken.insert(replica.replica);
         } else if let Some(reported) = survey.stopped.get_mut(&replica.replica) {
@@ -146,7 +146,7 @@ async fn add_remains(node: &PlacementHandle, survey: &mut Survey) {
 /// Carries out what the meta group has recorded of recoveries, also after a crash and on nodes that join later. Runs until dropped.
 pub fn run(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut changes = node.meta().watch();
+        let mut changes = node.cluster().meta().watch();
         loop {
             let result = follow(&node, &changes.newest()).await;
             let is_done = result.inspect_err(|error| tracing::debug!(error, "recovery step postponed")).is_ok();
@@ -166,7 +166,7 @@ async fn follow(node: &PlacementHandle, meta: &MetaState) -> Result<(), String> 
     fence::add(node.cluster(), meta.lost_stores.keys().copied().collect()).await.map_err(|error| error.to_string())?;
     let mut result = Ok(());
     for (shard, restart) in
-        meta.restarts.iter().filter(|(shard, restart)| restart.store == node.store_id().0 && meta.shards.contains_key(shard))
+        meta.restarts.iter().filter(|(shard, restart)| restart.store == node.cluster().store_id().0 && meta.shards.contains_key(shard))
     {
         result = result.and(stand_alone(node, ShardId(*shard), *restart, None).await);
     }

@@ -66,7 +66,7 @@ pub(super) async fn start(
         // The client may have gone.
         let _ = report.send(result);
     };
-    node.tasks().spawn("remote read", async move {
+    node.cluster().tasks().spawn("remote read", async move {
         base::task::isolated("remote read", read).await;
     });
     let mut frames = Frames { first: None, batches, outcome: Some(outcome) };

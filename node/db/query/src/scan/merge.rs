@@ -110,7 +110,7 @@ impl<'a> Scan<'a> {
 }
 
 fn pages_bytes(session: &Session) -> usize {
-    PAGES_BYTES.min(usize::try_from(session.node.query_memory().claim_bytes_max() / 16).unwrap_or(usize::MAX))
+    PAGES_BYTES.min(usize::try_from(session.node.storage().query_memory().claim_bytes_max() / 16).unwrap_or(usize::MAX))
 }
 
 /// Lists the series of one workspace, and starts again if a shard has a newer shard map.
@@ -127,7 +127,7 @@ async fn list_workspace(
         let step = Step::List { matcher_sets: matcher_sets.clone(), known_revision, added_label: added_label.clone() };
         match list_shards(session, sources_of(&member, selection), &step, deadline).await {
             Err(stale @ QueryError::Read(ReadError::StaleMap { .. })) => {
-                let newer = session.node.meta().newer_map(&member.workspace.record, deadline).await;
+                let newer = session.node.cluster().meta().newer_map(&member.workspace.record, deadline).await;
                 member = member.renewed(newer.ok_or(stale)?);
             }
             result => return result,
@@ -172,7 +172,7 @@ impl Source {
         let target = Target { workspace: self.member.id(), shard: self.shard, range };
         let (claim, cancelled) = (session.claim.as_ref().ok_or(ReadError::Cancelled)?, session.active.handle().flag());
         loop {
-            match scan::run(&session.node, target, step, claim, patience(deadline), &cancelled).boxed().await {
+            match scan::run(session.node.storage(), target, step, claim, patience(deadline), &cancelled).boxed().await {
                 // A stream that has begun cannot start again. It continues with its stream slot only.
                 Err(ReadError::NeedsDownload) if !claim.is_aborted() => session.attempts.release_slot(),
                 result => return result,

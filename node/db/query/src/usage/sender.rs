@@ -1,18 +1,16 @@
 //! Sends the facts of this node to the control groups. A workspace gets its control group with its first fact.
 
-use super::{Batch, Merge};
 use crate::QueryHandle;
 use base::task;
 use cluster::{identity, meta_client};
-use control_groups::CallError;
+use db_client::CallError;
+use db_client::usage::{UsageRecord, expired_before_ms};
 use futures::future::{BoxFuture, join};
 use futures::{StreamExt, stream};
-use meta::retention::DAY_MS;
 use meta::{LEVEL_QUERY_USAGE, MetaCommand, MetaState};
-use model::Timestamp;
+use metric_usage::{Batch, Merge};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -52,38 +50,18 @@ enum Round {
     Renewal,
 }
 
-/// Returns the configured observation period.
-#[must_use]
-pub fn observation_ms(node: &QueryHandle) -> i64 {
-    i64::try_from(node.config().query.usage_observation.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Returns the time before which a query no longer counts as a reader.
-#[must_use]
-pub fn expired_before_ms(node: &QueryHandle) -> Timestamp {
-    node.meta().safe_ms(node.time().latest()).saturating_sub(observation_ms(node)).saturating_sub(DAY_MS)
-}
-
-/// Commits a batch in the control group of a workspace, and assigns a group to the workspace if it has none.
-pub type Commit = Box<dyn Fn(String, Merge) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync>;
-
 /// Sends the facts of this node. All senders of a node share one outbox.
+#[derive(Debug)]
 pub struct Sender {
     node: Arc<QueryHandle>,
-    commit: Commit,
-}
-
-impl fmt::Debug for Sender {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sender").finish_non_exhaustive()
-    }
+    record: Arc<dyn UsageRecord>,
 }
 
 impl Sender {
     /// Creates a sender. Starts no task.
     #[must_use]
-    pub fn new(node: Arc<QueryHandle>, commit: Commit) -> Self {
-        Self { node, commit }
+    pub fn new(node: Arc<QueryHandle>, record: Arc<dyn UsageRecord>) -> Self {
+        Self { node, record }
     }
 
     /// Reports whether this node records queries, and sends its facts. Runs until dropped.
@@ -127,7 +105,7 @@ impl Sender {
 async fn note_losses(node: &QueryHandle) {
     let mut listed = node.usage_outbox().listed.lock().await;
     if listed.is_none() {
-        let path = node.config().node.data.join(UNSENT_FILE);
+        let path = node.cluster().config().node.data.join(UNSENT_FILE);
         let file = task::blocking(move || std::fs::read(path).unwrap_or_default()).await.unwrap_or_default();
         let lost: BTreeSet<String> = serde_json::from_slice(&file).unwrap_or_default();
         lost.iter().for_each(|workspace| node.usage().note_loss(workspace));
@@ -145,7 +123,7 @@ async fn list_news(node: &QueryHandle) {
 async fn send_rounds(sender: &Sender) {
     let node = &*sender.node;
     for number in 1_u64.. {
-        node.usage().set_clock_offset(node.time().latest().saturating_sub(node.clock().now_ms()));
+        node.usage().set_clock_offset(node.cluster().time().latest().saturating_sub(node.cluster().clock().now_ms()));
         sleep(INTERVAL).await;
         let round = match (number % ROUNDS_PER_RENEWAL, number % ROUNDS_PER_COUNT) {
             (0, _) => Round::Renewal,
@@ -158,7 +136,7 @@ async fn send_rounds(sender: &Sender) {
 }
 
 async fn follow_meta(node: &QueryHandle) {
-    let mut changes = node.meta().watch();
+    let mut changes = node.cluster().meta().watch();
     loop {
         if report_tracking(node, &changes.newest()).await {
             sleep(REPORT_PAUSE).await;
@@ -170,13 +148,13 @@ async fn follow_meta(node: &QueryHandle) {
 
 /// Tells the meta group whether this node records queries, or withdraws the report of a removed node. Returns whether that was needed.
 async fn report_tracking(node: &QueryHandle, meta: &MetaState) -> bool {
-    let (store_id, is_tracking) = (node.store_id().0, node.config().query.tracks_usage);
+    let (store_id, is_tracking) = (node.cluster().store_id().0, node.cluster().config().query.tracks_usage);
     let is_unknown = meta.stores.contains_key(&store_id) && !meta.observation.knows(store_id, is_tracking);
     let removed = meta.observation.untracked.iter().find(|store| meta.removed_stores.contains_key(*store)).map(|store| (*store, true));
     let report = is_unknown.then_some((store_id, is_tracking)).or(removed).filter(|_| meta.level >= LEVEL_QUERY_USAGE);
     if let Some((store_id, is_tracking)) = report
-        && let Ok(now_ms) = node.time().now()
-        && let Err(error) = meta_client::propose(node, MetaCommand::ReportTracking { store_id, is_tracking, now_ms }).await
+        && let Ok(now_ms) = node.cluster().time().now()
+        && let Err(error) = meta_client::propose(node.cluster(), MetaCommand::ReportTracking { store_id, is_tracking, now_ms }).await
     {
         tracing::debug!(%error, "cannot report whether this node records queries");
     }
@@ -184,13 +162,13 @@ async fn report_tracking(node: &QueryHandle, meta: &MetaState) -> bool {
 }
 
 async fn flush_all(sender: &Sender) {
-    let meta = sender.node.meta().get();
+    let meta = sender.node.cluster().meta().get();
     let _ = timeout(STOP_TIMEOUT, join(report_tracking(&sender.node, &meta), send_all(sender, Round::Counts))).await;
 }
 
 /// Returns the workspaces that have new facts which are not known to be committed.
 fn unsent(node: &QueryHandle) -> BTreeSet<String> {
-    if node.meta().get().level < LEVEL_QUERY_USAGE {
+    if node.cluster().meta().get().level < LEVEL_QUERY_USAGE {
         return BTreeSet::new();
     }
     let noted = node.usage().workspaces().into_iter().filter_map(|(id, has_news)| has_news.then_some(id));
@@ -201,9 +179,9 @@ fn unsent(node: &QueryHandle) -> BTreeSet<String> {
 async fn list_unsent(node: &QueryHandle) {
     note_losses(node).await;
     let mut listed = node.usage_outbox().listed.lock().await;
-    let (directory, workspaces) = (node.config().node.data.clone(), unsent(node));
+    let (directory, workspaces) = (node.cluster().config().node.data.clone(), unsent(node));
     // Until the meta state is known, nothing counts as unsent.
-    if listed.as_ref() == Some(&workspaces) || node.meta().get().level < LEVEL_QUERY_USAGE {
+    if listed.as_ref() == Some(&workspaces) || node.cluster().meta().get().level < LEVEL_QUERY_USAGE {
         return;
     }
     let store = move || identity::replace_json(&directory, UNSENT_FILE, &workspaces).map(|()| workspaces);
@@ -216,7 +194,7 @@ async fn list_unsent(node: &QueryHandle) {
 
 async fn send_all(sender: &Sender, round: Round) {
     let node = &*sender.node;
-    if node.meta().get().level < LEVEL_QUERY_USAGE {
+    if node.cluster().meta().get().level < LEVEL_QUERY_USAGE {
         return;
     }
     let noted = node.usage().workspaces().into_iter().filter_map(|(id, has_news)| (has_news || round != Round::News).then_some(id));
@@ -241,15 +219,20 @@ async fn send(sender: &Sender, workspace: &str, forgets: bool) -> Result<(), Cal
     if has_news {
         outbox.with_news.lock().insert(workspace.to_owned());
     }
-    *slot = Some((node.started().wrapping_add(outbox.sequence.fetch_add(1, Ordering::Relaxed)), batch));
+    *slot = Some((node.cluster().started().wrapping_add(outbox.sequence.fetch_add(1, Ordering::Relaxed)), batch));
     commit(sender, workspace, &mut slot).await
 }
 
 async fn commit(sender: &Sender, workspace: &str, slot: &mut Option<(u64, Batch)>) -> Result<(), CallError> {
     let node = &*sender.node;
     let Some((id, batch)) = slot.clone() else { return Ok(()) };
-    let merge = Merge { store: node.store_id().0, id, batch, expired_before_ms: expired_before_ms(node) };
-    match (sender.commit)(workspace.to_owned(), merge).await {
+    let merge = Merge {
+        store: node.cluster().store_id().0,
+        id,
+        batch,
+        expired_before_ms: expired_before_ms(node.cluster().config(), node.cluster().meta(), node.cluster().time().latest()),
+    };
+    match Arc::clone(&sender.record).commit(workspace, merge).await {
         Ok(()) | Err(CallError::NoWorkspace { .. }) => {
             *slot = None;
             node.usage_outbox().with_news.lock().remove(workspace);

@@ -1,14 +1,11 @@
 //! Counts the facts of each workspace until they are sent.
 
-use super::{BROAD_MAX, Fact, Names};
+use metric_usage::{BROAD_MAX, BYTES_MAX, Batch, Fact, Names};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::Notify;
 
-/// The limit of one workspace's facts, on a node and in the replicated state.
-pub const BYTES_MAX: usize = 1 << 20;
 /// The limit of all workspaces' facts on a node.
 const NODE_BYTES_MAX: usize = 32 << 20;
 /// The limit of the index of query texts on a node. A full index is emptied, which loses nothing.
@@ -16,16 +13,6 @@ const INDEX_BYTES_MAX: usize = 4 << 20;
 const INDEX_ENTRY_BYTES: usize = 64;
 /// The aggregations that are counted for one workspace.
 const AGGREGATES_MAX: usize = 200;
-
-/// Facts with the number of reads since they were last taken.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Batch {
-    /// The facts and their counts.
-    pub facts: Vec<(Fact, u64)>,
-    /// Whether a fact was lost, so that the observation must begin again.
-    pub has_loss: bool,
-}
 
 /// The facts of all workspaces on this node.
 #[derive(Debug, Default)]
@@ -173,7 +160,7 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::usage::Demand;
+    use metric_usage::Demand;
 
     fn fact(names: Names) -> Fact {
         Fact { names, demand: Demand::ALL }

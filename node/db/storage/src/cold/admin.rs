@@ -25,7 +25,7 @@ const ERRORS_MAX: usize = 20;
 /// Returns the state of the cold tier. It sends nothing to the store and wakes no shard.
 pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
     Box::pin(async move {
-        let (Survey { shards, unanswered, .. }, meta) = (survey::gather(node, Question::default()).await, node.meta().get());
+        let (Survey { shards, unanswered, .. }, meta) = (survey::gather(node, Question::default()).await, node.cluster().meta().get());
         let mut reports: BTreeMap<&str, Vec<&ShardReport>> = BTreeMap::new();
         shards.values().for_each(|report| reports.entry(&report.workspace).or_default().push(report));
         let workspaces = meta.workspaces.values().map(|workspace| WorkspaceStatus {
@@ -44,7 +44,7 @@ pub fn status(node: &Arc<StorageHandle>) -> BoxFuture<'_, ColdStatus> {
         let unchecked = unchecked.filter(|text| !problems.iter().any(|problem| problem.ends_with(text)));
         problems.extend(unchecked);
         ColdStatus {
-            is_configured: node.config().cold.store.location.is_some(),
+            is_configured: node.cluster().config().cold.store.location.is_some(),
             is_read_only: health::is_read_only(node),
             may_be_copy: health::is_read_only(node) || health::check_owner(node).is_err(),
             store_id: meta.cold.as_ref().map(|cold| cold.store_id.clone()),
@@ -92,7 +92,7 @@ pub fn verify<'a>(
     started_ms: Option<Timestamp>,
 ) -> BoxFuture<'a, Result<Verification, ColdError>> {
     Box::pin(async move {
-        let (meta, now_ms) = (newest(node).await?, node.time().now().map_err(ColdError::unavailable)?);
+        let (meta, now_ms) = (newest(node.cluster()).await?, node.cluster().time().now().map_err(ColdError::unavailable)?);
         if let Some(id) = workspace.filter(|id| !meta.workspaces.contains_key(*id)) {
             return Err(ColdError::NoWorkspace { id: id.to_owned() });
         }
@@ -115,7 +115,7 @@ pub fn verify<'a>(
         };
         if verification.is_done && workspace.is_none() {
             let store_id = store::store_id(node)?;
-            let (folders, meta) = (store.within(&store_id).folders().await?, newest(node).await?);
+            let (folders, meta) = (store.within(&store_id).folders().await?, newest(node.cluster()).await?);
             let is_known = |shard: u64| meta.shards.contains_key(&shard) || meta.cold.iter().any(|cold| cold.retired.contains_key(&shard));
             for folder in folders.into_iter().filter(|folder| !folder.parse().is_ok_and(is_known)) {
                 verification.orphan_count += 1;
@@ -166,7 +166,7 @@ pub fn rewrite<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) -> BoxFutur
 /// The cluster cannot write to the store, or the meta group does not answer.
 pub fn resume_removal(node: &Arc<StorageHandle>) -> BoxFuture<'_, Result<Resumed, ColdError>> {
     Box::pin(async move {
-        let was_paused = newest(node).await?.cold_pause();
+        let was_paused = newest(node.cluster()).await?.cold_pause();
         store::check(node).await?;
         health::check_owner(node)?;
         if health::is_read_only(node) {

@@ -248,7 +248,7 @@ impl BlockCache {
 /// the cache while the disk has less free space than twice its reserve.
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (cache, config) = (&node.cold().cache, node.config());
+        let (cache, config) = (&node.cold().cache, node.cluster().config());
         let folder = cache.0.folder.clone();
         if let Ok(Err(error)) = task::blocking(move || fs::remove_dir_all(folder)).await
             && error.kind() != io::ErrorKind::NotFound
@@ -257,7 +257,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             return;
         }
         while config.cold.store.location.is_some() {
-            let room_bytes = cache.used_bytes().saturating_add(node.disk_state().free_bytes());
+            let room_bytes = cache.used_bytes().saturating_add(node.cluster().disk_state().free_bytes());
             let limit_bytes = config.cold.cache_bytes.min(room_bytes.saturating_sub(config.storage.min_free_bytes.saturating_mul(2)));
             let (shards, trimmed) = (node.shards().all(), cache.clone());
             let trim = move || {

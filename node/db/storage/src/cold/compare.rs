@@ -47,15 +47,15 @@ pub(super) enum Comparison {
 ///
 /// Fails unless all reachable replicas can use the cold store, because each of them has to answer queries for the day.
 pub(super) fn readers(node: &StorageHandle, local: &LocalShard) -> Result<Vec<StoreId>, ColdError> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let record = meta.shards.get(&local.id.0).ok_or(ColdError::Changed)?;
     // This node's meta state can be older than the membership of the group.
     let mut others: BTreeSet<StoreId> = local.group.status().voters.values().copied().collect();
     others.extend(record.replicas.iter().map(|replica| StoreId(replica.store)));
-    if others.iter().all(|store| *store == node.store_id()) {
-        return Ok(vec![node.store_id()]);
+    if others.iter().all(|store| *store == node.cluster().store_id()) {
+        return Ok(vec![node.cluster().store_id()]);
     }
-    others.retain(|store| *store != node.store_id() && !node.is_silent(store.0));
+    others.retain(|store| *store != node.cluster().store_id() && !node.cluster().is_silent(store.0));
     let reports = health::reports(node);
     if let Some(store) = others.iter().find(|store| reports.get(store).is_none_or(|report| !report.is_usable)) {
         return Err(ColdError::unavailable(format_args!("node {} cannot use the cold store", health::name_of(node, *store))));

@@ -23,8 +23,8 @@ const NAMES_MAX: usize = 10_000;
 /// Returns a test of whether something that has been unused since a time may be removed.
 pub(super) fn is_due<'a>(node: &StorageHandle, meta: &'a MetaState) -> impl Fn(Timestamp) -> bool + 'a {
     let may_remove = meta.cold_pause().is_none() && !health::is_read_only(node) && health::check_owner(node).is_ok();
-    let safe_ms = node.time().now().ok().filter(|_| may_remove).map(|now_ms| node.meta().safe_ms(now_ms));
-    let until_ms = safe_ms.map(|safe_ms| safe_ms.saturating_sub(health::millis(node.config().cold.delete_after)));
+    let safe_ms = node.cluster().time().now().ok().filter(|_| may_remove).map(|now_ms| node.cluster().meta().safe_ms(now_ms));
+    let until_ms = safe_ms.map(|safe_ms| safe_ms.saturating_sub(health::millis(node.cluster().config().cold.delete_after)));
     move |since_ms| {
         if planted::is(Bug::ColdGraceIgnored) {
             return true;
@@ -61,7 +61,7 @@ fn is_file_of(stem: &str, name: &str) -> bool {
 
 /// Empties the folders of shards that no longer exist, once their grace period is over.
 pub(super) async fn remove_retired(node: &StorageHandle) -> Result<(), ColdError> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let Some(cold) = &meta.cold else { return Ok(()) };
     let shards: Vec<u64> = {
         let is_due = is_due(node, &meta);

@@ -27,7 +27,7 @@ pub(super) struct Findings {
 
 /// This node's report; `None` without a store and without problems.
 pub(crate) fn own(node: &StorageHandle) -> Option<ColdConditions> {
-    let (config, problems) = (&node.config().cold, node.cold().findings.problems.lock().clone());
+    let (config, problems) = (&node.cluster().config().cold, node.cold().findings.problems.lock().clone());
     (config.store.location.is_some() || !problems.is_empty()).then(|| ColdConditions {
         has_store: config.store.location.is_some(),
         is_read_only: config.read_only,
@@ -44,20 +44,20 @@ pub(super) fn millis(duration: Duration) -> i64 {
 /// The reports of all reachable nodes, including this one.
 pub(super) fn reports(node: &StorageHandle) -> BTreeMap<StoreId, ColdConditions> {
     let mut known: BTreeMap<StoreId, Option<ColdConditions>> =
-        node.conditions().all().into_iter().map(|(store, all)| (store, all.cold)).collect();
-    known.insert(node.store_id(), own(node));
-    let meta = node.meta().get();
-    let reachable = meta.stores.keys().filter(|store| !node.is_silent(**store)).map(|store| StoreId(*store));
+        node.cluster().conditions().all().into_iter().map(|(store, all)| (store, all.cold)).collect();
+    known.insert(node.cluster().store_id(), own(node));
+    let meta = node.cluster().meta().get();
+    let reachable = meta.stores.keys().filter(|store| !node.cluster().is_silent(**store)).map(|store| StoreId(*store));
     reachable.map(|store| (store, known.remove(&store).flatten().unwrap_or_default())).collect()
 }
 
 pub(super) fn name_of(node: &StorageHandle, store: StoreId) -> String {
-    node.meta().get().stores.get(&store.0).map_or_else(|| store.to_string(), |record| record.report.name.clone())
+    node.cluster().meta().get().stores.get(&store.0).map_or_else(|| store.to_string(), |record| record.report.name.clone())
 }
 
 /// The report of the reachable nodes if they are a majority, all have a store, and all have the same flags.
 pub(super) fn agreed_flags(node: &StorageHandle) -> Option<ColdConditions> {
-    let (mut reports, voting) = (reports(node), node.meta().get().voting_stores());
+    let (mut reports, voting) = (reports(node), node.cluster().meta().get().voting_stores());
     let is_majority = voting.iter().filter(|store| reports.contains_key(store)).count() * 2 > voting.len();
     let is_agreed = is_majority && !differ(&reports);
     reports.pop_first().map(|(_, report)| report).filter(|report| is_agreed && report.has_store)
@@ -76,24 +76,28 @@ pub(super) fn differing_flags(node: &StorageHandle) -> Option<String> {
 
 /// Whether this or another reachable node has `--cold.read-only`, or the cluster is a clone that reads the folder of its original.
 pub(super) fn is_read_only(node: &StorageHandle) -> bool {
-    let is_clone = node.copies().has(Restriction::SharedColdFolder);
-    is_clone || node.config().cold.read_only || reports(node).values().any(|report| report.is_read_only)
+    let is_clone = node.cluster().copies().has(Restriction::SharedColdFolder);
+    is_clone || node.cluster().config().cold.read_only || reports(node).values().any(|report| report.is_read_only)
 }
 
 /// Fails if another cluster may own the folder.
 pub(super) fn check_owner(node: &StorageHandle) -> Result<(), ColdError> {
-    if copies::may_delete(node) && !node.copies().has(Restriction::SharedColdFolder) { Ok(()) } else { Err(ColdError::MayBeCopy) }
+    if copies::may_delete(node.cluster()) && !node.cluster().copies().has(Restriction::SharedColdFolder) {
+        Ok(())
+    } else {
+        Err(ColdError::MayBeCopy)
+    }
 }
 
 /// Fails unless this node may write day objects.
 pub(super) fn check_writable(node: &StorageHandle) -> Result<(), ColdError> {
-    if node.copies().has(Restriction::SharedColdFolder) || node.copies().has(Restriction::Moved) {
+    if node.cluster().copies().has(Restriction::SharedColdFolder) || node.cluster().copies().has(Restriction::Moved) {
         return Err(ColdError::MayBeCopy);
     }
     if is_read_only(node) {
         return Err(ColdError::ReadOnly);
     }
-    if node.meta().get().cold_pause() == Some(Pause::Conflict) { Err(ColdError::Conflict) } else { Ok(()) }
+    if node.cluster().meta().get().cold_pause() == Some(Pause::Conflict) { Err(ColdError::Conflict) } else { Ok(()) }
 }
 
 /// Describes why the removal of objects is paused, if it is.
@@ -134,13 +138,13 @@ pub(super) fn assess(node: &StorageHandle, store_failure: Option<&ColdError>) {
     }
     metrics::set_cold_bytes(bytes);
     let damage = damage.map(|first| format!("{} cold object(s) are missing or damaged, among them {first}", counts[4]));
-    let store = match node.config().cold.store.location {
+    let store = match node.cluster().config().cold.store.location {
         None => has_cold_days.then(|| "days are in the cold store and cannot be read: set --cold.url again".to_owned()),
         Some(_) => store_failure.map(ToString::to_string),
     };
     let problems = [("store", store), ("damage", damage), ("stuck", stuck), ("flags", lasting_difference(node))];
     problems.iter().for_each(|(kind, problem)| metrics::set_cold_problem(kind, problem.is_some()));
-    metrics::set_cold_problem("paused", node.meta().get().cold_pause().is_some());
+    metrics::set_cold_problem("paused", node.cluster().meta().get().cold_pause().is_some());
     let findings = &node.cold().findings;
     let unchecked = lasting(unchecked, &findings.unchecked_since, CHECK_GRACE);
     *findings.problems.lock() = problems.into_iter().filter_map(|(_, problem)| problem).chain(unchecked).collect();
@@ -152,7 +156,7 @@ pub(super) fn unchecked_text(shard: u64) -> String {
 
 /// Only nodes with a store report it.
 fn lasting_difference(node: &StorageHandle) -> Option<String> {
-    let difference = differing_flags(node).filter(|_| node.config().cold.store.location.is_some());
+    let difference = differing_flags(node).filter(|_| node.cluster().config().cold.store.location.is_some());
     lasting(difference, &node.cold().findings.flags_differ_since, GRACE)
 }
 

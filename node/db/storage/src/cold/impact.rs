@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 /// Whether a replica on this node has cold days, and the cluster has no schedule for backups.
 #[must_use]
 pub fn lacks_backups(node: &StorageHandle) -> bool {
-    node.config().backup.interval.is_none() && node.shards().all().iter().any(|local| !local.shard.cold().days.is_empty())
+    node.cluster().config().backup.interval.is_none() && node.shards().all().iter().any(|local| !local.shard.cold().days.is_empty())
 }
 
 /// The workspaces with cold days that this node cannot read, because it cannot use the store or has found damage.
 #[must_use]
 pub fn unreadable_workspaces(node: &StorageHandle) -> BTreeSet<String> {
-    let lacks_store = node.config().cold.store.location.is_none() || store::last_check(node).is_some_and(|check| check.outcome.is_err());
+    let lacks_store =
+        node.cluster().config().cold.store.location.is_none() || store::last_check(node).is_some_and(|check| check.outcome.is_err());
     let mut shards = node.shards().all();
     shards.retain(|local| {
         let (cold, work) = (local.shard.cold(), local.cold.lock());

@@ -28,14 +28,16 @@ pub(super) struct Leader {
 impl Leader {
     /// The time for an entry (`invariants.md` C5).
     pub(super) fn entry_time(&self) -> Result<Timestamp, ColdError> {
-        let (estimate, at) = (self.node.time().now().map_err(ColdError::unavailable)?, self.node.clock().monotonic());
-        Stamp::elected(self.local.shard.time_ms(), at).next(estimate, at, self.node.meta().confirmed_ms()).map_err(ColdError::unavailable)
+        let (estimate, at) = (self.node.cluster().time().now().map_err(ColdError::unavailable)?, self.node.cluster().clock().monotonic());
+        Stamp::elected(self.local.shard.time_ms(), at)
+            .next(estimate, at, self.node.cluster().meta().confirmed_ms())
+            .map_err(ColdError::unavailable)
     }
 
     /// Proposes an entry in this term, and waits until this replica has applied it. The entry may have had no effect.
     pub(super) async fn propose(&self, entry: Bytes) -> Result<(), ColdError> {
         // Cooling makes room, so it continues for as long as followers take entries.
-        if self.node.disk_state().is_reserve_spent() {
+        if self.node.cluster().disk_state().is_reserve_spent() {
             return Err(ColdError::unavailable("too little free disk space"));
         }
         self.local.group.propose(entry, Some(self.term)).await.map(drop).map_err(ColdError::unavailable)

@@ -46,13 +46,13 @@ pub(super) async fn run(node: &Arc<StorageHandle>, failure: &Mutex<Option<ColdEr
 
 /// The time between two tokens. Several fit into the grace period.
 fn token_interval(node: &StorageHandle) -> Duration {
-    (node.config().cold.delete_after / 4).clamp(TOKEN_INTERVAL_MIN, TOKEN_INTERVAL_MAX)
+    (node.cluster().config().cold.delete_after / 4).clamp(TOKEN_INTERVAL_MIN, TOKEN_INTERVAL_MAX)
 }
 
 /// `guarded` has the time of the last guard, and the newest shard then.
 async fn tend(node: &Arc<StorageHandle>, new_id: &mut String, guarded: &mut Option<(Instant, u64)>) -> Result<(), ColdError> {
-    let meta = node.meta().get();
-    let is_leader = node.leads_meta_group() && meta.level >= LEVEL_COLD;
+    let meta = node.cluster().meta().get();
+    let is_leader = node.cluster().leads_meta_group() && meta.level >= LEVEL_COLD;
     let agreed = is_leader.then(|| health::agreed_flags(node)).flatten();
     let adoptable = agreed.as_ref().filter(|flags| !flags.is_read_only);
     let Some(cold) = &meta.cold else {
@@ -91,14 +91,18 @@ fn is_guest(node: &StorageHandle) -> bool {
 
 /// Fails if this node's store is an old copy of the one that the leader of the meta group writes tokens to.
 async fn compare_token(node: &StorageHandle, compared_at: &mut Option<Instant>) -> Result<(), ColdError> {
-    let is_settled = node.meta().get().cold.as_ref().is_some_and(|cold| !cold.is_claiming && !cold.has_conflict);
-    if !is_settled || node.leads_meta_group() || compared_at.is_some_and(|at| at.elapsed() < token_interval(node).min(CHECK_INTERVAL_MAX)) {
+    let is_settled = node.cluster().meta().get().cold.as_ref().is_some_and(|cold| !cold.is_claiming && !cold.has_conflict);
+    if !is_settled
+        || node.cluster().leads_meta_group()
+        || compared_at.is_some_and(|at| at.elapsed() < token_interval(node).min(CHECK_INTERVAL_MAX))
+    {
         return Ok(());
     }
     let Claim { cold, token, .. } = Claim::read(node, &store(node).await?).await?;
     // A read-only clone finds the tokens of its original.
     let is_expected = cold.is_claiming || cold.has_conflict || is_guest(node);
-    let is_recent = |position: usize| cold.tokens.get(position + 1).is_none_or(|(_, at_ms)| node.time().latest() - at_ms < TOKEN_DELAY_MS);
+    let is_recent =
+        |position: usize| cold.tokens.get(position + 1).is_none_or(|(_, at_ms)| node.cluster().time().latest() - at_ms < TOKEN_DELAY_MS);
     if !is_expected && !cold.tokens.iter().position(|(own, _)| Some(own) == token.as_ref()).is_some_and(is_recent) {
         return Err(ColdError::Outdated);
     }
@@ -113,7 +117,7 @@ async fn adopt(node: &Arc<StorageHandle>, replaces: Option<String>, new_id: &mut
     }
     store::open(node).await?.put(&store::id_object(new_id), new_id.clone().into_bytes()).await?;
     propose(node, ColdCommand::Adopt { replaces: replaces.clone(), store_id: new_id.clone(), after_ms, token: new_token(node) }).await?;
-    if node.copies().has(Restriction::SharedColdFolder)
+    if node.cluster().copies().has(Restriction::SharedColdFolder)
         && let Err(error) = copies::lift(node.cluster(), &[Restriction::SharedColdFolder]).await
     {
         tracing::warn!(%error, "cannot record that the clone has its own folder in the cold store");
@@ -180,7 +184,7 @@ async fn guard(node: &StorageHandle) -> Result<(), ColdError> {
 
 /// The times of tokens start grace periods, so they are never those of a provisional jump. A new leader keeps the interval too.
 fn is_token_due(node: &StorageHandle, cold: &ColdRecord) -> bool {
-    let Some(now_ms) = node.time().now().ok().filter(|now_ms| node.meta().trusts(*now_ms)) else { return false };
+    let Some(now_ms) = node.cluster().time().now().ok().filter(|now_ms| node.cluster().meta().trusts(*now_ms)) else { return false };
     cold.tokens.last().is_none_or(|(_, at_ms)| u128::from(now_ms.abs_diff(*at_ms)) >= token_interval(node).as_millis() * 9 / 10)
 }
 
@@ -194,11 +198,11 @@ pub(super) struct Claim {
 
 impl Claim {
     pub(super) async fn read(node: &StorageHandle, store: &Store) -> Result<Self, ColdError> {
-        let known = node.meta().get().cold.clone().ok_or(ColdError::NotAdopted)?;
+        let known = node.cluster().meta().get().cold.clone().ok_or(ColdError::NotAdopted)?;
         let token = store::read_text(store, &owner_object(&known)).await?;
         let has_marker = store::read_text(store, &conflict_object(&known)).await?.is_some();
         // A token is committed before it is written, so this state lists the token if it is the cluster's own.
-        let meta = newest(node).await?;
+        let meta = newest(node.cluster()).await?;
         // A claim that ended in between has replaced what was read.
         let cold =
             meta.cold.clone().filter(|cold| cold.store_id == known.store_id && cold.owns(known.token())).ok_or(ColdError::Changed)?;
@@ -223,9 +227,9 @@ impl Claim {
 
 /// Commits a command, and waits until this node's meta state has it.
 pub(super) async fn propose(node: &StorageHandle, command: ColdCommand) -> Result<(), ColdError> {
-    match meta_client::propose(node, MetaCommand::Cold { command }).await? {
+    match meta_client::propose(node.cluster(), MetaCommand::Cold { command }).await? {
         MetaResponse::Revision { revision } => {
-            let reached = node.meta().reached(revision, Instant::now() + PAUSE_AFTER_ERROR).await;
+            let reached = node.cluster().meta().reached(revision, Instant::now() + PAUSE_AFTER_ERROR).await;
             reached.map(drop).ok_or_else(|| ColdError::unavailable("this node has not received the newest cluster metadata"))
         }
         MetaResponse::NotFound { id } => Err(ColdError::NoWorkspace { id }),
@@ -235,7 +239,7 @@ pub(super) async fn propose(node: &StorageHandle, command: ColdCommand) -> Resul
 }
 
 pub(super) fn new_token(node: &StorageHandle) -> (String, Timestamp) {
-    (random_id(), node.time().latest())
+    (random_id(), node.cluster().time().latest())
 }
 
 fn random_id() -> String {

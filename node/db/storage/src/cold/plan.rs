@@ -126,7 +126,7 @@ pub(super) struct Ages {
 impl Ages {
     /// `None` without a cold store or without cluster time.
     pub(super) fn of(node: &StorageHandle, meta: &MetaState, workspace: &WorkspaceRecord) -> Option<Self> {
-        let (now_ms, clock) = (meta.cold.as_ref().and(node.time().now().ok())?, node.meta().clock()?);
+        let (now_ms, clock) = (meta.cold.as_ref().and(node.cluster().time().now().ok())?, node.cluster().meta().clock()?);
         Some(Self::new(after_ms(meta, workspace), clock.safe_at(now_ms), now_ms.max(clock.safe_ms)))
     }
 
@@ -150,10 +150,10 @@ impl Ages {
 
 /// Returns the most urgent job that is due and not paused after a failure. `led_for` is the age of the term. Blocks.
 pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Option<Job> {
-    let (meta, now_ms) = (node.meta().get(), node.time().now().ok()?);
+    let (meta, now_ms) = (node.cluster().meta().get(), node.cluster().time().now().ok()?);
     let workspace = meta.workspaces.get(local.workspace.as_str())?;
     let (ages, cold) = (Ages::of(node, &meta, workspace)?, local.shard.cold());
-    let has_store = node.config().cold.store.location.is_some();
+    let has_store = node.cluster().config().cold.store.location.is_some();
     let may_write = has_store && !health::is_read_only(node) && meta.cold_pause() != Some(Pause::Conflict);
     let to_cool = ages.days_to_cool(local, workspace, now_ms);
     let outdated = if local.shard.has_due_cold_deletes() { local.shard.cold_days_with_deletes() } else { Vec::new() };
@@ -168,7 +168,7 @@ pub(super) fn next(Leader { node, local, .. }: &Leader, led_for: Duration) -> Op
     let wanted_key = wanted_key.filter(|key| *key <= newest_key(node, local)).unwrap_or(0);
 
     let mut work = local.cold.lock();
-    forget_outdated(&mut work, &cold, now_ms, node.config().cold.settle.max(HOLD_MIN));
+    forget_outdated(&mut work, &cold, now_ms, node.cluster().config().cold.settle.max(HOLD_MIN));
     let intact = || cold.days.values().filter(|day| !work.is_damaged(&day.object.stem) && !work.to_read.contains_key(&day.object.stem));
     let must_thaw = |day: &&Arc<ColdDay>| !cold.is_expired(day.object.day) && (day.thawed.is_some() || ages.is_recent(day.object.day));
     let mut due = outdated.iter().filter(|day| day.is_due);

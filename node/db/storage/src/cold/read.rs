@@ -104,7 +104,7 @@ impl ColdRead {
         let work = move || work(&local, &self.view(&local)).map_err(|error| self.explain(error));
         let done = match may_wait {
             true => task::evaluating(work).await.map_err(|error| error.to_string()),
-            false => node.compute(work).await.map_err(|error| error.to_string()),
+            false => node.cluster().compute(work).await.map_err(|error| error.to_string()),
         };
         done.map_err(|reason| ReadError::Unavailable { shard, reason })?
     }
@@ -122,7 +122,7 @@ async fn connect(node: &StorageHandle, request: Request<'_>, owner: Owner, needs
     let mut lacking: Vec<Day> = days.iter().map(|day| day.object.day).collect();
     let fetch = async {
         let (keys, store) = (keys_for(node, local, newest_key)?, store(node).await?);
-        let (cache, limit) = (node.cold().cache.clone(), Downloaded::limit(&node.config().cold));
+        let (cache, limit) = (node.cold().cache.clone(), Downloaded::limit(&node.cluster().config().cold));
         let fetcher = Fetcher { cache, owner, store, keys, downloads: Arc::clone(downloads), limit, own: Arc::default() };
         let chunks = locate(&fetcher, plan).await?;
         lacking = chunks.iter().filter(|chunk| !chunk.missing.is_empty()).map(|chunk| chunk.day.object.day).collect();

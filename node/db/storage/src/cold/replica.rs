@@ -36,7 +36,7 @@ async fn report_suspects(node: &Arc<StorageHandle>, local: &LocalShard) {
     if local.cold.lock().to_read.is_empty() {
         return;
     }
-    let Some((_, leader)) = local.group.status().leader.filter(|(_, store)| *store != node.store_id()) else { return };
+    let Some((_, leader)) = local.group.status().leader.filter(|(_, store)| *store != node.cluster().store_id()) else { return };
     let stems = std::mem::take(&mut local.cold.lock().to_read).into_keys().collect();
     if let Err(error) = rpc::call(node, leader, Request::Suspect { shard: local.id.0, stems }, REPORT_TIMEOUT).await {
         tracing::debug!(shard = %local.id, %error, "cannot report damaged cold objects to the leader");

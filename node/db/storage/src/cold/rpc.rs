@@ -37,18 +37,18 @@ pub(super) enum Response {
 /// Sends a request to a store, which may be this one. Every failure is [`ColdError::Unavailable`].
 pub(super) async fn call(node: &Arc<StorageHandle>, store: StoreId, asked: Request, timeout: Duration) -> Result<Response, ColdError> {
     let no_answer = || ColdError::unavailable(format_args!("node {} does not answer", health::name_of(node, store)));
-    if store == node.store_id() {
+    if store == node.cluster().store_id() {
         return tokio::time::timeout(timeout, answer(node, asked)).await.map_err(|_| no_answer())?.map_err(ColdError::unavailable);
     }
-    if node.meta().get().level < LEVEL_COLD {
+    if node.cluster().meta().get().level < LEVEL_COLD {
         return Err(ColdError::unavailable("the cold tier is available once every node is upgraded"));
     }
-    let address = node.others().remove(&store).ok_or_else(no_answer)?;
-    let mut client = node.peers().client(&address).map_err(ColdError::unavailable)?;
-    let header = Some(header(&node.cluster_id(), node.store_id().0, timeout));
+    let address = node.cluster().others().remove(&store).ok_or_else(no_answer)?;
+    let mut client = node.cluster().peers().client(&address).map_err(ColdError::unavailable)?;
+    let header = Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, timeout));
     let message = RulesRequest { header, workspace: String::new(), payload: encode(&(store.0, asked)) };
     let sent = Box::pin(tokio::time::timeout(timeout, client.cold(request(message, timeout))));
-    let reply = node.while_heard(store, sent).await.and_then(Result::ok).ok_or_else(no_answer)?;
+    let reply = node.cluster().while_heard(store, sent).await.and_then(Result::ok).ok_or_else(no_answer)?;
     let reply = reply.map_err(|status| ColdError::unavailable(status.message()))?.into_inner();
     decode::<Result<Response, String>>(&reply.payload).map_err(ColdError::unavailable)?.map_err(ColdError::unavailable)
 }
@@ -57,7 +57,7 @@ pub(super) async fn call(node: &Arc<StorageHandle>, store: StoreId, asked: Reque
 pub fn serve<'a>(node: &'a Arc<StorageHandle>, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
     Box::pin(async move {
         let response = match decode::<(u64, Request)>(payload) {
-            Ok((store, asked)) if store == node.store_id().0 => answer(node, asked).await.map_err(|error| error.to_string()),
+            Ok((store, asked)) if store == node.cluster().store_id().0 => answer(node, asked).await.map_err(|error| error.to_string()),
             Ok((store, _)) => Err(format!("another node has the address of store {store}")),
             Err(error) => Err(error.to_string()),
         };

@@ -22,7 +22,7 @@ pub(super) const ORPHANS_MAX: usize = 1000;
 
 /// The time to record for a check that starts now. It satisfies a verification from a node whose clock is slightly ahead.
 fn check_time(leader: &Leader) -> Timestamp {
-    leader.node.time().latest().max(leader.local.cold.lock().verify_from_ms)
+    leader.node.cluster().time().latest().max(leader.local.cold.lock().verify_from_ms)
 }
 
 /// Lists the shard's folder, and notes its orphans and the objects to read. A listing can omit objects, so only a read declares damage.

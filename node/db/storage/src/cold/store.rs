@@ -117,7 +117,7 @@ async fn restore_id(node: &StorageHandle, store: &Store, store_id: &str) -> Resu
 
 /// Opens the store again if a key or CA file has changed, because these are read only then. An unusable file changes nothing.
 pub(super) async fn reopen_after_rotation(node: &StorageHandle) {
-    let (config, connection) = (&node.config().cold.store, &node.cold().connection);
+    let (config, connection) = (&node.cluster().config().cold.store, &node.cold().connection);
     let paths: Vec<_> = config.gcs_key_file.iter().chain(&config.ca_file).cloned().collect();
     if paths.is_empty() {
         return;
@@ -148,9 +148,9 @@ pub(super) async fn open(node: &StorageHandle) -> Result<Store, ColdError> {
 }
 
 async fn connect(node: &StorageHandle) -> Result<Store, ColdError> {
-    let config = &node.config().cold.store;
+    let config = &node.cluster().config().cold.store;
     let store = Box::pin(Store::open(config.clone(), config.timeout.min(RETRY_PERIOD), metrics::count_cold_uploaded)).await?;
-    let store = store.ok_or_else(|| ColdError::NotConfigured { node: node.config().node.name.clone() })?;
+    let store = store.ok_or_else(|| ColdError::NotConfigured { node: node.cluster().config().node.name.clone() })?;
     *node.cold().connection.opened.lock() = Some(store.clone());
     Ok(store)
 }
@@ -169,7 +169,7 @@ pub(super) async fn write_shards(node: &StorageHandle) -> Result<(), ColdError> 
     if health::check_writable(node).is_err() {
         return Ok(());
     }
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let shards: BTreeMap<u64, &str> =
         meta.workspaces.values().flat_map(|one| one.all_shards().into_iter().map(move |shard| (shard, one.id.as_str()))).collect();
     let (name, json) = (format!("{}/{}", store_id(node)?, names::SHARDS), serde_json::to_vec(&shards).map_err(ColdError::unavailable)?);
@@ -178,7 +178,7 @@ pub(super) async fn write_shards(node: &StorageHandle) -> Result<(), ColdError> 
 }
 
 pub(super) fn store_id(node: &StorageHandle) -> Result<String, ColdError> {
-    node.meta().get().cold.as_ref().map(|cold| cold.store_id.clone()).ok_or(ColdError::NotAdopted)
+    node.cluster().meta().get().cold.as_ref().map(|cold| cold.store_id.clone()).ok_or(ColdError::NotAdopted)
 }
 
 pub(super) fn id_object(store_id: &str) -> String {
@@ -191,7 +191,7 @@ pub(super) fn shard_folder(store_id: &str, shard: u64) -> String {
 
 /// Waits until `bytes` more fit into `--cold.rate`, which all background transfers of the node share.
 pub(super) async fn pace(node: &StorageHandle, bytes: u64) {
-    let rate = node.config().cold.rate;
+    let rate = node.cluster().config().cold.rate;
     if rate == 0 || bytes == 0 {
         return;
     }

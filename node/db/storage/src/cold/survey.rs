@@ -78,8 +78,8 @@ pub(super) struct Survey {
 }
 
 pub(super) async fn gather(node: &Arc<StorageHandle>, question: Question) -> Survey {
-    let meta = node.meta().get();
-    let reachable = meta.stores.keys().filter(|store| !node.is_silent(**store));
+    let meta = node.cluster().meta().get();
+    let reachable = meta.stores.keys().filter(|store| !node.cluster().is_silent(**store));
     let calls = reachable.map(|store| rpc::call(node, StoreId(*store), Request::Survey(question.clone()), TIMEOUT));
     let (mut shards, mut without_store) = (BTreeMap::<u64, ShardReport>::new(), 0);
     for response in join_all(calls.collect::<Vec<_>>()).await {
@@ -99,7 +99,7 @@ pub(super) async fn gather(node: &Arc<StorageHandle>, question: Question) -> Sur
 /// Whether a shard of a workspace has a cold day that begins before `before_ms`, also an expired one, or does not answer.
 pub fn may_have_days_before<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str, before_ms: Timestamp) -> BoxFuture<'a, bool> {
     Box::pin(async move {
-        if node.meta().get().cold.is_none() {
+        if node.cluster().meta().get().cold.is_none() {
             return false;
         }
         let survey = gather(node, Question { workspace: Some(workspace.to_owned()), ..Question::default() }).await;
@@ -130,13 +130,13 @@ pub(super) async fn serve(node: &Arc<StorageHandle>, question: Question) -> Resu
 
 /// Blocks.
 fn report(node: &StorageHandle, local: &LocalShard, verify_from_ms: Option<Timestamp>) -> ShardReport {
-    let (cold, meta) = (local.shard.cold(), node.meta().get());
+    let (cold, meta) = (local.shard.cold(), node.cluster().meta().get());
     let (workspace, versions) = (meta.workspaces.get(local.workspace.as_str()), local.shard.day_versions().unwrap_or_default());
     let ages = workspace.and_then(|workspace| Ages::of(node, &meta, workspace));
     let local_days = || versions.iter().map(|(day, _)| *day).filter(|day| !cold.days.contains_key(day) && !cold.is_expired(*day));
     let newest_key = workspace.map_or(0, |workspace| workspace.keys.older.len());
     // A restore waits for these days, so they include those that only have to settle, and none that cannot cool.
-    let settled_ms = node.time().latest().saturating_add(health::millis(node.config().cold.settle + TIMEOUT));
+    let settled_ms = node.cluster().time().latest().saturating_add(health::millis(node.cluster().config().cold.settle + TIMEOUT));
     let waiting = ages.zip(workspace).map(|(ages, workspace)| ages.days_to_cool(local, workspace, settled_ms));
     let mut report = ShardReport {
         shard: local.id.0,

@@ -75,11 +75,11 @@ impl Thaw<'_> {
 
 /// Fails unless every reachable replica has `bytes` of free space above its reserve, as far as this node knows.
 fn check_space(Leader { node, local, .. }: &Leader, bytes: u64) -> Result<(), ColdError> {
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let replicas = meta.shards.get(&local.id.0).into_iter().flat_map(|record| &record.replicas);
-    for store in replicas.map(|replica| replica.store).filter(|store| !node.is_silent(*store)) {
-        let disk = if store == node.store_id().0 {
-            Some((node.disk_state().free_bytes(), node.config().storage.min_free_bytes))
+    for store in replicas.map(|replica| replica.store).filter(|store| !node.cluster().is_silent(*store)) {
+        let disk = if store == node.cluster().store_id().0 {
+            Some((node.cluster().disk_state().free_bytes(), node.cluster().config().storage.min_free_bytes))
         } else {
             meta.stores.get(&store).and_then(|record| record.disk).map(|disk| (disk.free_bytes, disk.reserve_bytes))
         };

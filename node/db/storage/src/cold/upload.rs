@@ -23,7 +23,7 @@ pub(super) async fn run(leader: &Leader, day: Day, version: DayVersion) -> Resul
     let (store, keys) = (store(node).await?, keys(node, local)?);
     // Without a replica to read it back, the upload would only become garbage.
     compare::readers(node, local)?;
-    let (began_ms, stem) = (node.time().latest(), names::new_stem(&names::day_version(&leader.folder()?, day, version)));
+    let (began_ms, stem) = (node.cluster().time().latest(), names::new_stem(&names::day_version(&leader.folder()?, day, version)));
     leader.propose(entry::cold_begin(leader.entry_time()?, &Upload { day, version, stem: stem.clone() })).await?;
     if local.shard.cold().upload.as_ref().is_none_or(|upload| upload.stem != stem) {
         return Err(refusal(leader));

@@ -37,11 +37,11 @@ struct Slots {
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let store_failure = Mutex::new(None);
-        if node.config().cold.store.location.is_some() {
+        if node.cluster().config().cold.store.location.is_some() {
             tokio::join!(owner::run(&node, &store_failure), replica::run(&node), supervise(&node, &store_failure));
             return;
         }
-        let mut changes = node.meta().watch();
+        let mut changes = node.cluster().meta().watch();
         while changes.newest().cold.is_none() {
             if !changes.changed().await {
                 return;
@@ -65,7 +65,7 @@ async fn supervise(node: &Arc<StorageHandle>, store_failure: &Mutex<Option<ColdE
             }
             _ = rounds.tick() => round += 1,
         }
-        let newest = node.meta().get().revision;
+        let newest = node.cluster().meta().get().revision;
         let wakes_all = std::mem::replace(&mut revision, newest) != newest || round % ROUNDS_ASLEEP == 0;
         for local in node.shards().all().into_iter().filter(|local| local.group.is_leader() && local.is_recovered()) {
             if wakes_all || !local.group.is_asleep() || !local.cold.lock().failures.is_empty() {

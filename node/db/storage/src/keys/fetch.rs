@@ -18,7 +18,7 @@ pub fn take(node: &Arc<StorageHandle>, record: &WorkspaceRecord) -> bool {
     let id = WorkspaceId::new(&record.id);
     let taken = node.keys().take_workspace(&id, record);
     if taken == Taken::Ask {
-        node.tasks().spawn("workspace key", fetch(Arc::clone(node), id));
+        node.cluster().tasks().spawn("workspace key", fetch(Arc::clone(node), id));
     }
     taken == Taken::Here
 }
@@ -42,11 +42,11 @@ pub async fn take_all(keys: &NodeKeys, meta: &MetaState) -> Result<(), (String, 
 async fn fetch(node: Arc<StorageHandle>, id: WorkspaceId) {
     let mut pause = BACKOFF.first();
     while node.keys().is_absent(&id) {
-        let Some(workspace) = node.meta().workspace(id.as_str()) else { return };
+        let Some(workspace) = node.cluster().meta().workspace(id.as_str()) else { return };
         let opened = node.keys().open_keys(&workspace.record).await;
         // Another workspace may have got the ID meanwhile, or this one another external key.
         let identity = |record: &WorkspaceRecord| (record.placement_key, record.service.kms_key_arn.clone());
-        if node.meta().workspace(id.as_str()).is_none_or(|now| identity(&now.record) != identity(&workspace.record)) {
+        if node.cluster().meta().workspace(id.as_str()).is_none_or(|now| identity(&now.record) != identity(&workspace.record)) {
             continue;
         }
         match opened {

@@ -28,12 +28,12 @@ struct Probed {
 /// Probes the external keys of the workspaces on this node until dropped.
 pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let keys = &node.config().keys;
+        let keys = &node.cluster().config().keys;
         let Some(interval) = keys.probe_interval.filter(|_| keys.kms.is_some() || keys.vault.is_some()) else { return };
         let mut probed: BTreeMap<String, Probed> = BTreeMap::new();
         loop {
             tokio::time::sleep(ROUND).await;
-            let meta = node.meta().get();
+            let meta = node.cluster().meta().get();
             let is_held = |record: &&WorkspaceRecord| {
                 record.service.kms_key_arn.is_some() && node.keys().seal.keys_of(&WorkspaceId::new(&record.id)) > 0
             };

@@ -15,7 +15,7 @@ const FIRST_PING_TIME: Duration = Duration::from_secs(5);
 
 /// Records which workspaces have replicas on disk. Call it before the node opens replicas or answers readiness checks.
 pub fn note_stored(node: &StorageHandle) {
-    let now = node.clock().monotonic();
+    let now = node.cluster().clock().monotonic();
     *node.keys().unopened.lock() = node.db().shards().into_iter().map(|stored| (stored.workspace, now)).collect();
 }
 
@@ -29,9 +29,11 @@ pub fn obstacle(node: &StorageHandle, meta: &MetaState) -> Option<String> {
             return false;
         }
         let reason = if node.keys().is_out_of_reach(id) {
-            let is_starting = node.clock().monotonic().saturating_sub(*since) < FIRST_PING_TIME;
+            let is_starting = node.cluster().clock().monotonic().saturating_sub(*since) < FIRST_PING_TIME;
             let may_hold = |store: &StoreId| {
-                *store != node.store_id() && (is_starting || !node.is_silent(store.0)) && !node.conditions().lacks_key(*store, id)
+                *store != node.cluster().store_id()
+                    && (is_starting || !node.cluster().is_silent(store.0))
+                    && !node.cluster().conditions().lacks_key(*store, id)
             };
             let Some(holder) = shards_here(node, meta, id).flat_map(ShardRecord::voting_stores).find(may_hold) else { return false };
             format!("the key of workspace {id} is unavailable; do not restart node {holder}, which may still hold it")
@@ -48,7 +50,7 @@ pub fn obstacle(node: &StorageHandle, meta: &MetaState) -> Option<String> {
 
 /// Returns the shards of a workspace that have a voting replica on this node that is not lost.
 fn shards_here<'a>(node: &'a StorageHandle, meta: &'a MetaState, id: &'a WorkspaceId) -> impl Iterator<Item = &'a ShardRecord> {
-    let (store, lost) = (node.store_id(), node.groups().lost());
+    let (store, lost) = (node.cluster().store_id(), node.cluster().groups().lost());
     meta.shards.values().filter(move |shard| {
         let is_usable = |replica: u64| lost.iter().all(|lost| lost.replica.0 != replica);
         shard.workspace == id.as_str()

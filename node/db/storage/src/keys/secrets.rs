@@ -52,7 +52,7 @@ fn session_purpose(number: u32) -> String {
 /// A new key of session tokens, above those that are known.
 #[must_use]
 pub fn session_key(node: &StorageHandle) -> Command {
-    let id = node.meta().get().directory.session_keys.keys().last().map_or(1, |last| last + 1);
+    let id = node.cluster().meta().get().directory.session_keys.keys().last().map_or(1, |last| last + 1);
     let key = Secret::new(rand::rng().random::<[u8; 32]>().to_vec());
     Command::AddSessionKey { id, sealed: seal_session(node.keys(), id, &key) }
 }

@@ -2,11 +2,20 @@
 
 use super::external::ProviderError;
 use super::{NodeKeys, random_key, random_nonce};
+use db_client::keys::DocumentKeys;
 use futures::future::BoxFuture;
 use meta::state::WorkspaceRecord;
 use model::seal::{DataKey, KeyError, KeyProvider};
 
 impl NodeKeys {
+    /// Returns the keys for the documents of a workspace. An external key provider is asked if the workspace has one.
+    ///
+    /// # Errors
+    /// See [`ProviderError`].
+    pub async fn document_keys(&self, record: &WorkspaceRecord) -> Result<DocumentKeys, ProviderError> {
+        Ok(DocumentKeys(if record.wrapped_key.is_some() { Box::pin(self.open_keys(record)).await? } else { Vec::new() }))
+    }
+
     /// Makes the first data key of a new workspace, wrapped by that of the key file; none without one.
     #[must_use]
     pub fn new_workspace_key(&self, workspace: &str) -> Option<String> {

@@ -24,8 +24,9 @@ pub(super) async fn find(
     cancelled: &Arc<AtomicBool>,
 ) -> Result<BTreeMap<ShardId, Duplicates>, ReadError> {
     let kept_ms = workspace.limits.late_window_ms.max(workspace.limits.out_of_order_window_ms).saturating_add(EVICTION_MS);
-    let is_recent = matches!(&*workspace.generations, [.., _, newest] if newest.from_ms > node.time().latest().saturating_sub(kept_ms));
-    if !is_recent || node.meta().get().level < LEVEL_REPLACE_SHARDS {
+    let is_recent =
+        matches!(&*workspace.generations, [.., _, newest] if newest.from_ms > node.cluster().time().latest().saturating_sub(kept_ms));
+    if !is_recent || node.cluster().meta().get().level < LEVEL_REPLACE_SHARDS {
         return Ok(BTreeMap::new());
     }
     let spec = ReadSpec { memory: count.memory.clone(), ..ReadSpec::new(ReadKind::MovedSeries, count.start_ms, Timestamp::MAX) };
@@ -34,6 +35,6 @@ pub(super) async fn find(
         Duplicates::find(lists.iter().filter_map(|found| if let Found::Cardinality(list) = found { Some(list.as_slice()) } else { None }))
     };
     let shard = ShardId(workspace.current_shards().first().copied().unwrap_or_default());
-    let found = node.compute(compare).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
+    let found = node.cluster().compute(compare).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
     found.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
 }

@@ -1,6 +1,5 @@
 //! Computes a fragment of a query on this node's replica of a shard: the frames of the answer, as they are made.
 
-use super::barriers::Barriers;
 use super::downloads::Downloaded;
 use super::fragment_service::{KnownMap, ReadError, barrier_deadline, caught_up, ready};
 use super::memory::{Admission, Claim, Ticket};
@@ -9,6 +8,7 @@ use crate::StorageHandle;
 use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
 use base::task;
+use db_client::query::Barriers;
 use promql::{Budget, EvalError, Fragment, Frame, Residence};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -114,12 +114,12 @@ impl Execution {
         let (ready_since, range) = (Instant::now(), TimeRange { after_ms: range.0.saturating_sub(1), to_ms: range.1 });
         let needs = || Needs::Selections(spec.fragment.selects().iter().map(selection_of).collect());
         let cold = ColdRead::prepare(node, Request { local: &local, range, downloads, deadline, cancelled: &cancelled }, needs).await?;
-        let is_leader = local.group.leader().is_some_and(|(_, store)| store == node.store_id());
-        let ends = node.clock().monotonic() + deadline.saturating_duration_since(Instant::now());
+        let is_leader = local.group.leader().is_some_and(|(_, store)| store == node.cluster().store_id());
+        let ends = node.cluster().clock().monotonic() + deadline.saturating_duration_since(Instant::now());
         let budget = Budget::with_deadline(
             spec.samples_max,
             spec.bytes_max.min(claim.bytes_max()),
-            Arc::clone(node.clock()),
+            Arc::clone(node.cluster().clock()),
             ends,
             Arc::clone(&cancelled),
         )
@@ -162,7 +162,8 @@ impl Execution {
 pub fn execute_for_peer(
     node: Arc<StorageHandle>,
     local: Arc<LocalShard>,
-    (spec, ticket): (ExecuteSpec, Option<Ticket>),
+    spec: ExecuteSpec,
+    ticket: Option<Ticket>,
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> mpsc::Receiver<Result<Streamed, ReadError>> {

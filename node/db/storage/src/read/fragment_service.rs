@@ -40,7 +40,8 @@ const SERIES_UNCOUNTED_MAX: usize = 10_000;
 pub async fn read_for_peer(
     node: &StorageHandle,
     local: Arc<LocalShard>,
-    (spec, ticket): (ReadSpec, Option<Ticket>),
+    spec: ReadSpec,
+    ticket: Option<Ticket>,
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> Result<(Vec<Bytes>, Claim), ReadError> {
@@ -118,7 +119,7 @@ pub async fn ready(node: &StorageHandle, local: &LocalShard, known: KnownMap, de
     if planted::is(Bug::ReadWithoutBarrier) {
         return Ok(0);
     }
-    let confirmed = node.while_heard(leader, node.barrier().confirm(shard, leader, deadline)).await;
+    let confirmed = node.cluster().while_heard(leader, node.cluster().barrier().confirm(shard, leader, deadline)).await;
     let index = match confirmed.unwrap_or(Err(BarrierError::Timeout)) {
         Ok(index) => index,
         Err(error) => {
@@ -139,7 +140,7 @@ pub(super) async fn caught_up(
     deadline: Instant,
 ) -> Result<u64, ReadError> {
     let shard = local.id;
-    let applied = node.while_heard(node.store_id(), local.group.wait_applied(index, deadline)).await;
+    let applied = node.cluster().while_heard(node.cluster().store_id(), local.group.wait_applied(index, deadline)).await;
     applied.unwrap_or(Err(raft::WaitError::Timeout)).map_err(|e| ReadError::Unavailable { shard, reason: e.to_string() })?;
     if local.shard.has_newer_map(known.revision, known.range.0, known.range.1) {
         return Err(ReadError::StaleMap { shard });

@@ -54,9 +54,14 @@ impl<'a> Route<'a> {
     /// Creates the route of a read whose time range begins at `start_ms`. A read whose claim may download is not hedged.
     #[must_use]
     pub fn new(node: &'a StorageHandle, shard: ShardId, start_ms: Timestamp, claim: Option<&Claim>) -> Self {
-        let is_recent = start_ms >= node.clock().now_ms().saturating_sub(HEDGED_AGE_MS_MAX);
+        let is_recent = start_ms >= node.cluster().clock().now_ms().saturating_sub(HEDGED_AGE_MS_MAX);
         let may_download = claim.is_some_and(|claim| claim.downloads().is_allowed());
-        Self { node, shard, is_hedged: is_recent && !may_download && !node.config().query.hedge_after.is_zero(), waiting: VecDeque::new() }
+        Self {
+            node,
+            shard,
+            is_hedged: is_recent && !may_download && !node.cluster().config().query.hedge_after.is_zero(),
+            waiting: VecDeque::new(),
+        }
     }
 
     /// Returns the store to ask now, or `None` if no other node has a replica. Every replica gets a turn before one gets a second.
@@ -84,7 +89,7 @@ impl<'a> Route<'a> {
                 second = self.peek().filter(|other| *other != store);
                 second.map(hedge)
             };
-            hedge::race(&node.routing().hedges, node.config().query.hedge_after, response, hedge).await
+            hedge::race(&node.routing().hedges, node.cluster().config().query.hedge_after, response, hedge).await
         } else {
             (response.await, None)
         };
@@ -102,16 +107,19 @@ impl<'a> Route<'a> {
 
     fn peek(&mut self) -> Option<StoreId> {
         if self.waiting.is_empty() {
-            let (node, shard, meta) = (self.node, self.shard, self.node.meta().get());
-            let is_suspect =
-                |store| node.is_silent_for(store, SILENT_AFTER) || node.should_avoid(store) || node.routing().avoids(shard, store);
-            self.waiting = order(&meta, shard, node.store_id(), node.leaders().leader(node, &meta, shard, 0), is_suspect).into();
+            let (node, shard, meta) = (self.node, self.shard, self.node.cluster().meta().get());
+            let is_suspect = |store| {
+                node.cluster().is_silent_for(store, SILENT_AFTER)
+                    || node.cluster().should_avoid(store)
+                    || node.routing().avoids(shard, store)
+            };
+            self.waiting = order(&meta, shard, node.cluster().store_id(), node.leaders().leader(node, &meta, shard, 0), is_suspect).into();
         }
         self.waiting.front().copied()
     }
 
     fn count_request(&self, store: StoreId) {
-        metrics::count_remote_read(is_same_zone(&self.node.meta().get(), self.node.store_id(), store));
+        metrics::count_remote_read(is_same_zone(&self.node.cluster().meta().get(), self.node.cluster().store_id(), store));
     }
 }
 

@@ -85,7 +85,7 @@ pub(super) async fn read_shards(
         let reads = shards.into_iter().map(|shard| read_shard(node, &workspace.id, shard, spec.clone(), deadline, Arc::clone(cancelled)));
         match try_join_all(reads).await {
             Err(stale @ ReadError::StaleMap { .. }) if !matches!(spec.kind, ReadKind::Changes) => {
-                newest = Some(node.meta().newer_map(workspace, deadline).await.ok_or(stale)?);
+                newest = Some(node.cluster().meta().newer_map(workspace, deadline).await.ok_or(stale)?);
             }
             outcome => return outcome,
         }
@@ -148,7 +148,7 @@ pub async fn wait_to_retry(
         return Err(error);
     }
     tokio::time::sleep(backoff).await;
-    if node.meta().get().record(shard).is_none() {
+    if node.cluster().meta().get().record(shard).is_none() {
         return Err(ReadError::Unavailable { shard, reason: "its workspace was deleted, or all its samples have expired".to_owned() });
     }
     Ok(())
@@ -168,7 +168,7 @@ async fn read_remote(
     deadline: Instant,
 ) -> Result<Found, ReadError> {
     // Without another replica, this node's RPC service reports why its own cannot be read.
-    let store = route.next_store().unwrap_or(node.store_id());
+    let store = route.next_store().unwrap_or(node.cluster().store_id());
     let ask = |store| open(node, workspace, shard, store, spec, deadline);
     receive(node, shard, route.respond(store, ask(store), ask).await?, spec, deadline).await
 }
@@ -217,9 +217,9 @@ fn open<'a>(
 /// [`ReadError::Unavailable`] if the store is not known, or its address is invalid.
 pub fn client_of(node: &StorageHandle, shard: ShardId, store: StoreId) -> Result<NodeRpcClient<Channel>, ReadError> {
     let unavailable = |reason: String| ReadError::Unavailable { shard, reason };
-    let meta = node.meta().get();
+    let meta = node.cluster().meta().get();
     let record = meta.stores.get(&store.0).ok_or_else(|| unavailable(format!("store {store} is not known")))?;
-    node.peers().client(&record.report.rpc_address).map_err(|error| unavailable(error.to_string()))
+    node.cluster().peers().client(&record.report.rpc_address).map_err(|error| unavailable(error.to_string()))
 }
 
 /// Waits for `response` from the replica on `store`, until the deadline and while that store answers pings.
@@ -234,7 +234,7 @@ pub async fn wait_for<T>(
     response: impl Future<Output = Result<T, ReadError>>,
 ) -> Result<T, ReadError> {
     let unavailable = |reason: String| Err(ReadError::Unavailable { shard, reason });
-    let result = match tokio::time::timeout_at(deadline, node.while_heard(store, response)).await {
+    let result = match tokio::time::timeout_at(deadline, node.cluster().while_heard(store, response)).await {
         Ok(Some(result)) => result,
         Ok(None) => unavailable(format!("store {store} hangs")),
         Err(_) => unavailable(format!("store {store} did not respond in time")),
@@ -357,7 +357,7 @@ pub fn error_of(shard: ShardId, status: &tonic::Status) -> ReadError {
 
 fn to_wire(node: &StorageHandle, workspace: &str, shard: ShardId, spec: &ReadSpec, left: Duration) -> ReadRequest {
     let mut message = ReadRequest {
-        header: Some(header(&node.cluster_id(), node.store_id().0, left)),
+        header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, left)),
         workspace: workspace.to_owned(),
         shard: shard.0,
         known_revision: spec.known_revision,

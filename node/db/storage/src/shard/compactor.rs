@@ -40,7 +40,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             paused.retain(|_, until| *until > Instant::now());
             for local in node.shards().all() {
                 // A full disk has no room for a second copy of a day.
-                let may_rewrite = !paused.contains_key(&local.id) && !node.disk_state().is_full();
+                let may_rewrite = !paused.contains_key(&local.id) && !node.cluster().disk_state().is_full();
                 if may_rewrite
                     && local.is_recovered()
                     && let Err(Pause(pause)) = tend(&node, &local).await
@@ -126,7 +126,7 @@ fn unchecked(local: &LocalShard, error: &dyn std::fmt::Display) -> bool {
 async fn rewrite(node: &Arc<StorageHandle>, local: &Arc<LocalShard>) -> Result<(), Pause> {
     let _alone = node.acquire_rewrite_permit().await;
     let began = Instant::now();
-    let must_stop = || node.is_shutting_down() || import::is_overrun(node, local);
+    let must_stop = || node.cluster().is_shutting_down() || import::is_overrun(node, local);
     let stop = StopOnDrop(Arc::new(AtomicBool::new(must_stop())));
     let (shard, is_idle, flag) = (Arc::clone(&local.shard), node.is_idle(), Arc::clone(&stop.0));
     let mut running = std::pin::pin!(task::background(move || shard.rewrite_due(is_idle, &flag)));

@@ -34,7 +34,7 @@ impl Damage {
         if self.told.as_ref() == Some(&why) {
             return;
         }
-        let (folder, mark) = (databases::chunks(&node.config().node.data), why.clone());
+        let (folder, mark) = (databases::chunks(&node.cluster().config().node.data), why.clone());
         match task::blocking(move || databases::set_aside_next(&folder, mark.as_deref())).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return tracing::error!(%error, "cannot record a damaged file for the next start"),
@@ -52,10 +52,10 @@ impl Damage {
 
 /// Gives up replicas that have stopped at damage, so that others take their place, where the others are a quorum.
 async fn give_up_halted(node: &Arc<StorageHandle>) {
-    for halted in node.groups().halted().into_iter().filter(|halted| halted.halt == Halt::Damage) {
+    for halted in node.cluster().groups().halted().into_iter().filter(|halted| halted.halt == Halt::Damage) {
         let is_spared = |record| reconcile::is_quorum(record, |other| other.replica != halted.replica.0);
-        if node.meta().get().record(halted.shard).is_some_and(is_spared) {
-            let lost = node.groups().give_up(halted.shard, halted.replica);
+        if node.cluster().meta().get().record(halted.shard).is_some_and(is_spared) {
+            let lost = node.cluster().groups().give_up(halted.shard, halted.replica);
             tracing::error!("{lost}");
             if let Err(error) = reconcile::close(node, halted.shard, halted.replica).await {
                 tracing::warn!(shard = %halted.shard, %error, "cannot close replica");
@@ -81,16 +81,16 @@ async fn drop_files(node: &Arc<StorageHandle>) {
 }
 
 fn is_all_elsewhere(node: &StorageHandle) -> bool {
-    let (meta, here) = (node.meta().get(), node.store_id());
+    let (meta, here) = (node.cluster().meta().get(), node.cluster().store_id());
     let mut records = meta.records().filter(|record| record.replicas.iter().any(|replica| replica.store == here.0));
-    records.all(|record| reconcile::is_quorum(record, |other| other.store != here.0 && !node.is_silent(other.store)))
+    records.all(|record| reconcile::is_quorum(record, |other| other.store != here.0 && !node.cluster().is_silent(other.store)))
 }
 
 /// Finds the file that a compaction has failed on: RocksDB does not tell it. Reads everything, as fast as it can: a node that can write no checkpoint has
 /// nothing better to do.
 pub async fn search(node: Arc<StorageHandle>) {
     let of = Arc::clone(&node);
-    match node.blocking_until_shutdown(move |stop| of.db().search_damage(stop)).await {
+    match node.cluster().blocking_until_shutdown(move |stop| of.db().search_damage(stop)).await {
         Ok(Ok(()) | Err(StoreError::Cancelled)) => {}
         Ok(Err(error)) => tracing::error!(%error, "search for damaged files failed"),
         Err(error) => tracing::error!(%error, "search for damaged files aborted"),

@@ -18,7 +18,7 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: QueuedWrite)
     if !status.is_leader {
         return Outcome::NotLeader(status.leader.map(|(_, store)| store));
     }
-    if node.meta().get().level < LEVEL_IMPORT {
+    if node.cluster().meta().get().level < LEVEL_IMPORT {
         return Outcome::Unavailable("some nodes of the cluster have a binary that cannot import yet".to_owned());
     }
     if !has_memory(node) {
@@ -41,7 +41,7 @@ pub async fn submit(node: &StorageHandle, local: &LocalShard, part: QueuedWrite)
 
 /// Whether this node has memory for another batch of an import or a thaw.
 pub(crate) fn has_memory(node: &StorageHandle) -> bool {
-    node.head_room().is_left() && held_bytes(node) < node.shares().heads / HEADS_SHARE
+    node.head_room().is_left() && held_bytes(node) < node.cluster().shares().heads / HEADS_SHARE
 }
 
 /// The memory that imports hold and that this node can free. Only the leader of a shard can have its series evicted.
@@ -57,7 +57,7 @@ fn held_bytes(node: &StorageHandle) -> u64 {
 pub(super) fn due_checkpoint(node: &StorageHandle, is_free: impl Fn(&LocalShard) -> bool) -> Option<Arc<LocalShard>> {
     let unflushed = |local: &Arc<LocalShard>| local.shard.import_memory().unflushed;
     let shards = node.shards().all();
-    if shards.iter().map(unflushed).sum::<u64>() < node.shares().heads / HEADS_SHARE / 2 {
+    if shards.iter().map(unflushed).sum::<u64>() < node.cluster().shares().heads / HEADS_SHARE / 2 {
         return None;
     }
     shards.into_iter().filter(|local| unflushed(local) > 0 && is_free(local)).max_by_key(unflushed)
@@ -66,5 +66,5 @@ pub(super) fn due_checkpoint(node: &StorageHandle, is_free: impl Fn(&LocalShard)
 /// Whether a replica holds so much imported data that a rewrite must give way to a checkpoint. This happens on followers, which have to
 /// apply whatever their leader admits.
 pub(super) fn is_overrun(node: &StorageHandle, local: &LocalShard) -> bool {
-    local.shard.import_memory().unflushed >= 2 * node.shares().heads / HEADS_SHARE
+    local.shard.import_memory().unflushed >= 2 * node.cluster().shares().heads / HEADS_SHARE
 }

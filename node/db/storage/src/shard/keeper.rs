@@ -46,7 +46,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
         loop {
             rounds.tick().await;
             if let Some(error) = node.db().failed_commit() {
-                node.fatal().call(&FatalError::Commit(error.to_owned()));
+                node.cluster().fatal().call(&FatalError::Commit(error.to_owned()));
                 return;
             }
             let idle = cpu.sample(&node) < IDLE_SHARE;
@@ -70,7 +70,7 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
             keep_heads_within(&node).await;
             keep_log_short(&node).await;
             keep_start_short(&node).await;
-            node.groups().give_up_interrupted().await;
+            node.cluster().groups().give_up_interrupted().await;
             base::metrics::set_memory_used("chunk_db", node.db().memory_used());
             let failed_before = std::mem::replace(&mut background_errors, node.db().background_errors());
             metrics::set_background_errors(background_errors);
@@ -79,13 +79,13 @@ pub fn run(node: Arc<StorageHandle>) -> BoxFuture<'static, ()> {
                     errors = background_errors,
                     "flushes or compactions of the chunk database fail: it may reject writes until the node is restarted"
                 );
-                node.tasks().spawn("search for damage", damage::search(Arc::clone(&node)));
+                node.cluster().tasks().spawn("search for damage", damage::search(Arc::clone(&node)));
             }
             let meta = node.meta_machine();
             if let Some(machine) = meta.filter(|m| m.wants_checkpoint(META_ENTRIES)) {
                 checkpoint_meta(&node, &machine).await;
             }
-            if idle && let Err(e) = node.groups().reclaim_log().await {
+            if idle && let Err(e) = node.cluster().groups().reclaim_log().await {
                 tracing::error!(error = %e, "cannot reclaim the space of purged log entries");
             }
             show_active_series(&node, &mut shown);
@@ -104,7 +104,7 @@ fn is_free(shard: &Shard, workspace: &WorkspaceId, seal: &Seal) -> bool {
 async fn keep_heads_within(node: &StorageHandle) {
     let heads = || node.shards().all().iter().map(|local| local.shard.head_bytes()).sum::<u64>();
     let mut bytes = heads();
-    if bytes >= node.shares().heads {
+    if bytes >= node.cluster().shares().heads {
         let shards = node.shards().all();
         // Not only what is free: rewrites of a shard may follow one another for long, and its head would grow all the while.
         let can_flush = |l: &&Arc<LocalShard>| l.shard.is_worth_flushing() && node.keys().seal.serves_workspace(&l.workspace);
@@ -115,23 +115,23 @@ async fn keep_heads_within(node: &StorageHandle) {
         }
     }
     base::metrics::set_memory_used("heads", bytes);
-    if node.head_room().look(bytes, node.shares().heads) {
-        tracing::warn!(is_full = !node.head_room().is_left(), bytes, share = node.shares().heads, "memory for new series");
+    if node.head_room().look(bytes, node.cluster().shares().heads) {
+        tracing::warn!(is_full = !node.head_room().is_left(), bytes, share = node.cluster().shares().heads, "memory for new series");
     }
 }
 
 /// When all logs together are too long, checkpoints the replica with most log since its last one, and keeps no more for replicas elsewhere that
 /// lag furthest: they take a copy of the shard instead. On a full disk nobody is waited for.
 async fn keep_log_short(node: &StorageHandle) {
-    if node.groups().log_bytes() > LOG_BYTES_MAX {
+    if node.cluster().groups().log_bytes() > LOG_BYTES_MAX {
         let shards = node.shards().all();
         let ready = shards.iter().filter(|local| is_free(&local.shard, &local.workspace, &node.keys().seal));
         if let Some(longest) = ready.max_by_key(|local| local.shard.log_bytes_since_checkpoint()) {
             checkpoint(longest).await;
         }
     }
-    let bytes_max = if node.disk_state().is_full() { 0 } else { LOG_BYTES_MAX };
-    match node.groups().keep_log_within(bytes_max).await {
+    let bytes_max = if node.cluster().disk_state().is_full() { 0 } else { LOG_BYTES_MAX };
+    match node.cluster().groups().keep_log_within(bytes_max).await {
         Ok(0) => {}
         Ok(replicas) => {
             tracing::warn!(replicas, bytes_max, "the log is too long: lagging replicas will need a snapshot")
@@ -198,7 +198,7 @@ pub fn checkpoint_meta<'a>(node: &'a StorageHandle, machine: &'a Arc<MetaMachine
         let writer = Arc::clone(machine);
         match task::blocking(move || writer.checkpoint()).await {
             Ok(Ok(Some(point))) => {
-                if let Some(group) = node.groups().group(ShardId::META)
+                if let Some(group) = node.cluster().groups().group(ShardId::META)
                     && let Err(e) = group.checkpointed(point).await
                 {
                     tracing::warn!(error = %e, "cannot purge the log of the meta group");
@@ -258,7 +258,7 @@ struct CpuShare {
 
 impl CpuShare {
     fn sample(&mut self, node: &StorageHandle) -> f64 {
-        let (used, now) = (cpu_time(), node.clock().monotonic());
+        let (used, now) = (cpu_time(), node.cluster().clock().monotonic());
         let share = self.last.map_or(1.0, |(used_before, at)| {
             used.saturating_sub(used_before).as_secs_f64() / now.saturating_sub(at).as_secs_f64().max(0.001)
         });

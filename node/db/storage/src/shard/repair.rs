@@ -44,8 +44,8 @@ pub enum RepairError {
 
 /// Stores of the other replicas of a shard.
 fn others(node: &StorageHandle, local: &LocalShard) -> Vec<StoreId> {
-    match node.meta().get().shards.get(&local.id.0) {
-        Some(record) => record.voting_stores().filter(|store| *store != node.store_id()).collect(),
+    match node.cluster().meta().get().shards.get(&local.id.0) {
+        Some(record) => record.voting_stores().filter(|store| *store != node.cluster().store_id()).collect(),
         None => Vec::new(),
     }
 }
@@ -57,7 +57,7 @@ fn others(node: &StorageHandle, local: &LocalShard) -> Vec<StoreId> {
 /// See [`RepairError`].
 pub async fn drop_damaged_files(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, day: Day) -> Result<bool, RepairError> {
     let shard = Arc::clone(&local.shard);
-    node.blocking_until_shutdown(move |stop| shard.find_damaged_files(day, stop)).await??;
+    node.cluster().blocking_until_shutdown(move |stop| shard.find_damaged_files(day, stop)).await??;
     drop_files(node).await
 }
 

@@ -100,7 +100,7 @@ async fn next(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, place: Option<
         return None;
     }
     let shard = Arc::clone(&local.shard);
-    match node.blocking_until_shutdown(move |stop| shard.scrub_next(place, stop)).await {
+    match node.cluster().blocking_until_shutdown(move |stop| shard.scrub_next(place, stop)).await {
         Ok(Ok(scrubbed)) => scrubbed.inspect(|part| metrics::count_scrubbed(part.bytes, part.is_damaged)),
         Ok(Err(error)) => {
             tracing::warn!(shard = %local.id, %error, "cannot scrub stored parts");
@@ -116,7 +116,7 @@ async fn next(node: &Arc<StorageHandle>, local: &Arc<LocalShard>, place: Option<
 /// What no part holds is small beside them: it is read at the end of each pass.
 async fn scrub_records(node: &Arc<StorageHandle>) {
     let of = Arc::clone(node);
-    match node.blocking_until_shutdown(move |stop| of.db().scrub_records(stop)).await {
+    match node.cluster().blocking_until_shutdown(move |stop| of.db().scrub_records(stop)).await {
         Ok(Ok(()) | Err(StoreError::Cancelled)) => {}
         Ok(Err(error)) => tracing::warn!(%error, "cannot scrub stored records"),
         Err(error) => tracing::error!(%error, "check of stored records aborted"),

@@ -1,23 +1,23 @@
 //! Gathers the readers of a workspace from its control group and from the stored rules.
 
-use super::analysis::{Analysis, matching};
-use super::dashboards::Dashboard;
 use super::keep::{self, KeepList};
 use super::{Reader, Source, Usage, ended, rule};
+use crate::CostHandle;
 use alerting::rules::RuleKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::{contents, meta_client};
+use db_client::CallError;
+use db_client::usage::{expired_before_ms, observation_ms};
+use documents::dashboards::{Dashboard, add_built_in};
 use documents::{Document, Kind};
 use futures::future::{BoxFuture, join_all};
 use meta::LEVEL_QUERY_USAGE;
 use meta::state::WorkspaceRecord;
+use metric_usage::analysis::{Analysis, matching};
+use metric_usage::{Demand, State};
 use model::StoreId;
-use query::usage::{Demand, State, expired_before_ms, observation_ms};
-use rules::RulesHandle;
-use rules::evaluator::definition::{self, Namespace};
-use rules::evaluator::settings;
-use rules::group::{CallError, UsageRequest, call_usage};
+use rule_definitions::definition::{self, Namespace};
+use rule_definitions::settings;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ struct Panel {
 ///
 /// # Errors
 /// A source could not be read.
-pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
+pub fn read<'a>(node: &'a CostHandle, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
     limited(gather(node, workspace, Sources::All))
 }
 
@@ -73,7 +73,7 @@ pub fn read<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a,
 ///
 /// # Errors
 /// A source could not be read.
-pub fn read_declared<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
+pub fn read_declared<'a>(node: &'a CostHandle, workspace: &'a str) -> BoxFuture<'a, Result<Usage, CallError>> {
     limited(gather(node, workspace, Sources::Declared))
 }
 
@@ -84,32 +84,32 @@ fn limited(gathering: BoxFuture<'_, Result<Usage, CallError>>) -> BoxFuture<'_, 
     })
 }
 
-fn gather<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, sources: Sources) -> BoxFuture<'a, Result<Usage, CallError>> {
+fn gather<'a>(node: &'a CostHandle, workspace: &'a str, sources: Sources) -> BoxFuture<'a, Result<Usage, CallError>> {
     Box::pin(async move {
-        let meta = meta_client::newest(node).await.map_err(CallError::unavailable)?;
+        let meta = node.metadata.newest().await.map_err(CallError::unavailable)?;
         let record = meta.workspaces.get(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
         let has_queries = sources == Sources::All && meta.level >= LEVEL_QUERY_USAGE;
         let (state, is_complete) = if has_queries { queries(node, workspace).await? } else { (State::default(), false) };
-        let mut dashboards = documents::list(node, workspace, Kind::Dashboard).await.map_err(call_error)?;
-        let pages = documents::list(node, workspace, Kind::Page).await.map_err(call_error)?;
-        let own = documents::list(node, workspace, Kind::Cost).await.map_err(call_error)?;
+        let mut dashboards = documents::list(&node.documents, workspace, Kind::Dashboard).await.map_err(call_error)?;
+        let pages = documents::list(&node.documents, workspace, Kind::Page).await.map_err(call_error)?;
+        let own = documents::list(&node.documents, workspace, Kind::Cost).await.map_err(call_error)?;
         let mut stored = Vec::new();
         for owner in meta.workspaces.values().filter(|owner| owner.id == workspace || owner.service.readable_sources().contains(workspace))
         {
             stored.extend(Box::pin(namespaces(node, owner, owner.id == workspace)).await?);
         }
 
-        let (config, now_ms) = (&node.config().query, node.time().latest());
-        let is_observed = config.tracks_usage && is_complete && node.meta().trusts(now_ms);
+        let (config, now_ms) = (&node.local.config().query, node.metadata.time().latest());
+        let is_observed = config.tracks_usage && is_complete && node.metadata.view().trusts(now_ms);
         let since_ms = meta.observation.since_ms_of(record).filter(|_| is_observed);
         let mut usage = Usage::default();
         usage.observed_since_ms = since_ms.map(|since_ms| since_ms.max(state.complete_after_ms).min(now_ms));
-        usage.observation_ms = observation_ms(node.query());
+        usage.observation_ms = observation_ms(node.local.config());
         usage.broad.extend(record.service.forwarding.destinations.keys().map(|name| Reader::new(Source::Destination, name, Demand::ALL)));
-        let (id, expired_before_ms) = (workspace.to_owned(), expired_before_ms(node.query()));
+        let (id, expired_before_ms) = (workspace.to_owned(), expired_before_ms(node.local.config(), node.metadata.view(), now_ms));
         let lookback_ms = i64::try_from(config.lookback_delta.as_millis()).unwrap_or(i64::MAX);
         let build = move || {
-            crate::dashboards::add_built_in(&id, &mut dashboards);
+            add_built_in(&id, &mut dashboards);
             add_declared(&mut usage, &dashboards, own.get(keep::DOCUMENT))?;
             usage.ended = ended::of(own.get(ended::DOCUMENT), now_ms);
             add_pages(&mut usage, &pages)?;
@@ -117,7 +117,7 @@ fn gather<'a>(node: &'a Arc<RulesHandle>, workspace: &'a str, sources: Sources) 
             usage.add_queries(state, expired_before_ms, now_ms);
             Ok(usage)
         };
-        node.compute(build).await.map_err(CallError::unavailable)?
+        node.local.compute(build).await.map_err(CallError::unavailable)?
     })
 }
 
@@ -126,20 +126,17 @@ fn call_error(error: documents::Error) -> CallError {
 }
 
 /// Asks the nodes to send what they have noted, and then reads the state. Also returns whether all nodes did.
-async fn queries(node: &Arc<RulesHandle>, workspace: &str) -> Result<(State, bool), CallError> {
-    let stores = node.others().into_keys().chain([node.store_id()]);
+async fn queries(node: &CostHandle, workspace: &str) -> Result<(State, bool), CallError> {
+    let stores = node.peers.others().into_keys().chain([node.local.store_id()]);
     let flushed = join_all(stores.map(|store| timeout(FLUSH_TIMEOUT, flush(node, workspace, store)))).await;
-    let state = match call_usage(node, workspace, None, UsageRequest::Read).await {
-        Err(CallError::NotAssigned) => None,
-        state => state?,
-    };
-    Ok((state.unwrap_or_default(), flushed.into_iter().all(|result| result.unwrap_or(false))))
+    let state = Arc::clone(&node.usage).read(workspace).await?;
+    Ok((state, flushed.into_iter().all(|result| result.unwrap_or(false))))
 }
 
 /// Asks a node until it has sent its queries. Returns `false` if it is unreachable.
-async fn flush(node: &Arc<RulesHandle>, workspace: &str, store: StoreId) -> bool {
-    while store == node.store_id() || !node.is_silent(store.0) {
-        if call_usage(node, workspace, Some(store), UsageRequest::Flush).await.is_ok() {
+async fn flush(node: &CostHandle, workspace: &str, store: StoreId) -> bool {
+    while store == node.local.store_id() || !node.peers.is_silent(store) {
+        if Arc::clone(&node.usage).flush(workspace, store).await.is_ok() {
             return true;
         }
         sleep(FLUSH_PAUSE).await;
@@ -148,15 +145,15 @@ async fn flush(node: &Arc<RulesHandle>, workspace: &str, store: StoreId) -> bool
 }
 
 /// Loads all namespaces of a workspace, whether or not its rules are paused.
-async fn namespaces(node: &RulesHandle, owner: &WorkspaceRecord, is_own: bool) -> Result<Vec<Stored>, CallError> {
-    let settings = settings::of_record(node, owner).await.map_err(CallError::unavailable)?;
+async fn namespaces(node: &CostHandle, owner: &WorkspaceRecord, is_own: bool) -> Result<Vec<Stored>, CallError> {
+    let settings = settings::of_record(&node.definitions, owner).await.map_err(CallError::unavailable)?;
     let offset_ms = settings.query_offset_ms.unwrap_or(i64::from(owner.service.rule_query_offset_s.unwrap_or(0)) * 1000);
     let mut namespaces = Vec::new();
     for (name, stored) in &owner.service.rules {
-        let content = match definition::load(node, &owner.id, name, stored).await.map_err(CallError::unavailable)? {
+        let content = match definition::load(&node.definitions, &owner.id, name, stored).await.map_err(CallError::unavailable)? {
             Ok(namespace) => Ok(namespace),
             Err(error) => {
-                let data = contents::fetch(node, stored).await.map_err(CallError::unavailable)?.data;
+                let data = node.metadata.fetch(stored).await.map_err(CallError::unavailable)?.data;
                 Err((String::from_utf8_lossy(&STANDARD.decode(data).unwrap_or_default()).into_owned(), error.to_string()))
             }
         };

@@ -1,14 +1,13 @@
 //! The record of the entries of cost plans that readers have ended.
 
 use super::Source;
+use crate::CostHandle;
 use documents::{Change, Document, Kind};
 use meta::precondition::Precondition;
 use meta::retention::DAY_MS;
 use model::Timestamp;
-use rules::RulesHandle;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The name of the record among the [documents](Kind::Cost) of cost control.
 pub(super) const DOCUMENT: &str = "ended";
@@ -41,9 +40,9 @@ pub(super) fn of(stored: Option<&Document>, now_ms: Timestamp) -> Vec<Ended> {
 }
 
 /// Stores `new` in front of the `known` entries.
-pub(crate) async fn store(node: &Arc<RulesHandle>, workspace: &str, known: &[Ended], new: &[Ended]) -> Result<(), documents::Error> {
+pub(crate) async fn store(node: &CostHandle, workspace: &str, known: &[Ended], new: &[Ended]) -> Result<(), documents::Error> {
     let change = Change::new(Kind::Cost, DOCUMENT, Some(text(known, new)), Precondition::None);
-    documents::change(node, workspace, change).await
+    documents::change(&node.documents, workspace, change).await
 }
 
 fn text(known: &[Ended], new: &[Ended]) -> String {

@@ -1,14 +1,14 @@
 //! The readers of a workspace's metrics, from all sources.
 
-use super::analysis::{Analysis, pattern_matchers};
 use super::ended::Ended;
 use crate::assess::{PART_SUFFIXES, family};
 use crate::existing::drops_by_name;
 use meta::retention::DAY_MS;
+use metric_usage::analysis::{Analysis, pattern_matchers};
+use metric_usage::{Demand, Names, State};
 use model::labels::METRIC_NAME;
 use model::regex::Regex;
 use model::{MatchOp, Matcher, Timestamp};
-use query::usage::{Demand, Names, State};
 use relabel::RelabelRule;
 use relabel::Relabelled;
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,14 @@ pub struct Unparsed {
     pub expression: String,
     /// The error of the parser.
     pub error: String,
+}
+
+impl Unparsed {
+    /// Names the reader of each pair of an expression and its error.
+    #[must_use]
+    pub fn list(source: Source, name: &str, pairs: Vec<(String, String)>) -> Vec<Self> {
+        pairs.into_iter().map(|(expression, error)| Self { source, name: name.to_owned(), expression, error }).collect()
+    }
 }
 
 /// The readers of a workspace at one time.
@@ -196,8 +204,7 @@ impl Usage {
         for (names, demand) in analysis.demands {
             self.insert(names, Reader::new(source, name, demand), None);
         }
-        let entry = |(expression, error)| Unparsed { source, name: name.to_owned(), expression, error };
-        self.unparsed.extend(analysis.unparsed.into_iter().map(entry));
+        self.unparsed.extend(Unparsed::list(source, name, analysis.unparsed));
     }
 
     /// Adds the recorded queries. It must be called last.

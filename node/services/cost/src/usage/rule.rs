@@ -1,8 +1,8 @@
 //! What a rule reads: its expression, and the queries in its templates.
 
-use super::analysis::Analysis;
-use super::variables::MARK;
 use alerting::rules::Rule;
+use metric_usage::analysis::Analysis;
+use metric_usage::variables::MARK;
 use std::collections::BTreeSet;
 
 const FUNCTION: &str = "query";
@@ -104,11 +104,11 @@ fn literal(text: &str, quote: char) -> (String, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::usage::analysis::tests::shown;
     use crate::usage::{Reader, Source, Usage};
+    use metric_usage::analysis::shown;
     use model::labels::METRIC_NAME;
     use promql::{Options, Plan, QueryParams};
-    use rules::evaluator::definition::parse_bytes;
+    use rule_definitions::definition::parse_bytes;
     use std::path::{Path, PathBuf};
 
     #[test]

@@ -3,11 +3,12 @@
 use super::serve::{INVALID_LISTED_MAX, answer};
 use super::{Loaded, Query, Rejected, Request, Response, State, metrics};
 use crate::RulesHandle;
-use crate::group::{CallError, call_alertmanager, ensure_control_group};
+use crate::group::call_alertmanager;
 use crate::log::{Level, Log};
 use alerting::alertmanager::alert::{AlertError, PostedAlert};
 use alerting::alertmanager::limits::{ALERT_BYTES_MAX, batches};
 use alerting::alertmanager::silence::{Silence, SilenceError};
+use db_client::CallError;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub fn post_alerts<'a>(
         let invalid = too_large.into_iter().map(|alert| AlertError::TooLarge { bytes: alert.bytes() }).collect();
         let mut rejected = Rejected { invalid, over_limit: 0 };
         for batch in batches(alerts, PostedAlert::bytes) {
-            ensure_control_group(node, workspace).await?;
+            node.messenger.ensure_control_group(workspace).await?;
             let Response::Posted(more) = call_alertmanager(node, workspace, Request::PostAlerts(batch)).await? else {
                 return Err(unexpected());
             };
@@ -56,18 +57,19 @@ pub fn post_alerts<'a>(
 pub async fn put_silence(
     node: &Arc<RulesHandle>,
     workspace: &str,
-    (id, new_id): (Option<String>, String),
+    id: Option<String>,
+    new_id: String,
     silence: Silence,
     expected: Option<Vec<u64>>,
 ) -> Result<Result<String, SilenceError>, CallError> {
-    let silence = match node.compute(move || silence.validate().map(|()| silence)).await.map_err(CallError::unavailable)? {
+    let silence = match node.local.compute(move || silence.validate().map(|()| silence)).await.map_err(CallError::unavailable)? {
         Ok(silence) => silence,
         Err(error) => return Ok(Err(error)),
     };
-    if expected.is_some() && node.meta().get().level < meta::LEVEL_CONDITIONAL {
+    if expected.is_some() && node.metadata.view().get().level < meta::LEVEL_CONDITIONAL {
         return Err(CallError::unavailable("If-Match is available once every node is upgraded"));
     }
-    ensure_control_group(node, workspace).await?;
+    node.messenger.ensure_control_group(workspace).await?;
     change_silence(node, workspace, Request::PutSilence { new_id, id, silence, expected }).await
 }
 
@@ -95,8 +97,11 @@ async fn change_silence(node: &Arc<RulesHandle>, workspace: &str, request: Reque
 pub async fn read(node: &Arc<RulesHandle>, workspace: &str, query: Query) -> Result<Response, CallError> {
     match call_alertmanager(node, workspace, Request::Read(query.clone())).await {
         Err(CallError::NotAssigned) => {
-            let now_ms = node.clock().now_ms();
-            node.compute(move || answer(&Loaded::parse(None), &State::default(), now_ms, &query)).await.map_err(CallError::unavailable)
+            let now_ms = node.local.clock().now_ms();
+            node.local
+                .compute(move || answer(&Loaded::parse(None), &State::default(), now_ms, &query))
+                .await
+                .map_err(CallError::unavailable)
         }
         result => result,
     }

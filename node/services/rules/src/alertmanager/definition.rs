@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::RulesHandle;
-use crate::group::{CallError, Leader};
+use crate::group::Leader;
 use crate::log::{Level, Log};
 use alerting::alertmanager::config::Addition;
 use alerting::alertmanager::definition::Definition;
@@ -10,7 +10,8 @@ use alerting::alertmanager::mute::Muter;
 use base::task;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::contents::{self, Fetched};
+use db_client::CallError;
+use db_client::Fetched;
 use model::Timestamp;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -87,16 +88,16 @@ impl Loaded {
 /// effect while no node can provide its content.
 pub(super) async fn current(node: &RulesHandle, leader: &Leader) -> Result<Arc<Loaded>, CallError> {
     let mut cached = leader.alertmanager().loaded.lock().await;
-    let workspace = node.meta().workspace(leader.workspace());
+    let workspace = node.metadata.view().workspace(leader.workspace());
     let workspace = workspace.ok_or_else(|| CallError::NoWorkspace { workspace: leader.workspace().to_owned() })?;
     let stored = workspace.record.service.alert_manager.as_ref();
     let version = stored.map(|stored| (stored.created_ms, stored.version));
-    let additions = node.alertmanager_additions(leader.workspace());
+    let additions = node.definitions.alertmanager_additions(leader.workspace());
     let has_additions = |loaded: &Loaded| Arc::ptr_eq(&loaded.additions, &additions) || loaded.additions == additions;
     if let Some(loaded) = cached.as_ref().filter(|loaded| loaded.version == version && has_additions(loaded)) {
         return Ok(Arc::clone(loaded));
     }
-    let stored = match contents::fetch_optional(node, stored).await {
+    let stored = match node.metadata.fetch_optional(stored).await {
         Ok(stored) => stored,
         Err(error) => return cached.as_ref().map(Arc::clone).ok_or_else(|| CallError::unavailable(error)),
     };

@@ -5,14 +5,14 @@ use super::sender::{Finished, Sender};
 use super::serve::snapshot;
 use super::{Command, Loaded, Outcome, State, definition, recorder};
 use crate::RulesHandle;
-use crate::group::{CallError, Leader};
+use crate::group::Leader;
 use alerting::alertmanager::alert::Fingerprint;
 use alerting::alertmanager::coalesce::prolongation;
 use alerting::alertmanager::dispatch::{Delivery, Dispatcher, Plan};
 use alerting::alertmanager::limits::batches;
 use alerting::alertmanager::state::{Begin, Note};
 use base::task;
-use cluster::meta_client;
+use db_client::CallError;
 use meta::{LEVEL_CLOCK, MetaState};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -50,8 +50,8 @@ struct Loop {
 
 /// Runs for as long as this node leads the workspace, and is dropped afterwards.
 pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
-    node.copies().unpaused().await;
-    let (mut changes, mut meta_changes) = (leader.watch(), node.meta().watch());
+    node.local.unpaused().await;
+    let (mut changes, mut meta_changes) = (leader.watch(), node.metadata.view().watch());
     let inherited = leader.read(|state| state.alertmanager.clone());
     while is_unused(&meta_changes.newest(), &leader) {
         tokio::select! {
@@ -61,7 +61,7 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
             else => return,
         }
     }
-    let _ = timeout(META_TIMEOUT, meta_client::newest(&node)).await;
+    let _ = timeout(META_TIMEOUT, node.metadata.newest()).await;
     let mut this = loop {
         match Loop::start(&node, &leader, &inherited).await {
             Ok(this) => break this,
@@ -197,7 +197,8 @@ impl Loop {
         result?;
         // An entry of an older level cannot carry the safe time, and would remove silences by a provisional one.
         let collect = collect.filter(|_| {
-            self.node.meta().get().level >= LEVEL_CLOCK || self.leader.now().is_ok_and(|now_ms| self.node.meta().trusts(now_ms))
+            self.node.metadata.view().get().level >= LEVEL_CLOCK
+                || self.leader.now().is_ok_and(|now_ms| self.node.metadata.view().trusts(now_ms))
         });
         let note_bytes = |note: &Note| note.subject.bytes() + note.detail.len() + ITEM_BYTES;
         for command in batches(notes, note_bytes).into_iter().map(Command::Note).chain(collect) {

@@ -4,9 +4,10 @@
 
 use super::Request;
 use crate::RulesHandle;
-use crate::group::{CallError, Leader, call_alertmanager};
+use crate::group::{Leader, call_alertmanager};
 use alerting::alertmanager::limits::batches;
 use alerting::alertmanager::state::Attempt;
+use db_client::CallError;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -33,7 +34,7 @@ impl Recorder {
 
 pub(super) fn spawn(node: &Arc<RulesHandle>, leader: &Arc<Leader>) -> Recorder {
     let (sender, queue) = mpsc::channel(QUEUE_MAX);
-    leader.spawn(node.tasks(), "notification recorder", run(Arc::clone(node), Arc::clone(leader), queue));
+    leader.spawn(node.local.tasks(), "notification recorder", run(Arc::clone(node), Arc::clone(leader), queue));
     Recorder(sender)
 }
 

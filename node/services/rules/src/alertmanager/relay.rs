@@ -5,11 +5,10 @@
 
 use super::Loaded;
 use crate::RulesHandle;
-use crate::group::CallError;
 use alerting::alertmanager::dispatch::Delivery;
 use alerting::receivers::{self, Content, Message, Notification};
 use base::task;
-use cluster::contents;
+use db_client::CallError;
 use model::{StoreId, Timestamp};
 use notify::SendError;
 use serde::{Deserialize, Serialize};
@@ -71,7 +70,7 @@ pub(super) async fn send(node: &RulesHandle, workspace: &str, message: &mut Mess
     }
     match node.notifier().send(workspace, message).await {
         Ok(sent) => Outcome { receiver_data: sent.receiver_data, ..Outcome::default() },
-        Err(SendError::Moved { .. }) if node.config().legacy.redirects_as_delivered => Outcome::default(),
+        Err(SendError::Moved { .. }) if node.local.config().legacy.redirects_as_delivered => Outcome::default(),
         Err(error) => Outcome {
             receiver_data: BTreeMap::new(),
             error: Some(error.to_string()),
@@ -87,10 +86,10 @@ pub(super) async fn send(node: &RulesHandle, workspace: &str, message: &mut Mess
 /// Makes the attempt for the leader.
 pub(crate) async fn serve(node: &RulesHandle, workspace: &str, mut request: Request) -> Result<Outcome, CallError> {
     let reached = std::mem::take(&mut request.reached);
-    let slot = node.notification_templates().acquire(workspace).await;
-    let record = node.meta().workspace(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
-    let stored = contents::fetch_optional(node, record.record.service.alert_manager.as_ref()).await.map_err(CallError::unavailable)?;
-    let additions = node.alertmanager_additions(workspace);
+    let slot = node.notification_templates.acquire(workspace).await;
+    let record = node.metadata.view().workspace(workspace).ok_or_else(|| CallError::NoWorkspace { workspace: workspace.to_owned() })?;
+    let stored = node.metadata.fetch_optional(record.record.service.alert_manager.as_ref()).await.map_err(CallError::unavailable)?;
+    let additions = node.definitions.alertmanager_additions(workspace);
     let rendered = task::blocking(move || {
         let _slot = slot;
         render(&Loaded::parse(stored.as_ref()).with(additions), &request)

@@ -144,7 +144,7 @@ impl Sender {
 
     fn spawn(self: &Arc<Self>, delivery: Delivery, is_resumed: bool) {
         let (this, delivery) = (Arc::clone(self), Arc::new(delivery));
-        self.leader.spawn(self.node.tasks(), "notification", async move {
+        self.leader.spawn(self.node.local.tasks(), "notification", async move {
             if is_resumed {
                 this.stop.run_until_cancelled(sleep(RESUME_DELAY)).await;
             }
@@ -176,7 +176,7 @@ impl Sender {
                     tracing::debug!(workspace, receiver, integration, reason, "a notification failed");
                     if reached.is_empty() {
                         AttemptResult::Failed(message)
-                    } else if self.node.meta().get().level >= LEVEL_RULE_ALERTS {
+                    } else if self.node.metadata.view().get().level >= LEVEL_RULE_ALERTS {
                         AttemptResult::Partial(message)
                     } else {
                         tracing::warn!(workspace, receiver, integration, error = message, "a mail did not reach all recipients");
@@ -214,7 +214,7 @@ impl Sender {
         let (config, workspace, began) = (&self.loaded.definition.config, self.leader.workspace(), Instant::now());
         let key = (config.routes[delivery.route].settings.receiver, delivery.integration);
         let store = self.detours.choose(&self.node, &key);
-        let outcome = if store == self.node.store_id() {
+        let outcome = if store == self.node.local.store_id() {
             Box::pin(relay::send(&self.node, workspace, &mut prepared.message, reached)).await
         } else {
             let result = notify_through(&self.node, store, workspace, self.request(delivery, reached)).await;
@@ -275,7 +275,7 @@ impl Sender {
     }
 
     async fn render(&self, delivery: &Arc<Delivery>) -> Result<Message, Failure> {
-        let slot = self.node.notification_templates().acquire(self.leader.workspace()).await;
+        let slot = self.node.notification_templates.acquire(self.leader.workspace()).await;
         let external_url = external_url(&self.node, self.leader.workspace());
         let (loaded, delivery) = (Arc::clone(&self.loaded), Arc::clone(delivery));
         let now_ms = self.leader.now().unwrap_or(delivery.notification.mark.time_ms);
@@ -312,5 +312,5 @@ impl Sender {
 
 /// Returns the address of a workspace's Alertmanager, for links in notifications.
 pub(super) fn external_url(node: &RulesHandle, workspace: &str) -> String {
-    format!("{}/workspaces/{workspace}/alertmanager", node.config().external_url().trim_end_matches('/'))
+    format!("{}/workspaces/{workspace}/alertmanager", node.local.config().external_url().trim_end_matches('/'))
 }

@@ -2,11 +2,12 @@
 
 use super::{Command, Loaded, Outcome, Query, Rejected, Request, Response, State, definition, metrics};
 use crate::RulesHandle;
-use crate::group::{CallError, Leader};
+use crate::group::Leader;
 use alerting::alertmanager::alert::PostedAlert;
 use alerting::alertmanager::silence::Silence;
 use alerting::alertmanager::view::{Page, View};
 use base::task;
+use db_client::CallError;
 use model::Timestamp;
 use std::sync::Arc;
 
@@ -87,7 +88,7 @@ async fn read(node: &RulesHandle, leader: &Arc<Leader>, query: Query) -> Result<
     let loaded = definition::current(node, leader).await?;
     leader.confirm().await?;
     let ((state, now_ms), leader) = (snapshot(leader)?, Arc::clone(leader));
-    let answered = node.compute(move || {
+    let answered = node.local.compute(move || {
         let mut response = answer(&loaded, &state, now_ms, &query);
         if let Response::Alerts(page) = &mut response {
             let coalescer = leader.alertmanager().coalescer.lock();

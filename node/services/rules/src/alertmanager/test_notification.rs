@@ -12,7 +12,7 @@ use alerting::receivers::{self, Notification};
 use alerting::template::notification::{Alert, Data, KeyValues};
 use base::task;
 use futures::{StreamExt, stream};
-use limits::bucket::{Bucket, Rate};
+use model::bucket::{Bucket, Rate};
 use parking_lot::Mutex;
 use rand::RngExt;
 use std::collections::BTreeMap;
@@ -104,8 +104,8 @@ pub async fn send(
     if names.is_empty() {
         return Err(TestError::NoIntegration);
     }
-    node.test_notifications().take(workspace, node.clock().monotonic()).map_err(|wait| TestError::RateLimited { wait })?;
-    let (id, now_ms) = (format!("{:032x}", rand::rng().random::<u128>()), node.clock().now_ms());
+    node.test_notifications.take(workspace, node.local.clock().monotonic()).map_err(|wait| TestError::RateLimited { wait })?;
+    let (id, now_ms) = (format!("{:032x}", rand::rng().random::<u128>()), node.local.clock().now_ms());
     let data = data(name, labels, &external_url(node, workspace), now_ms);
     // Services drop duplicates by the group key, and a test must not touch the incident of a real group.
     let group_key = format!("test/{id}:{}", format_labels(&data.group_labels));
@@ -138,7 +138,7 @@ fn data(receiver: &str, mut labels: KeyValues, external_url: &str, now_ms: i64) 
 
 /// The error is the text for the user.
 async fn attempt(node: &RulesHandle, workspace: &str, test: Arc<Test>, index: usize) -> Result<(), String> {
-    let slot = node.notification_templates().acquire(workspace).await;
+    let slot = node.notification_templates.acquire(workspace).await;
     let rendered = task::blocking(move || {
         let (_slot, definition) = (slot, &test.loaded.definition);
         let notification = Notification {

@@ -7,18 +7,18 @@ use super::NAMESPACE;
 use crate::RulesHandle;
 use crate::alertmanager::client::post_alerts;
 use crate::emergency::{self, Outages};
-use crate::evaluator::definition::{self, Group};
-use crate::evaluator::settings::Settings;
 use crate::evaluator::{GroupId, Request, samples_of};
 use crate::group::call_evaluator;
 use alerting::alertmanager::alert::PostedAlert;
 use alerting::rules::{Alert, AlertState, Evaluation, RuleKind, RuleState};
 use alerting::template::notification::KeyValues;
+use db_client::write::OwnSample;
 use futures::future::BoxFuture;
-use ingest::write::OwnSample;
 use model::{Labels, LabelsBuilder, Timestamp, WorkspaceId};
 use parking_lot::Mutex;
 use promql::{Budget, MemorySource, Plan, QueryParams, RawSeries};
+use rule_definitions::definition::{self, Group};
+use rule_definitions::settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ type States = BTreeMap<u64, RuleState>;
 /// Returns the pending and firing alerts that this node reports in place of a workspace.
 #[must_use]
 pub fn alerts(node: &RulesHandle, workspace: &str) -> Vec<Alert> {
-    if workspace == WorkspaceId::SYSTEM { node.fallback_alerts().lock().clone() } else { Vec::new() }
+    if workspace == WorkspaceId::SYSTEM { node.fallback_alerts.lock().clone() } else { Vec::new() }
 }
 
 /// Evaluates the group at its interval. Runs until dropped.
@@ -52,7 +52,7 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
         loop {
             tokio::time::sleep(POLL).await;
             let Ok(group) = health_group(&node).await else { continue };
-            let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(&Settings::default(), node.config()));
+            let interval_ms = group.as_ref().map_or(0, |group| group.interval_ms(&Settings::default(), node.local.config()));
             let interval = Duration::from_millis(interval_ms.unsigned_abs()).max(POLL);
             if evaluated.elapsed() >= interval {
                 evaluated = Instant::now();
@@ -64,9 +64,9 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
 
 /// Returns the stored group, so that edits apply here too. None if it is deleted or invalid.
 async fn health_group(node: &RulesHandle) -> Result<Option<Arc<Group>>, definition::LoadError> {
-    let system = node.meta().workspace(WorkspaceId::SYSTEM);
+    let system = node.metadata.view().workspace(WorkspaceId::SYSTEM);
     let Some(stored) = system.as_ref().and_then(|system| system.record.service.rules.get(NAMESPACE)) else { return Ok(None) };
-    let loaded = definition::load(node, WorkspaceId::SYSTEM, NAMESPACE, stored).await?;
+    let loaded = definition::load(&node.definitions, WorkspaceId::SYSTEM, NAMESPACE, stored).await?;
     Ok(loaded.ok().and_then(|namespace| namespace.groups.get(GROUP).cloned()))
 }
 
@@ -81,13 +81,13 @@ struct Fallback {
 
 impl Fallback {
     async fn round(&mut self, node: &Arc<RulesHandle>, group: Option<Arc<Group>>, interval: Duration) {
-        let (scrape, mut before, now_ms) = (node.ingest().last_scrape(), self.states.clone(), node.time().latest());
+        let (scrape, mut before, now_ms) = (node.querier.own_metrics(), self.states.clone(), node.metadata.time().latest());
         before.values_mut().for_each(|state| state.step_back(now_ms));
         let is_stored = scrape.is_stored;
         self.states = match group {
             Some(group) => {
-                let external_url = node.config().external_url();
-                let evaluated = node.compute(move || evaluate(&group, &scrape.samples, before, now_ms, &external_url)).await;
+                let external_url = node.local.config().external_url();
+                let evaluated = node.local.compute(move || evaluate(&group, &scrape.samples, before, now_ms, &external_url)).await;
                 let Ok(states) = evaluated else { return };
                 states
             }
@@ -100,7 +100,7 @@ impl Fallback {
             self.watchdog.observe(last_slot(node, interval).await, is_stored);
         }
         let is_stalled = self.watchdog.is_stalled();
-        *node.fallback_alerts().lock() = if is_stalled { active.clone() } else { Vec::new() };
+        *node.fallback_alerts.lock() = if is_stalled { active.clone() } else { Vec::new() };
 
         active.retain(|alert| alert.state() == AlertState::Firing && (is_stalled || self.firing.contains(&alert.labels)));
         for alert in active.iter().filter(|alert| !self.firing.contains(&alert.labels)) {
@@ -114,8 +114,8 @@ impl Fallback {
     }
 
     async fn call_webhook(&mut self, node: &RulesHandle) {
-        let Some(url) = &node.config().emergency.webhook_url else { return };
-        self.outages.observe(&self.firing, Instant::now(), node.clock().now_ms());
+        let Some(url) = &node.local.config().emergency.webhook_url else { return };
+        self.outages.observe(&self.firing, Instant::now(), node.local.clock().now_ms());
         let Some(report) = self.outages.report(Duration::ZERO, Instant::now()) else { return };
         let known: BTreeMap<Labels, KeyValues> =
             self.states.values().flat_map(RuleState::alerts).map(marked).map(|alert| (alert.labels, alert.annotations)).collect();
@@ -223,23 +223,30 @@ fn pairs(labels: &Labels) -> KeyValues {
 mod tests {
     use super::*;
     use crate::builtin::RULE_FILE;
-    use ingest::self_metrics::read_exposition;
     use promql::Options;
 
     #[test]
     fn the_shipped_group_fires_on_the_metrics_of_one_node() {
         let file = definition::parse_bytes(RULE_FILE.as_bytes(), Options::default()).unwrap();
         let group = Group::compile(file.groups.into_iter().find(|group| group.name == GROUP).unwrap(), Options::default()).unwrap();
-        let faults = "flotilla_cluster_groups{state=\"without_quorum\"} 2\nflotilla_cluster_node_reachable{node_name=\"b\"} 0\n\
-                      flotilla_cluster_node_reachable{node_name=\"a\"} 1\nflotilla_disk_full 0\n";
+        let own = |name, label: &[(&str, &str)], value| OwnSample {
+            labels: Labels::from_pairs([("__name__", name), ("instance", "a"), ("job", "flotilla")].iter().chain(label).copied()),
+            sample: model::Sample { timestamp_ms: 0, value },
+        };
+        let faults = &[
+            own("flotilla_cluster_groups", &[("state", "without_quorum")], 2.0),
+            own("flotilla_cluster_node_reachable", &[("node_name", "b")], 0.0),
+            own("flotilla_cluster_node_reachable", &[("node_name", "a")], 1.0),
+            own("flotilla_disk_full", &[], 0.0),
+        ][..];
         let mut states = States::new();
-        for (seconds, text, want) in [
+        for (seconds, samples, want) in [
             (0, faults, &[][..]),
             (60, faults, &["FlotillaNoLeader"]),
             (120, faults, &["FlotillaNoLeader", "FlotillaNodeDown"]),
-            (150, "", &[]),
+            (150, &[], &[]),
         ] {
-            states = evaluate(&group, &read_exposition(text, "a", 0), states, seconds * 1000, "");
+            states = evaluate(&group, samples, states, seconds * 1000, "");
             let firing = states.values().flat_map(RuleState::active).filter(|alert| alert.state() == AlertState::Firing);
             let mut names: Vec<&str> = firing.filter_map(|alert| alert.labels.get("alertname")).collect();
             names.sort_unstable();

@@ -1,19 +1,19 @@
 //! Evaluates the recording rules of a group at its past slots, and imports the results.
 
-use super::definition::{CompiledRule, Group};
 use super::queries::{Failure, Querier};
-use super::settings;
 use super::slots::Schedule;
 use crate::RulesHandle;
 use alerting::rules::{Rule, RuleKind, Sample, SampleValue};
-use base::scope::Scope;
-use cluster::view::Workspace;
+use db_client::Workspace;
+use db_client::import_summary::Summary;
+use db_client::write::{Series, WriteFailureKind};
 use futures::future::BoxFuture;
-use ingest::import::{Series, Source, Summary};
 use model::sample::stale_nan;
 use model::time::format_time;
 use model::{Labels, Timestamp};
 use promql::{Plan, QueryParams};
+use rule_definitions::definition::{CompiledRule, Group};
+use rule_definitions::settings;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,12 +86,14 @@ struct Slots {
 pub fn backfill<'a>(
     node: &'a RulesHandle,
     workspace: &'a Arc<Workspace>,
-    (namespace, group): (&'a str, &'a Arc<Group>),
+    namespace: &'a str,
+    group: &'a Arc<Group>,
     batch: Batch,
 ) -> BoxFuture<'a, Result<Backfilled, BackfillError>> {
     Box::pin(async move {
-        let settings = settings::of(node, workspace).await.map_err(|error| BackfillError::Unavailable { reason: error.to_string() })?;
-        let schedule = Schedule::new(&workspace.record, namespace, &group.definition, &settings, node.config());
+        let settings =
+            settings::of(&node.definitions, workspace).await.map_err(|error| BackfillError::Unavailable { reason: error.to_string() })?;
+        let schedule = Schedule::new(&workspace.record, namespace, &group.definition, &settings, node.local.config());
         let interval_ms = schedule.interval_ms;
         let (start_ms, end_ms) = (schedule.sample_at(batch.start_ms - 1).saturating_add(interval_ms), schedule.sample_at(batch.end_ms));
         if start_ms > end_ms {
@@ -99,13 +101,13 @@ pub fn backfill<'a>(
         }
         let unavailable = |reason: String| BackfillError::Unavailable { reason };
         let analyzed = Arc::clone(group);
-        let is_stepwise = node.compute(move || is_stepwise(&analyzed)).await.map_err(|error| unavailable(error.to_string()))?;
+        let is_stepwise = node.local.compute(move || is_stepwise(&analyzed)).await.map_err(|error| unavailable(error.to_string()))?;
         let count = ((end_ms - start_ms) / interval_ms + 1).min(if is_stepwise { 1 } else { batch.slots_max.into() });
         let last_ms = start_ms + (count - 1) * interval_ms;
         let slots = Slots { first_ms: if batch.is_continued { start_ms - interval_ms } else { start_ms }, start_ms, last_ms, interval_ms };
         let mut done = Backfilled { slots: count, samples: Summary::default(), next_start_ms: (last_ms < end_ms).then_some(last_ms + 1) };
         for (index, (rule, _)) in group.rules().enumerate().filter(|(_, (rule, _))| rule.kind == RuleKind::Recording) {
-            done.samples.add(backfill_rule(node, workspace, (namespace, group, index), slots, is_stepwise).await.map_err(|failure| {
+            done.samples.add(backfill_rule(node, workspace, namespace, group, index, slots, is_stepwise).await.map_err(|failure| {
                 match failure {
                     Failure::Unavailable { reason } => unavailable(reason),
                     Failure::Rule { reason } => BackfillError::Rule { rule: rule.name.clone(), start_ms, reason },
@@ -133,19 +135,20 @@ fn is_stepwise(group: &Group) -> bool {
 async fn backfill_rule(
     node: &RulesHandle,
     workspace: &Arc<Workspace>,
-    (namespace, group, index): (&str, &Arc<Group>, usize),
+    namespace: &str,
+    group: &Arc<Group>,
+    index: usize,
     slots: Slots,
     is_stepwise: bool,
 ) -> Result<Summary, Failure> {
     let CompiledRule { text, expr, .. } = &group.compiled[index];
-    let settings = settings::of(node, workspace).await.map_err(Failure::unavailable)?;
-    let querier = |time_ms| {
-        Querier::new(node, workspace, time_ms, Instant::now() + node.config().query.timeout).with_settings(&settings).with_sources(
-            workspace,
-            namespace,
-            &group.definition,
-        )
-    };
+    let settings = settings::of(&node.definitions, workspace).await.map_err(Failure::unavailable)?;
+    let querier =
+        |time_ms| {
+            Querier::new(node, workspace, time_ms, Instant::now() + node.local.config().query.timeout)
+                .with_settings(&settings)
+                .with_sources(workspace, namespace, &group.definition)
+        };
     let (mut results, mut matrix) = (BTreeMap::new(), Vec::new());
     if is_stepwise {
         for time_ms in [slots.first_ms, slots.start_ms].into_iter().skip(usize::from(slots.first_ms == slots.start_ms)) {
@@ -164,9 +167,11 @@ async fn backfill_rule(
         }
         record(&group.definition.rules[index], group.definition.limit, results, slots)
     };
-    let series = node.compute(work).await.map_err(Failure::unavailable)??;
-    let imported = Box::pin(ingest::import(node.ingest(), workspace, &Scope::default(), Source::Internal(series))).await;
-    imported.map_err(|error| if error.is_retriable() { Failure::unavailable(error) } else { Failure::rule(error) })
+    let series = node.local.compute(work).await.map_err(Failure::unavailable)??;
+    let imported = node.writer.import(workspace, series).await;
+    imported.map_err(|error| {
+        if matches!(error.kind, WriteFailureKind::Unavailable(_)) { Failure::unavailable(error) } else { Failure::rule(error) }
+    })
 }
 
 /// Turns the results of a rule's query at each slot into the rule's series, with a stale marker wherever one ends.
@@ -199,7 +204,7 @@ fn record(rule: &Rule, limit: u64, results: BTreeMap<Timestamp, Vec<Sample>>, sl
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evaluator::definition::tests::group;
+    use rule_definitions::definition::test_group as group;
 
     #[test]
     fn groups_with_feedback_are_evaluated_slot_by_slot() {

@@ -1,22 +1,16 @@
 //! What a node keeps between evaluations. All of it can be rebuilt from the meta state and the stored samples.
 
-use super::definition::Loaded;
 use super::executor::Memory;
 use super::queries::Lanes;
-use super::settings::Settings;
 use super::state::GroupId;
 use crate::RulesHandle;
-use meta::service::DefinitionVersion;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
-/// A parsed namespace is freed after this time without use, so that a node does not accumulate those of all workspaces.
-const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// The caches of all workspaces.
 #[derive(Debug, Default)]
@@ -24,34 +18,14 @@ pub(crate) struct Cache(Mutex<BTreeMap<String, WorkspaceCache>>);
 
 #[derive(Debug, Default)]
 pub(super) struct WorkspaceCache {
-    namespaces: BTreeMap<String, CachedNamespace>,
-    /// The settings with the text that they were parsed from.
-    pub(super) settings: Option<(String, Arc<Settings>)>,
     /// Of the groups that this node evaluated last.
     pub(super) memories: BTreeMap<GroupId, Memory>,
     pub(super) lanes: Option<Arc<Lanes>>,
 }
 
-#[derive(Debug)]
-struct CachedNamespace {
-    version: DefinitionVersion,
-    loaded: Arc<OnceCell<Loaded>>,
-    used: Instant,
-}
-
 impl Cache {
     pub(super) fn with<T>(&self, workspace: &str, work: impl FnOnce(&mut WorkspaceCache) -> T) -> T {
         work(self.0.lock().entry(workspace.to_owned()).or_default())
-    }
-
-    /// Returns the cell for this version of a namespace, and forgets any other version.
-    pub(super) fn namespace(&self, workspace: &str, name: &str, version: DefinitionVersion) -> Arc<OnceCell<Loaded>> {
-        self.with(workspace, |cache| {
-            let loaded =
-                cache.namespaces.remove(name).filter(|known| known.version == version).map(|known| known.loaded).unwrap_or_default();
-            cache.namespaces.insert(name.to_owned(), CachedNamespace { version, loaded: Arc::clone(&loaded), used: Instant::now() });
-            loaded
-        })
     }
 }
 
@@ -59,14 +33,11 @@ impl Cache {
 pub async fn run_cleanup(node: Arc<RulesHandle>) {
     loop {
         tokio::time::sleep(CLEANUP_INTERVAL).await;
-        let (meta, now) = (node.meta().get(), Instant::now());
-        node.rule_cache().0.lock().retain(|id, cache| {
-            let Some(workspace) = meta.workspaces.get(id) else { return false };
-            cache.namespaces.retain(|name, CachedNamespace { version, used, .. }| {
-                now.duration_since(*used) < IDLE_MAX && workspace.service.rules.get(name).map(DefinitionVersion::from) == Some(*version)
-            });
+        let (meta, now) = (node.metadata.view().get(), Instant::now());
+        node.definitions.prune();
+        node.rule_cache.0.lock().retain(|id, cache| {
             cache.memories.retain(|_, memory| memory.expires > now);
-            true
+            meta.workspaces.contains_key(id)
         });
     }
 }

@@ -1,9 +1,10 @@
 //! Commits the result of a slot, in several entries if it is large.
 
 use super::state::{Command, Commit, Edit, Outcome};
-use crate::group::{CallError, Leader};
+use crate::group::Leader;
 use crate::metrics;
 use base::task;
+use db_client::CallError;
 use std::time::Duration;
 
 /// The encoded size at which a part is closed. With its last edit it stays below the 4 MiB of an entry.

@@ -4,22 +4,23 @@ mod namesakes;
 mod retire;
 
 use super::commit::commit;
-use super::definition::Group;
-use super::destination::Alertmanager;
 use super::executor::{RuleResult, Task, TaskResult};
 use super::external::Sent;
 use super::scheduler::{Assignment, Order};
-use super::slots::duration;
-use super::state::{ALERTS_BYTES_MAX, Commit, Cursor, Edit, GroupId, GroupState, Output};
+use super::state::{ALERTS_BYTES_MAX, Commit, Cursor, Edit, GroupId, GroupState};
 use super::status::Progress;
-use crate::group::{CallError, Leader, execute_on};
+use crate::group::{Leader, execute_on};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Change;
-use control_groups::Placement;
+use db_client::CallError;
+use db_client::Placement;
 use meta::service::DefinitionVersion;
 use model::backoff::Backoff;
+use model::time::duration;
 use model::{StoreId, WorkspaceId};
+use rule_definitions::definition::{Group, Output};
+use rule_definitions::destination::Alertmanager;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +63,7 @@ pub(super) struct Driver {
 impl Driver {
     pub(super) fn new(node: Arc<RulesHandle>, leader: Arc<Leader>, id: GroupId, orders: watch::Receiver<Order>) -> Self {
         let placement = Placement::new(&format!("{}/{};{}", leader.workspace(), id.namespace, id.name));
-        let (sent, alertmanagers) = (Sent::default(), node.watch_operator_alertmanagers(leader.workspace()));
+        let (sent, alertmanagers) = (Sent::default(), node.definitions.watch_operator_alertmanagers(leader.workspace()));
         Self {
             node,
             leader,
@@ -119,9 +120,9 @@ impl Driver {
             return self.commit(revision, 1, assignment.schedule.at(now_ms), Vec::new()).await;
         };
         let mut next = assignment.schedule.next(last, now_ms, self.overruns >= OVERRUNS_MAX);
-        if self.node.config().prometheus_compat {
+        if self.node.local.config().prometheus_compat {
             // Nothing may have been scraped before this node started, so rules about absent series would fire.
-            next = assignment.schedule.after(now_ms - super::slots::millis(self.node.clock().monotonic()), next);
+            next = assignment.schedule.after(now_ms - model::time::millis(self.node.local.clock().monotonic()), next);
         }
         let (slot, missed) = next;
         if slot.slot_ms > now_ms {
@@ -130,8 +131,9 @@ impl Driver {
         }
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
         self.leader.confirm().await?;
-        let (began, store, is_repeat) = (Instant::now(), self.placement.choose(&self.node), self.may_have_written);
-        let mut results = self.execute(store, self.task(revision, assignment, (last, slot), store), &assignment.group).await?;
+        let (began, store, is_repeat) =
+            (Instant::now(), self.placement.choose(&*self.node.local, &*self.node.metadata, &*self.node.peers), self.may_have_written);
+        let mut results = self.execute(store, self.task(revision, assignment, last, slot, store), &assignment.group).await?;
         let took = began.elapsed();
         let (edits, values) = self.edits(assignment, &mut results);
         self.commit(revision, sequence, slot, edits).await?;
@@ -147,9 +149,9 @@ impl Driver {
         metrics::observe_iteration(self.leader.workspace(), took, missed, results.iter().map(|result| &result.stats));
         let rules = self.read(|state| state.rules.clone()).unwrap_or_default();
         let stats = assignment.group.compiled.iter().zip(results).map(|(rule, result)| (rule.key, result.stats)).collect();
-        self.report(|before| Progress::after(before, (slot.slot_ms, took), stats, values, &rules));
+        self.report(|before| Progress::after(before, slot.slot_ms, took, stats, values, &rules));
         // The alerts of an older slot could have expired on arrival.
-        if duration(now_ms - slot.slot_ms) <= duration(slot.interval_ms).max(self.node.config().rules.resend_delay) {
+        if duration(now_ms - slot.slot_ms) <= duration(slot.interval_ms).max(self.node.local.config().rules.resend_delay) {
             self.sent.enqueue(&self.node, &self.leader, slot, rules).await;
         }
         Ok(())
@@ -170,7 +172,7 @@ impl Driver {
         self.sent.enqueue(&self.node, &self.leader, last, rules).await;
     }
 
-    fn task(&self, revision: u64, assignment: &Assignment, (last, slot): (Cursor, Cursor), store: StoreId) -> Task {
+    fn task(&self, revision: u64, assignment: &Assignment, last: Cursor, slot: Cursor, store: StoreId) -> Task {
         let mut retired = Vec::new();
         if self.committed_version != Some(assignment.version) {
             let current: BTreeSet<&Output> = assignment.group.compiled.iter().map(|rule| &rule.output).collect();
@@ -188,16 +190,17 @@ impl Driver {
             retired,
             alerts: self.read(|state| state.rules.iter().map(|(key, rule)| (*key, rule.alerts.clone())).collect()).unwrap_or_default(),
             alerts_room_bytes: ALERTS_BYTES_MAX.saturating_sub(self.leader.read(|state| state.evaluator.alerts_bytes)),
-            external_url: self.node.config().external_url(),
+            external_url: self.node.local.config().external_url(),
         }
     }
 
     async fn execute(&mut self, store: StoreId, task: Task, group: &Group) -> Result<Vec<RuleResult>, CallError> {
         // Each rule can run its query twice and wait for a rate limit. A node that hangs is noticed much earlier, by its pings.
         let rules = u32::try_from(group.compiled.len()).unwrap_or(u32::MAX);
-        let timeout = self.node.config().query.timeout.saturating_mul(rules.saturating_add(1).saturating_mul(3)).min(TASK_TIMEOUT_MAX);
+        let timeout =
+            self.node.local.config().query.timeout.saturating_mul(rules.saturating_add(1).saturating_mul(3)).min(TASK_TIMEOUT_MAX);
         let attempt = execute_on(&self.node, store, self.leader.workspace(), task, timeout);
-        let result = self.node.while_heard(store, Box::pin(attempt)).await;
+        let result = self.node.peers.while_heard(store, Box::pin(attempt)).await;
         self.may_have_written |= !matches!(result, Some(Ok(TaskResult::Refused { .. })));
         let error = match result {
             Some(Ok(TaskResult::Done(results))) => return Ok(results),
@@ -240,7 +243,7 @@ impl Driver {
         let link = Some(alerting::template::table_link(expr)).filter(|link| link.len() <= GENERATOR_URL_BYTES_MAX);
         let workspace = self.leader.workspace();
         let prefix = if workspace == WorkspaceId::DEFAULT { String::new() } else { format!("/workspaces/{workspace}") };
-        self.node.config().external_url() + &link.map(|link| prefix + &link).unwrap_or_default()
+        self.node.local.config().external_url() + &link.map(|link| prefix + &link).unwrap_or_default()
     }
 
     /// Fails if the state of the group has changed since `sequence` was read.

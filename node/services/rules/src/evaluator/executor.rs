@@ -1,19 +1,19 @@
 //! Evaluates one slot of one rule group, on any node.
 
-use super::definition::{self, Group};
 use super::queries::{Failure, Querier};
-use super::settings;
-use super::slots::duration;
 use super::stale::{Tracker, read_live_series};
-use super::state::{Cursor, GroupId, Output, SharedAlerts, bytes_around};
+use super::state::{Cursor, GroupId, SharedAlerts, bytes_around};
 use super::status::RuleStats;
 use super::writer::Writer;
 use crate::RulesHandle;
 use crate::log::{Level, Log};
 use alerting::rules::{Change, Evaluation, Outcome, Rule, RuleKind, RuleState, Sample};
 use alerting::template::QUERIES_MAX;
-use cluster::view::Workspace;
+use db_client::Workspace;
 use meta::service::DefinitionVersion;
+use model::time::duration;
+use rule_definitions::definition::{self, Group, Output};
+use rule_definitions::settings;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,19 +101,19 @@ pub(crate) async fn execute(node: &Arc<RulesHandle>, workspace: &str, task: Task
 }
 
 async fn find(node: &RulesHandle, id: &str, task: &Task) -> Result<(Arc<Workspace>, Arc<Group>), Failure> {
-    let outdated = || Failure::unavailable(format_args!("node {} has another version of the rule group", node.store_id()));
-    node.meta().reached(task.revision, Instant::now() + DEFINITION_TIMEOUT).await.ok_or_else(outdated)?;
-    let workspace = node.meta().workspace(id).ok_or_else(outdated)?;
+    let outdated = || Failure::unavailable(format_args!("node {} has another version of the rule group", node.local.store_id()));
+    node.metadata.view().reached(task.revision, Instant::now() + DEFINITION_TIMEOUT).await.ok_or_else(outdated)?;
+    let workspace = node.metadata.view().workspace(id).ok_or_else(outdated)?;
     let stored = workspace.record.service.rules.get(&task.group.namespace);
     let stored = stored.filter(|stored| DefinitionVersion::from(*stored) == task.version).ok_or_else(outdated)?;
-    let loaded = definition::load(node, id, &task.group.namespace, stored).await.map_err(Failure::unavailable)?;
+    let loaded = definition::load(&node.definitions, id, &task.group.namespace, stored).await.map_err(Failure::unavailable)?;
     let group = loaded.map_err(Failure::unavailable)?.groups.get(&task.group.name).cloned().ok_or_else(outdated)?;
     Ok((workspace, group))
 }
 
 async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Group>, task: &Task) -> Result<Vec<RuleResult>, Failure> {
     let (id, time_ms, interval) = (&workspace.record.id, task.slot.sample_ms(), duration(task.slot.interval_ms));
-    let memory = node.rule_cache().with(id, |cache| cache.memories.remove(&task.group)).filter(|memory| memory.version == task.version);
+    let memory = node.rule_cache.with(id, |cache| cache.memories.remove(&task.group)).filter(|memory| memory.version == task.version);
     let mut durations = memory.as_ref().map_or_else(|| vec![Duration::ZERO; group.compiled.len()], |memory| memory.durations.clone());
     let mut tracker = match memory.filter(|memory| task.is_continued && memory.slot == task.last) {
         Some(memory) => memory.tracker,
@@ -121,12 +121,12 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
             let outputs: Vec<&Output> = group.compiled.iter().map(|rule| &rule.output).chain(&task.retired).collect();
             let live = read_live_series(node, &workspace.record, outputs, task.last, time_ms.saturating_sub(1)).await?;
             let group = Arc::clone(group);
-            node.compute(move || Tracker::recover(&group, live)).await.map_err(Failure::unavailable)?
+            node.local.compute(move || Tracker::recover(&group, live)).await.map_err(Failure::unavailable)?
         }
     };
-    let throttle_deadline = Instant::now() + interval.min(node.config().query.timeout);
+    let throttle_deadline = Instant::now() + interval.min(node.local.config().query.timeout);
     let mut writer = Writer::new(node, workspace, time_ms, throttle_deadline, task.is_repeat);
-    let settings = settings::of(node, workspace).await.map_err(Failure::unavailable)?;
+    let settings = settings::of(&node.definitions, workspace).await.map_err(Failure::unavailable)?;
     let querier = Querier::new(node, workspace, time_ms, throttle_deadline).with_settings(&settings).with_sources(
         workspace,
         &task.group.namespace,
@@ -161,7 +161,7 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
         result.stats.error = result.stats.error.take().or_else(|| writer.errors.remove(&index));
     }
     let memory = Memory { slot: task.slot, version: task.version, tracker, durations, expires: Instant::now() + 3 * interval };
-    node.rule_cache().with(id, |cache| cache.memories.insert(task.group.clone(), memory));
+    node.rule_cache.with(id, |cache| cache.memories.insert(task.group.clone(), memory));
     Ok(results)
 }
 
@@ -196,7 +196,7 @@ impl Run<'_> {
         if rule.kind == RuleKind::Recording {
             let (group, is_small) = (Arc::clone(self.group), samples.len() <= INLINE_SERIES_MAX);
             let record = move || group.definition.rules[index].record(samples, group.definition.limit);
-            let recorded = if is_small { record() } else { self.node.compute(record).await.map_err(Failure::unavailable)? };
+            let recorded = if is_small { record() } else { self.node.local.compute(record).await.map_err(Failure::unavailable)? };
             return recorded.map_err(Failure::rule);
         }
         let alerts = self.task.alerts.get(&compiled.key).cloned().unwrap_or_default().0;
@@ -243,13 +243,13 @@ impl Run<'_> {
         query_time: Duration,
         stats: &mut RuleStats,
     ) -> Result<Outcome, Failure> {
-        let settings = settings::of(self.node, self.workspace).await.map_err(Failure::unavailable)?;
+        let settings = settings::of(&self.node.definitions, self.workspace).await.map_err(Failure::unavailable)?;
         let (queries_max, mut samples_held, mut rounds) = (known.len() + QUERIES_MAX, 0, 0);
         loop {
             let (Expansion { rule, alerts, samples }, settings, results) =
                 (expansion.clone(), Arc::clone(&settings), std::mem::take(known));
             let (time_ms, limit, external_url) = (self.task.slot.slot_ms, self.group.definition.limit, self.task.external_url.clone());
-            let slot = self.node.rule_templates().acquire(&self.workspace.record.id).await;
+            let slot = self.node.rule_templates.acquire(&self.workspace.record.id).await;
             let expand = move || {
                 let (_slot, wanted) = (slot, RefCell::new(BTreeSet::new()));
                 let query = |text: &str| look_up(&results, &mut wanted.borrow_mut(), queries_max, text);

@@ -2,20 +2,21 @@
 //!
 //! The leader may be the only node without a route to an Alertmanager, so a second node repeats a request that has failed.
 
-use super::destination::{Alertmanager, Key};
-use super::settings::{self, Settings};
-use super::slots::millis;
 use super::state::{Cursor, RuleAlerts};
 use crate::detours::Detours;
-use crate::group::{CallError, Leader, post_alerts_through};
+use crate::group::{Leader, post_alerts_through};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
 use alerting::rules::Alert;
+use db_client::CallError;
 use meta::state::WorkspaceRecord;
 use model::time::format_time;
+use model::time::millis;
 use model::{Labels, Timestamp};
 use parking_lot::Mutex;
 use relabel::{Relabel, Relabelled};
+use rule_definitions::destination::{Alertmanager, Key, Route};
+use rule_definitions::settings::{self, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, VecDeque};
@@ -83,15 +84,15 @@ impl Sent {
     /// Queues the alerts that are due after `slot` for each Alertmanager of the workspace.
     pub(super) async fn enqueue(&mut self, node: &Arc<RulesHandle>, leader: &Arc<Leader>, slot: Cursor, rules: BTreeMap<u64, RuleAlerts>) {
         let mut sent = std::mem::take(self);
-        let Some(workspace) = node.meta().workspace(leader.workspace()).filter(|_| !rules.is_empty()) else { return };
-        let Ok(settings) = settings::of(node, &workspace).await else { return };
-        let targets = node.external_alertmanagers(leader.workspace(), &settings);
+        let Some(workspace) = node.metadata.view().workspace(leader.workspace()).filter(|_| !rules.is_empty()) else { return };
+        let Ok(settings) = settings::of(&node.definitions, &workspace).await else { return };
+        let targets = node.definitions.external_alertmanagers(leader.workspace(), &settings);
         // The failure of an Alertmanager that has been replaced no longer counts.
         leader.evaluator().external.failed_at.lock().retain(|key, _| targets.iter().any(|target| target.key() == *key));
-        if targets.is_empty() || node.copies().has(cluster::copies::Restriction::Paused) {
+        if targets.is_empty() || node.local.is_paused() {
             return;
         }
-        let resend_ms = millis(node.config().rules.resend_delay);
+        let resend_ms = millis(node.local.config().rules.resend_delay);
         let work = move || {
             let valid_until_ms = slot.slot_ms.saturating_add(slot.interval_ms.max(resend_ms).saturating_mul(4));
             let due = sent.take_due(&rules, slot.slot_ms, resend_ms);
@@ -104,7 +105,7 @@ impl Sent {
             (targets.iter().map(encode_for).collect::<Vec<_>>(), sent)
         };
         // Without the times, the next slot sends all alerts again.
-        let Ok((encoded, sent)) = node.compute(work).await else { return };
+        let Ok((encoded, sent)) = node.local.compute(work).await else { return };
         *self = sent;
         for (key, queue, dropped) in encoded.into_iter().filter(|(_, queue, _)| !queue.alerts.is_empty()) {
             let dropped = dropped + push(node, leader, key, queue);
@@ -160,7 +161,7 @@ fn push(node: &Arc<RulesHandle>, leader: &Arc<Leader>, key: Key, added: Queue) -
     }
     queues.insert(key.clone(), added);
     let (work, ended) = (drain(Arc::clone(node), Arc::clone(leader), key), leader.ended().clone());
-    leader.spawn(node.tasks(), "external Alertmanager", async move {
+    leader.spawn(node.local.tasks(), "external Alertmanager", async move {
         ended.run_until_cancelled(work).await;
     });
     0
@@ -183,7 +184,7 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
     while let Some(batch) = next_batch(&leader, &key) {
         let alerts = batch.len() as u64;
         // The settings may have changed since the alerts were queued.
-        let Some(workspace) = node.meta().workspace(id) else { continue };
+        let Some(workspace) = node.metadata.view().workspace(id) else { continue };
         let Some(target) = find(&node, &workspace.record, &key).await else {
             metrics::count_notifications(id, 0, 0, alerts);
             continue;
@@ -203,8 +204,8 @@ async fn drain(node: Arc<RulesHandle>, leader: Arc<Leader>, key: Key) {
 }
 
 async fn find(node: &RulesHandle, workspace: &WorkspaceRecord, key: &Key) -> Option<Arc<Alertmanager>> {
-    let settings = settings::of_record(node, workspace).await.unwrap_or_default();
-    node.external_alertmanagers(&workspace.id, &settings).into_iter().find(|target| target.key() == *key)
+    let settings = settings::of_record(&node.definitions, workspace).await.unwrap_or_default();
+    node.definitions.external_alertmanagers(&workspace.id, &settings).into_iter().find(|target| target.key() == *key)
 }
 
 /// Makes up to two attempts. Before it fails, this node has made one of them, because the others may not know the Alertmanager.
@@ -213,18 +214,18 @@ async fn post(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, b
     if matches!(by_other, Some(Ok(()))) {
         return Ok(());
     }
-    let own = target.post(node, leader.workspace(), body.to_owned()).await;
+    let own = post_to(node, target, leader.workspace(), body.to_owned()).await;
     if own.is_ok() || by_other.is_some() {
         return own;
     }
-    leader.evaluator().external.detours.pass_on(node, target.key(), node.store_id());
+    leader.evaluator().external.detours.pass_on(node, target.key(), node.local.store_id());
     if matches!(post_by_detour(node, leader, target, body).await, Some(Ok(()))) { Ok(()) } else { own }
 }
 
 /// Returns `None` unless it is the turn of another node.
 async fn post_by_detour(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Option<Result<(), CallError>> {
     let (detours, key) = (&leader.evaluator().external.detours, target.key());
-    let store = Some(detours.choose(node, &key)).filter(|store| *store != node.store_id())?;
+    let store = Some(detours.choose(node, &key)).filter(|store| *store != node.local.store_id())?;
     let result = post_alerts_through(node, store, leader.workspace(), Batch { key, body: body.to_owned() }, target.timeout).await;
     Some(result.inspect_err(|_| detours.pass_on(node, target.key(), store)))
 }
@@ -238,9 +239,21 @@ pub(crate) struct Batch {
 
 /// Posts a batch for the leader.
 pub(crate) async fn serve(node: &RulesHandle, id: &str, batch: Batch) -> Result<(), CallError> {
-    let workspace = node.meta().workspace(id).ok_or_else(|| CallError::NoWorkspace { workspace: id.to_owned() })?;
+    let workspace = node.metadata.view().workspace(id).ok_or_else(|| CallError::NoWorkspace { workspace: id.to_owned() })?;
     let target = find(node, &workspace.record, &batch.key).await.ok_or_else(|| CallError::unavailable("it lacks this Alertmanager"))?;
-    target.post(node, id, batch.body).await.map_err(CallError::unavailable)
+    post_to(node, &target, id, batch.body).await.map_err(CallError::unavailable)
+}
+
+async fn post_to(node: &RulesHandle, target: &Alertmanager, workspace: &str, body: String) -> Result<(), String> {
+    let request = async {
+        match &target.route {
+            Route::Workspace { url_with_credentials } => {
+                node.notifier().post_json(workspace, url_with_credentials, body.into_bytes()).await.map_err(|error| error.to_string())
+            }
+            Route::Operator { post, .. } => post(target.url.clone(), body).await,
+        }
+    };
+    tokio::time::timeout(target.timeout, request).await.map_err(|elapsed| elapsed.to_string())?
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@
 //! in its new place. A move can take two requests, in either order, so alerts are resolved only after a grace period.
 
 use super::commit::propose;
-use super::definition::Group;
-use super::slots::duration;
 use super::state::{Command, Commit, Edit, GroupId, State};
 use crate::group::Leader;
 use alerting::template::table_link;
+use model::time::duration;
+use rule_definitions::definition::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,7 +125,7 @@ impl Orphans {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evaluator::definition::tests::group;
+    use rule_definitions::definition::test_group as group;
 
     /// Returns the group and the index of the heir of the last of the rules `before`, in the grace period and after it.
     fn heirs(before: &str, after: &[(&str, &str)]) -> [Option<String>; 2] {

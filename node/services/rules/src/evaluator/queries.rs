@@ -3,21 +3,14 @@
 use crate::RulesHandle;
 use alerting::rules::{RuleGroup, Sample, SampleValue};
 use base::compute::cores;
-use base::scope::Scope;
-use cluster::view::Workspace;
-use model::{Labels, Matcher, Timestamp};
+use db_client::Workspace;
+use db_client::query::{Barriers, Query, QueryFailure, QueryFailureKind, QueryScope};
+use model::{Labels, Timestamp};
 use promql::ast::Expr;
 use promql::{EvalError, QueryOutput, QueryParams, Series, Value};
-use query::CancelOnDrop;
-use query::engine::QueryError;
-use query::federation::Federation;
-use query::frontend::{self, QueryRequest};
-use query::log::Agent;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::read::barriers::Barriers;
-use storage::read::fragment_service::{ReadError, ReadKind, ReadSpec};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -48,17 +41,17 @@ impl Failure {
     }
 }
 
-impl From<QueryError> for Failure {
-    fn from(error: QueryError) -> Self {
-        match error {
-            QueryError::Read(ReadError::Unavailable { .. } | ReadError::StaleMap { .. } | ReadError::Unsupported { .. })
-            | QueryError::Read(ReadError::MemoryBusy)
-            | QueryError::TooMany(_)
-            | QueryError::QueueTimeout
-            | QueryError::Aborted => Self::unavailable(error),
-            _ => Self::rule(error),
+impl From<QueryFailure> for Failure {
+    fn from(error: QueryFailure) -> Self {
+        match error.kind {
+            QueryFailureKind::ShardUnavailable | QueryFailureKind::Transient => Self::unavailable(error),
+            QueryFailureKind::RateExceeded | QueryFailureKind::NeedsDownload | QueryFailureKind::Permanent => Self::rule(error),
         }
     }
+}
+
+fn permanent(message: impl Display) -> QueryFailure {
+    QueryFailure { kind: QueryFailureKind::Permanent, message: message.to_string() }
 }
 
 /// Bounds the rule queries of one workspace on this node. They leave query slots to others, and slow rules wait only for each other.
@@ -83,7 +76,7 @@ pub(super) struct Queried {
 #[derive(Debug)]
 pub(super) struct Querier<'a> {
     node: &'a RulesHandle,
-    workspaces: Federation,
+    scope: QueryScope,
     /// Why the sources of the group may not be read.
     refusal: Option<Failure>,
     lanes: Arc<Lanes>,
@@ -96,43 +89,42 @@ pub(super) struct Querier<'a> {
 
 impl<'a> Querier<'a> {
     pub(super) fn new(node: &'a RulesHandle, workspace: &Arc<Workspace>, time_ms: Timestamp, throttle_deadline: Instant) -> Self {
-        let config = &node.config().query;
+        let config = &node.local.config().query;
         let slots = config.max_concurrency;
         let new_lanes = || {
             let (fast, slow) = (Semaphore::new(slots.div_ceil(2)), Semaphore::new(slots.div_ceil(4).min(cores())));
-            Arc::new(Lanes { fast, slow, cold: Semaphore::new(node.config().cold.query_concurrency) })
+            Arc::new(Lanes { fast, slow, cold: Semaphore::new(node.local.config().cold.query_concurrency) })
         };
-        let lanes = node.rule_cache().with(&workspace.record.id, |cache| Arc::clone(cache.lanes.get_or_insert_with(new_lanes)));
+        let lanes = node.rule_cache.with(&workspace.record.id, |cache| Arc::clone(cache.lanes.get_or_insert_with(new_lanes)));
         let params = QueryParams {
-            lookback_ms: super::slots::millis(config.lookback_delta),
+            lookback_ms: model::time::millis(config.lookback_delta),
             delayed_name_removal: config.features.delayed_name_removal,
             use_start_timestamps: config.features.use_start_timestamps,
             type_and_unit_labels: config.features.type_and_unit_labels,
             ..QueryParams::instant(time_ms)
         };
-        let workspaces = Federation::new(vec![(Arc::clone(workspace), Scope::default())]);
+        let scope = QueryScope { workspace: Arc::clone(workspace), sources: Vec::new(), barriers: None };
         let now = Instant::now();
         let download_deadline = now + throttle_deadline.saturating_duration_since(now) / 2;
-        Self { node, workspaces, refusal: None, lanes, params, throttle_deadline, download_deadline }
+        Self { node, scope, refusal: None, lanes, params, throttle_deadline, download_deadline }
     }
 
     /// Gives subqueries the default step of the workspace.
-    pub(super) fn with_settings(self, settings: &super::settings::Settings) -> Self {
-        Self { params: QueryParams { subquery_step_ms: settings.subquery_step_ms(self.node.config()), ..self.params }, ..self }
+    pub(super) fn with_settings(self, settings: &rule_definitions::settings::Settings) -> Self {
+        Self { params: QueryParams { subquery_step_ms: settings.subquery_step_ms(self.node.local.config()), ..self.params }, ..self }
     }
 
     /// Reads the `source_tenants` of `group`, if it has any, in place of its own workspace.
     pub(super) fn with_sources(self, workspace: &Workspace, namespace: &str, group: &RuleGroup) -> Self {
         match super::sources::of(self.node, workspace, namespace, group) {
-            Ok(None) => self,
-            Ok(Some(workspaces)) => Self { workspaces, ..self },
+            Ok(sources) => Self { scope: QueryScope { sources, ..self.scope }, ..self },
             Err(refusal) => Self { refusal: Some(refusal), ..self },
         }
     }
 
-    /// Makes all queries share `barriers`. Call it after [`Self::with_sources`].
+    /// Makes all queries share `barriers`.
     pub(super) fn with_barriers(self, barriers: &Arc<Barriers>) -> Self {
-        Self { workspaces: self.workspaces.with_barriers(barriers), ..self }
+        Self { scope: QueryScope { barriers: Some(Arc::clone(barriers)), ..self.scope }, ..self }
     }
 
     /// Evaluates `expr`, which was parsed from `text`. `last_duration` is what the rule's query took the last time.
@@ -171,25 +163,19 @@ impl<'a> Querier<'a> {
         expr: &Expr,
         params: QueryParams,
         mut last_duration: Duration,
-    ) -> (Result<QueryOutput, QueryError>, Duration) {
-        let long = self.node.config().query.timeout / 2;
+    ) -> (Result<QueryOutput, QueryFailure>, Duration) {
+        let long = self.node.local.config().query.timeout / 2;
         loop {
             let (result, duration) = self.answer(lane, text, expr, params).await;
-            let is_unavailable = matches!(result, Err(QueryError::Read(ReadError::Unavailable { .. })));
-            if !is_unavailable || duration < long || !self.are_shards_available().await {
+            let is_unavailable = result.as_ref().is_err_and(|error| error.kind == QueryFailureKind::ShardUnavailable);
+            if !is_unavailable || duration < long || !self.node.querier.is_available(&self.scope, Instant::now() + PROBE_TIMEOUT).await {
                 return (result, duration);
             }
             if last_duration >= long {
-                return (Err(EvalError::TimedOut.into()), duration);
+                return (Err(permanent(EvalError::TimedOut)), duration);
             }
             last_duration = duration;
         }
-    }
-
-    async fn are_shards_available(&self) -> bool {
-        let spec = ReadSpec { matcher_sets: vec![Matcher::never()], ..ReadSpec::new(ReadKind::Series, i64::MIN, i64::MAX) };
-        let (reading, deadline) = (CancelOnDrop::default(), Instant::now() + PROBE_TIMEOUT);
-        Box::pin(self.workspaces.read(self.node.query(), &spec, deadline, &reading.cancelled)).await.is_ok()
     }
 
     /// Returns the result of a query, and the time that it ran.
@@ -199,17 +185,17 @@ impl<'a> Querier<'a> {
         text: &Arc<str>,
         expr: &Expr,
         params: QueryParams,
-    ) -> (Result<QueryOutput, QueryError>, Duration) {
+    ) -> (Result<QueryOutput, QueryFailure>, Duration) {
         loop {
             let permit = lane.acquire().await;
-            let (began, request) = (Instant::now(), self.request(text, params));
-            match Box::pin(frontend::run_parsed(self.node.query(), &self.workspaces, request, expr, false)).await {
-                Ok(answer) => return (Ok(answer.result.into_output()), answer.timings.prepared + answer.timings.evaluated),
-                Err(QueryError::Read(ReadError::NeedsDownload)) => {
+            let began = Instant::now();
+            match self.node.querier.query(&self.scope, Query { text, expr, params, may_download: false }).await {
+                Ok(answer) => return (Ok(answer.output), answer.duration),
+                Err(QueryFailure { kind: QueryFailureKind::NeedsDownload, .. }) => {
                     drop(permit);
                     return (Box::pin(self.answer_from_cold_store(text, expr, params)).await, began.elapsed());
                 }
-                Err(QueryError::RateExceeded) if Instant::now() < self.throttle_deadline => drop(permit),
+                Err(QueryFailure { kind: QueryFailureKind::RateExceeded, .. }) if Instant::now() < self.throttle_deadline => drop(permit),
                 Err(error) => return (Err(error), began.elapsed()),
             }
             tokio::time::sleep(RATE_LIMIT_PAUSE).await;
@@ -217,38 +203,25 @@ impl<'a> Querier<'a> {
     }
 
     /// Runs a query that must download. A store that hangs fails the rule, and delays neither other groups nor the next slot.
-    async fn answer_from_cold_store(&self, text: &Arc<str>, expr: &Expr, params: QueryParams) -> Result<QueryOutput, QueryError> {
+    async fn answer_from_cold_store(&self, text: &Arc<str>, expr: &Expr, params: QueryParams) -> Result<QueryOutput, QueryFailure> {
         let answer = async {
             let _permit = self.lanes.cold.acquire().await;
             loop {
-                match frontend::run_parsed(self.node.query(), &self.workspaces, self.request(text, params), expr, true).await {
-                    Err(QueryError::RateExceeded) => tokio::time::sleep(RATE_LIMIT_PAUSE).await,
+                match self.node.querier.query(&self.scope, Query { text, expr, params, may_download: true }).await {
+                    Err(QueryFailure { kind: QueryFailureKind::RateExceeded, .. }) => tokio::time::sleep(RATE_LIMIT_PAUSE).await,
                     answer => return answer,
                 }
             }
         };
-        let too_late = |_| ReadError::Cold { reason: "the cold days of the rule were not read within half of its interval".to_owned() };
-        Ok(tokio::time::timeout_at(self.download_deadline, answer).await.map_err(too_late)??.result.into_output())
+        let too_late = |_| permanent("the cold days of the rule were not read within half of its interval");
+        Ok(tokio::time::timeout_at(self.download_deadline, answer).await.map_err(too_late)??.output)
     }
 
     /// Evaluates the argument of the template function `query`.
     pub(super) async fn run_text(&self, text: &str, last_duration: Duration) -> Queried {
-        match query::parse::query(self.node.query(), text).await {
+        match self.node.querier.parse(text).await {
             Ok(expr) => self.run(&text.into(), &expr, last_duration).await,
             Err(error) => Queried { samples: Err(error.into()), samples_read: 0, duration: Duration::ZERO },
-        }
-    }
-
-    fn request(&self, text: &Arc<str>, params: QueryParams) -> QueryRequest {
-        QueryRequest {
-            text: Arc::clone(text),
-            params,
-            timeout: self.node.config().query.timeout,
-            client: "rules".to_owned(),
-            agent: Agent::default(),
-            cache: false,
-            partial_response: false,
-            explain: false,
         }
     }
 }

@@ -1,11 +1,9 @@
 //! Follows the definitions of a workspace, and keeps one [`Driver`] running for each rule group that is defined or still has state.
 
 use super::commit::propose;
-use super::definition::{self, Group, LoadError};
 use super::driver::Driver;
 use super::external::Queues;
 use super::orphans::Orphans;
-use super::settings;
 use super::slots::Schedule;
 use super::state::{Command, GroupId};
 use super::status::Progress;
@@ -17,6 +15,8 @@ use meta::LEVEL_RULE_ALERTS;
 use meta::service::DefinitionVersion;
 use meta::state::WorkspaceRecord;
 use parking_lot::Mutex;
+use rule_definitions::definition::{self, Group, LoadError};
+use rule_definitions::settings;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub(crate) async fn run(node: Arc<RulesHandle>, leader: Arc<Leader>) {
     let count = RuleCount(leader.workspace());
     // With older definitions than its predecessor had, this leader would take new groups for removed ones.
     let revision_min = leader.read(|state| state.evaluator.revision);
-    let (mut changes, mut followed, mut orphans) = (node.meta().watch(), None, Orphans::default());
+    let (mut changes, mut followed, mut orphans) = (node.metadata.view().watch(), None, Orphans::default());
     loop {
         let (meta, mut due) = (changes.newest(), None);
         if let Some(workspace) = meta.workspaces.get(leader.workspace()).filter(|_| meta.revision >= revision_min) {
@@ -141,8 +141,8 @@ async fn follow_external_labels(
     if workspace.service.rules.is_empty() {
         return Ok(());
     }
-    let settings = settings::of_record(node, workspace).await?;
-    let are_added = !node.config().legacy.alerts_without_external_labels;
+    let settings = settings::of_record(&node.definitions, workspace).await?;
+    let are_added = !node.local.config().legacy.alerts_without_external_labels;
     let labels = settings.external_labels.iter().filter(|(_, value)| are_added && !value.is_empty());
     let labels: BTreeMap<String, String> = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     if leader.read(|state| state.alertmanager.external_labels().is_some_and(|stored| **stored == labels)) {
@@ -156,10 +156,10 @@ async fn follow_external_labels(
 
 async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<BTreeMap<GroupId, Assignment>, LoadError> {
     let mut assignments = BTreeMap::new();
-    let settings = settings::of_record(node, workspace).await?;
-    let is_paused = |namespace: &str| workspace.service.are_rules_paused && crate::builtin::is_pausable(&workspace.id, namespace);
+    let settings = settings::of_record(&node.definitions, workspace).await?;
+    let is_paused = |namespace: &str| workspace.service.are_rules_paused && meta::built_in_alerts::is_pausable(&workspace.id, namespace);
     for (namespace, stored) in workspace.service.rules.iter().filter(|(namespace, _)| !is_paused(namespace)) {
-        let groups = match definition::load(node, &workspace.id, namespace, stored).await? {
+        let groups = match definition::load(&node.definitions, &workspace.id, namespace, stored).await? {
             Ok(loaded) => loaded.groups.clone(),
             Err(error) => {
                 tracing::warn!(workspace = workspace.id, namespace, %error, "the rules of an invalid namespace are not evaluated");
@@ -170,7 +170,7 @@ async fn assignments(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<
             }
         };
         for (name, group) in groups {
-            let schedule = Schedule::new(workspace, namespace, &group.definition, &settings, node.config());
+            let schedule = Schedule::new(workspace, namespace, &group.definition, &settings, node.local.config());
             assignments.insert(GroupId { namespace: namespace.clone(), name }, Assignment { group, version: stored.into(), schedule });
         }
     }
@@ -192,7 +192,7 @@ fn distribute(node: &Arc<RulesHandle>, leader: &Arc<Leader>, revision: u64, assi
         let (orders, receiver) = watch::channel(order);
         running.insert(id.clone(), Running { orders, progress: Arc::default(), aligned: None });
         let (driver, ended) = (Driver::new(Arc::clone(node), Arc::clone(leader), id, receiver), leader.ended().clone());
-        leader.spawn(node.tasks(), "rule group", async move {
+        leader.spawn(node.local.tasks(), "rule group", async move {
             ended.run_until_cancelled(Box::pin(driver.run())).await;
         });
     }

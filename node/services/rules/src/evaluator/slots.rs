@@ -1,16 +1,14 @@
 //! Decides which slot of a group is evaluated next.
 
-use super::settings::Settings;
 use super::state::Cursor;
 use alerting::rules::{RuleGroup, slot_at, slot_offset_ms};
 use base::config::Config;
 use meta::state::WorkspaceRecord;
 use model::Timestamp;
 use model::planted::{self, Bug};
-use std::time::Duration;
+use rule_definitions::definition::interval_ms;
+use rule_definitions::settings::Settings;
 
-/// Shorter intervals are raised to this one: each slot costs a log entry.
-const INTERVAL_MS_MIN: i64 = 100;
 /// A group that has fallen behind replays at most so many slots, and so much time.
 const CATCH_UP_SLOTS_MAX: i64 = 60;
 const CATCH_UP_MS_MAX: i64 = 3_600_000;
@@ -23,19 +21,6 @@ pub(super) struct Schedule {
     pub(super) interval_ms: i64,
     phase_ms: i64,
     query_offset_ms: i64,
-}
-
-/// Returns the interval at which a group is evaluated.
-pub(super) fn interval_ms(group: &RuleGroup, settings: &Settings, config: &Config) -> i64 {
-    group.interval_ms.or(settings.evaluation_interval_ms).unwrap_or(millis(config.rules.evaluation_interval)).max(INTERVAL_MS_MIN)
-}
-
-pub(super) fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
-pub(super) fn duration(ms: i64) -> Duration {
-    Duration::from_millis(ms.max(0).unsigned_abs())
 }
 
 impl Schedule {

@@ -3,41 +3,34 @@
 //! A node remembers the series of the slot that it evaluated last. Where it cannot, such as after a failover or an edit, it reads them
 //! from storage: a series belongs to the group if it matches an output, and its newest sample lies exactly on one of the group's slots.
 
-use super::definition::Group;
 use super::queries::Failure;
-use super::slots::millis;
-use super::state::{Cursor, Output};
+use super::state::Cursor;
 use crate::RulesHandle;
 use alerting::rules::{ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Sample};
 use meta::state::WorkspaceRecord;
 use model::labels::METRIC_NAME;
 use model::sample::is_stale;
+use model::time::millis;
 use model::{Labels, Matcher, Timestamp};
 use promql::RawSeries;
-use query::CancelOnDrop;
-use query::engine::QueryError;
+use rule_definitions::definition::{Group, Output};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use storage::read::fragment_service::{Found, ReadKind, ReadSpec};
-use storage::read::scatter::scatter;
-use tokio::time::Instant;
 
 /// How many slots are read. More than one, because a rule that fails writes nothing and keeps its series.
 const SLOTS_READ: i64 = 5;
 
-impl Output {
-    fn selectors(&self) -> Vec<Vec<Matcher>> {
-        let names = if self.is_alert { vec![ALERTS, ALERTS_FOR_STATE] } else { vec![self.name.as_str()] };
-        let selector = |metric: &str| {
-            let own = [(METRIC_NAME, metric)].into_iter().chain(self.is_alert.then_some((ALERT_NAME, self.name.as_str())));
-            let labels = self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            own.chain(labels).map(|(name, value)| Matcher::equal(name, value)).collect()
-        };
-        names.into_iter().map(selector).collect()
-    }
+fn selectors(output: &Output) -> Vec<Vec<Matcher>> {
+    let names = if output.is_alert { vec![ALERTS, ALERTS_FOR_STATE] } else { vec![output.name.as_str()] };
+    let selector = |metric: &str| {
+        let own = [(METRIC_NAME, metric)].into_iter().chain(output.is_alert.then_some((ALERT_NAME, output.name.as_str())));
+        let labels = output.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        own.chain(labels).map(|(name, value)| Matcher::equal(name, value)).collect()
+    };
+    names.into_iter().map(selector).collect()
+}
 
-    fn has_labels_of(&self, series: &Labels) -> bool {
-        self.labels.iter().all(|(name, value)| series.get(name).unwrap_or_default() == value)
-    }
+fn has_labels_of(output: &Output, series: &Labels) -> bool {
+    output.labels.iter().all(|(name, value)| series.get(name).unwrap_or_default() == value)
 }
 
 /// Reads the series of `outputs` that the group wrote at or before `last`, and that nobody has continued or ended up to `until_ms`.
@@ -48,20 +41,17 @@ pub(super) async fn read_live_series<'a>(
     last: Cursor,
     until_ms: Timestamp,
 ) -> Result<BTreeSet<Labels>, Failure> {
-    let config = &node.config().query;
-    let matcher_sets: Vec<_> = outputs.into_iter().collect::<BTreeSet<_>>().into_iter().flat_map(Output::selectors).collect();
+    let config = &node.local.config().query;
+    let matcher_sets: Vec<_> = outputs.into_iter().collect::<BTreeSet<_>>().into_iter().flat_map(selectors).collect();
     let lookback_ms = millis(config.lookback_delta);
     let has_expired = until_ms.saturating_sub(last.sample_ms()) > lookback_ms.max(last.interval_ms.saturating_mul(3));
     if matcher_sets.is_empty() || has_expired {
         return Ok(BTreeSet::new());
     }
     let after_ms = last.sample_ms().saturating_sub(last.interval_ms.saturating_mul(SLOTS_READ).min(lookback_ms));
-    let kind = ReadKind::Samples { samples_max: config.max_samples as u64 };
-    let spec = ReadSpec { matcher_sets, ..ReadSpec::new(kind, after_ms, until_ms.max(last.sample_ms())) };
-    let reading = CancelOnDrop::default();
-    let found = Box::pin(scatter(node, workspace, spec, Instant::now() + config.timeout, &reading.cancelled)).await;
-    match found.map_err(|error| Failure::from(QueryError::Read(error))) {
-        Ok(found) => node.compute(move || live_series(&found, last)).await.map_err(Failure::unavailable),
+    let found = node.querier.select(workspace, matcher_sets, after_ms..=until_ms.max(last.sample_ms())).await;
+    match found.map_err(Failure::from) {
+        Ok(found) => node.local.compute(move || live_series(&found, last)).await.map_err(Failure::unavailable),
         Err(Failure::Rule { reason }) => {
             tracing::warn!(workspace = workspace.id, reason, "cannot read the series of a rule group, so they end without stale markers");
             Ok(BTreeSet::new())
@@ -70,10 +60,10 @@ pub(super) async fn read_live_series<'a>(
     }
 }
 
-fn live_series(found: &[Found], last: Cursor) -> BTreeSet<Labels> {
+fn live_series(found: &[RawSeries], last: Cursor) -> BTreeSet<Labels> {
     // After resharding, several shards can have samples of one series.
     let mut newest: BTreeMap<&Labels, Option<(Timestamp, bool)>> = BTreeMap::new();
-    for series in found.iter().flat_map(|found| if let Found::Samples(series) = found { series.as_slice() } else { &[] }) {
+    for series in found {
         let known = newest.entry(&series.labels).or_default();
         *known = newest_sample(series).max(*known);
     }
@@ -111,7 +101,7 @@ impl Tracker {
             let alert = series.get(ALERT_NAME).filter(|_| matches!(series.metric_name(), ALERTS | ALERTS_FOR_STATE));
             let names = [Some((false, series.metric_name())), alert.map(|name| (true, name))];
             let candidates = names.iter().flatten().filter_map(|name| by_name.get(name)).flatten().copied();
-            let owner = candidates.filter(|index| group.compiled[*index].output.has_labels_of(&series)).max();
+            let owner = candidates.filter(|index| has_labels_of(&group.compiled[*index].output, &series)).max();
             let owner = owner.unwrap_or(group.compiled.len());
             tracker.recovered.entry(owner).or_default().push(series.clone());
             tracker.unclaimed.insert(series);
@@ -157,9 +147,9 @@ impl Tracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evaluator::definition::tests::group;
     use alerting::rules::SampleValue;
     use model::sample::stale_nan;
+    use rule_definitions::definition::test_group as group;
 
     fn series(name: &str, instance: &str) -> Labels {
         Labels::from_pairs([(METRIC_NAME, name), ("instance", instance)])
@@ -176,8 +166,12 @@ mod tests {
             RawSeries::floats(series("a", instance), times.to_vec(), values)
         };
         let found = [
-            Found::Samples(vec![stored("live", &[80, 90], 1.0), stored("failing", &[70], 1.0), stored("moved", &[80], 1.0)]),
-            Found::Samples(vec![stored("foreign", &[85], 1.0), stored("taken", &[90, 95], 1.0), stored("moved", &[90], stale_nan())]),
+            stored("live", &[80, 90], 1.0),
+            stored("failing", &[70], 1.0),
+            stored("moved", &[80], 1.0),
+            stored("foreign", &[85], 1.0),
+            stored("taken", &[90, 95], 1.0),
+            stored("moved", &[90], stale_nan()),
         ];
         let live = live_series(&found, Cursor { slot_ms: 93, interval_ms: 10, query_offset_ms: 3 });
         assert_eq!(live, BTreeSet::from([series("a", "failing"), series("a", "live")]));

@@ -9,6 +9,7 @@ use crate::group::WorkspaceState;
 use alerting::rules::{Alert, Change, RuleState};
 use model::Timestamp;
 use publish::Publication;
+use rule_definitions::definition::Output;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,19 +108,6 @@ impl Cursor {
     pub fn sample_ms(self) -> Timestamp {
         self.slot_ms.saturating_sub(self.query_offset_ms)
     }
-}
-
-/// Describes the series that one rule writes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Output {
-    /// The name of the metric, or of the alert.
-    pub name: String,
-    /// Whether the series are those of `ALERTS` and `ALERTS_FOR_STATE`.
-    pub is_alert: bool,
-    /// Labels that all the series have.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
 }
 
 /// One small part of a [`Commit`].

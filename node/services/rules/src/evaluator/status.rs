@@ -3,8 +3,9 @@
 use super::scheduler::Running;
 use super::state::{GroupId, RuleAlerts};
 use crate::RulesHandle;
-use crate::group::{CallError, Leader};
+use crate::group::Leader;
 use alerting::rules::{Alert, AlertState};
+use db_client::CallError;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +81,8 @@ impl Progress {
     /// Returns the progress after a slot has been committed.
     pub(super) fn after(
         before: &Self,
-        (slot_ms, duration): (Timestamp, Duration),
+        slot_ms: Timestamp,
+        duration: Duration,
         stats: BTreeMap<u64, RuleStats>,
         values: Vec<((u64, u64), u64)>,
         rules: &BTreeMap<u64, RuleAlerts>,
@@ -133,5 +135,5 @@ pub(crate) async fn serve(node: &Arc<RulesHandle>, leader: &Arc<Leader>, request
         let ids = request.groups.unwrap_or_else(|| leader.read(|state| state.evaluator.group_ids()));
         Response { groups: ids.iter().map(status).collect() }
     };
-    node.compute(report).await.map_err(CallError::unavailable)
+    node.local.compute(report).await.map_err(CallError::unavailable)
 }

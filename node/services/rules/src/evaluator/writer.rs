@@ -3,14 +3,13 @@
 use super::queries::Failure;
 use crate::{RulesHandle, metrics};
 use alerting::rules::{Sample, SampleValue};
-use base::scope::Scope;
-use cluster::view::Workspace;
-use ingest::write::{RuleSample, Source, WriteError};
+use db_client::Workspace;
+use db_client::query::Barriers;
+use db_client::write::{RuleSample, WriteFailureKind};
 use model::sample::{is_stale, stale_nan};
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use storage::read::barriers::Barriers;
 use tokio::time::Instant;
 use tsdb::record::Value;
 
@@ -101,22 +100,20 @@ impl<'a> Writer<'a> {
     }
 
     async fn write(&self, samples: Arc<[RuleSample]>) -> Result<(), Failure> {
-        let scope = Scope::default();
         // No query of the slot runs until this write has ended.
         self.barriers.clear();
         loop {
-            let write = ingest::write(self.node.ingest(), self.workspace, &scope, Source::Rules(Arc::clone(&samples)));
-            match Box::pin(write).await.result {
-                Ok(_) => return Ok(()),
-                Err(WriteError::RateLimited { retry_after, .. }) if Instant::now() + retry_after < self.throttle_deadline => {
+            let Err(error) = self.node.writer.write(self.workspace, Arc::clone(&samples)).await else { return Ok(()) };
+            match error.kind {
+                WriteFailureKind::RateLimited(retry_after) if Instant::now() + retry_after < self.throttle_deadline => {
                     tokio::time::sleep(retry_after).await;
                 }
-                Err(error @ (WriteError::Unavailable { .. } | WriteError::NoRoom { .. })) => return Err(Failure::unavailable(error)),
-                Err(WriteError::Rejected { .. }) if self.is_repeat => {
+                WriteFailureKind::Unavailable(_) => return Err(Failure::unavailable(error)),
+                WriteFailureKind::Rejected if self.is_repeat => {
                     metrics::count_write_conflict(&self.workspace.record.id);
                     return Ok(());
                 }
-                Err(error) => return Err(Failure::rule(error)),
+                _ => return Err(Failure::rule(error)),
             }
         }
     }

@@ -1,21 +1,26 @@
 //! Delivers and serves the requests of the crate `documents`.
 
 use super::requests::{Message, call};
-use super::{CallError, Command, Leader};
+use super::{Command, Leader};
 use crate::RulesHandle;
-use cluster::ClusterHandle;
+use db_client::CallError;
 use documents::{Document, Refusal, Request, Response, Transport};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Transport for RulesHandle {
-    fn cluster(&self) -> &ClusterHandle {
-        self
+    fn level(&self) -> u32 {
+        self.metadata.view().get().level
     }
 
-    fn call<'a>(self: &'a Arc<Self>, workspace: &'a str, request: Request) -> BoxFuture<'a, Result<Response, CallError>> {
-        Box::pin(async move { call(self, workspace, &Message::Documents(request)).await })
+    fn call(self: Arc<Self>, workspace: &str, request: Request) -> BoxFuture<'_, Result<Response, CallError>> {
+        Box::pin(async move {
+            if matches!(request, Request::Change(_)) {
+                self.messenger.ensure_control_group(workspace).await?;
+            }
+            call(&self, workspace, &Message::Documents(request)).await
+        })
     }
 }
 

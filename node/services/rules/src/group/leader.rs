@@ -1,10 +1,10 @@
 //! The rule evaluator and the Alertmanager of one workspace for one Raft term.
 
+use super::WorkspaceState;
 use super::state::Command;
-use super::{CallError, WorkspaceState};
 use crate::{RulesHandle, alertmanager, evaluator};
-use control_groups::{Leadership, Parts};
-use futures::future::BoxFuture;
+use db_client::CallError;
+use db_client::leadership::Leadership;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ impl Leader {
     }
 }
 
-impl control_groups::Leader for Leader {
+impl db_client::leadership::Leader for Leader {
     type State = WorkspaceState;
 }
 
@@ -64,13 +64,8 @@ impl Deref for Leader {
     }
 }
 
-/// Runs the rule evaluator and the Alertmanager of the workspaces that this node leads. Runs until dropped.
-pub fn run_leaders(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
-    let (cluster, machines, leaders) = (Arc::clone(node.cluster()), node.machines().clone(), Arc::clone(node.workspace_leaders()));
-    Box::pin(control_groups::run_leaders(Parts { cluster, machines, leaders, start: Box::new(move |leader| start(&node, leader)) }))
-}
-
-fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>) {
+/// Starts the rule evaluator and the Alertmanager of a workspace. They stop when the leadership ends.
+pub fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>) {
     spawn(node, "rule evaluator", leader, evaluator::run(Arc::clone(node), Arc::clone(leader)));
     spawn(node, "alertmanager log", leader, alertmanager::log_failures(Arc::clone(node), Arc::clone(leader)));
     spawn(node, "alertmanager", leader, alertmanager::run(Arc::clone(node), Arc::clone(leader)));
@@ -78,7 +73,7 @@ fn start(node: &Arc<RulesHandle>, leader: &Arc<Leader>) {
 
 fn spawn(node: &RulesHandle, name: &'static str, leader: &Leader, work: impl Future<Output = ()> + Send + 'static) {
     let ended = leader.ended().clone();
-    leader.spawn(node.tasks(), name, async move {
+    leader.spawn(node.local.tasks(), name, async move {
         ended.run_until_cancelled(work).await;
     });
 }

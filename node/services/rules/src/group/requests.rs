@@ -1,11 +1,12 @@
 //! The requests to the leader of a workspace, and the tasks for any node.
 
-use super::{UsageRequest, usage};
+use super::usage::{self, UsageRequest};
 use crate::alertmanager::relay;
 use crate::evaluator::external;
 use crate::{RulesHandle, alertmanager, evaluator};
 use bytes::Bytes;
-use control_groups::{CallError, Service, decode, encode, send};
+use db_client::state::{decode, encode};
+use db_client::{CallError, Envelope, Serve, Service};
 use futures::future::BoxFuture;
 use model::StoreId;
 use serde::de::DeserializeOwned;
@@ -13,8 +14,6 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node may take to send its usage of one workspace.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than the default time limit of an attempt.
 const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -53,24 +52,6 @@ pub fn call_alertmanager<'a>(
     Box::pin(async move { call(node, workspace, &Message::Alertmanager(request)).await })
 }
 
-/// Sends a request about the queries of a workspace once to `store`, or else to the leader for as long as its outcome is unknown.
-///
-/// # Errors
-/// See [`CallError`].
-pub fn call_usage<'a>(
-    node: &'a Arc<RulesHandle>,
-    workspace: &'a str,
-    store: Option<StoreId>,
-    request: UsageRequest,
-) -> BoxFuture<'a, Result<Option<query::usage::State>, CallError>> {
-    Box::pin(async move {
-        let message = Message::Usage(request);
-        let Some(store) = store else { return call(node, workspace, &message).await };
-        let payload = encode(&message).map_err(CallError::malformed)?;
-        send(node, store, workspace, (Service::Rules, payload), FLUSH_TIMEOUT, |payload| serve_local(node, workspace, payload)).await
-    })
-}
-
 /// Runs a task on `store`, which may be this node. Makes one attempt.
 ///
 /// # Errors
@@ -83,11 +64,10 @@ pub fn execute_on<'a>(
     timeout: Duration,
 ) -> BoxFuture<'a, Result<evaluator::TaskResult, CallError>> {
     Box::pin(async move {
-        if store == node.store_id() {
+        if store == node.local.store_id() {
             return tokio::time::timeout(timeout, evaluator::execute(node, workspace, task)).await.map_err(CallError::unavailable);
         }
-        let payload = encode(&Message::Task(task)).map_err(CallError::malformed)?;
-        send(node, store, workspace, (Service::Rules, payload), timeout, |payload| serve_local(node, workspace, payload)).await
+        send(node, store, workspace, &Message::Task(task), timeout).await
     })
 }
 
@@ -98,10 +78,7 @@ pub(crate) fn notify_through<'a>(
     workspace: &'a str,
     request: relay::Request,
 ) -> BoxFuture<'a, Result<relay::Outcome, CallError>> {
-    Box::pin(async move {
-        let payload = encode(&Message::Notification(Box::new(request))).map_err(CallError::malformed)?;
-        send(node, store, workspace, (Service::Rules, payload), NOTIFICATION_TIMEOUT, |payload| serve_local(node, workspace, payload)).await
-    })
+    Box::pin(async move { send(node, store, workspace, &Message::Notification(Box::new(request)), NOTIFICATION_TIMEOUT).await })
 }
 
 /// Has `store` post alerts to an external Alertmanager. Makes one attempt.
@@ -112,18 +89,36 @@ pub(crate) fn post_alerts_through<'a>(
     batch: external::Batch,
     timeout: Duration,
 ) -> BoxFuture<'a, Result<(), CallError>> {
-    Box::pin(async move {
-        let payload = encode(&Message::ExternalAlerts(batch)).map_err(CallError::malformed)?;
-        send(node, store, workspace, (Service::Rules, payload), timeout, |payload| serve_local(node, workspace, payload)).await
-    })
+    Box::pin(async move { send(node, store, workspace, &Message::ExternalAlerts(batch), timeout).await })
 }
 
 pub(super) async fn call<T: DeserializeOwned>(node: &Arc<RulesHandle>, workspace: &str, message: &Message) -> Result<T, CallError> {
-    control_groups::call(node, workspace, (Service::Rules, message), |payload| serve_local(node, workspace, payload)).await
+    node.messenger.ask_leader(Receiver(node).envelope(workspace, message)?).await
 }
 
-async fn serve_local(node: &Arc<RulesHandle>, workspace: &str, payload: Bytes) -> Bytes {
-    serve_remote(node, workspace, &payload).await
+pub(super) async fn send<T: DeserializeOwned>(
+    node: &Arc<RulesHandle>,
+    store: StoreId,
+    workspace: &str,
+    message: &Message,
+    timeout: Duration,
+) -> Result<T, CallError> {
+    node.messenger.ask(store, Receiver(node).envelope(workspace, message)?, timeout).await
+}
+
+#[derive(Debug)]
+struct Receiver<'a>(&'a Arc<RulesHandle>);
+
+impl Receiver<'_> {
+    fn envelope<'a>(&'a self, workspace: &'a str, message: &Message) -> Result<Envelope<'a>, CallError> {
+        Ok(Envelope { service: Service::Rules, workspace, payload: encode(message).map_err(CallError::malformed)?, local: self })
+    }
+}
+
+impl Serve for Receiver<'_> {
+    fn serve<'a>(&'a self, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        serve_remote(self.0, workspace, payload)
+    }
 }
 
 /// Serves an encoded message and returns the encoded result.
@@ -138,7 +133,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
     fn reply<T: Serialize>(response: T) -> Result<Bytes, CallError> {
         encode(&Ok::<T, CallError>(response)).map_err(CallError::malformed)
     }
-    let leader = || node.workspace_leaders().get(workspace).ok_or_else(|| CallError::unavailable("it has no leader"));
+    let leader = || node.leaders().get(workspace).ok_or_else(|| CallError::unavailable("it has no leader"));
     match decode(payload).map_err(CallError::malformed)? {
         Message::Evaluator(request) => reply(evaluator::serve(node, &leader()?, request).await?),
         Message::Alertmanager(request) => reply(alertmanager::serve(node, &leader()?, request).await?),

@@ -2,10 +2,9 @@
 
 use crate::{alertmanager, evaluator};
 use bytes::Bytes;
-use control_groups::{Entry, GroupState, State, encode};
+use db_client::state::{Entry, GroupState, State, encode};
 use model::Timestamp;
 use model::planted::{self, Bug};
-use query::usage;
 use serde::{Deserialize, Serialize};
 
 /// The replicated state of one workspace.
@@ -22,8 +21,8 @@ pub struct WorkspaceState {
     #[serde(default, skip_serializing_if = "documents::State::is_empty")]
     pub documents: documents::State,
     /// The metrics that its queries have asked for. Written from feature level 9 on.
-    #[serde(default, skip_serializing_if = "usage::State::is_empty")]
-    pub usage: usage::State,
+    #[serde(default, skip_serializing_if = "metric_usage::State::is_empty")]
+    pub usage: metric_usage::State,
 }
 
 /// The change in a log entry.
@@ -41,7 +40,7 @@ pub enum Command {
     /// Stores or removes a document. Written from feature level 9 on.
     Document(documents::Change),
     /// Records queries. Written from feature level 9 on.
-    Usage(usage::Merge),
+    Usage(metric_usage::Merge),
 }
 
 impl State for WorkspaceState {
@@ -118,7 +117,7 @@ mod tests {
     use alerting::alertmanager::log::Mark;
     use alerting::alertmanager::matchers::parse_list;
     use alerting::alertmanager::silence::{Silence, SilenceState};
-    use control_groups::decode;
+    use db_client::state::decode;
 
     const T0: i64 = 1_800_000_000_000;
     const AHEAD: i64 = T0 + 365 * 24 * HOUR;

@@ -1,15 +1,23 @@
-//! Commits and reads the record of queries that [`query::usage`] defines.
+//! Commits and reads the record of queries that [`metric_usage`] defines.
 
-use super::{CallError, Command, Leader, call_usage, ensure_control_group};
+use super::requests::{Message, call, send};
+use super::{Command, Leader};
 use crate::RulesHandle;
+use db_client::CallError;
+use db_client::usage::UsageRecord;
 use futures::future::BoxFuture;
-use query::usage::{Merge, Sender, State};
+use metric_usage::{Merge, State};
+use model::StoreId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a node may take to send its usage of one workspace.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request about the queries of a workspace. Sent from feature level 9 on.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum UsageRequest {
+pub(super) enum UsageRequest {
     /// Asks any node to send what it has noted.
     Flush,
     /// Asks the leader to commit a batch.
@@ -18,18 +26,28 @@ pub enum UsageRequest {
     Read,
 }
 
-/// Returns a sender that commits the facts of this node in the control groups.
-#[must_use]
-pub fn usage_sender(node: &Arc<RulesHandle>) -> Sender {
-    let rules = Arc::clone(node);
-    Sender::new(Arc::clone(node.query()), Box::new(move |workspace, merge| commit(Arc::clone(&rules), workspace, merge)))
-}
+impl UsageRecord for RulesHandle {
+    fn commit(self: Arc<Self>, workspace: &str, merge: Merge) -> BoxFuture<'_, Result<(), CallError>> {
+        Box::pin(async move {
+            self.messenger.ensure_control_group(workspace).await?;
+            call::<Option<State>>(&self, workspace, &Message::Usage(UsageRequest::Merge(merge))).await.map(drop)
+        })
+    }
 
-fn commit(node: Arc<RulesHandle>, workspace: String, merge: Merge) -> BoxFuture<'static, Result<(), CallError>> {
-    Box::pin(async move {
-        ensure_control_group(&node, &workspace).await?;
-        call_usage(&node, &workspace, None, UsageRequest::Merge(merge)).await.map(drop)
-    })
+    fn flush(self: Arc<Self>, workspace: &str, store: StoreId) -> BoxFuture<'_, Result<(), CallError>> {
+        Box::pin(async move {
+            send::<Option<State>>(&self, store, workspace, &Message::Usage(UsageRequest::Flush), FLUSH_TIMEOUT).await.map(drop)
+        })
+    }
+
+    fn read(self: Arc<Self>, workspace: &str) -> BoxFuture<'_, Result<State, CallError>> {
+        Box::pin(async move {
+            match call::<Option<State>>(&self, workspace, &Message::Usage(UsageRequest::Read)).await {
+                Err(CallError::NotAssigned) => Ok(State::default()),
+                state => Ok(state?.unwrap_or_default()),
+            }
+        })
+    }
 }
 
 /// Serves a request. Only [`UsageRequest::Read`] returns a state.
@@ -41,7 +59,7 @@ pub(super) fn serve<'a>(
 ) -> BoxFuture<'a, Result<Option<State>, CallError>> {
     Box::pin(async move {
         match request {
-            UsageRequest::Flush => usage_sender(node).flush_workspace(workspace).await.map(|()| None),
+            UsageRequest::Flush => node.usage_notes.flush(workspace, Arc::<RulesHandle>::clone(node)).await.map(|()| None),
             UsageRequest::Merge(merge) => leader?.propose::<()>(Command::Usage(merge)).await.map(|()| None),
             UsageRequest::Read => {
                 let leader = leader?;

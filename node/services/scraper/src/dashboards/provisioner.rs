@@ -3,7 +3,7 @@
 use crate::ScraperHandle;
 use crate::definitions::Problem;
 use crate::owned_rules::problem;
-use cost::dashboards::{FileError, Origin, OriginKind, Parsed, built_in, details};
+use documents::dashboards::{FileError, Origin, OriginKind, Parsed, built_in, details};
 use documents::{Change, Document, Error, Kind, Refusal};
 use futures::future::BoxFuture;
 use meta::precondition::{Precondition, Version};
@@ -69,7 +69,7 @@ impl Provisioner<'_> {
             problems.truncate(PROBLEMS_MAX);
             problems.push(problem("dashboards", format_args!("{more} more problems are not listed")));
         }
-        let known = self.node.dashboard_problems().lock().insert((self.workspace.to_owned(), self.kind), problems.clone());
+        let known = self.node.dashboard_problems.lock().insert((self.workspace.to_owned(), self.kind), problems.clone());
         let known = known.unwrap_or_default();
         for Problem { subject, message } in problems.iter().filter(|problem| !known.contains(problem)) {
             tracing::warn!(workspace = self.workspace, subject, "cannot load a dashboard: {message}");
@@ -77,13 +77,13 @@ impl Provisioner<'_> {
     }
 
     async fn sync(&self, found: &mut Found) -> Result<(), Error> {
-        let stored = documents::list(self.node.rules(), self.workspace, Kind::Dashboard).await?;
+        let stored = documents::list(&self.node.documents, self.workspace, Kind::Dashboard).await?;
         // Removals come first, so that a renamed file does not count twice towards the limits.
         for (name, document) in &stored {
             let stays = found.files.iter().any(|file| file.name == *name) || found.kept.iter().any(|prefix| name.starts_with(prefix));
             if !stays && details(document).is_some_and(|details| details.origin.kind == self.kind) {
                 let removal = Change::new(Kind::Dashboard, name, None, unchanged(Some(document)));
-                documents::change(self.node.rules(), self.workspace, removal).await?;
+                documents::change(&self.node.documents, self.workspace, removal).await?;
             }
         }
         let mut full: Option<Refusal> = None;
@@ -118,13 +118,13 @@ impl Provisioner<'_> {
             }
         }
         let parsed = base::task::blocking(move || Parsed::new(&content, origin)).await??;
-        Ok(documents::change(self.node.rules(), self.workspace, parsed.change(&file.name, unchanged(current))).await?)
+        Ok(documents::change(&self.node.documents, self.workspace, parsed.change(&file.name, unchanged(current))).await?)
     }
 }
 
 impl Drop for Provisioner<'_> {
     fn drop(&mut self) {
-        self.node.dashboard_problems().lock().remove(&(self.workspace.to_owned(), self.kind));
+        self.node.dashboard_problems.lock().remove(&(self.workspace.to_owned(), self.kind));
     }
 }
 

@@ -15,7 +15,7 @@ impl Containers {
         match &self.0.daemon {
             Daemon::Server { url, http } => refresh.get(url, path, http).await,
             Daemon::Socket(socket) => {
-                if has_several_hosts(refresh.node.meta().get().stores.values().map(|store| store.report.rpc_address.as_str())) {
+                if has_several_hosts(refresh.node.metadata.view().get().stores.values().map(|store| store.report.rpc_address.as_str())) {
                     return Err(ServiceError::LocalSocket);
                 }
                 refresh.count(path, refresh.fetcher().get_from_socket(socket, path, refresh.bytes_left()).await)

@@ -37,7 +37,7 @@ struct Call<'a> {
 
 impl Instances {
     pub(super) fn new(node: &ScraperHandle, config: &Ec2) -> Self {
-        let provider = provider(node.config(), node.clock(), config.keys.as_ref(), &config.profile);
+        let provider = provider(node.local.config(), node.local.clock(), config.keys.as_ref(), &config.profile);
         Self {
             config: Arc::new(config.clone()),
             provider,
@@ -49,7 +49,7 @@ impl Instances {
 
     async fn groups(&mut self, refresh: &Refresh) -> Result<Vec<TargetGroup>, ServiceError> {
         if self.region.is_empty() {
-            let source = refresh.node.config().aws.credentials.as_ref().ok_or(ServiceError::NoRegion)?;
+            let source = refresh.node.local.config().aws.credentials.as_ref().ok_or(ServiceError::NoRegion)?;
             self.region = Provider::of(source).instance_region().await?.ok_or(ServiceError::NoRegion)?;
         }
         let credentials = &*self.credentials(refresh).await?;
@@ -99,13 +99,14 @@ impl Instances {
     async fn send(&self, refresh: &Refresh, Call { service, action, form, credentials }: Call<'_>) -> Result<Bytes, ServiceError> {
         let invalid = |setting| ServiceError::Request { request: action.to_owned(), cause: ConnectError::Invalid { setting }.into() };
         let endpoint = match service {
-            aws::Service::Sts => refresh.node.config().aws.sts_endpoint.clone(),
+            aws::Service::Sts => refresh.node.local.config().aws.sts_endpoint.clone(),
             _ => self.config.endpoint.as_ref().map(|url| url.expose().to_owned()),
         };
         let endpoint = endpoint.unwrap_or_else(|| aws::endpoint(service.as_str(), &self.region));
         let url = egress::parse_url(&endpoint).ok_or_else(|| invalid("region"))?;
         let request = Query { service, region: &self.region, url: &url, content_type: aws::FORM_TYPE, body: form.as_bytes() };
-        let headers = signed_headers(request, credentials, refresh.node.clock().now_ms()).ok_or_else(|| invalid("access_key or region"))?;
+        let headers =
+            signed_headers(request, credentials, refresh.node.local.clock().now_ms()).ok_or_else(|| invalid("access_key or region"))?;
         let head = Get { url: &endpoint, http: &self.config.http, headers, body_bytes_max: refresh.bytes_left() };
         let response = match refresh.fetcher().post(&refresh.caller, head, form.into()).await {
             Ok((StatusCode::OK, body)) => Ok(body),

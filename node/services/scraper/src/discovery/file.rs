@@ -158,7 +158,7 @@ impl Reader {
 
     fn parse(&self, path: &Path, bytes: &[u8]) -> Result<Groups, DiscoveryError> {
         let is_json = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
-        let parsed = super::parse(bytes, is_json, self.root.is_some(), (PATH_LABEL, &path.to_string_lossy()));
+        let parsed = super::parse(bytes, is_json, self.root.is_some(), PATH_LABEL, &path.to_string_lossy());
         parsed.map_err(|cause| DiscoveryError::InvalidFile { path: path.to_owned(), cause })
     }
 }

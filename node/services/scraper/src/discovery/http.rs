@@ -48,7 +48,7 @@ impl Server {
             return Err(DiscoveryError::NotJson);
         }
         let (is_tenant, url) = (self.caller.is_tenant(), without_credentials(self.url.expose()));
-        let parsed = self.fetcher.compute(move || super::parse(&body, true, is_tenant, (URL_LABEL, &url))).await?;
+        let parsed = self.fetcher.compute(move || super::parse(&body, true, is_tenant, URL_LABEL, &url)).await?;
         parsed.map_err(|cause| DiscoveryError::InvalidResponse { cause })
     }
 }

@@ -41,8 +41,8 @@ type Lists<T> = BoxStream<'static, Result<Vec<Arc<T>>, KubernetesError>>;
 /// Discovers the targets of one entry of `kubernetes_sd_configs`.
 pub fn discover(node: &Arc<ScraperHandle>, access: &Access, config: &Kubernetes) -> GroupStream<KubernetesError> {
     match access {
-        Access::Operator => groups::follow(node.watches(), config.clone(), false),
-        Access::Source(name) => follow_source(node.watches(), node.files().watch_sources(), name, config),
+        Access::Operator => groups::follow(&node.watches, config.clone(), false),
+        Access::Source(name) => follow_source(&node.watches, node.files().watch_sources(), name, config),
     }
 }
 
@@ -87,7 +87,7 @@ fn api_of_source(sources: &Sources, name: &str) -> Result<KubernetesApi, Kuberne
 /// # Errors
 /// The kubeconfig or the credentials cannot be read.
 pub async fn client(node: &ScraperHandle, api: &KubernetesApi) -> Result<kube::Client, KubernetesError> {
-    node.watches().connection(api).client().await
+    node.watches.connection(api).client().await
 }
 
 /// Selects objects to watch.
@@ -111,7 +111,7 @@ pub fn watch_objects(
     resource: &ApiResource,
     selection: &Selection,
 ) -> BoxStream<'static, Result<Vec<Arc<DynamicObject>>, KubernetesError>> {
-    follow_objects(node.watches(), api, resource, selection)
+    follow_objects(&node.watches, api, resource, selection)
 }
 
 fn follow_objects(watches: &Watches, api: &KubernetesApi, resource: &ApiResource, selection: &Selection) -> Lists<DynamicObject> {

@@ -9,7 +9,7 @@ use crate::discovery::{GroupStream, discover};
 use crate::owned_rules::problem;
 use futures::{FutureExt, StreamExt};
 use relabel::{Relabel, RulesError};
-use rules::evaluator::destination::{Alertmanager, Post, Route};
+use rule_definitions::destination::{Alertmanager, Post, Route};
 use scrape_config::alertmanager::{Alerting, Entry};
 use scrape_config::discovery::{Discovery, TargetGroup};
 use scrape_config::source::Access;
@@ -99,7 +99,7 @@ pub(super) async fn follow(node: &Arc<ScraperHandle>) {
             if let Ok(destinations) = destinations
                 && (alerting != applied || found.active != before.active)
             {
-                node.rules().set_operator_alertmanagers(destinations);
+                node.rule_definitions.set_operator_alertmanagers(destinations);
                 applied = alerting;
             }
             for new in found.problems.iter().filter(|new| new.message != NO_ANSWER && !before.problems.contains(new)) {

@@ -4,7 +4,7 @@ use super::POLL;
 use super::inputs::{FileError, Inputs};
 use crate::dashboards::{DIRECTORY_SETTING, File, Found, Provisioner};
 use crate::owned_rules::problem;
-use cost::dashboards::{self, FILE_BYTES_MAX};
+use documents::dashboards::{self, FILE_BYTES_MAX};
 use std::path::Path;
 use tokio::time::{Instant, sleep};
 

@@ -28,7 +28,7 @@ pub fn follow(node: &Arc<ScraperHandle>, workspace: &str) -> DefinitionStream {
     let (node, workspace) = (Arc::clone(node), workspace.to_owned());
     let (sender, receiver) = watch::channel(Definitions::default());
     let work = async move {
-        if node.config().scrape.config_file.is_some() && node.config().scrape.workspace == workspace {
+        if node.local.config().scrape.config_file.is_some() && node.local.config().scrape.workspace == workspace {
             let _leading = Leading::begin(&node);
             // Scrapes do not wait for the meta group, which storing rules needs.
             tokio::join!(publish_pools(&node, &sender), Box::pin(store_changes(&node, &workspace)));
@@ -76,7 +76,8 @@ fn log_new(problems: &[Problem], known: &[Problem]) {
 }
 
 async fn publish_pools(node: &ScraperHandle, sender: &watch::Sender<Definitions>) {
-    let (mut states, mut applied, mut meta) = (node.files().state.subscribe(), node.files().applied.subscribe(), node.meta().watch());
+    let (mut states, mut applied, mut meta) =
+        (node.files().state.subscribe(), node.files().applied.subscribe(), node.metadata.view().watch());
     let (mut alertmanagers, mut logged) = (node.files().alertmanagers.subscribe(), Vec::new());
     loop {
         let (state, newest) = (states.borrow_and_update().clone(), meta.newest());
@@ -113,7 +114,7 @@ pub(crate) fn has_several_hosts<'a>(addresses: impl Iterator<Item = &'a str>) ->
 
 /// Stores the rules and settings whenever the file or the workspace changes, and again while there are problems.
 async fn store_changes(node: &ScraperHandle, workspace: &str) {
-    let (mut states, mut meta, mut stored) = (node.files().state.subscribe(), node.meta().watch(), None);
+    let (mut states, mut meta, mut stored) = (node.files().state.subscribe(), node.metadata.view().watch(), None);
     loop {
         let (state, newest) = (states.borrow_and_update().clone(), meta.newest());
         let record = newest.workspaces.get(workspace).map(|record| (record.tags.clone(), record.service.clone()));
@@ -151,10 +152,10 @@ async fn store(node: &ScraperHandle, workspace: &str, config: &Loaded) -> Vec<Pr
     let settings = async {
         for command in config.sections.commands(&newest_record(node, workspace).await?)? {
             if let ServiceCommand::PutOtlp { settings } = &command {
-                if node.meta().get().level < settings.level() {
+                if node.metadata.view().get().level < settings.level() {
                     return Err(ChangeError::NeedsUpgrade);
                 }
-                if let Some(warning) = settings.warning(node.config().query.features.use_start_timestamps) {
+                if let Some(warning) = settings.warning(node.local.config().query.features.use_start_timestamps) {
                     tracing::warn!(workspace, "{warning}");
                 }
             }
@@ -172,10 +173,11 @@ async fn store_destinations(node: &ScraperHandle, workspace: &str, config: &Load
     // Removing the destinations of other nodes would discard their backlog.
     let Some(destinations) = &config.remote_write else { return Ok(()) };
     let names: BTreeSet<String> = destinations.iter().map(|destination| destination.name.clone()).collect();
-    let known = node.meta().workspace(workspace).map(|known| known.record.service.forwarding.names(Origin::File).cloned().collect());
+    let known =
+        node.metadata.view().workspace(workspace).map(|known| known.record.service.forwarding.names(Origin::File).cloned().collect());
     let Some(known) = known.filter(|known: &BTreeSet<String>| *known != names) else { return Ok(()) };
     check_replacement(&known, &names)?;
-    if node.meta().get().level < meta::LEVEL_FORWARDING {
+    if node.metadata.view().get().level < meta::LEVEL_FORWARDING {
         return Err(ChangeError::NeedsUpgrade);
     }
     let (names, from_ms) = (names.into_iter().collect(), Some(loaded_ms));
@@ -195,7 +197,7 @@ fn check_replacement(old: &BTreeSet<String>, new: &BTreeSet<String>) -> Result<(
 
 /// Keeps the pools while another node may have the file, and never removes rules or settings.
 async fn lead_without_file(node: &Arc<ScraperHandle>, id: &str, sender: &watch::Sender<Definitions>) {
-    let mut meta = node.meta().watch();
+    let mut meta = node.metadata.view().watch();
     loop {
         let Some(record) = meta.newest().workspaces.get(id).filter(|record| workspace::is_marked(record)).cloned() else {
             publish(sender, Definitions { pools: Some(Vec::new()), is_partial: false, problems: Vec::new() });
@@ -219,7 +221,7 @@ async fn survey(node: &Arc<ScraperHandle>, record: &WorkspaceRecord) -> Definiti
         let message = format!(
             "node {} leads the workspace and lacks this setting, so the file is not applied and its Alertmanagers get no alerts; \
              give it the setting of {}",
-            node.config().node.name,
+            node.local.config().node.name,
             holders.join(", ")
         );
         return Definitions { pools: None, is_partial: false, problems: vec![problem(SETTING, message)] };

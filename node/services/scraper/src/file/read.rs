@@ -8,7 +8,7 @@ use alerting::rules::RuleFile;
 use base::config::{Config as NodeConfig, QueryFeatures};
 use meta::chosen;
 use model::WorkspaceId;
-use rules::evaluator::{definition, upload};
+use rule_definitions::{definition, upload};
 use scrape_config::alertmanager::Alerting;
 use scrape_config::config::{Author, Config, Global};
 use scrape_config::destination::Destination;

@@ -3,10 +3,9 @@
 use super::{Read, leader, refresh_off_reactor, workspace};
 use crate::ScraperHandle;
 use crate::definitions::Problem;
-use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all};
 use model::StoreId;
-use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
+use proto::node::ScrapeFilesReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,19 +79,17 @@ pub fn reload_cluster(node: &Arc<ScraperHandle>) -> BoxFuture<'_, Result<Vec<Str
 
 /// Returns the replies of all nodes. That of this node is the first.
 pub(super) async fn ask_all(node: &Arc<ScraperHandle>, is_reload: bool) -> Vec<Reply> {
-    let (meta, others) = (node.meta().get(), node.others());
+    let (meta, others) = (node.metadata.view().get(), node.peers.others());
     let name = |store: StoreId| meta.stores.get(&store.0).map_or_else(|| store.to_string(), |record| record.report.name.clone());
     let calls: Vec<_> = others.iter().map(|(store, address)| Box::pin(ask(node, *store, address, is_reload))).collect();
     let (own, replies) = tokio::join!(answer(node, is_reload), join_all(calls));
-    std::iter::once((node.config().node.name.clone(), Ok(own))).chain(others.into_keys().map(name).zip(replies)).collect()
+    std::iter::once((node.local.config().node.name.clone(), Ok(own))).chain(others.into_keys().map(name).zip(replies)).collect()
 }
 
 async fn ask(node: &ScraperHandle, store: StoreId, address: &str, is_reload: bool) -> Result<ScrapeFilesReply, String> {
-    let mut client = node.peers().client(address).map_err(|error| error.to_string())?;
-    let header = Some(header(&node.cluster_id(), node.store_id().0, CALL_TIMEOUT));
-    let call = timeout(CALL_TIMEOUT, client.scrape_files(request(ScrapeFilesRequest { header, is_reload }, CALL_TIMEOUT)));
-    match node.while_heard(store, Box::pin(call)).await {
-        Some(Ok(reply)) => reply.map(|reply| reply.into_inner()).map_err(|status| status.message().to_owned()),
+    let call = timeout(CALL_TIMEOUT, node.messenger.scrape_files(address, is_reload, CALL_TIMEOUT));
+    match node.peers.while_heard(store, Box::pin(call)).await {
+        Some(Ok(reply)) => reply,
         _ => Err("timed out".to_owned()),
     }
 }
@@ -100,12 +97,12 @@ async fn ask(node: &ScraperHandle, store: StoreId, address: &str, is_reload: boo
 /// Returns the state of this node's files. With `is_reload`, reads them first and, on the leader, waits until they are applied.
 pub fn answer(node: &Arc<ScraperHandle>, is_reload: bool) -> BoxFuture<'_, ScrapeFilesReply> {
     Box::pin(async move {
-        let (files, settings) = (node.files(), &node.config().scrape);
+        let (files, settings) = (node.files(), &node.local.config().scrape);
         let mut reply = ScrapeFilesReply { has_sources: settings.sources_file.is_some(), ..ScrapeFilesReply::default() };
         if is_reload && settings.has_files() && !refresh_off_reactor(node, Read::Now).await {
             reply.errors.push("reading the files was interrupted".to_owned());
         }
-        let (state, meta) = (files.state(), node.meta().get());
+        let (state, meta) = (files.state(), node.metadata.view().get());
         reply.errors.extend(state.errors().map(ToString::to_string));
         let Some(config) = &state.config else { return reply };
         let text = |problem: &Problem| format!("{}: {}", problem.subject, problem.message);

@@ -9,7 +9,7 @@ use meta::otlp::OtlpSettings;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
 use model::time::{format_duration, parse_duration};
-use rules::evaluator::settings::{self, Settings};
+use rule_definitions::settings::{self, Settings};
 use scrape_config::config::Config;
 use serde::Deserialize;
 use serde_json::{Value, json};

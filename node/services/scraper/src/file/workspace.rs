@@ -3,7 +3,6 @@
 use super::OWNER;
 use crate::ScraperHandle;
 use crate::owned_rules::{ChangeError, change, check_changeable, propose};
-use cluster::meta_client;
 use meta::service::ServiceCommand;
 use meta::state::{Limits, WorkspaceRecord};
 use meta::{MetaCommand, MetaState, chosen};
@@ -22,7 +21,7 @@ pub(super) fn is_marked(workspace: &WorkspaceRecord) -> bool {
 
 /// Runs until dropped, unless this node has no configuration file.
 pub(super) async fn maintain(node: &ScraperHandle, limits: Limits) {
-    let (id, mut failures) = (&node.config().scrape.workspace, 0u32);
+    let (id, mut failures) = (&node.local.config().scrape.workspace, 0u32);
     while let Some(has_content) = node.files().state().config.map(|config| config.has_content()) {
         let is_due = |meta: &MetaState| meta.workspaces.get(id).is_none_or(|workspace| has_content && !is_marked(workspace));
         match Box::pin(step(node, id, limits, is_due)).await {
@@ -39,12 +38,12 @@ pub(super) async fn maintain(node: &ScraperHandle, limits: Limits) {
 }
 
 async fn step(node: &ScraperHandle, id: &str, limits: Limits, is_due: impl Fn(&MetaState) -> bool) -> Result<(), ChangeError> {
-    let known = node.meta().get();
+    let known = node.metadata.view().get();
     if !is_due(&known) {
         return Ok(());
     }
     check_changeable(&known)?;
-    let meta = meta_client::newest(node).await?;
+    let meta = node.metadata.newest().await?;
     check_changeable(&meta)?;
     if !is_due(&meta) {
         return Ok(());
@@ -58,9 +57,9 @@ async fn step(node: &ScraperHandle, id: &str, limits: Limits, is_due: impl Fn(&M
         id: id.to_owned(),
         alias: None,
         placement_key: rand::rng().random(),
-        wrapped_key: node.keys().new_workspace_key(id),
+        wrapped_key: node.keys.new_workspace_key(id),
         kms_key_arn: None,
-        shards: node.config().cluster.initial_shards,
+        shards: node.local.config().cluster.initial_shards,
         limits,
         tags: [].into(),
         client_token: None,

@@ -110,7 +110,7 @@ impl Pieces {
 mod tests {
     use super::*;
     use crate::list::testing::{entries, pool};
-    use control_groups::{decode, encode};
+    use db_client::state::{decode, encode};
 
     /// Returns the copy, and the size of each reply.
     fn copy(source: &List, held: Option<&List>) -> (List, Vec<usize>) {

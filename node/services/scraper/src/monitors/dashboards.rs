@@ -6,7 +6,7 @@ use crate::ScraperHandle;
 use crate::dashboards::{File, Found, Provisioner};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cost::dashboards::FileError;
+use documents::dashboards::FileError;
 use scrape_config::monitor::{rule_namespace, rule_namespace_prefix};
 use scrape_config::source::Sources;
 use std::sync::Arc;

@@ -52,20 +52,20 @@ async fn follow(node: Arc<ScraperHandle>, workspace: String) {
             match Box::pin(translate(std::mem::take(&mut entries), listing.objects, &mut credentials, read)).await {
                 Ok(updated) => {
                     entries = updated;
-                    node.rules().set_alertmanager_additions(&workspace, entries.additions());
+                    node.rule_definitions.set_alertmanager_additions(&workspace, entries.additions());
                     problems.extend(credentials.problems().chain(entries.problems()));
                 }
                 Err(error) => problems.push(problem("alertmanagerconfigs", format!("the translation ended unexpectedly: {error}"))),
             }
         }
-        node.routing_problems().send_modify(|all| drop(all.insert(workspace.clone(), problems)));
+        node.routing_problems.send_modify(|all| drop(all.insert(workspace.clone(), problems)));
         lists.changed_within(credentials.next_round()).await;
     }
 }
 
 /// Yields the problems of a workspace now, and whenever they may have changed.
 pub(super) fn problems(node: &ScraperHandle, workspace: &str) -> impl Stream<Item = Vec<Problem>> + Send + use<> {
-    let mut all = node.routing_problems().subscribe();
+    let mut all = node.routing_problems.subscribe();
     all.mark_changed();
     stream::unfold((all, workspace.to_owned()), |(mut all, workspace)| async move {
         all.changed().await.ok()?;

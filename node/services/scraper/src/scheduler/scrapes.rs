@@ -6,10 +6,10 @@ use crate::queue::{self, Write, WriteStatus};
 use crate::status::{Filter, LastScrape, Outcome};
 use crate::{ScraperHandle, metrics};
 use base::task::{blocking, isolated};
-use cluster::view::Workspace;
+use db_client::Workspace;
+use db_client::scrape::{CompiledJob, RecordedScrape, ScrapeBatch, TargetWriter};
 use fetch::FetchError;
 use futures::future::join_all;
-use ingest::scrape::{Batch, JobRules, TargetSeries};
 use model::planted::{self, Bug};
 use parking_lot::Mutex;
 use scrape_config::result::{Attempt, Body, FamilyMetadata};
@@ -70,13 +70,13 @@ type Last = (LastScrape, Arc<[FamilyMetadata]>);
 struct Tracked {
     member: u64,
     spec: (u64, Option<Histograms>),
-    series: TargetSeries,
+    series: Box<dyn TargetWriter>,
 }
 
 /// A request whose result counts.
 struct Fetched<'a> {
     member: &'a Member,
-    rules: Arc<JobRules>,
+    rules: Arc<dyn CompiledJob>,
     time_ms: i64,
     duration: Duration,
     result: Result<Body, String>,
@@ -120,8 +120,8 @@ impl Scraped {
         let Ok(permit) = Arc::clone(&self.in_progress).try_acquire_owned() else {
             return metrics::scrapes::count_missed(&self.workspace, 1);
         };
-        let (own, running) = (Arc::clone(node), node.scheduler().running.token());
-        node.tasks().spawn("scrape", async move {
+        let (own, running) = (Arc::clone(node), node.scheduler.running.token());
+        node.local.tasks().spawn("scrape", async move {
             if isolated("scrape", Box::pin(self.scrape(&own, slots, slot_ms))).await.is_none() {
                 self.series.lock().await.clear();
                 metrics::scrapes::count_missed(&self.workspace, 1);
@@ -131,12 +131,12 @@ impl Scraped {
     }
 
     pub(super) fn start_end(self: Arc<Self>, node: &Arc<ScraperHandle>, slot_ms: i64) {
-        let (own, running) = (Arc::clone(node), node.scheduler().running.token());
+        let (own, running) = (Arc::clone(node), node.scheduler.running.token());
         let end = async move {
             let tracked = std::mem::take(&mut *self.series.lock().await);
             tracked.into_iter().for_each(|tracked| self.push(&own, tracked.series.end(slot_ms)));
         };
-        node.tasks().spawn("stale markers of a target", async move {
+        node.local.tasks().spawn("stale markers of a target", async move {
             isolated("stale markers of a target", end).await;
             drop(running);
         });
@@ -150,7 +150,8 @@ impl Scraped {
         let fetched: Vec<Fetched<'_>> = fetched.into_iter().flatten().collect();
         let missed = due.len() - fetched.len();
         metrics::scrapes::count_missed(&self.workspace, missed as u64);
-        let Some(workspace) = node.meta().workspace(&self.workspace).filter(|known| known.record.created_ms == self.created_ms) else {
+        let Some(workspace) = node.metadata.view().workspace(&self.workspace).filter(|known| known.record.created_ms == self.created_ms)
+        else {
             return;
         };
         let is_gone = |tracked: &Tracked| members.iter().all(|member| member.id != tracked.member);
@@ -160,11 +161,11 @@ impl Scraped {
             // A target whose URL or pool has changed continues the series of its predecessor.
             let known = tracked.iter().position(|tracked| tracked.member == member.id).or_else(|| tracked.iter().position(is_gone));
             let position = known.unwrap_or_else(|| {
-                let series = TargetSeries::new(Arc::clone(rules), &member.entry.target.labels);
+                let series = rules.start_target(&member.entry.target.labels);
                 tracked.push(Tracked { member: member.id, spec: member.rules_key(), series });
                 tracked.len() - 1
             });
-            match self.record(node, &workspace, &mut tracked[position], fetched, slot_ms).await {
+            match self.record(&workspace, &mut tracked[position], fetched, slot_ms).await {
                 (batch, true) => self.push(node, batch),
                 (batch, false) => of_failures.push(batch),
             }
@@ -176,7 +177,7 @@ impl Scraped {
 
     /// Returns `None` if the slot is missed for a reason that says nothing about the target.
     async fn request<'a>(&self, node: &ScraperHandle, member: &'a Member, slots: Slots, slot_ms: i64) -> Option<Fetched<'a>> {
-        let rules = match rules(member).await {
+        let rules = match rules(node, member).await {
             Ok(rules) => rules,
             Err(error) => {
                 let last = LastScrape { time_ms: slot_ms, duration_seconds: 0.0, error: Some(error), write_error: None };
@@ -184,13 +185,13 @@ impl Scraped {
                 return None;
             }
         };
-        let time_ms = node.time().now().ok().filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
+        let time_ms = node.metadata.time().now().ok().filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
         if let Some(error) = &member.limit_error {
             return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
         }
-        let start = node.clock().monotonic();
+        let start = node.local.clock().monotonic();
         let result = Box::pin(node.fetcher().scrape(&node.caller(&member.spec.access), member.spec.job(), &member.entry.target)).await;
-        let end = node.clock().monotonic();
+        let end = node.local.clock().monotonic();
         let (duration, is_too_large) =
             (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));
         let is_interrupted = duration > timeout(member) + OVERRUN_MAX || matches!(result, Err(FetchError::Busy));
@@ -203,24 +204,20 @@ impl Scraped {
     /// Returns the samples of a slot, and whether the target is up.
     async fn record(
         &self,
-        node: &ScraperHandle,
         workspace: &Arc<Workspace>,
         tracked: &mut Tracked,
         fetched: Fetched<'_>,
         slot_ms: i64,
-    ) -> (Arc<Batch>, bool) {
+    ) -> (Box<dyn ScrapeBatch>, bool) {
         let Fetched { member, rules, time_ms, duration, result, is_too_large } = fetched;
         tracked.member = member.id;
         if std::mem::replace(&mut tracked.spec, member.rules_key()) != member.rules_key() {
-            tracked.series.set_rules(rules);
+            tracked.series.set_job(rules);
         }
         let fetch_error = result.as_ref().err().cloned();
         let attempt = Attempt { slot_ms, duration, timeout: timeout(member), body: result.ok(), is_too_large };
-        let (batch, body_error) = Box::pin(tracked.series.record(node.rules().ingest(), workspace, attempt)).await;
-        let body_error = body_error.map(|error| match member.spec.access {
-            Access::Operator => error.to_string(),
-            Access::Source(_) => error.without_body(),
-        });
+        let may_quote = member.spec.access == Access::Operator;
+        let RecordedScrape { batch, body_error } = tracked.series.record(workspace, attempt, may_quote).await;
         let last = LastScrape { time_ms, duration_seconds: duration.as_secs_f64(), error: fetch_error.or(body_error), write_error: None };
         let is_up = last.error.is_none();
         metrics::scrapes::count_scrape(&self.workspace, is_up);
@@ -228,7 +225,7 @@ impl Scraped {
         (batch, is_up)
     }
 
-    fn push(&self, node: &Arc<ScraperHandle>, batch: Arc<Batch>) {
+    fn push(&self, node: &Arc<ScraperHandle>, batch: Box<dyn ScrapeBatch>) {
         queue::push(node, &self.workspace, self.hash, Write { batch, created_ms: self.created_ms, status: self.write_status.clone() });
     }
 }
@@ -237,19 +234,20 @@ fn timeout(member: &Member) -> Duration {
     Duration::from_millis(member.entry.target.timeout_ms.unsigned_abs())
 }
 
-async fn rules(member: &Member) -> Result<Arc<JobRules>, String> {
+async fn rules(node: &ScraperHandle, member: &Member) -> Result<Arc<dyn CompiledJob>, String> {
     let (spec, target) = (&member.spec, &member.entry.target);
     let compile = || async {
         let job = spec.job().for_target(target).into_owned();
-        let compiled = blocking(move || JobRules::new(&job)).await.map_err(|error| error.to_string())?;
-        compiled.map(Arc::new).map_err(|error| format!("metric_relabel_configs: {error}"))
+        let writer = Arc::clone(&node.writer);
+        let compiled = blocking(move || writer.compile(&job)).await.map_err(|error| error.to_string())?;
+        compiled.map_err(|error| format!("metric_relabel_configs: {error}"))
     };
     spec.rules_of(target).get_or_init(compile).await.clone()
 }
 
 /// Waits until it is known whether this node was running and connected from `start` to `end`.
 async fn was_in_contact(node: &ScraperHandle, start: Duration, end: Duration) -> bool {
-    let mut contact = node.scheduler().contact.subscribe();
+    let mut contact = node.scheduler.contact.subscribe();
     let result = async {
         loop {
             let known = contact.borrow_and_update().covers(start, end);

@@ -1,14 +1,13 @@
 //! Reads stored scrapers, and says why one does not scrape. The API and the leader of the workspace share this.
 
 use crate::ScraperHandle;
-use cluster::contents;
+use db_client::keys::DocumentKeys;
 use meta::scraper::Scraper;
 use meta::state::WorkspaceRecord;
 use scrape_config::config::{Author, Config};
 use scrape_config::discovery::Discovery;
 use scrape_config::source::{Source, Sources};
 use std::collections::BTreeMap;
-use storage::keys::documents::DocumentKeys;
 
 /// Why a scraper, or one of its jobs, does not scrape. The text quotes nothing of the configuration but the name of a job.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -114,7 +113,7 @@ impl<'a> Reader<'a> {
         if let Some(known) = self.keys.get(&workspace.id) {
             return known.clone();
         }
-        let keys = self.node.keys().document_keys(workspace).await.map_err(unavailable);
+        let keys = self.node.keys.document_keys(workspace).await.map_err(unavailable);
         self.keys.insert(workspace.id.clone(), keys.clone());
         keys
     }
@@ -125,9 +124,9 @@ impl<'a> Reader<'a> {
     /// It is unavailable or damaged.
     pub async fn open(&mut self, workspace: &WorkspaceRecord, id: &str, scraper: &Scraper) -> Result<Vec<u8>, ScraperError> {
         let keys = self.keys(workspace).await?;
-        let sealed = Box::pin(contents::fetch(self.node, &scraper.definition)).await.map_err(unavailable)?.data;
+        let sealed = Box::pin(self.node.metadata.fetch(&scraper.definition)).await.map_err(unavailable)?.data;
         let id = id.to_owned();
-        self.node.compute(move || keys.open_scraper(&id, &sealed)).await.map_err(unavailable)?.ok_or(ScraperError::Damaged)
+        self.node.local.compute(move || keys.open_scraper(&id, &sealed)).await.map_err(unavailable)?.ok_or(ScraperError::Damaged)
     }
 
     /// Opens and parses the configuration.
@@ -136,7 +135,7 @@ impl<'a> Reader<'a> {
     /// It is unavailable, damaged or invalid.
     pub async fn load(&mut self, workspace: &WorkspaceRecord, id: &str, scraper: &Scraper) -> Result<Config, ScraperError> {
         let bytes = self.open(workspace, id, scraper).await?;
-        let parsed = self.node.compute(move || Config::parse(&bytes, Author::Tenant)).await.map_err(unavailable)?;
+        let parsed = self.node.local.compute(move || Config::parse(&bytes, Author::Tenant)).await.map_err(unavailable)?;
         parsed.map_err(|error| ScraperError::Invalid { line: error.line })
     }
 

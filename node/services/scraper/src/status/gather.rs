@@ -7,7 +7,7 @@ use crate::rpc::{Message, ask, ask_leader};
 use crate::scheduler::{Owners, fit_others};
 use crate::supervisor::scraped_workspaces;
 use crate::{ScraperHandle, sync};
-use control_groups::{CallError, ensure_control_group};
+use db_client::CallError;
 use futures::future::{BoxFuture, join_all};
 use model::StoreId;
 use std::collections::{BTreeMap, HashMap};
@@ -22,21 +22,22 @@ pub fn gather<'a>(node: &'a ScraperHandle, workspace: &'a str, filter: &'a Filte
         if !is_scraped && !sync::newer_lists(node).contains_key(workspace) {
             return Ok(Status::default());
         }
-        ensure_control_group(node, workspace).await?;
+        node.messenger.ensure_control_group(workspace).await?;
         let mut report: Report = ask_leader(node, workspace, &Message::Report(filter.clone())).await?;
-        let meta = node.meta().get();
+        let meta = node.metadata.view().get();
         let names: BTreeMap<StoreId, String> = meta.stores.iter().map(|(id, store)| (StoreId(*id), store.report.name.clone())).collect();
         let name = |store: StoreId| names.get(&store).cloned().unwrap_or_else(|| store.to_string());
         if is_scraped && !report.is_configured {
             let message = "this node leads the workspace, but has no scrape configuration for it".to_owned();
             report.problems.push(Problem { subject: name(StoreId(report.store)), message });
         }
-        if node.lists().get(workspace).map(|list| list.version) < report.version {
+        if node.lists.get(workspace).map(|list| list.version) < report.version {
             sync::fetch(node, StoreId(report.store), workspace).await?;
         }
-        let Some(list) = node.lists().get(workspace) else { return Ok(Status { problems: report.problems, ..Status::default() }) };
-        let planned = node.scheduler().owners(workspace);
-        let owners = planned.unwrap_or_else(|| Owners::new(node.store_id(), node.is_fit(), &fit_others(node), workspace, list.version));
+        let Some(list) = node.lists.get(workspace) else { return Ok(Status { problems: report.problems, ..Status::default() }) };
+        let planned = node.scheduler.owners(workspace);
+        let owners =
+            planned.unwrap_or_else(|| Owners::new(node.local.store_id(), node.local.is_fit(), &fit_others(node), workspace, list.version));
 
         let asked = if filter.active && !list.pools.is_empty() { owners.stores() } else { &[] };
         let (mut outcomes, mut missing_nodes) = (HashMap::<u64, Outcome>::new(), Vec::new());

@@ -78,10 +78,10 @@ async fn end_series(
     lookback_ms: i64,
 ) -> Result<(), WriteError> {
     let Some((first, last)) = batch.first().zip(batch.last()) else { return Ok(()) };
-    let kind = ReadKind::Samples { samples_max: node.config().query.max_samples as u64 };
+    let kind = ReadKind::Samples { samples_max: node.cluster().config().query.max_samples as u64 };
     let range = ReadSpec::new(kind, first.timestamp_ms.saturating_sub(lookback_ms), last.timestamp_ms);
     let spec = ReadSpec { matcher_sets: endings::matcher_sets(&batch), ..range };
-    let found = scatter(node, &workspace.record, spec, Instant::now() + route::BUDGET, &Arc::default()).await;
+    let found = scatter(node.storage(), &workspace.record, spec, Instant::now() + route::BUDGET, &Arc::default()).await;
     let found = found.map_err(|error| match error {
         ReadError::Unavailable { .. }
         | ReadError::StaleMap { .. }

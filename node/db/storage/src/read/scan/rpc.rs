@@ -31,7 +31,8 @@ pub(super) async fn call(
     let store = route.next_store().ok_or_else(|| ReadError::Unavailable { shard, reason: "no replica can be read".to_owned() })?;
     let ask = |store| Box::pin(request_step(node, target, step, may_download, store, deadline));
     let reply = route.respond(store, ask(store), ask).await?;
-    let decoded = node.compute(move || decode(reply)).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
+    let decoded =
+        node.cluster().compute(move || decode(reply)).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
     decoded.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
 }
 
@@ -48,7 +49,7 @@ async fn request_step(
     let mut client = client_of(node, shard, store)?;
     let left = deadline.saturating_duration_since(Instant::now());
     let message = ScanRequest {
-        header: Some(header(&node.cluster_id(), node.store_id().0, left)),
+        header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, left)),
         workspace: target.workspace.to_owned(),
         shard: shard.0,
         after_ms: target.range.after_ms,
@@ -56,7 +57,7 @@ async fn request_step(
         step: Some(step_to_wire(step)),
         may_download,
     };
-    match tokio::time::timeout_at(deadline, node.while_heard(store, Box::pin(client.scan(request(message, left))))).await {
+    match tokio::time::timeout_at(deadline, node.cluster().while_heard(store, Box::pin(client.scan(request(message, left))))).await {
         Ok(Some(Ok(reply))) => Ok(reply.into_inner()),
         Ok(Some(Err(status))) if status.code() == Code::Unimplemented => {
             Err(unavailable(format!("store {store} runs a version without remote read")))
@@ -92,7 +93,7 @@ pub async fn serve(
     // A step has a bounded size and never waits for memory, because a stream that has begun cannot release its own.
     let bytes = size_of_val(&scanned.ids[..]) + scanned.page.series.iter().map(RawSeries::heap_bytes).sum::<usize>();
     let _memory = node.admit_read(false).pinned((COPIES * bytes) as u64);
-    node.compute(move || encode(scanned)).await.map_err(|error| Status::unavailable(error.to_string()))
+    node.cluster().compute(move || encode(scanned)).await.map_err(|error| Status::unavailable(error.to_string()))
 }
 
 fn step_to_wire(step: &Step) -> scan_request::Step {

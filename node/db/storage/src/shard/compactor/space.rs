@@ -30,7 +30,7 @@ impl Space {
         self.measured.retain(|shard| node.shards().get(*shard).is_some());
         self.paused.retain(|_, until| *until > Instant::now());
         // The other half is for the log and for checkpoints.
-        let room_bytes = node.disk_state().free_bytes() / 2;
+        let room_bytes = node.cluster().disk_state().free_bytes() / 2;
         let is_ready =
             |local: &Arc<LocalShard>| !self.paused.contains_key(&local.id) && node.keys().seal.serves_workspace(&local.workspace);
         let shards: Vec<_> = node.shards().all().into_iter().filter(is_ready).collect();
@@ -57,9 +57,9 @@ impl Space {
                 }
             }
         }
-        if self.is_log_due && allowance.is_idle && node.groups().log_bytes() <= room_bytes {
+        if self.is_log_due && allowance.is_idle && node.cluster().groups().log_bytes() <= room_bytes {
             self.is_log_due = false;
-            if let Err(error) = node.groups().rewrite_log().await {
+            if let Err(error) = node.cluster().groups().rewrite_log().await {
                 tracing::error!(%error, "cannot reclaim the space of purged log entries");
             }
         }
@@ -78,7 +78,7 @@ fn clean_up(node: &StorageHandle, local: &LocalShard, is_new: bool, room_bytes: 
         return Ok(false);
     }
     let has_deleted_series = shard.clean_up(room_bytes, stop)?;
-    if shard.wants_series_search() && local.group.is_leader() && node.meta().get().level >= LEVEL_FORGET_SERIES {
+    if shard.wants_series_search() && local.group.is_leader() && node.cluster().meta().get().level >= LEVEL_FORGET_SERIES {
         shard.search_empty_series()?;
     }
     Ok(has_deleted_series)

@@ -1,6 +1,6 @@
 use super::*;
-use crate::usage::analysis::matching;
-use query::usage::{Batch, Fact, Merge};
+use metric_usage::analysis::matching;
+use metric_usage::{Batch, Fact, Merge};
 
 fn observed() -> Usage {
     Usage { observed_since_ms: Some(0), observation_ms: 10, ..Usage::default() }

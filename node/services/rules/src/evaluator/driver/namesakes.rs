@@ -4,12 +4,12 @@
 //! their expression. Only the rules that remain are matched by order.
 
 use super::Driver;
-use crate::evaluator::definition::Group;
 use crate::evaluator::orphans::KEY_DISTANCE_MAX;
 use crate::evaluator::scheduler::Assignment;
 use crate::evaluator::state::Edit;
-use crate::group::CallError;
+use db_client::CallError;
 use meta::LEVEL_RULE_ALERTS;
+use rule_definitions::definition::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl Driver {
             return Ok(());
         }
         let found = self.read(|state| (!state.rules.is_empty()).then_some((state.sequence + 1, state.cursor))).flatten();
-        if let Some((sequence, cursor)) = found.filter(|_| self.node.meta().get().level >= LEVEL_RULE_ALERTS) {
+        if let Some((sequence, cursor)) = found.filter(|_| self.node.metadata.view().get().level >= LEVEL_RULE_ALERTS) {
             let (before, after) = (self.aligned.as_ref().map(|group| self.links(group)).unwrap_or_default(), self.links(&assignment.group));
             let edits = plan(&self.stored_links(), &before, &after);
             if !edits.is_empty() {

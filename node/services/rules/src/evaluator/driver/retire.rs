@@ -2,13 +2,13 @@
 
 use super::{BACKOFF, Driver, SLEEP_MAX};
 use crate::evaluator::commit::propose;
-use crate::evaluator::slots::{duration, millis};
 use crate::evaluator::stale::read_live_series;
 use crate::evaluator::state::{Command, Cursor};
 use crate::evaluator::status::Progress;
 use crate::evaluator::writer::Writer;
-use crate::group::CallError;
+use db_client::CallError;
 use model::Timestamp;
+use model::time::{duration, millis};
 use tokio::time::Instant;
 
 impl Driver {
@@ -35,7 +35,7 @@ impl Driver {
         self.leader.evaluator().orphaned.notify_one();
         // As in Prometheus, a group with another name gets time to continue the series. It starts within two intervals of the last slot.
         let grace_ms = last.interval_ms.saturating_mul(5) / 2;
-        let end_ms = last.slot_ms.saturating_add(grace_ms.min(millis(self.node.config().query.lookback_delta)));
+        let end_ms = last.slot_ms.saturating_add(grace_ms.min(millis(self.node.local.config().query.lookback_delta)));
         let now_ms = self.leader.now()?;
         if now_ms < end_ms {
             let _ = tokio::time::timeout(duration(end_ms - now_ms).min(SLEEP_MAX), self.orders.changed()).await;
@@ -54,7 +54,7 @@ impl Driver {
 
     /// Writes stale markers at the first slot that the group did not evaluate.
     async fn end_series(&self, last: Cursor, now_ms: Timestamp) -> Result<(), CallError> {
-        let Some(workspace) = self.node.meta().workspace(self.leader.workspace()) else { return Ok(()) };
+        let Some(workspace) = self.node.metadata.view().workspace(self.leader.workspace()) else { return Ok(()) };
         let outputs = self.read(|state| state.outputs.clone()).unwrap_or_default();
         let until_ms = now_ms.min(last.slot_ms.saturating_add(last.interval_ms.saturating_mul(3))).saturating_sub(last.query_offset_ms);
         let live = read_live_series(&self.node, &workspace.record, &outputs, last, until_ms).await.map_err(CallError::unavailable)?;

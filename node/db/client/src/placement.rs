@@ -1,6 +1,6 @@
 //! Chooses the node for a recurring task, by rendezvous hashing. A task changes its node only if that node fails or a new one joins.
 
-use cluster::ClusterHandle;
+use crate::{LocalNode, Metadata, Peers};
 use model::StoreId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,13 +26,13 @@ impl Placement {
     }
 
     /// Returns a node that is neither silent, impaired, unfit nor draining, or else this node.
-    pub fn choose(&mut self, node: &ClusterHandle) -> StoreId {
+    pub fn choose(&mut self, local: &dyn LocalNode, metadata: &dyn Metadata, peers: &dyn Peers) -> StoreId {
         self.failures.retain(|_, failed| failed.elapsed() < AVOID_FOR);
-        let (meta, unfit) = (node.meta().get(), node.liveness().unfit_stores());
-        let is_avoided = |store: StoreId| node.should_avoid(store) || (store == node.store_id() && node.is_on_probation());
+        let (meta, unfit) = (metadata.view().get(), peers.unfit_stores());
+        let is_avoided = |store: StoreId| peers.should_avoid(store) || (store == local.store_id() && local.is_on_probation());
         let is_live =
-            |store: &StoreId| !node.is_silent(store.0) && !unfit.contains(store) && !meta.is_draining(*store) && !is_avoided(*store);
-        self.best(meta.stores.keys().copied().map(StoreId).filter(is_live)).unwrap_or(node.store_id())
+            |store: &StoreId| !peers.is_silent(*store) && !unfit.contains(store) && !meta.is_draining(*store) && !is_avoided(*store);
+        self.best(meta.stores.keys().copied().map(StoreId).filter(is_live)).unwrap_or(local.store_id())
     }
 
     /// Makes a node that has failed at the task the last choice for a while.

@@ -1,11 +1,11 @@
 //! The selectors of the expressions of one reader.
 
 use super::variables::{self, MARK, is_name_char};
+use crate::{Demand, Names};
 use model::labels::{METRIC_NAME, quote};
 use model::{MatchOp, Matcher};
 use promql::usage::{has_fixed_time, needed_labels, selectors};
 use promql::{Options, Plan, QueryParams};
-use query::usage::{Demand, Names};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +19,11 @@ const NOW_MS: i64 = 1 << 50;
 
 /// What a rule or a dashboard reads.
 #[derive(Debug, Default)]
-pub(super) struct Analysis {
-    pub(super) demands: BTreeMap<Names, Demand>,
+pub struct Analysis {
+    /// What it needs of each metric.
+    pub demands: BTreeMap<Names, Demand>,
     /// Expressions with the errors of the parser.
-    pub(super) unparsed: Vec<(String, String)>,
+    pub unparsed: Vec<(String, String)>,
 }
 
 /// The language in which expressions are analyzed. Its limits are the highest that a node can have.
@@ -33,7 +34,7 @@ const OPTIONS: Options = Options {
 
 impl Analysis {
     /// Adds an expression that has no variables. `lookback_ms` is the lookback delta.
-    pub(super) fn add(&mut self, text: &str, lookback_ms: i64) {
+    pub fn add(&mut self, text: &str, lookback_ms: i64) {
         if let Err(error) = self.try_add(text, Some(lookback_ms)) {
             self.add_unparsed(text, &error);
         }
@@ -42,7 +43,7 @@ impl Analysis {
     /// Adds an expression of a dashboard or a template, which can be evaluated at any time. `numbers` are the variables with numeric values.
     ///
     /// Any other variable that stands alone is a metric name, unless the expression is valid only with a number in its place.
-    pub(super) fn add_with_variables(&mut self, text: &str, numbers: &BTreeSet<String>) {
+    pub fn add_with_variables(&mut self, text: &str, numbers: &BTreeSet<String>) {
         let ambiguous = RefCell::new(BTreeSet::new());
         let first = variables::replace(text, |name| {
             ambiguous.borrow_mut().extend((!numbers.contains(name)).then(|| name.to_owned()));
@@ -62,7 +63,7 @@ impl Analysis {
     }
 
     /// Adds a request for the values of one label among the series of a selector.
-    pub(super) fn add_label_values(&mut self, selector: &str, label: &str) {
+    pub fn add_label_values(&mut self, selector: &str, label: &str) {
         let replace = |text| variables::replace(text, |_| false);
         match promql::parse_selector(&replace(selector)) {
             Ok(matchers) => self.insert(&matchers, Demand { labels: Some(needed_labels(&matchers, &[replace(label)])), age_ms: None }),
@@ -71,13 +72,13 @@ impl Analysis {
     }
 
     /// Lists a text whose selectors are unknown, and counts everything in it that could be a metric name as read.
-    pub(super) fn add_unparsed(&mut self, text: &str, error: &str) {
+    pub fn add_unparsed(&mut self, text: &str, error: &str) {
         self.list_unparsed(text, error);
         self.add_words(text);
     }
 
     /// Counts everything in a text that could be a metric name as read.
-    pub(super) fn add_words(&mut self, text: &str) {
+    pub fn add_words(&mut self, text: &str) {
         let replaced = variables::replace(text, |_| true);
         let words = replaced.split(|c| !is_name_char(c)).filter(|word| *word != ":" && word.starts_with(|c: char| !c.is_ascii_digit()));
         let quoted =
@@ -90,7 +91,8 @@ impl Analysis {
         }
     }
 
-    pub(super) fn list_unparsed(&mut self, text: &str, error: &str) {
+    /// Lists an expression as not analyzed, without guessing what it reads.
+    pub fn list_unparsed(&mut self, text: &str, error: &str) {
         let short = |text: &str| text.chars().take(UNPARSED_CHARS_MAX).collect::<String>();
         let entry = (short(text), short(error));
         if self.unparsed.len() < UNPARSED_MAX && !self.unparsed.contains(&entry) {
@@ -137,32 +139,37 @@ fn without_variables(matcher: &Matcher) -> Option<Matcher> {
 }
 
 /// Returns the metrics whose whole names match a regular expression.
-pub(super) fn matching(pattern: &str) -> Names {
+pub fn matching(pattern: &str) -> Names {
     Names::Pattern(format!("{{{METRIC_NAME}=~{}}}", quote(pattern)))
 }
 
 /// Parses the text of [`Names::Pattern`].
-pub(super) fn pattern_matchers(text: &str) -> Result<Vec<Matcher>, String> {
+///
+/// # Errors
+/// The message of the parser.
+pub fn pattern_matchers(text: &str) -> Result<Vec<Matcher>, String> {
     // The parser refuses a selector that matches the empty name.
     let text = text.replacen('{', &format!("{{{METRIC_NAME}!=\"\","), 1);
     promql::parse_selectors(&[text], OPTIONS.limits).map(|sets| sets.concat()).map_err(|error| error.to_string())
 }
 
-#[cfg(test)]
-pub(super) mod tests {
-    use super::*;
+/// Lists the names, each with its labels unless it needs all.
+#[cfg(any(test, feature = "test-util"))]
+#[must_use]
+pub fn shown(demands: &BTreeMap<Names, Demand>) -> String {
+    let one = |(names, demand): (&Names, &Demand)| {
+        let labels = demand.labels.as_ref().map(|labels| format!("({})", Vec::from_iter(labels.clone()).join(",")));
+        match names {
+            Names::Exact(text) | Names::Pattern(text) => format!("{text}{}", labels.unwrap_or_default()),
+            _ => "*".to_owned(),
+        }
+    };
+    demands.iter().map(one).collect::<Vec<_>>().join(" ")
+}
 
-    /// Lists the names, each with its labels unless it needs all.
-    pub(in crate::usage) fn shown(demands: &BTreeMap<Names, Demand>) -> String {
-        let one = |(names, demand): (&Names, &Demand)| {
-            let labels = demand.labels.as_ref().map(|labels| format!("({})", Vec::from_iter(labels.clone()).join(",")));
-            match names {
-                Names::Exact(text) | Names::Pattern(text) => format!("{text}{}", labels.unwrap_or_default()),
-                _ => "*".to_owned(),
-            }
-        };
-        demands.iter().map(one).collect::<Vec<_>>().join(" ")
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
     #[test]
     fn variables_are_understood_wherever_they_stand() {

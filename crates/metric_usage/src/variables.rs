@@ -1,7 +1,7 @@
 //! Replaces the variables of Grafana, such as `$job`, `${job:regex}` and `[[job]]`, so that an expression parses.
 
 /// Stands for a variable in a name or a string.
-pub(super) const MARK: &str = "__variable__";
+pub const MARK: &str = "__variable__";
 
 const GROUPINGS: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
 
@@ -21,7 +21,7 @@ pub(super) fn is_name_char(c: char) -> bool {
 }
 
 /// Returns `text` without variables. One that stands alone can be a metric name or a number, which `is_number` decides by its name.
-pub(super) fn replace(text: &str, is_number: impl Fn(&str) -> bool) -> String {
+pub fn replace(text: &str, is_number: impl Fn(&str) -> bool) -> String {
     let (mut out, mut rest, mut position) = (String::new(), text, Position::default());
     while let Some(c) = rest.chars().next() {
         if let Some((name, after)) = variable(rest).filter(|_| !position.is_escaped) {

@@ -1,10 +1,23 @@
 //! The replicated record of the queries of one workspace.
 
-use super::{BROAD_MAX, BYTES_MAX, Batch, Fact, Names};
+use super::{BROAD_MAX, Fact, Names};
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// The limit of one workspace's facts, on a node and in the replicated state.
+pub const BYTES_MAX: usize = 1 << 20;
+
+/// Facts with the number of reads since they were last taken.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Batch {
+    /// The facts and their counts.
+    pub facts: Vec<(Fact, u64)>,
+    /// Whether a fact was lost, so that the observation must begin again.
+    pub has_loss: bool,
+}
 
 /// The aggregations that are kept. They only inform recommendations, so removing one is not a loss.
 const AGGREGATES_MAX: usize = 200;
@@ -129,7 +142,7 @@ fn is_aggregate(fact: &Fact) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::usage::Demand;
+    use crate::Demand;
 
     fn merge(id: u64, names: impl IntoIterator<Item = Names>) -> Merge {
         let facts = names.into_iter().map(|names| (Fact { names, demand: Demand::ALL }, id)).collect();

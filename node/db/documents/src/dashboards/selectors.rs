@@ -1,9 +1,8 @@
 //! The selectors of uploaded Grafana dashboards. A dashboard that is opened only during incidents leaves no queries to observe.
 
-use super::analysis::Analysis;
-use super::{Source, Unparsed};
 use crate::dashboards::Details;
-use query::usage::{Fact, Names};
+use metric_usage::analysis::Analysis;
+use metric_usage::{Fact, Names};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -18,13 +17,13 @@ const VARIABLE_QUERIES: [&str; 2] = ["query", "__legacyStringValue"];
 #[error("expected the JSON of a Grafana dashboard, with \"panels\", \"rows\" or \"elements\"")]
 pub struct NotADashboard;
 
-/// What is stored of a dashboard, as the JSON of a [document](documents::Kind::Dashboard).
+/// What is stored of a dashboard, as the JSON of a [document](crate::Kind::Dashboard).
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Dashboard {
     /// One for each metric name or pattern.
     pub selectors: Vec<Fact>,
     /// Expressions with the errors of the parser.
-    unparsed: Vec<(String, String)>,
+    pub unparsed: Vec<(String, String)>,
     /// `None` if the JSON model is not stored. Binaries below feature level 10 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<Details>,
@@ -67,14 +66,9 @@ impl Dashboard {
         Ok(Self { selectors, unparsed: analysis.unparsed, details: None })
     }
 
-    /// Returns the expressions that could not be analyzed, for a dashboard of this name.
+    /// Returns what it reads.
     #[must_use]
-    pub fn unparsed(&self, name: &str) -> Vec<Unparsed> {
-        let entry = |(expression, error)| Unparsed { source: Source::Dashboard, name: name.to_owned(), expression, error };
-        self.unparsed.iter().cloned().map(entry).collect()
-    }
-
-    pub(super) fn into_analysis(self) -> Analysis {
+    pub fn into_analysis(self) -> Analysis {
         Analysis { demands: self.selectors.into_iter().map(|fact| (fact.names, fact.demand)).collect(), unparsed: self.unparsed }
     }
 }
@@ -149,7 +143,7 @@ fn add_variable_query(analysis: &mut Analysis, query: &str, numbers: &BTreeSet<S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::usage::analysis::tests::shown;
+    use metric_usage::analysis::shown;
     use serde_json::json;
 
     #[test]

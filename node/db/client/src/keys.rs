@@ -3,26 +3,25 @@
 //! A sealed text is `KEY_NUMBER.HEX`. A workspace keeps its older keys, so a rotation leaves it readable. Without encryption at rest, the
 //! text is base64, as that of other definitions.
 
-use super::random_nonce;
-use crate::keys::NodeKeys;
-use crate::keys::external::ProviderError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures::future::BoxFuture;
 use meta::state::WorkspaceRecord;
 use model::seal::{DataKey, KeyProvider};
+use rand::RngExt;
+use std::error::Error;
+use std::fmt::Debug;
 
 /// The data keys of one workspace, by their numbers. There are none if the cluster does not encrypt.
 #[derive(Clone, Debug)]
-pub struct DocumentKeys(Vec<DataKey>);
+pub struct DocumentKeys(pub Vec<DataKey>);
 
-impl NodeKeys {
+/// The encryption keys of workspaces.
+pub trait WorkspaceKeys: Debug + Send + Sync {
     /// Returns the keys for the documents of a workspace. An external key provider is asked if the workspace has one.
-    ///
-    /// # Errors
-    /// See [`ProviderError`].
-    pub async fn document_keys(&self, record: &WorkspaceRecord) -> Result<DocumentKeys, ProviderError> {
-        Ok(DocumentKeys(if record.wrapped_key.is_some() { Box::pin(self.open_keys(record)).await? } else { Vec::new() }))
-    }
+    fn document_keys<'a>(&'a self, workspace: &'a WorkspaceRecord) -> BoxFuture<'a, Result<DocumentKeys, Box<dyn Error + Send + Sync>>>;
+    /// Makes the wrapped data key of a new workspace, if the cluster encrypts.
+    fn new_workspace_key(&self, workspace: &str) -> Option<String>;
 }
 
 impl DocumentKeys {
@@ -30,7 +29,7 @@ impl DocumentKeys {
     #[must_use]
     pub fn seal_scraper(&self, id: &str, bytes: &[u8]) -> String {
         match self.0.last() {
-            Some(key) => format!("{}.{}", self.0.len() - 1, KeyProvider::new(key).wrap_bytes(&purpose(id), bytes, random_nonce())),
+            Some(key) => format!("{}.{}", self.0.len() - 1, KeyProvider::new(key).wrap_bytes(&purpose(id), bytes, rand::rng().random())),
             None => STANDARD.encode(bytes),
         }
     }

@@ -1,6 +1,5 @@
 //! An external Alertmanager, from the rule settings of a workspace or from the operator's file.
 
-use crate::RulesHandle;
 use futures::future::BoxFuture;
 use relabel::Relabel;
 use std::sync::Arc;
@@ -39,27 +38,17 @@ pub enum Route {
 }
 
 /// Identifies a queue: the URL, and the entry of the operator's file. Two entries can send different alerts to one URL.
-pub(super) type Key = (String, Option<usize>);
+pub type Key = (String, Option<usize>);
 
 impl Alertmanager {
-    pub(super) fn key(&self) -> Key {
+    /// Returns the key of its queue.
+    #[must_use]
+    pub fn key(&self) -> Key {
         let entry = match self.route {
             Route::Workspace { .. } => None,
             Route::Operator { entry, .. } => Some(entry),
         };
         (self.url.clone(), entry)
-    }
-
-    pub(super) async fn post(&self, node: &RulesHandle, workspace: &str, body: String) -> Result<(), String> {
-        let request = async {
-            match &self.route {
-                Route::Workspace { url_with_credentials } => {
-                    node.notifier().post_json(workspace, url_with_credentials, body.into_bytes()).await.map_err(|error| error.to_string())
-                }
-                Route::Operator { post, .. } => post(self.url.clone(), body).await,
-            }
-        };
-        tokio::time::timeout(self.timeout, request).await.map_err(|elapsed| elapsed.to_string())?
     }
 }
 

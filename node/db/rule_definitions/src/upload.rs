@@ -1,11 +1,10 @@
 //! Validates a rule file before it is stored, and enforces the limits of a workspace on the groups and rules of all its namespaces together.
 
 use super::definition::{self, DefinitionError, LoadError};
-use crate::RulesHandle;
+use crate::RuleDefinitions;
 use alerting::rules::{FILE_BYTES_MAX, RuleFile};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::contents;
 use meta::LEVEL_MIMIR_RULES;
 use meta::quotas::Quotas;
 use std::collections::BTreeMap;
@@ -88,7 +87,7 @@ pub fn check_size(bytes: usize) -> Result<(), UploadError> {
 ///
 /// # Errors
 /// See [`UploadError`].
-pub async fn check(node: &RulesHandle, id: &str, name: &str, data: &str) -> Result<RuleFile, UploadError> {
+pub async fn check(node: &RuleDefinitions, id: &str, name: &str, data: &str) -> Result<RuleFile, UploadError> {
     let file = parse(node, data).await?;
     check_quotas(node, id, BTreeMap::from([(name.to_owned(), Some(data.to_owned()))])).await?;
     Ok(file)
@@ -98,7 +97,11 @@ pub async fn check(node: &RulesHandle, id: &str, name: &str, data: &str) -> Resu
 ///
 /// # Errors
 /// See [`UploadError`].
-pub async fn check_together(node: &RulesHandle, id: &str, files: &BTreeMap<String, Option<String>>) -> Result<Vec<String>, UploadError> {
+pub async fn check_together(
+    node: &RuleDefinitions,
+    id: &str,
+    files: &BTreeMap<String, Option<String>>,
+) -> Result<Vec<String>, UploadError> {
     let mut warnings = Vec::new();
     for data in files.values().flatten() {
         warnings.extend(parse(node, data).await?.warnings);
@@ -107,24 +110,24 @@ pub async fn check_together(node: &RulesHandle, id: &str, files: &BTreeMap<Strin
     Ok(warnings)
 }
 
-async fn parse(node: &RulesHandle, data: &str) -> Result<RuleFile, UploadError> {
+async fn parse(node: &RuleDefinitions, data: &str) -> Result<RuleFile, UploadError> {
     check_size(data.trim_end_matches('=').len() * 3 / 4)?;
-    let (file, options) = (data.to_owned(), node.config().query.parser_options());
-    Ok(node.compute(move || definition::parse(&file, options)).await.map_err(LoadError::from)??)
+    let (file, options) = (data.to_owned(), node.local.config().query.parser_options());
+    Ok(node.local.compute(move || definition::parse(&file, options)).await.map_err(LoadError::from)??)
 }
 
 /// Refuses a definition that would bring the workspace beyond its limits; one that brings it nearer to them again passes.
-async fn check_quotas(node: &RulesHandle, id: &str, files: BTreeMap<String, Option<String>>) -> Result<(), UploadError> {
-    let Some(workspace) = node.meta().workspace(id) else { return Ok(()) };
+async fn check_quotas(node: &RuleDefinitions, id: &str, files: BTreeMap<String, Option<String>>) -> Result<(), UploadError> {
+    let Some(workspace) = node.metadata.view().workspace(id) else { return Ok(()) };
     let quotas = workspace.record.quotas.clone();
     if quotas.max_rule_groups.is_none() && quotas.max_rules.is_none() {
         return Ok(());
     }
     let mut known = BTreeMap::new();
     for (other, definition) in &workspace.record.service.rules {
-        known.insert(other.clone(), contents::fetch(node, definition).await.map_err(LoadError::from)?.data);
+        known.insert(other.clone(), node.metadata.fetch(definition).await.map_err(LoadError::from)?.data);
     }
-    let counted = node.compute(move || before_and_after(&known, &files));
+    let counted = node.local.compute(move || before_and_after(&known, &files));
     let (before, after) = counted.await.map_err(LoadError::from)?;
     exceeded(&quotas, before, after).map_or(Ok(()), Err)
 }

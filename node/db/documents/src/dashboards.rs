@@ -3,14 +3,18 @@
 //! A dashboard is one [document](Kind::Dashboard). Its text is a [`Dashboard`], which is all that lists and the cost report read. Its
 //! attachment is the JSON model, compressed with zlib, in base64.
 
-use crate::usage::dashboards::{Dashboard, NotADashboard, model};
+mod selectors;
+
+pub use selectors::{Dashboard, NotADashboard};
+
+use crate::{Change, Document, Kind};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use documents::{Change, Document, Kind};
 use flate2::Compression;
 use flate2::read::{ZlibDecoder, ZlibEncoder};
 use meta::precondition::{Precondition, Version};
 use model::WorkspaceId;
+use selectors::model;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -1,21 +1,23 @@
 //! Namespaces, parsed once per version.
 
 use super::settings::Settings;
-use super::slots;
-use super::state::Output;
-use crate::RulesHandle;
+use crate::RuleDefinitions;
 use alerting::rules::{FileErrors, Rule, RuleFile, RuleGroup, RuleKind, parse_file};
 use base::compute::ComputeError;
 use base::config::Config;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::contents::{self, ContentUnavailable};
+use db_client::ContentUnavailable;
 use meta::service::{Definition, DefinitionVersion};
+use model::time::millis;
 use promql::ast::Expr;
 use promql::{Options, Plan, QueryParams};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// Shorter intervals are raised to this one: each slot costs a log entry.
+const INTERVAL_MS_MIN: i64 = 100;
 /// In a larger group every rule counts as reading the one before it, because finding dependencies takes quadratic time.
 const ANALYZED_RULES_MAX: usize = 1000;
 /// The most bytes of an [`Output`]'s name, and of its labels. Outputs are replicated.
@@ -65,7 +67,7 @@ pub struct Group {
     /// `compiled[i]` belongs to `definition.rules[i]`.
     pub compiled: Vec<CompiledRule>,
     /// The indexes of the rules by [depth](RuleGroup::depths).
-    pub(super) stages: Vec<Vec<usize>>,
+    pub stages: Vec<Vec<usize>>,
 }
 
 /// What is derived from a rule.
@@ -75,8 +77,23 @@ pub struct CompiledRule {
     pub key: u64,
     /// The parsed expression.
     pub expr: Expr,
-    pub(super) text: Arc<str>,
-    pub(super) output: Output,
+    /// Its text.
+    pub text: Arc<str>,
+    /// The series that the rule writes.
+    pub output: Output,
+}
+
+/// Describes the series that one rule writes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Output {
+    /// The name of the metric, or of the alert.
+    pub name: String,
+    /// Whether the series are those of `ALERTS` and `ALERTS_FOR_STATE`.
+    pub is_alert: bool,
+    /// Labels that all the series have.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
 }
 
 /// Checks an expression of a rule.
@@ -107,11 +124,11 @@ pub fn parse_bytes(bytes: &[u8], options: Options) -> Result<RuleFile, Definitio
 ///
 /// # Errors
 /// See [`LoadError`].
-pub async fn load(node: &RulesHandle, workspace: &str, name: &str, stored: &Definition) -> Result<Loaded, LoadError> {
-    let cell = node.rule_cache().namespace(workspace, name, DefinitionVersion::from(stored));
+pub async fn load(node: &RuleDefinitions, workspace: &str, name: &str, stored: &Definition) -> Result<Loaded, LoadError> {
+    let cell = node.cache.namespace(workspace, name, DefinitionVersion::from(stored));
     let compile = || async move {
-        let (data, options) = (contents::fetch(node, stored).await?.data, node.config().query.parser_options());
-        Ok::<_, LoadError>(node.compute(move || Namespace::compile(&data, options).map(Arc::new)).await?)
+        let (data, options) = (node.metadata.fetch(stored).await?.data, node.local.config().query.parser_options());
+        Ok::<_, LoadError>(node.local.compute(move || Namespace::compile(&data, options).map(Arc::new)).await?)
     };
     cell.get_or_try_init(compile).await.cloned()
 }
@@ -124,7 +141,11 @@ impl Namespace {
 }
 
 impl Group {
-    pub(crate) fn compile(definition: RuleGroup, options: Options) -> Result<Self, DefinitionError> {
+    /// Parses the expressions of a group, and orders its rules.
+    ///
+    /// # Errors
+    /// An expression does not parse.
+    pub fn compile(definition: RuleGroup, options: Options) -> Result<Self, DefinitionError> {
         let exprs = definition.rules.iter().map(|rule| promql::parse_with(&rule.expr, options)).collect::<Result<Vec<_>, _>>()?;
         let selectors = |expr: &Expr| {
             let plan = Plan::new(expr, QueryParams::instant(0));
@@ -150,8 +171,14 @@ impl Group {
     /// Returns the time between two evaluations.
     #[must_use]
     pub fn interval_ms(&self, settings: &Settings, config: &Config) -> i64 {
-        slots::interval_ms(&self.definition, settings, config)
+        interval_ms(&self.definition, settings, config)
     }
+}
+
+/// Returns the interval at which a group is evaluated.
+#[must_use]
+pub fn interval_ms(group: &RuleGroup, settings: &Settings, config: &Config) -> i64 {
+    group.interval_ms.or(settings.evaluation_interval_ms).unwrap_or(millis(config.rules.evaluation_interval)).max(INTERVAL_MS_MIN)
 }
 
 fn output_of(rule: &Rule) -> Output {
@@ -163,14 +190,21 @@ fn output_of(rule: &Rule) -> Output {
     Output { name: rule.name[..rule.name.floor_char_boundary(OUTPUT_NAME_BYTES_MAX)].to_owned(), is_alert, labels: labels.collect() }
 }
 
-#[cfg(test)]
-pub(super) mod tests {
-    use super::*;
+/// Compiles the group `g` with `rules`, which are the items of a YAML flow sequence.
+///
+/// # Panics
+/// The rules are not valid.
+#[cfg(any(test, feature = "test-util"))]
+#[must_use]
+pub fn test_group(rules: &str) -> Arc<Group> {
+    let file = STANDARD.encode(format!("groups: [{{name: g, rules: [{rules}]}}]"));
+    Arc::clone(&Namespace::compile(&file, Options::default()).expect("the rules are valid").groups["g"])
+}
 
-    pub(in crate::evaluator) fn group(rules: &str) -> Arc<Group> {
-        let file = STANDARD.encode(format!("groups: [{{name: g, rules: [{rules}]}}]"));
-        Namespace::compile(&file, Options::default()).unwrap().groups.remove("g").unwrap()
-    }
+#[cfg(test)]
+mod tests {
+    use super::test_group as group;
+    use super::*;
 
     #[test]
     fn a_rule_is_in_a_later_stage_than_the_rules_that_it_can_read() {

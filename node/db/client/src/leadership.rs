@@ -1,27 +1,19 @@
 //! The leadership of one workspace for one Raft term.
 
 use crate::CallError;
-use crate::machine::Machine;
-use crate::state::{Entry, State, decode, encode};
+use crate::state::{GroupState, State, decode};
 use base::task::{Tasks, isolated};
-use cluster::time::ClusterTime;
-use cluster::view::MetaView;
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use meta::LEVEL_CLOCK;
 use model::{ShardId, Timestamp};
-use parking_lot::Mutex;
-use raft::{Group, ProposeError};
+use parking_lot::{MappedRwLockReadGuard, Mutex};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-/// How long the leader may take to apply what is committed.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A [`Leadership`] together with what its user keeps in memory while it lasts.
 pub trait Leader:
@@ -31,9 +23,9 @@ pub trait Leader:
     type State: State;
 }
 
-/// The workspaces that this node leads.
+/// The workspaces that this node leads. The database adds and removes them.
 #[derive(Debug)]
-pub struct Leaders<L>(pub(super) Mutex<BTreeMap<String, Arc<L>>>);
+pub struct Leaders<L>(pub Mutex<BTreeMap<String, Arc<L>>>);
 
 impl<L> Leaders<L> {
     /// The leader of `workspace`, if it is on this node.
@@ -55,37 +47,60 @@ impl<L> Default for Leaders<L> {
     }
 }
 
-/// The leadership of a control group for one term.
-#[derive(Clone, Debug)]
-pub(super) struct Term<S> {
-    pub(super) group: Group,
-    pub(super) machine: Arc<Machine<S>>,
-    pub(super) number: u64,
-    pub(super) time: Arc<ClusterTime>,
-    pub(super) meta: MetaView,
+/// The leadership of a control group for one Raft term.
+pub trait Term<S: State>: Debug + Send + Sync {
+    /// The control group.
+    fn group(&self) -> ShardId;
+    /// The number of the term.
+    fn number(&self) -> u64;
+    /// The cluster time.
+    ///
+    /// # Errors
+    /// This node's clock disagrees with the majority.
+    fn now(&self) -> Result<Timestamp, CallError>;
+    /// The applied state. Entries wait until the guard is dropped.
+    fn applied(&self) -> MappedRwLockReadGuard<'_, GroupState<S>>;
+    /// See [`Leadership::watch`].
+    fn watch(&self, workspace: &str) -> watch::Receiver<()>;
+    /// Confirms the leadership with a quorum, and waits until everything that is committed has been applied.
+    fn confirm(&self) -> BoxFuture<'_, Result<(), CallError>>;
+    /// Commits a command in this term, and returns its encoded outcome.
+    fn propose<'a>(&'a self, workspace: &'a str, command: S::Command) -> BoxFuture<'a, Result<Bytes, CallError>>;
 }
 
-impl<S: State> Term<S> {
-    /// Confirms the leadership with a quorum, and waits until everything that is committed has been applied.
-    pub(super) async fn confirm(&self) -> Result<(), CallError> {
-        let index = self.group.read_barrier().await.map_err(CallError::unavailable)?;
-        self.group.wait_applied(index, Instant::now() + APPLY_TIMEOUT).await.map_err(CallError::unavailable)?;
-        if self.group.status().term == self.number { Ok(()) } else { Err(CallError::unavailable("the leader has changed")) }
+/// The workspaces that this node leads, for a service that replicates no state of its own.
+pub trait Leaderships: Debug + Send + Sync {
+    /// The leadership of `workspace`, if this node has it.
+    fn leadership(&self, workspace: &str) -> Option<Arc<dyn WorkspaceLeader>>;
+}
+
+/// The methods of [`Leadership`] that do not concern its state.
+pub trait WorkspaceLeader: Send + Sync {
+    /// See [`Leadership::term`].
+    fn term(&self) -> u64;
+    /// See [`Leadership::ended`].
+    fn ended(&self) -> &CancellationToken;
+    /// See [`Leadership::confirm`].
+    fn confirm(&self) -> BoxFuture<'_, Result<(), CallError>>;
+}
+
+impl<L: Leader + Debug> Leaderships for Leaders<L> {
+    fn leadership(&self, workspace: &str) -> Option<Arc<dyn WorkspaceLeader>> {
+        Some(self.get(workspace)?)
+    }
+}
+
+impl<L: Leader> WorkspaceLeader for L {
+    fn term(&self) -> u64 {
+        self.term.number()
     }
 
-    pub(super) async fn propose<T: DeserializeOwned>(&self, workspace: &str, command: S::Command) -> Result<T, CallError> {
-        let time_ms = self.time.now().map_err(CallError::unavailable)?;
-        // Also while the workspace's time is still ahead of the entry's.
-        let newest_ms = self.machine.read(|group| group.workspaces.get(workspace).map_or(time_ms, |state| state.time_ms().max(time_ms)));
-        let safe_ms = Some(self.meta.safe_ms(time_ms)).filter(|_| !self.meta.trusts(newest_ms) && self.meta.get().level >= LEVEL_CLOCK);
-        let payload = encode(&Entry { workspace: workspace.to_owned(), time_ms, safe_ms, command }).map_err(CallError::malformed)?;
-        // An entry that cannot be decoded would halt every replica.
-        decode::<Entry<S::Command>>(&payload).map_err(CallError::malformed)?;
-        match self.group.propose(payload, Some(self.number)).await {
-            Ok(outcome) => decode(&outcome).map_err(CallError::malformed),
-            Err(ProposeError::TooLarge { bytes, max }) => Err(CallError::TooLarge { bytes, bytes_max: max }),
-            Err(error) => Err(CallError::unavailable(error)),
-        }
+    fn ended(&self) -> &CancellationToken {
+        &self.ended
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, Result<(), CallError>> {
+        self.term.confirm()
     }
 }
 
@@ -93,14 +108,15 @@ impl<S: State> Term<S> {
 ///
 /// All entries of earlier terms were applied before it was created. Its proposals are committed in this term or not at all.
 #[derive(Debug)]
-pub struct Leadership<S> {
+pub struct Leadership<S: State> {
     workspace: String,
-    term: Term<S>,
+    term: Arc<dyn Term<S>>,
     ended: CancellationToken,
 }
 
 impl<S: State> Leadership<S> {
-    pub(super) fn new(workspace: String, term: Term<S>, ended: CancellationToken) -> Self {
+    /// Begins a leadership that lasts until `ended` is cancelled.
+    pub fn new(workspace: String, term: Arc<dyn Term<S>>, ended: CancellationToken) -> Self {
         Self { workspace, term, ended }
     }
 
@@ -113,13 +129,13 @@ impl<S: State> Leadership<S> {
     /// The control group.
     #[must_use]
     pub fn group(&self) -> ShardId {
-        self.term.group.shard()
+        self.term.group()
     }
 
     /// The Raft term, which serves as a fencing token.
     #[must_use]
     pub fn term(&self) -> u64 {
-        self.term.number
+        self.term.number()
     }
 
     /// Cancelled when the leadership ends, the workspace is deleted, or one of its tasks panics.
@@ -138,22 +154,22 @@ impl<S: State> Leadership<S> {
     /// # Errors
     /// This node's clock disagrees with the majority.
     pub fn now(&self) -> Result<Timestamp, CallError> {
-        let now_ms = self.term.time.now().map_err(CallError::unavailable)?;
+        let now_ms = self.term.now()?;
         Ok(self.read(S::time_ms).max(now_ms))
     }
 
     /// Reads the applied state. The whole group waits until `read` returns, so it must be brief and must not call [`Self::now`] or itself.
     pub fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
-        self.term.machine.read(|group| match group.workspaces.get(&self.workspace) {
+        match self.term.applied().workspaces.get(&self.workspace) {
             Some(state) => read(state),
             None => read(&S::default()),
-        })
+        }
     }
 
     /// Returns a receiver that is notified whenever an entry of this workspace has been applied.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<()> {
-        self.term.machine.watch(&self.workspace)
+        self.term.watch(&self.workspace)
     }
 
     /// Passes a read barrier. A [`Self::read`] after it sees everything that was acknowledged before the call.
@@ -169,7 +185,7 @@ impl<S: State> Leadership<S> {
     /// # Errors
     /// After [`CallError::Unavailable`] the command may still take effect.
     pub async fn propose<T: DeserializeOwned>(&self, command: S::Command) -> Result<T, CallError> {
-        self.term.propose(&self.workspace, command).await
+        decode(&self.term.propose(&self.workspace, command).await?).map_err(CallError::malformed)
     }
 }
 

@@ -1,14 +1,15 @@
 //! What became of the samples of an import.
 
-use crate::split::RELABEL;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use tsdb::verdict::{FirstError, PartVerdict, Refusal, SeriesLimit};
 
+/// The reason for samples that relabel rules drop.
+pub const RELABEL: &str = "relabel";
 /// The reason for samples outside the workspace's retention, as in remote write.
-pub(super) const TOO_OLD: &str = "greater_than_max_sample_age";
+pub const TOO_OLD: &str = "greater_than_max_sample_age";
 /// The reason for samples that a retention rule does not keep.
-pub(super) const RETENTION_RULE: &str = "retention_rule";
+pub const RETENTION_RULE: &str = "retention_rule";
 /// The key of the example of a conflict.
 const CONFLICTING: &str = "conflicting";
 
@@ -72,24 +73,27 @@ impl Summary {
     }
 
     /// The samples that are not stored, by the reasons of usage and metrics.
-    pub(super) fn discarded(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub fn discarded(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let others = [(RELABEL, self.dropped), (Refusal::Duplicate.reason(), self.conflicting)];
         self.refused.iter().map(|(reason, samples)| (*reason, *samples)).chain(others).filter(|(_, samples)| *samples > 0)
     }
 
-    pub(super) fn refuse(&mut self, reason: &'static str, samples: usize, example: impl FnOnce() -> String) {
+    /// Counts refused samples. The first of each reason gives its example.
+    pub fn refuse(&mut self, reason: &'static str, samples: usize, example: impl FnOnce() -> String) {
         if samples > 0 {
             *self.refused.entry(reason).or_default() += samples as u64;
             self.examples.entry(reason).or_insert_with(example);
         }
     }
 
-    pub(super) fn conflict(&mut self, samples: u64, example: impl FnOnce() -> String) {
+    /// Counts samples whose timestamp has another value.
+    pub fn conflict(&mut self, samples: u64, example: impl FnOnce() -> String) {
         self.conflicting += samples;
         self.examples.entry(CONFLICTING).or_insert_with(example);
     }
 
-    pub(super) fn add_verdict(&mut self, verdict: &PartVerdict) {
+    /// Counts the samples that a shard has reported on.
+    pub fn add_verdict(&mut self, verdict: &PartVerdict) {
         self.note_unknown_source(verdict.is_source_unknown);
         self.stored += u64::from(verdict.accepted);
         self.present += u64::from(verdict.unchanged);
@@ -126,7 +130,7 @@ fn unknown_source_message(FirstError { labels, timestamp_ms, .. }: &FirstError) 
 }
 
 /// Describes a refused sample.
-pub(super) fn message(kind: Refusal, series: impl std::fmt::Display, timestamp_ms: i64) -> String {
+pub fn message(kind: Refusal, series: impl std::fmt::Display, timestamp_ms: i64) -> String {
     let cause = match kind {
         Refusal::Duplicate => "already has another value",
         Refusal::TooOld => "is older than the retention period, or on a day that was already dropped",

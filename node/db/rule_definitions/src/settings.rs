@@ -1,11 +1,11 @@
 //! The rule settings of a workspace: the parts of `prometheus.yml` that concern rules and alerts.
 
 use super::destination::{Alertmanager, Route};
-use crate::RulesHandle;
+use crate::RuleDefinitions;
 use base::client::escape;
 use base::compute::ComputeError;
 use base::config::Config;
-use cluster::view::Workspace;
+use db_client::Workspace;
 use meta::state::WorkspaceRecord;
 use model::Labels;
 use model::time::{TimeError, parse_duration};
@@ -66,7 +66,8 @@ pub enum SettingsError {
 pub struct Settings {
     /// The external Alertmanagers.
     pub alertmanagers: Vec<Arc<Alertmanager>>,
-    pub(super) external_labels: Labels,
+    /// The labels that are added to alerts.
+    pub external_labels: Labels,
     /// The interval of the groups that set none, in place of the node's setting.
     pub(super) evaluation_interval_ms: Option<i64>,
     /// The query offset of the groups that set none, in place of the workspace's configuration.
@@ -79,7 +80,7 @@ impl Settings {
     #[must_use]
     pub fn subquery_step_ms(&self, config: &Config) -> i64 {
         if config.prometheus_compat {
-            self.evaluation_interval_ms.unwrap_or_else(|| super::slots::millis(config.rules.evaluation_interval))
+            self.evaluation_interval_ms.unwrap_or_else(|| model::time::millis(config.rules.evaluation_interval))
         } else {
             promql::QueryParams::instant(0).subquery_step_ms
         }
@@ -222,7 +223,7 @@ impl AlertmanagerConfig {
         let version = self.api_version.get_or_insert_with(|| "v2".to_owned());
         require(version == "v2", "api_version", "v2", version)?;
         let timeout_text = self.timeout.get_or_insert_with(|| TIMEOUT_DEFAULT.to_owned());
-        let timeout = super::slots::duration(parse_duration(timeout_text)?);
+        let timeout = model::time::duration(parse_duration(timeout_text)?);
         require(!timeout.is_zero(), "timeout", "a duration above 0", timeout_text)?;
         if let Some(auth) = &self.basic_auth {
             require(auth.password != SECRET, "password", "the password, which is never shown", SECRET)?;
@@ -245,7 +246,7 @@ impl AlertmanagerConfig {
 ///
 /// # Errors
 /// The query threads are overloaded.
-pub async fn of(node: &RulesHandle, workspace: &Workspace) -> Result<Arc<Settings>, ComputeError> {
+pub async fn of(node: &RuleDefinitions, workspace: &Workspace) -> Result<Arc<Settings>, ComputeError> {
     of_record(node, &workspace.record).await
 }
 
@@ -253,18 +254,18 @@ pub async fn of(node: &RulesHandle, workspace: &Workspace) -> Result<Arc<Setting
 ///
 /// # Errors
 /// The query threads are overloaded.
-pub async fn of_record(node: &RulesHandle, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
+pub async fn of_record(node: &RuleDefinitions, workspace: &WorkspaceRecord) -> Result<Arc<Settings>, ComputeError> {
     let (id, text) = (&workspace.id, workspace.service.rule_settings.as_deref().unwrap_or_default());
-    let cached = node.rule_cache().with(id, |cache| cache.settings.as_ref().filter(|(known, _)| known == text).map(|(_, s)| Arc::clone(s)));
+    let cached = node.cache.with(id, |cache| cache.settings.as_ref().filter(|(known, _)| known == text).map(|(_, s)| Arc::clone(s)));
     if let Some(settings) = cached {
         return Ok(settings);
     }
     let owned = text.to_owned();
-    let settings = Arc::new(node.compute(move || Settings::parse(&owned)).await?.unwrap_or_else(|error| {
+    let settings = Arc::new(node.local.compute(move || Settings::parse(&owned)).await?.unwrap_or_else(|error| {
         tracing::error!(workspace = id, %error, "the stored rule settings are not valid, and are ignored");
         Settings::default()
     }));
-    node.rule_cache().with(id, |cache| cache.settings = Some((text.to_owned(), Arc::clone(&settings))));
+    node.cache.with(id, |cache| cache.settings = Some((text.to_owned(), Arc::clone(&settings))));
     Ok(settings)
 }
 

@@ -1,0 +1,35 @@
+//! The interfaces through which services use the database. The crate `database` implements them.
+//!
+//! | Interface | Purpose |
+//! |---|---|
+//! | [`LocalNode`] | The settings, tasks, clock and workers of this process |
+//! | [`Metadata`] | Reads, watches and changes the cluster metadata |
+//! | [`Peers`] | Which other nodes are alive |
+//! | [`Messenger`] | Sends a message to the same service on another node, or on the leader of a workspace |
+//! | [`leadership`], [`state`] | Leads a workspace, and changes what its control group replicates |
+//! | [`write`](mod@write), [`scrape`] | Write samples, and the bodies of scrapes |
+//! | [`query`], [`statistics`], [`usage`] | Read samples, their volume, and the record of earlier queries |
+//! | [`shards`] | Reads the unsent samples of the shards that this node leads |
+//! | [`keys`] | Encrypts configurations |
+
+pub mod import_summary;
+pub mod keys;
+pub mod leadership;
+mod message;
+mod node;
+mod placement;
+pub mod query;
+pub mod scrape;
+pub mod shards;
+pub mod state;
+pub mod statistics;
+pub mod usage;
+pub mod write;
+
+pub use cluster::contents::{ContentUnavailable, Fetched};
+pub use cluster::identity::random_hex;
+pub use cluster::meta_client::MetaError;
+pub use cluster::view::{MetaChanges, MetaView, Workspace};
+pub use message::{CallError, Envelope, Messenger, Serve, Service};
+pub use node::{LocalNode, Metadata, Peers};
+pub use placement::Placement;

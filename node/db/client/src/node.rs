@@ -1,0 +1,115 @@
+//! This node, the other nodes, and the metadata that they share.
+
+use crate::{ContentUnavailable, Fetched, MetaError, MetaView};
+use base::compute::{ComputeError, Lane};
+use base::config::Config;
+use base::memory::Shares;
+use base::task::Tasks;
+use cluster::exposition::Exposition;
+use cluster::time::ClusterTime;
+use futures::future::BoxFuture;
+use meta::service::Definition;
+use meta::{MetaCommand, MetaResponse, MetaState};
+use model::{Clock, ShardId, StoreId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The process that a service runs in.
+pub trait LocalNode: Debug + Send + Sync {
+    /// Its settings.
+    fn config(&self) -> &Config;
+    /// The division of its memory budget.
+    fn shares(&self) -> &Shares;
+    /// Its background tasks, which end when it stops.
+    fn tasks(&self) -> &Tasks;
+    /// Its clocks.
+    fn clock(&self) -> &Arc<dyn Clock>;
+    /// The threads for long computations.
+    fn workers(&self) -> &Lane;
+    /// Its metrics, unless another recorder is installed.
+    fn exposition(&self) -> Option<&Exposition>;
+    /// The ID of its store.
+    fn store_id(&self) -> StoreId;
+    /// A number that identifies this start of the process.
+    fn started(&self) -> u64;
+    /// Whether it may lead, and take work from other nodes.
+    fn is_fit(&self) -> bool;
+    /// Whether it has been impaired recently.
+    fn is_on_probation(&self) -> bool;
+    /// Whether it belongs to a clone that may not scrape, notify or forward yet.
+    fn is_paused(&self) -> bool;
+    /// Waits until it is not paused. It is never paused again.
+    fn unpaused(&self) -> BoxFuture<'_, ()>;
+}
+
+impl dyn LocalNode {
+    /// Runs `work` on the [workers](LocalNode::workers).
+    ///
+    /// # Errors
+    /// See [`ComputeError`].
+    pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ComputeError> {
+        self.workers().run(work).await
+    }
+}
+
+/// The state of the meta group, and the cluster time.
+pub trait Metadata: Debug + Send + Sync {
+    /// The newest state that this node knows.
+    fn view(&self) -> &MetaView;
+    /// The cluster time.
+    fn time(&self) -> &ClusterTime;
+    /// Returns a state with every change that was acknowledged before the call.
+    fn newest(&self) -> BoxFuture<'_, Result<Arc<MetaState>, MetaError>>;
+    /// Commits a command. It is repeated while its outcome is unknown, so it must be idempotent.
+    fn propose(&self, command: MetaCommand) -> BoxFuture<'_, Result<MetaResponse, MetaError>>;
+    /// Returns a definition with its content, which may be on another node.
+    fn fetch<'a>(&'a self, definition: &'a Definition) -> BoxFuture<'a, Result<Fetched, ContentUnavailable>>;
+    /// Whether this node leads the meta group.
+    fn is_leader(&self) -> bool;
+}
+
+impl dyn Metadata {
+    /// As [`Metadata::fetch`], for a definition that may not exist.
+    ///
+    /// # Errors
+    /// No reachable node has the content.
+    pub async fn fetch_optional(&self, definition: Option<&Definition>) -> Result<Option<Fetched>, ContentUnavailable> {
+        let Some(definition) = definition else { return Ok(None) };
+        self.fetch(definition).await.map(Some)
+    }
+}
+
+/// What this node knows about the liveness of the others.
+pub trait Peers: Debug + Send + Sync {
+    /// The other stores, with their RPC addresses.
+    fn others(&self) -> BTreeMap<StoreId, String>;
+    /// Every RPC address at which another node may be.
+    fn addresses(&self) -> Vec<String>;
+    /// The [`LocalNode::started`] of each other store.
+    fn process_starts(&self) -> BTreeMap<StoreId, u64>;
+    /// The other stores that are not [fit](LocalNode::is_fit).
+    fn unfit_stores(&self) -> BTreeSet<StoreId>;
+    /// Whether a store counts as unreachable.
+    fn is_silent(&self, store: StoreId) -> bool;
+    /// Whether a store has not answered for `time`, or never.
+    fn is_silent_for(&self, store: StoreId, time: Duration) -> bool;
+    /// Whether a store is impaired, or the link to it is.
+    fn should_avoid(&self, store: StoreId) -> bool;
+    /// Completes when a request to a store is no longer worth waiting for. A hung node keeps its connections open.
+    fn unresponsive(&self, store: StoreId) -> BoxFuture<'_, ()>;
+    /// Whether a leader of the group confirms a read barrier within `timeout` of being asked.
+    fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool>;
+}
+
+impl dyn Peers {
+    /// Waits for the answer of a store, unless it becomes [unresponsive](Peers::unresponsive).
+    pub async fn while_heard<T>(&self, store: StoreId, answer: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            answer = answer => Some(answer),
+            () = self.unresponsive(store) => None,
+        }
+    }
+}

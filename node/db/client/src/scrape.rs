@@ -1,0 +1,58 @@
+//! Turns the bodies of scrapes into writes. The database parses them itself, because it remembers the stored form of each series.
+
+use crate::Workspace;
+use crate::write::WriteFailure;
+use futures::future::BoxFuture;
+use relabel::RulesError;
+use scrape_config::LabelSet;
+use scrape_config::job::Job;
+use scrape_config::result::{Attempt, FamilyMetadata};
+use std::any::Any;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+/// Writes scraped samples.
+pub trait ScrapeWriter: Debug + Send + Sync {
+    /// Compiles the sample rules of a job. Takes too long for the reactor.
+    ///
+    /// # Errors
+    /// A relabel rule is invalid.
+    fn compile(&self, job: &Job) -> Result<Arc<dyn CompiledJob>, RulesError>;
+}
+
+/// The sample rules of a job.
+pub trait CompiledJob: Any + Debug + Send + Sync {
+    /// Starts a target without series. `labels` are its final labels.
+    fn start_target(&self, labels: &LabelSet) -> Box<dyn TargetWriter>;
+}
+
+/// What is remembered of one target from scrape to scrape. Dropping it writes nothing.
+pub trait TargetWriter: Debug + Send + Sync {
+    /// Replaces the rules by others of the same [`ScrapeWriter`]. Series that the next scrape no longer yields get stale markers.
+    fn set_job(&mut self, job: Arc<dyn CompiledJob>);
+    /// Parses the result of a scrape. With `may_quote`, an error can contain a part of the body.
+    fn record<'a>(&'a mut self, workspace: &'a Arc<Workspace>, attempt: Attempt, may_quote: bool) -> BoxFuture<'a, RecordedScrape>;
+    /// The metadata of the latest successful scrape, sorted by name.
+    fn metadata(&self) -> Arc<[FamilyMetadata]>;
+    /// Returns stale markers at `slot_ms` for all series, including `up`.
+    fn end(self: Box<Self>, slot_ms: i64) -> Box<dyn ScrapeBatch>;
+}
+
+/// The result of [`TargetWriter::record`].
+#[derive(Debug)]
+pub struct RecordedScrape {
+    /// The samples of the slot.
+    pub batch: Box<dyn ScrapeBatch>,
+    /// Why the body was dropped.
+    pub body_error: Option<String>,
+}
+
+/// All samples of one slot of one target. It can wait in a queue, and can be written again.
+pub trait ScrapeBatch: Debug + Send + Sync {
+    /// The memory that it holds.
+    fn bytes(&self) -> usize;
+    /// The number of its samples.
+    fn samples(&self) -> u64;
+    /// Writes it. A sample for a slot that another node has written is not an error.
+    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, Result<(), WriteFailure>>;
+}

@@ -1,0 +1,108 @@
+//! The interfaces that write samples.
+
+use crate::Database;
+use base::scope::Scope;
+use db_client::Workspace;
+use db_client::import_summary::Summary;
+use db_client::scrape::{CompiledJob, RecordedScrape, ScrapeBatch, ScrapeWriter, TargetWriter};
+use db_client::write::{RuleSample, SampleWriter, Series, WriteFailure, WriteFailureKind};
+use futures::future::BoxFuture;
+use ingest::scrape::{Batch, JobRules, TargetSeries, write_batch};
+use ingest::write::{Source, WriteError};
+use ingest::{IngestHandle, import};
+use relabel::RulesError;
+use scrape_config::LabelSet;
+use scrape_config::job::Job;
+use scrape_config::result::{Attempt, FamilyMetadata};
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl SampleWriter for Database {
+    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>, samples: Arc<[RuleSample]>) -> BoxFuture<'a, Result<(), WriteFailure>> {
+        Box::pin(async move {
+            ingest::write(&self.ingest, workspace, &Scope::default(), Source::Rules(samples)).await.result.map(drop).map_err(failure)
+        })
+    }
+
+    fn import<'a>(&'a self, workspace: &'a Arc<Workspace>, series: Vec<Series>) -> BoxFuture<'a, Result<Summary, WriteFailure>> {
+        Box::pin(async move {
+            import(&self.ingest, workspace, &Scope::default(), import::Source::Internal(series)).await.map_err(|error| {
+                let kind = if error.is_retriable() { WriteFailureKind::Unavailable(Duration::ZERO) } else { WriteFailureKind::Invalid };
+                WriteFailure { kind, message: error.to_string() }
+            })
+        })
+    }
+}
+
+fn failure(error: WriteError) -> WriteFailure {
+    let kind = match error {
+        WriteError::RateLimited { retry_after, .. } => WriteFailureKind::RateLimited(retry_after),
+        WriteError::NoRoom { retry_after } | WriteError::Unavailable { retry_after, .. } => WriteFailureKind::Unavailable(retry_after),
+        WriteError::Rejected { .. } => WriteFailureKind::Rejected,
+        WriteError::Decode(_) | WriteError::Otlp(_) | WriteError::Forbidden { .. } => WriteFailureKind::Invalid,
+    };
+    WriteFailure { kind, message: error.to_string() }
+}
+
+/// A value of [`ingest::scrape`] together with the layer that works on it.
+#[derive(Debug)]
+struct WithIngest<T> {
+    ingest: Arc<IngestHandle>,
+    value: T,
+}
+
+impl<T> WithIngest<T> {
+    fn boxed<U>(&self, value: U) -> Box<WithIngest<U>> {
+        Box::new(WithIngest { ingest: Arc::clone(&self.ingest), value })
+    }
+}
+
+impl ScrapeWriter for Database {
+    fn compile(&self, job: &Job) -> Result<Arc<dyn CompiledJob>, RulesError> {
+        Ok(Arc::new(WithIngest { ingest: Arc::clone(&self.ingest), value: Arc::new(JobRules::new(job)?) }))
+    }
+}
+
+impl CompiledJob for WithIngest<Arc<JobRules>> {
+    fn start_target(&self, labels: &LabelSet) -> Box<dyn TargetWriter> {
+        self.boxed(TargetSeries::new(Arc::clone(&self.value), labels))
+    }
+}
+
+impl TargetWriter for WithIngest<TargetSeries> {
+    fn set_job(&mut self, job: Arc<dyn CompiledJob>) {
+        let job = (&*job as &dyn Any).downcast_ref::<WithIngest<Arc<JobRules>>>().expect("the job was compiled by this database");
+        self.value.set_rules(Arc::clone(&job.value));
+    }
+
+    fn record<'a>(&'a mut self, workspace: &'a Arc<Workspace>, attempt: Attempt, may_quote: bool) -> BoxFuture<'a, RecordedScrape> {
+        Box::pin(async move {
+            let (batch, error) = self.value.record(&self.ingest, workspace, attempt).await;
+            let body_error = error.map(|error| if may_quote { error.to_string() } else { error.without_body() });
+            RecordedScrape { batch: self.boxed(batch), body_error }
+        })
+    }
+
+    fn metadata(&self) -> Arc<[FamilyMetadata]> {
+        self.value.metadata()
+    }
+
+    fn end(self: Box<Self>, slot_ms: i64) -> Box<dyn ScrapeBatch> {
+        Box::new(WithIngest { ingest: self.ingest, value: self.value.end(slot_ms) })
+    }
+}
+
+impl ScrapeBatch for WithIngest<Arc<Batch>> {
+    fn bytes(&self) -> usize {
+        self.value.bytes()
+    }
+
+    fn samples(&self) -> u64 {
+        self.value.samples()
+    }
+
+    fn write<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, Result<(), WriteFailure>> {
+        Box::pin(async move { write_batch(&self.ingest, workspace, &self.value).await.map(drop).map_err(failure) })
+    }
+}
