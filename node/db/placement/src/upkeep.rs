@@ -35,6 +35,10 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                 hand_over_all(&node).await;
                 continue;
             }
+            // A transfer leaves its voters without a leader, and so unready, for two syncs. Balance is not worth that while syncs are slow.
+            if node.cluster().groups().sync_delay() >= node.cluster().config().cluster.heartbeat {
+                continue;
+            }
             transferred.retain(|_, at| at.elapsed() < COOL_DOWN);
             leads_since.retain(|shard, _| node.cluster().groups().group(*shard).is_some());
             for group in node.cluster().groups().list() {
