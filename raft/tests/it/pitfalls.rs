@@ -265,11 +265,13 @@ async fn c16_replica_that_lags_too_far_for_the_node_loses_its_log_and_takes_a_sn
     let point = cluster.machine(leader).checkpoint().unwrap();
     let group = cluster.group(leader);
     group.checkpointed(point).await.unwrap();
+    // The limit goes by the status, which shows the checkpoint a moment later.
+    let mut status = group.watch();
+    tokio::time::timeout_at(soon(), status.wait_for(|status| status.checkpoint == Some(point))).await.unwrap().unwrap();
     let groups = cluster.nodes[&leader].groups.as_ref().unwrap();
     assert_eq!(groups.keep_log_within(32 * MIB).await, Ok(0));
     assert!(group.status().purged_index < Some(point.index), "while there is room the log is kept for it");
     assert_eq!(groups.keep_log_within(4 * MIB).await, Ok(1));
-    let mut status = group.watch();
     let purged = status.wait_for(|status| status.purged_index == Some(point.index));
     tokio::time::timeout_at(soon(), purged).await.unwrap().unwrap();
     assert!(groups.log_bytes() < MIB);
