@@ -64,7 +64,7 @@ pub use state::MetaState;
 
 /// The feature level of this binary. It grows with each version that writes what the one before cannot read; such things are
 /// written only once the cluster's own level, that of its oldest binary, has reached it.
-pub const LEVEL: u32 = 10;
+pub const LEVEL: u32 = 11;
 
 /// The level from which on the meta group keeps how far the logs of stores were synced, and a node the addresses of the others.
 pub const LEVEL_SYNCED: u32 = 2;
@@ -262,3 +262,6 @@ pub const LEVEL_CONTROL_GROUPS: u32 = 8;
 
 /// The level from which namespaces can be changed by compare-and-set, and workspaces have rule settings.
 pub const LEVEL_RULER: u32 = 8;
+
+/// The level from which rules wait for their samples after an outage, and nodes take over the work of an unavailable peer in new ways.
+pub const LEVEL_OUTAGES: u32 = 11;
