@@ -68,6 +68,7 @@ impl Services {
         };
         tasks.spawn("control group leaders", Box::pin(control_groups::run_leaders(leaders)));
         tasks.spawn("rule caches", rules::evaluator::run_cleanup(rules()));
+        tasks.spawn("outage monitor", rules::evaluator::run_monitor(rules()));
         tasks.spawn("cost plans", cost::guard::run(Arc::clone(&self.cost)));
         tasks.spawn("usage of metrics", self.usage_sender().run());
         tasks.spawn("emergency notifications", rules::emergency::run(rules()));

@@ -12,6 +12,7 @@ mod alertmanager;
 mod amp;
 mod audit_changes;
 mod availability;
+mod backlogs;
 mod backups;
 mod browsers;
 mod clients;

@@ -12,6 +12,7 @@ mod impaired;
 #[path = "../../src/interpose.rs"]
 mod interpose;
 mod members;
+mod outages;
 mod recovery;
 mod reshard;
 mod revocation;

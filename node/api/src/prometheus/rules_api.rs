@@ -128,6 +128,7 @@ fn render(selected: &[Selected], statuses: &[GroupStatus], filter: &Filter) -> V
             limit: group.definition.limit,
             evaluation_time: status.duration.as_secs_f64(),
             last_evaluation: status.slot_ms.map_or_else(|| NEVER.to_owned(), time_text),
+            waiting: status.wait_reason.as_deref(),
         });
     }
     success(page)
@@ -158,10 +159,11 @@ fn rule_json<'a>(
         alerting,
         health: match (last_error, stats) {
             (Some(_), _) => "err",
-            (None, Some(_)) => "ok",
-            (None, None) => "unknown",
+            (None, Some(stats)) if !stats.is_skipped => "ok",
+            (None, _) => "unknown",
         },
         last_error,
+        skipped: stats.filter(|stats| stats.is_skipped).map(|_| "an outage has left a gap in the samples that this rule reads"),
         evaluation_time: stats.map_or(0.0, |stats| stats.duration.as_secs_f64()),
         last_evaluation: stats.and(group.slot_ms).map_or_else(|| NEVER.to_owned(), time_text),
         samples_read: stats.map_or(0, |stats| stats.samples_read),

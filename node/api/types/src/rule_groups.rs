@@ -39,6 +39,9 @@ pub struct Group<S: Ord = String, A = Value> {
     pub evaluation_time: f64,
     /// The time of that evaluation.
     pub last_evaluation: String,
+    /// What the next evaluation waits for after an outage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<S>,
 }
 
 /// An alerting or recording rule.
@@ -59,6 +62,9 @@ pub struct Rule<S: Ord = String, A = Value> {
     /// Why the last evaluation failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<S>,
+    /// Why the last evaluation was skipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<S>,
     /// The seconds that it took.
     pub evaluation_time: f64,
     /// Its time.

@@ -200,12 +200,13 @@ fn show_list(listed: &Listed) -> String {
     let header = ["NAMESPACE", "GROUP", "RULE", "TYPE", "STATE", "HEALTH", "TIME", "READ", "WRITTEN"];
     let (mut rows, mut problems) = (vec![header.map(str::to_owned).to_vec()], Vec::new());
     for group in &listed.groups {
+        problems.extend(group.waiting.as_ref().map(|reason| format!("\n{}/{}: {reason}", group.file, group.name)));
         for rule in &group.rules {
             let state = rule.alerting.as_ref().map_or("-", |alerting| alerting.state.as_str());
             let names = [group.file.as_str(), &group.name, &rule.name, &rule.r#type, state, &rule.health];
             let cost = [format!("{:.1}ms", rule.evaluation_time * 1000.0), rule.samples_read.to_string(), rule.samples_written.to_string()];
             rows.push(names.into_iter().map(str::to_owned).chain(cost).collect());
-            problems.extend(rule.last_error.as_ref().map(|error| format!("\n{}: {error}", names[..3].join("/"))));
+            problems.extend(rule.last_error.as_ref().or(rule.skipped.as_ref()).map(|error| format!("\n{}: {error}", names[..3].join("/"))));
         }
     }
     for Invalid { name, reason } in &listed.invalid_namespaces {

@@ -99,6 +99,8 @@ pub trait Peers: Debug + Send + Sync {
     fn should_avoid(&self, store: StoreId) -> bool;
     /// Completes when a request to a store is no longer worth waiting for. A hung node keeps its connections open.
     fn unresponsive(&self, store: StoreId) -> BoxFuture<'_, ()>;
+    /// The shards that cannot take writes, if a store that has not answered for `silence` is down. O(replicas).
+    fn unwritable_shards(&self, meta: &MetaState, silence: Duration) -> BTreeSet<u64>;
     /// Whether a leader of the group confirms a read barrier within `timeout` of being asked.
     fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool>;
 }

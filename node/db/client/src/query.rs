@@ -30,11 +30,22 @@ pub trait Querier: Debug + Send + Sync {
         matcher_sets: Vec<Vec<Matcher>>,
         range: RangeInclusive<Timestamp>,
     ) -> BoxFuture<'a, Result<Vec<RawSeries>, QueryFailure>>;
+    /// Visits the series of a selector in label order, in bounded memory and without metering. A series can come in consecutive parts.
+    fn scan<'a>(
+        &'a self,
+        scope: &'a QueryScope,
+        matchers: Vec<Matcher>,
+        range: RangeInclusive<Timestamp>,
+        visitor: SeriesVisitor,
+    ) -> BoxFuture<'a, Result<(), QueryFailure>>;
     /// Returns the metrics that this node collected last about itself. They can be read without a quorum.
     fn own_metrics(&self) -> OwnMetrics;
     /// Queues a line for the query log file of a log group. The line is lost if the queue is full.
     fn log(&self, log_group_arn: &str, line: &serde_json::Value);
 }
+
+/// Takes the series of a [scan](Querier::scan), on a worker thread.
+pub type SeriesVisitor = Arc<dyn Fn(RawSeries) + Send + Sync>;
 
 /// What a sequence of queries reads.
 #[derive(Debug)]

@@ -1,11 +1,15 @@
 //! The problems that nodes report in their ping replies.
 
 use crate::ClusterHandle;
+use crate::availability::{Cause, Overview};
 use crate::time::NoTime;
+use meta::MetaState;
+use meta::state::{ReplicaRole, ShardRecord};
 use model::{StoreId, WorkspaceId};
 use parking_lot::RwLock;
 use proto::node::{Conditions, Health};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// What other nodes reported last, and what higher layers have found on this one.
 #[derive(Debug, Default)]
@@ -26,6 +30,26 @@ impl ClusterHandle {
             is_clock_off: matches!(time, Err(NoTime::ClockOff { .. } | NoTime::Split { .. })),
             ..self.conditions().findings.read().clone()
         }
+    }
+
+    /// Returns the shards that lack a majority, a leader, disk space or the cluster time. A store that has not answered for `silence`
+    /// counts as down. O(replicas).
+    #[must_use]
+    pub fn unwritable_shards(&self, meta: &MetaState, silence: Duration) -> BTreeSet<u64> {
+        let overview = Overview::of(self, meta);
+        let mut reports: BTreeMap<StoreId, Health> =
+            self.conditions().all().into_iter().filter_map(|(store, conditions)| Some((store, conditions.health?))).collect();
+        reports.insert(self.store_id(), Health { leaderless_groups: self.leaderless_groups(), ..self.health() });
+        let sound = Health::default();
+        let is_writable = |record: &ShardRecord| {
+            let voters = record.replicas.iter().filter(|replica| replica.role == ReplicaRole::Voter);
+            let running = voters.clone().filter(|replica| matches!(overview.cause(replica), None | Some(Cause::Impaired)));
+            let stores = running.map(|replica| StoreId(replica.store)).filter(|store| !self.is_silent_for(*store, silence));
+            let mut appending = stores.map(|store| reports.get(&store).unwrap_or(&sound)).filter(|health| !health.is_reserve_spent);
+            appending.clone().count() * 2 > voters.count()
+                && appending.any(|health| !health.is_disk_full && !health.lacks_time && !health.leaderless_groups.contains(&record.shard))
+        };
+        meta.shards.values().filter(|record| !is_writable(record)).map(|record| record.shard).collect()
     }
 }
 

@@ -135,6 +135,10 @@ impl Peers for Database {
         self.cluster.while_heard(store, pending::<()>()).map(drop).boxed()
     }
 
+    fn unwritable_shards(&self, meta: &MetaState, silence: Duration) -> BTreeSet<u64> {
+        self.cluster.unwritable_shards(meta, silence)
+    }
+
     fn has_leader(&self, group: ShardId, timeout: Duration) -> BoxFuture<'_, bool> {
         // A leader that has lost its quorum still calls itself the leader.
         Box::pin(async move {

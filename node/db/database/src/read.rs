@@ -3,7 +3,7 @@
 use crate::Database;
 use base::scope::Scope;
 use db_client::CallError;
-use db_client::query::{OwnMetrics, Querier, Query, QueryAnswer, QueryFailure, QueryFailureKind, QueryScope};
+use db_client::query::{OwnMetrics, Querier, Query, QueryAnswer, QueryFailure, QueryFailureKind, QueryScope, SeriesVisitor};
 use db_client::statistics::Retention;
 use db_client::usage::{UsageNotes, UsageRecord};
 use futures::future::BoxFuture;
@@ -18,6 +18,7 @@ use query::engine::QueryError;
 use query::federation::Federation;
 use query::frontend::{self, QueryRequest};
 use query::log::Agent;
+use query::scan::Selection;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
@@ -70,6 +71,17 @@ impl Querier for Database {
             let found = found.map_err(|error| failure(error.into()))?;
             Ok(found.into_iter().flat_map(|found| if let Found::Samples(series) = found { series } else { Vec::new() }).collect())
         })
+    }
+
+    fn scan<'a>(
+        &'a self,
+        scope: &'a QueryScope,
+        matchers: Vec<Matcher>,
+        range: RangeInclusive<Timestamp>,
+        visitor: SeriesVisitor,
+    ) -> BoxFuture<'a, Result<(), QueryFailure>> {
+        let selection = Selection { matcher_sets: vec![matchers], start_ms: *range.start(), end_ms: *range.end(), newest_only: false };
+        Box::pin(async move { query::scan::visit(&self.query, &federation(scope), selection, visitor).await.map_err(failure) })
     }
 
     fn own_metrics(&self) -> OwnMetrics {

@@ -3,8 +3,10 @@
 //! A [`Session`] holds the query slot and the entry in the list of active queries. A [`Scan`] merges the pages of all shards.
 
 mod merge;
+mod visit;
 
 pub use merge::Scan;
+pub use visit::visit;
 
 use crate::active::Active;
 use crate::admit::Place;
@@ -75,6 +77,7 @@ pub struct Session {
     /// The claim of the current attempt.
     claim: Option<Claim>,
     began: Instant,
+    is_charged: bool,
     samples_read: AtomicU64,
 }
 
@@ -84,6 +87,8 @@ pub(crate) enum Purpose {
     Samples,
     Stream,
     Federate,
+    /// Rules look for the samples that an outage has delayed.
+    Survey,
 }
 
 impl Session {
@@ -96,15 +101,18 @@ impl Session {
         client: Client,
     ) -> Result<Self, QueryError> {
         let began = Instant::now();
-        frontend::charge(node, workspaces).await?;
-        blocked::check(node, workspaces, || selector_texts(selections))?;
-        selections.iter().for_each(|one| usage::note_selectors(node, workspaces, &one.matcher_sets, one.start_ms, None));
+        let is_charged = purpose != Purpose::Survey;
+        if is_charged {
+            frontend::charge(node, workspaces).await?;
+            blocked::check(node, workspaces, || selector_texts(selections))?;
+            selections.iter().for_each(|one| usage::note_selectors(node, workspaces, &one.matcher_sets, one.start_ms, None));
+        }
         let request = describe(purpose, selections, client, node.cluster().config().query.timeout);
         let deadline = began + request.timeout;
         let active = node.active().enter(frontend::info(node, workspaces, &request));
         let stream_slot = match purpose {
             Purpose::Stream => Some(frontend::wait_for_extra_slot(node.stream_slots(), workspaces, &active, deadline).await?),
-            Purpose::Samples | Purpose::Federate => None,
+            Purpose::Samples | Purpose::Federate | Purpose::Survey => None,
         };
         let class = if purpose == Purpose::Stream { Class::Stream } else { Class::Query };
         Ok(Self {
@@ -117,6 +125,7 @@ impl Session {
             budget: Budget::new(0, 0),
             claim: None,
             began,
+            is_charged,
             samples_read: AtomicU64::new(0),
         })
     }
@@ -173,7 +182,9 @@ impl Session {
 
     /// Adds samples to the usage of a workspace.
     fn meter(&self, workspace: &str, samples: u64) {
-        self.node.limits().ledger().queried(workspace, samples);
+        if self.is_charged {
+            self.node.limits().ledger().queried(workspace, samples);
+        }
         self.samples_read.fetch_add(samples, Ordering::Relaxed);
     }
 }
@@ -194,7 +205,11 @@ fn selector_texts(selections: &[Selection]) -> Vec<String> {
 
 /// Describes a read as a range query with a step of one millisecond.
 fn describe(purpose: Purpose, selections: &[Selection], client: Client, timeout: Duration) -> QueryRequest {
-    let kind = if purpose == Purpose::Federate { "federate" } else { "remote read" };
+    let kind = match purpose {
+        Purpose::Federate => "federate",
+        Purpose::Survey => "outage survey",
+        Purpose::Samples | Purpose::Stream => "remote read",
+    };
     let text: String = format!("{kind} {}", selector_texts(selections).join(" ")).chars().take(TEXT_CHARS_MAX).collect();
     let start_ms = selections.iter().map(|selection| selection.start_ms).min().unwrap_or(0);
     let end_ms = selections.iter().map(|selection| selection.end_ms).max().unwrap_or(0);

@@ -8,6 +8,7 @@
 //! | `state` | all replicas | Cursors, alerts, and the commands that change them |
 //! | `scheduler`, `driver`, `slots`, `commit` | the leader | Which groups exist, when and where they run, and committing their results |
 //! | `orphans` | the leader | The alerts of rules that have moved or were removed |
+//! | `outage` | the leader | Which slots wait for their samples after an outage, and which rules are skipped |
 //! | `executor`, `queries`, `writer`, `stale` | any node | The evaluation of one slot |
 //! | [`backfill`] | any node | The evaluation of past slots |
 //! | [`status`], `external` | the leader | The health and alerts of rules; sending to external Alertmanagers |
@@ -19,6 +20,7 @@ mod driver;
 mod executor;
 pub(crate) mod external;
 mod orphans;
+pub(crate) mod outage;
 mod queries;
 mod scheduler;
 mod slots;
@@ -32,6 +34,8 @@ pub(crate) use cache::Cache;
 pub use cache::run_cleanup;
 pub(crate) use executor::execute;
 pub use executor::{RuleResult, Task, TaskResult};
+pub use outage::monitor::run_monitor;
+pub use outage::{Outage, SampleGap};
 pub(crate) use queries::samples_of;
 pub use scheduler::Volatile;
 pub(crate) use scheduler::run;

@@ -3,6 +3,7 @@
 use crate::alertmanager::test_notification;
 use crate::builtin::fallback::Reported;
 use crate::evaluator::Cache;
+use crate::evaluator::outage::monitor::WriteMonitor;
 use crate::fair_share::FairShare;
 use crate::group::Leader;
 use base::config::Address;
@@ -29,6 +30,7 @@ pub struct RulesHandle {
     leaders: Arc<Leaders<Leader>>,
     notifier: Notifier,
     pub(crate) rule_cache: Cache,
+    pub(crate) write_monitor: WriteMonitor,
     pub(crate) rule_templates: FairShare,
     /// Separate from `rule_templates`, so that the rules of a workspace do not delay its notifications.
     pub(crate) notification_templates: FairShare,
@@ -56,6 +58,7 @@ impl RulesHandle {
             leaders: Arc::default(),
             notifier: notifier(db(), db()),
             rule_cache: Cache::default(),
+            write_monitor: WriteMonitor::default(),
             rule_templates: FairShare::for_cores(),
             notification_templates: FairShare::for_cores(),
             test_notifications: test_notification::Limiter::default(),

@@ -9,6 +9,8 @@ use std::sync::Arc;
 pub struct Failing {
     /// A rule group cannot complete its slot, or all rules fail.
     pub rules: Vec<String>,
+    /// A rule group is behind, because it waits for samples after an outage.
+    pub waiting_rules: Vec<String>,
     /// A receiver or an external Alertmanager fails, or the Alertmanager definition is invalid.
     pub notifications: Vec<String>,
 }
@@ -21,6 +23,7 @@ pub fn failing_workspaces(node: &RulesHandle) -> Failing {
         |fails: fn(&Leader) -> bool| leaders.iter().filter(|leader| fails(leader)).map(|leader| leader.workspace().to_owned()).collect();
     Failing {
         rules: ids(|leader| leader.evaluator().is_failing()),
+        waiting_rules: ids(|leader| leader.evaluator().is_waiting()),
         notifications: ids(|leader| leader.alertmanager().is_failing() || leader.evaluator().is_sending_failing()),
     }
 }

@@ -17,6 +17,7 @@ const NOTIFICATIONS_SENT: &str = "prometheus_notifications_sent_total";
 const NOTIFICATIONS_ERRORS: &str = "prometheus_notifications_errors_total";
 const NOTIFICATIONS_DROPPED: &str = "prometheus_notifications_dropped_total";
 const SAMPLES: &str = "flotilla_rule_samples_total";
+const SKIPPED: &str = "flotilla_rule_evaluations_skipped_total";
 const RETRIES: &str = "flotilla_rule_group_retries_total";
 const WRITE_CONFLICTS: &str = "flotilla_rule_write_conflicts_total";
 const DROPPED_ALERTS: &str = "flotilla_rule_dropped_alerts_total";
@@ -35,6 +36,7 @@ pub fn describe() {
     describe_counter!(NOTIFICATIONS_ERRORS, "Alerts in failed requests to external Alertmanagers, by workspace.");
     describe_counter!(NOTIFICATIONS_DROPPED, "Alerts that did not reach an external Alertmanager, by workspace.");
     describe_counter!(SAMPLES, "Samples of rules, by workspace and direction (`read` or `written`).");
+    describe_counter!(SKIPPED, "Rule evaluations that were skipped because an outage left a gap in their input, by workspace.");
     describe_counter!(RETRIES, "Attempts at a slot that are repeated because a node or shard was unavailable, by workspace.");
     describe_counter!(WRITE_CONFLICTS, "Writes of a repeated slot in which samples were refused, by workspace.");
     describe_counter!(DROPPED_ALERTS, "Alerts of rules that were dropped because of a limit, by workspace.");
@@ -48,6 +50,10 @@ fn count(name: &'static str, workspace: &str, amount: u64) {
 pub(crate) fn observe_iteration<'a>(workspace: &str, took: Duration, missed: u64, rules: impl Iterator<Item = &'a RuleStats>) {
     let (seconds, mut evaluations, mut failures, mut read, mut written) = (histogram!(EVALUATION_SECONDS), 0, 0, 0, 0);
     for stats in rules {
+        if stats.is_skipped {
+            count(SKIPPED, workspace, 1);
+            continue;
+        }
         seconds.record(stats.duration.as_secs_f64());
         evaluations += 1;
         failures += u64::from(stats.error.is_some());

@@ -13,6 +13,7 @@ use crate::nodes::http::Request;
 use crate::nodes::store::{Store, initial_nodes};
 use crate::nodes::{cold, filter};
 use crate::plan::Plan;
+use crate::random::Random;
 use api::ApiHandle;
 use model::{Clock, StoreId};
 use parking_lot::Mutex;
@@ -188,6 +189,11 @@ impl Cluster {
     /// Returns the simulated wall-clock time in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> i64 {
         SimClock::default().now_ms()
+    }
+
+    /// Returns a generator that depends on the seed and on `name`.
+    pub fn random(&self, name: &str) -> Random {
+        Random::new(self.clients.seed, name)
     }
 
     /// Lets simulated time pass.

@@ -86,7 +86,7 @@ function Summary({ group: { name, file, origin, rules } }: { group: ShownRuleGro
   );
 }
 
-function Details({ group: { interval, evaluationTime, rules } }: { group: ShownRuleGroup }) {
+function Details({ group: { interval, evaluationTime, waiting, rules } }: { group: ShownRuleGroup }) {
   const isExpanded = useIsExpanded();
   const [shown, more] = usePaged(rules, RULES_SHOWN, ({ key }) => isExpanded(key));
   return (
@@ -94,6 +94,11 @@ function Details({ group: { interval, evaluationTime, rules } }: { group: ShownR
       <Text size="xs" c="dimmed">
         Runs every {formatDuration(interval)} and took {formatSeconds(evaluationTime)}.
       </Text>
+      {waiting && (
+        <Text size="xs" className="annotation user-text">
+          This group is {waiting}.
+        </Text>
+      )}
       <div className="rows">
         {shown.map((rule) => (
           <RuleRow key={rule.key} rule={rule} isExpanded={isExpanded(rule.key)} />
@@ -107,7 +112,7 @@ function Details({ group: { interval, evaluationTime, rules } }: { group: ShownR
 function RuleRow({ rule, isExpanded }: { rule: ShownRule; isExpanded: boolean }) {
   const { may } = useSession();
   const addLabel = useAddLabel("search");
-  const { key, name, query, labels, duration, states, instances, lastError, evaluationTime, samplesRead } = rule;
+  const { key, name, query, labels, duration, states, instances, lastError, skipped, evaluationTime, samplesRead } = rule;
   const counts = countStates(instances).filter(([, count]) => count > 0);
   return (
     <div role="group" aria-label={name}>
@@ -127,6 +132,7 @@ function RuleRow({ rule, isExpanded }: { rule: ShownRule; isExpanded: boolean })
             </Text>
           </Group>
           <div className="mono annotation">{may("aps:QueryMetrics") ? <Link href={graphHref(query)}>{query}</Link> : query}</div>
+          {skipped && <Text size="xs">Skipped, because {skipped}.</Text>}
           {lastError && (
             <Text size="xs" c="red" className="annotation user-text">
               {lastError}

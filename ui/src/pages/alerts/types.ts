@@ -36,6 +36,8 @@ export interface Rule {
   alerts?: RuleAlert[];
   health: string;
   lastError?: string;
+  /** Why the last evaluation was skipped. */
+  skipped?: string;
   evaluationTime: number;
   samplesRead: number;
 }
@@ -45,6 +47,8 @@ export interface RuleGroup {
   file: string;
   /** What keeps the namespace equal to a file or an object, and overwrites other changes. */
   origin?: string;
+  /** What the next evaluation waits for after an outage. */
+  waiting?: string;
   interval: number;
   evaluationTime: number;
   rules: Rule[];

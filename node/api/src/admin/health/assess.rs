@@ -215,6 +215,7 @@ fn workspace_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<It
         (Kind::RulesPaused, EvaluateRules, workspaces_where(meta, |workspace| workspace.service.are_rules_paused)),
         (Kind::ScrapersPaused, Activity::Scrape, workspaces_where(meta, |one| one.service.scrapers.values().any(|one| one.is_paused))),
         (Kind::RulesFailing, EvaluateRules, reported(|health| &health.failing_rules)),
+        (Kind::RulesWaiting, EvaluateRules, reported(|health| &health.waiting_rules)),
         (Kind::NotificationsFailing, Notify, reported(|health| &health.failing_notifications)),
         (Kind::ForwardingBehind, Activity::Forward, reported(|health| &health.forwarding_behind)),
         (Kind::ForwardingLosses, Activity::Forward, reported(|health| &health.forwarding_losses)),

@@ -124,6 +124,7 @@ fn findings(node: &ApiHandle, meta: &MetaState) -> Health {
         damaged_shards: damaged.map(|local| local.id.0).take(REPORTED_MAX).collect(),
         overdue_changes: overdue.map(|change| change.shard).collect(),
         failing_rules: failing.rules.into_iter().take(REPORTED_MAX).collect(),
+        waiting_rules: failing.waiting_rules.into_iter().take(REPORTED_MAX).collect(),
         failing_notifications: failing.notifications.into_iter().take(REPORTED_MAX).collect(),
         unreadable_cold_days: impact::unreadable_workspaces(node.storage()).into_iter().take(REPORTED_MAX).collect(),
         forwarding_behind: troubled.behind.into_iter().take(REPORTED_MAX).collect(),

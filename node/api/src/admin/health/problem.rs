@@ -106,6 +106,7 @@ kinds! {
     RulesPaused = "rules_paused", "rules-are-paused", "Rules are paused after a restore.";
     ScrapersPaused = "scrapers_paused", "scrapers-are-paused", "Scrapers are paused after a restore or by the operator.";
     RulesFailing = "rules_failing", "flotillarulefailures", "Rule evaluations are failing.";
+    RulesWaiting = "rules_waiting", "rules-wait-for-samples", "Rules wait for the samples that an outage has delayed.";
     NotificationsFailing = "notifications_failing", "flotillanotificationfailures", "Notifications are not being delivered.";
     ForwardingBehind = "forwarding_behind", "flotillaforwardingbehind", "A remote write destination is behind.";
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";

@@ -141,6 +141,9 @@ impl Loop {
             self.dispatcher.lock().finish(group, &integration);
         }
         let (state, now_ms) = snapshot(&self.leader)?;
+        if let Some(hold) = self.leader.evaluator().recovery.notification_hold() {
+            return Ok(hold);
+        }
         let wait_ms = self.dispatcher.lock().due_ms(&state).saturating_sub(now_ms);
         if wait_ms > 0 {
             return Ok(Duration::from_millis(wait_ms.unsigned_abs()).min(self.next_tick.saturating_duration_since(Instant::now())));

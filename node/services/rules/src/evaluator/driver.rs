@@ -1,11 +1,13 @@
 //! Takes one rule group through its slots, on the leader: waits for a slot, has a node evaluate it, and commits the result.
 
 mod namesakes;
+mod recovery;
 mod retire;
 
 use super::commit::commit;
 use super::executor::{RuleResult, Task, TaskResult};
 use super::external::Sent;
+use super::outage::{Gate, monitor};
 use super::scheduler::{Assignment, Order};
 use super::state::{ALERTS_BYTES_MAX, Commit, Cursor, Edit, GroupId, GroupState};
 use super::status::Progress;
@@ -18,7 +20,7 @@ use db_client::Placement;
 use meta::service::DefinitionVersion;
 use model::backoff::Backoff;
 use model::time::duration;
-use model::{StoreId, WorkspaceId};
+use model::{StoreId, Timestamp, WorkspaceId};
 use rule_definitions::definition::{Group, Output};
 use rule_definitions::destination::Alertmanager;
 use std::collections::BTreeSet;
@@ -55,7 +57,11 @@ pub(super) struct Driver {
     /// The definition whose keys the stored alerts have.
     aligned: Option<Arc<Group>>,
     overruns: u32,
+    /// When the evaluation of the current slot was first attempted.
+    attempted_ms: Option<Timestamp>,
     sent: Sent,
+    /// What was sent while a slot waited. Its times are later than the slots that follow, so they must not suppress their changes.
+    held: Sent,
     /// Those of the operator's file, if it is that of the workspace.
     alertmanagers: Option<watch::Receiver<Vec<Arc<Alertmanager>>>>,
 }
@@ -75,7 +81,9 @@ impl Driver {
             committed_version: None,
             aligned: None,
             overruns: 0,
+            attempted_ms: None,
             sent,
+            held: Sent::default(),
             alertmanagers,
         }
     }
@@ -113,6 +121,8 @@ impl Driver {
     /// Evaluates the next slot if it is due. Otherwise waits for it, or for another order.
     async fn advance(&mut self, revision: u64, assignment: &Assignment) -> Result<(), CallError> {
         self.align(revision, assignment).await?;
+        let observed = monitor::outages(&self.node, self.leader.workspace());
+        let outages = self.leader.evaluator().recovery.outages(&self.node, &self.leader, &observed).await?;
         let now_ms = self.leader.now()?;
         let Some((sequence, last)) = self.read(|state| (state.sequence + 1, state.cursor)) else {
             // The cursor is committed before the first sample is written, so that a new leader knows where the group began.
@@ -129,14 +139,45 @@ impl Driver {
             self.wait(duration(slot.slot_ms - now_ms).min(SLEEP_MAX), last).await;
             return Ok(());
         }
+        let node = Arc::clone(&self.node);
+        let leader = Arc::clone(&self.leader);
+        let gate = Gate { node: &node, leader: &leader, outages: &outages, id: &self.id, revision, assignment, slot, missed };
+        let plan = match Box::pin(gate.check()).await? {
+            Ok(plan) => plan,
+            Err(wait) => {
+                self.hold(wait, slot, now_ms).await;
+                return Ok(());
+            }
+        };
+        self.attempted_ms.get_or_insert(leader.now()?);
         // Shards do not check the term of a write. This check limits a deposed leader to the slot that it has begun.
         self.leader.confirm().await?;
-        let (began, store, is_repeat) =
-            (Instant::now(), self.placement.choose(&*self.node.local, &*self.node.metadata, &*self.node.peers), self.may_have_written);
-        let mut results = self.execute(store, self.task(revision, assignment, last, slot, store), &assignment.group).await?;
+        let began = Instant::now();
+        let is_repeat = self.may_have_written;
+        let store = match plan.gaps.is_empty() || self.is_upgraded() {
+            true => self.placement.choose(&*node.local, &*node.metadata, &*node.peers),
+            false => node.local.store_id(),
+        };
+        let mut task = self.task(revision, assignment, last, slot, store);
+        let mut edits = self.follow(&plan, &assignment.group, &mut task);
+        let mut results = tokio::select! {
+            biased;
+            // A query that waits for a shard would be answered at the end of the outage, before any backlog.
+            () = monitor::interrupted(&node, leader.workspace(), &observed) => {
+                self.may_have_written = true;
+                self.attempted_ms = None;
+                return Ok(());
+            }
+            results = self.execute(store, task, &assignment.group) => results?,
+        };
         let took = began.elapsed();
-        let (edits, values) = self.edits(assignment, &mut results);
+        let (changes, values) = self.edits(assignment, &mut results);
+        edits.extend(changes);
+        if plan.is_replay {
+            leader.evaluator().recovery.note_replay();
+        }
         self.commit(revision, sequence, slot, edits).await?;
+        self.note_delay(took).await;
         if self.committed_version != Some(assignment.version) {
             // An evaluation of the previous version may have added alerts after the edit.
             self.leader.evaluator().orphaned.notify_one();
@@ -188,6 +229,8 @@ impl Driver {
             is_repeat: self.may_have_written,
             is_continued: !self.may_have_written && self.continuity == Some((store, assignment.version)),
             retired,
+            skipped: BTreeSet::new(),
+            has_gaps: false,
             alerts: self.read(|state| state.rules.iter().map(|(key, rule)| (*key, rule.alerts.clone())).collect()).unwrap_or_default(),
             alerts_room_bytes: ALERTS_BYTES_MAX.saturating_sub(self.leader.read(|state| state.evaluator.alerts_bytes)),
             external_url: self.node.local.config().external_url(),

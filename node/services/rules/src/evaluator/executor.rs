@@ -1,7 +1,7 @@
 //! Evaluates one slot of one rule group, on any node.
 
 use super::queries::{Failure, Querier};
-use super::stale::{Tracker, read_live_series};
+use super::stale::{SLOTS_READ, Tracker, read_live_series};
 use super::state::{Cursor, GroupId, SharedAlerts, bytes_around};
 use super::status::RuleStats;
 use super::writer::Writer;
@@ -47,6 +47,12 @@ pub struct Task {
     pub(super) is_continued: bool,
     /// The outputs of the last slot that no rule has now.
     pub(super) retired: Vec<Output>,
+    /// The indexes of the rules that lack samples because of an outage. Set from feature level 11 on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) skipped: BTreeSet<usize>,
+    /// Whether rules have skipped recent slots.
+    #[serde(default)]
+    pub(super) has_gaps: bool,
     /// By rule key.
     pub(super) alerts: BTreeMap<u64, SharedAlerts>,
     /// By how much the alerts may grow.
@@ -119,7 +125,8 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
         Some(memory) => memory.tracker,
         None => {
             let outputs: Vec<&Output> = group.compiled.iter().map(|rule| &rule.output).chain(&task.retired).collect();
-            let live = read_live_series(node, &workspace.record, outputs, task.last, time_ms.saturating_sub(1)).await?;
+            let slots = if task.has_gaps { i64::MAX } else { SLOTS_READ };
+            let live = read_live_series(node, &workspace.record, outputs, task.last, slots, time_ms.saturating_sub(1)).await?;
             let group = Arc::clone(group);
             node.local.compute(move || Tracker::recover(&group, live)).await.map_err(Failure::unavailable)?
         }
@@ -141,6 +148,11 @@ async fn evaluate(node: &RulesHandle, workspace: &Arc<Workspace>, group: &Arc<Gr
             writer.flush().await?;
         }
         let (began, result) = (Instant::now(), &mut results[index]);
+        if task.skipped.contains(&index) {
+            tracker.keep(index);
+            result.stats.is_skipped = true;
+            continue;
+        }
         match run.rule(index, &mut durations[index], result).await {
             Ok(samples) => {
                 result.stats.samples_written = samples.len() as u64;

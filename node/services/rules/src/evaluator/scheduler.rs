@@ -4,6 +4,7 @@ use super::commit::propose;
 use super::driver::Driver;
 use super::external::Queues;
 use super::orphans::Orphans;
+use super::outage::Recovery;
 use super::slots::Schedule;
 use super::state::{Command, GroupId};
 use super::status::Progress;
@@ -32,6 +33,7 @@ pub struct Volatile {
     pub(super) external: Queues,
     /// Signals that a group may have alerts of a rule that it no longer defines.
     pub(super) orphaned: Notify,
+    pub(crate) recovery: Recovery,
 }
 
 impl Volatile {
@@ -41,6 +43,18 @@ impl Volatile {
         let mut stats = groups.values().flat_map(|group| group.progress.stats.values()).peekable();
         groups.values().any(|group| group.progress.delay_reason.is_some())
             || (stats.peek().is_some() && stats.all(|rule| rule.error.is_some()))
+    }
+
+    /// Whether a group is behind because it waits for samples.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.groups.lock().values().any(|group| group.progress.is_overdue)
+    }
+
+    /// Returns all defined groups, unless they follow from another revision.
+    pub(super) fn assignments(&self, revision: u64) -> Option<BTreeMap<GroupId, Assignment>> {
+        let groups = self.groups.lock();
+        let defined = groups.iter().filter_map(|(id, group)| Some((id.clone(), group.orders.borrow().assignment.clone()?)));
+        groups.values().all(|group| group.orders.borrow().revision == revision).then(|| defined.collect())
     }
 
     /// Whether the last request to an external Alertmanager has failed.

@@ -17,7 +17,7 @@ use rule_definitions::definition::{Group, Output};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// How many slots are read. More than one, because a rule that fails writes nothing and keeps its series.
-const SLOTS_READ: i64 = 5;
+pub(super) const SLOTS_READ: i64 = 5;
 
 fn selectors(output: &Output) -> Vec<Vec<Matcher>> {
     let names = if output.is_alert { vec![ALERTS, ALERTS_FOR_STATE] } else { vec![output.name.as_str()] };
@@ -33,12 +33,13 @@ fn has_labels_of(output: &Output, series: &Labels) -> bool {
     output.labels.iter().all(|(name, value)| series.get(name).unwrap_or_default() == value)
 }
 
-/// Reads the series of `outputs` that the group wrote at or before `last`, and that nobody has continued or ended up to `until_ms`.
+/// Reads the series of `outputs` that the group wrote in the `slots` up to `last`, and that nobody has continued or ended up to `until_ms`.
 pub(super) async fn read_live_series<'a>(
     node: &RulesHandle,
     workspace: &WorkspaceRecord,
     outputs: impl IntoIterator<Item = &'a Output>,
     last: Cursor,
+    slots: i64,
     until_ms: Timestamp,
 ) -> Result<BTreeSet<Labels>, Failure> {
     let config = &node.local.config().query;
@@ -48,7 +49,7 @@ pub(super) async fn read_live_series<'a>(
     if matcher_sets.is_empty() || has_expired {
         return Ok(BTreeSet::new());
     }
-    let after_ms = last.sample_ms().saturating_sub(last.interval_ms.saturating_mul(SLOTS_READ).min(lookback_ms));
+    let after_ms = last.sample_ms().saturating_sub(last.interval_ms.saturating_mul(slots).min(lookback_ms));
     let found = node.querier.select(workspace, matcher_sets, after_ms..=until_ms.max(last.sample_ms())).await;
     match found.map_err(Failure::from) {
         Ok(found) => node.local.compute(move || live_series(&found, last)).await.map_err(Failure::unavailable),

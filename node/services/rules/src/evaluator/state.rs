@@ -5,6 +5,7 @@ mod publish;
 #[cfg(test)]
 mod tests;
 
+use super::outage::{Outage, RuleGaps, SampleGap};
 use crate::group::WorkspaceState;
 use alerting::rules::{Alert, Change, RuleState};
 use model::Timestamp;
@@ -49,6 +50,9 @@ pub struct State {
     pub(super) alerts_bytes: usize,
     /// By namespace and name.
     groups: BTreeMap<String, BTreeMap<String, GroupState>>,
+    /// The outages of the last hour. Written from feature level 11 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) outages: Vec<Outage>,
 }
 
 /// The progress and the alerts of one rule group.
@@ -62,6 +66,9 @@ pub(super) struct GroupState {
     pub(super) outputs: Vec<Output>,
     /// By rule key. Only rules that have alerts are listed.
     pub(super) rules: BTreeMap<u64, RuleAlerts>,
+    /// The slots that rules have skipped because of outages. Written from feature level 11 on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) gaps: RuleGaps,
     /// The first parts of a commit that does not fit into one entry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     staged: Vec<Vec<Edit>>,
@@ -137,6 +144,13 @@ pub enum Edit {
         /// Each old key with the new one, which no other rule has afterwards.
         keys: Vec<(u64, u64)>,
     },
+    /// Replaces the slots that a rule has skipped. Written from feature level 11 on.
+    SetGaps {
+        /// The key of the rule.
+        rule: u64,
+        /// The gaps in its results.
+        gaps: Vec<SampleGap>,
+    },
     /// Resolves and removes all alerts of a rule that no longer exists.
     RemoveRule {
         /// The key of the rule.
@@ -189,6 +203,8 @@ pub enum Command {
         /// The group, which must have state, and the key of the rule that gets them.
         to: (GroupId, u64),
     },
+    /// Replaces the recent outages. Written from feature level 11 on.
+    SetOutages(Vec<Outage>),
     /// Sets the labels that alerts get in the workspace's Alertmanager. Written from feature level 9 on.
     SetExternalLabels {
         /// The revision of the meta state that they were read from.
@@ -220,6 +236,12 @@ impl State {
             groups.keys().map(|name| GroupId { namespace: namespace.clone(), name: name.clone() }).collect::<Vec<_>>()
         };
         self.groups.iter().flat_map(ids).collect()
+    }
+
+    /// Returns the newest evaluated slot, or the oldest slot that is not evaluated if that is earlier.
+    pub(super) fn evaluated_until_ms(&self) -> Option<Timestamp> {
+        let cursors = || self.groups.values().flat_map(BTreeMap::values).map(|group| group.cursor);
+        cursors().map(|cursor| cursor.slot_ms).max().min(cursors().map(|cursor| cursor.slot_ms.saturating_add(cursor.interval_ms)).min())
     }
 
     /// Moves cursors and alerts that are after `now_ms` back.
@@ -286,6 +308,8 @@ impl GroupState {
             Edit::AddOutput(output) => self.outputs.push(output),
             Edit::Link { rule, generator_url } => self.rules.entry(rule).or_default().generator_url = generator_url,
             Edit::Alert { rule, change } => self.rules.entry(rule).or_default().change(change, bytes, publication),
+            Edit::SetGaps { rule, gaps } if gaps.is_empty() => drop(self.gaps.remove(&rule)),
+            Edit::SetGaps { rule, gaps } => drop(self.gaps.insert(rule, gaps)),
             Edit::Rekey { keys } => {
                 let moved: Vec<_> = keys.into_iter().filter_map(|(from, to)| self.rules.remove(&from).map(|rule| (to, rule))).collect();
                 self.rules.extend(moved);
@@ -341,6 +365,10 @@ pub(crate) fn apply(state: &mut WorkspaceState, now_ms: Timestamp, command: Comm
         Command::Commit(commit) => state.evaluator.commit(commit),
         Command::Remove { group } => state.evaluator.remove(&group),
         Command::Move { from, to } => state.evaluator.hand_over(&from, &to),
+        Command::SetOutages(outages) => {
+            state.evaluator.outages = outages;
+            Some(Publication::default())
+        }
         Command::SetExternalLabels { revision, labels } => {
             state.evaluator.revision = state.evaluator.revision.max(revision);
             return Outcome::Applied { dropped: publish::set_external_labels(state, now_ms, labels) };

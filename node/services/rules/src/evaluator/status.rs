@@ -37,6 +37,9 @@ pub struct GroupStatus {
     pub duration: Duration,
     /// Why the following slot has to be repeated, if it has.
     pub delay_reason: Option<String>,
+    /// What the following slot waits for after an outage.
+    #[serde(default)]
+    pub wait_reason: Option<String>,
     /// By rule key.
     pub rules: BTreeMap<u64, RuleStatus>,
 }
@@ -57,6 +60,9 @@ pub struct RuleStatus {
 pub struct RuleStats {
     /// Why it failed.
     pub error: Option<String>,
+    /// Whether it was skipped, because an outage has left a gap in its input.
+    #[serde(default)]
+    pub is_skipped: bool,
     /// The time of its queries and templates.
     pub duration: Duration,
     /// The samples that its queries processed.
@@ -71,6 +77,9 @@ pub(super) struct Progress {
     pub(super) slot_ms: Option<Timestamp>,
     pub(super) duration: Duration,
     pub(super) delay_reason: Option<String>,
+    pub(super) wait_reason: Option<String>,
+    /// Whether the slot has waited for longer than senders usually lag.
+    pub(super) is_overdue: bool,
     /// By rule key.
     pub(super) stats: BTreeMap<u64, RuleStats>,
     /// The bits of the values that differ from the replicated ones, by rule key and alert key.
@@ -87,15 +96,15 @@ impl Progress {
         values: Vec<((u64, u64), u64)>,
         rules: &BTreeMap<u64, RuleAlerts>,
     ) -> Self {
-        // An alert keeps its value while its rule fails, and while it fires only because of `keep_firing_for`.
+        // An alert keeps its value while its rule fails or is skipped, and while it fires only because of `keep_firing_for`.
         let is_kept = |(rule, key): (u64, u64)| {
-            let has_failed = stats.get(&rule).is_some_and(|stats| stats.error.is_some());
+            let has_failed = stats.get(&rule).is_some_and(|stats| stats.error.is_some() || stats.is_skipped);
             let alert = rules.get(&rule).and_then(|rule| rule.alerts.0.get(key));
             alert.is_some_and(|alert| has_failed || alert.lifecycle.keep_firing_since_ms.is_some())
         };
         let kept = before.values.iter().map(|(key, bits)| (*key, *bits)).filter(|(key, _)| is_kept(*key));
         let values = kept.chain(values).collect();
-        Self { slot_ms: Some(slot_ms), duration, delay_reason: None, stats, values }
+        Self { slot_ms: Some(slot_ms), duration, stats, values, ..Self::default() }
     }
 
     fn status(&self, alerts: &BTreeMap<u64, RuleAlerts>, has_alerts: bool) -> GroupStatus {
@@ -112,7 +121,13 @@ impl Progress {
                 rule.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
             }
         }
-        GroupStatus { slot_ms: self.slot_ms, duration: self.duration, delay_reason: self.delay_reason.clone(), rules }
+        GroupStatus {
+            slot_ms: self.slot_ms,
+            duration: self.duration,
+            delay_reason: self.delay_reason.clone(),
+            wait_reason: self.wait_reason.clone(),
+            rules,
+        }
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) enum Message {
     Evaluator(evaluator::Request),
     Alertmanager(alertmanager::Request),
     Task(evaluator::Task),
+    Outages,
     Documents(documents::Request),
     Usage(UsageRequest),
     Notification(Box<relay::Request>),
@@ -69,6 +70,16 @@ pub fn execute_on<'a>(
         }
         send(node, store, workspace, &Message::Task(task), timeout).await
     })
+}
+
+/// Asks `store` when it could not confirm that a workspace took writes.
+pub(crate) fn outages_seen_by<'a>(
+    node: &'a Arc<RulesHandle>,
+    store: StoreId,
+    workspace: &'a str,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<Vec<evaluator::Outage>, CallError>> {
+    Box::pin(async move { send(node, store, workspace, &Message::Outages, timeout).await })
 }
 
 /// Has `store` make one attempt of a notification.
@@ -141,6 +152,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
         Message::Usage(request) => reply(usage::serve(node, workspace, leader(), request).await?),
         Message::Notification(request) => reply(Box::pin(relay::serve(node, workspace, *request)).await?),
         Message::ExternalAlerts(batch) => Box::pin(external::serve(node, workspace, batch)).await.and_then(reply),
+        Message::Outages => reply(evaluator::outage::monitor::outages_for_peer(node, workspace)),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),
     }
 }

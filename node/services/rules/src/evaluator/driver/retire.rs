@@ -2,7 +2,7 @@
 
 use super::{BACKOFF, Driver, SLEEP_MAX};
 use crate::evaluator::commit::propose;
-use crate::evaluator::stale::read_live_series;
+use crate::evaluator::stale::{SLOTS_READ, read_live_series};
 use crate::evaluator::state::{Command, Cursor};
 use crate::evaluator::status::Progress;
 use crate::evaluator::writer::Writer;
@@ -57,7 +57,8 @@ impl Driver {
         let Some(workspace) = self.node.metadata.view().workspace(self.leader.workspace()) else { return Ok(()) };
         let outputs = self.read(|state| state.outputs.clone()).unwrap_or_default();
         let until_ms = now_ms.min(last.slot_ms.saturating_add(last.interval_ms.saturating_mul(3))).saturating_sub(last.query_offset_ms);
-        let live = read_live_series(&self.node, &workspace.record, &outputs, last, until_ms).await.map_err(CallError::unavailable)?;
+        let live =
+            read_live_series(&self.node, &workspace.record, &outputs, last, SLOTS_READ, until_ms).await.map_err(CallError::unavailable)?;
         let time_ms = last.sample_ms().saturating_add(last.interval_ms).min(until_ms);
         let mut writer = Writer::new(&self.node, &workspace, time_ms, Instant::now() + SLEEP_MAX, false);
         writer.push(0, Vec::new(), live.into_iter().collect()).await.map_err(CallError::unavailable)?;

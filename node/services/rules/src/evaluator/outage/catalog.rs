@@ -1,0 +1,84 @@
+//! Which rules of a workspace read the results of which others.
+
+use super::inputs::{RuleInput, inputs_of};
+use crate::evaluator::scheduler::Assignment;
+use crate::evaluator::slots::Schedule;
+use crate::evaluator::state::GroupId;
+use alerting::rules::{ALERTS, ALERTS_FOR_STATE, Rule};
+use model::labels::METRIC_NAME;
+use model::{MatchOp, Matcher, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// All rules of one revision. They are numbered in the order of their groups.
+#[derive(Debug)]
+pub(super) struct RuleCatalog {
+    pub(super) revision: u64,
+    pub(super) rules: Vec<CatalogRule>,
+    /// The rules that write each metric.
+    writers: BTreeMap<String, Vec<usize>>,
+}
+
+#[derive(Debug)]
+pub(super) struct CatalogRule {
+    pub(super) group: GroupId,
+    pub(super) key: u64,
+    pub(super) schedule: Schedule,
+    pub(super) inputs: Vec<RuleInput>,
+    /// `producers[i]` are the rules whose results `inputs[i]` can select.
+    pub(super) producers: Vec<Vec<usize>>,
+}
+
+/// Returns the only metric that a selector can match.
+pub(super) fn metric_of(matchers: &[Matcher]) -> Option<&str> {
+    matchers.iter().find(|matcher| matcher.name == METRIC_NAME && matcher.op == MatchOp::Equal).map(|matcher| matcher.value.as_str())
+}
+
+impl RuleCatalog {
+    pub(super) fn new(workspace: &str, revision: u64, groups: &BTreeMap<GroupId, Assignment>, lookback_ms: i64) -> Self {
+        let definitions: Vec<&Rule> = groups.values().flat_map(|assignment| &assignment.group.definition.rules).collect();
+        let mut writers: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (number, rule) in groups.values().flat_map(|assignment| &assignment.group.compiled).enumerate() {
+            let metrics: &[&str] = if rule.output.is_alert { &[ALERTS, ALERTS_FOR_STATE] } else { &[&rule.output.name] };
+            metrics.iter().for_each(|metric| writers.entry((*metric).to_owned()).or_default().push(number));
+        }
+        let producers_of = |input: &RuleInput| {
+            let mut candidates = match metric_of(&input.matchers) {
+                Some(metric) => writers.get(metric).cloned().unwrap_or_default(),
+                None => (0..definitions.len()).collect(),
+            };
+            candidates.retain(|number| definitions[*number].is_read_by(&input.matchers));
+            candidates
+        };
+        let mut rules = Vec::new();
+        for (id, Assignment { group, schedule, .. }) in groups {
+            let sources = &group.definition.mimir.source_tenants;
+            let reads_own = sources.is_empty() || sources.iter().any(|source| source == workspace);
+            for rule in &group.compiled {
+                let inputs = inputs_of(&rule.expr, lookback_ms);
+                let producers = inputs.iter().map(|input| if reads_own { producers_of(input) } else { Vec::new() }).collect();
+                rules.push(CatalogRule { group: id.clone(), key: rule.key, schedule: *schedule, inputs, producers });
+            }
+        }
+        Self { revision, rules, writers }
+    }
+
+    /// Returns the numbers of the rules of a group.
+    pub(super) fn rules_of(&self, group: &GroupId) -> std::ops::Range<usize> {
+        self.rules.partition_point(|rule| rule.group < *group)..self.rules.partition_point(|rule| rule.group <= *group)
+    }
+
+    /// Whether a rule has written this sample. A sender can write a metric of the same name, but hardly at the time of a slot.
+    pub(super) fn is_result(&self, metric: &str, time_ms: Timestamp) -> bool {
+        self.writers.get(metric).into_iter().flatten().any(|number| self.rules[*number].schedule.sample_at(time_ms) == time_ms)
+    }
+
+    /// Whether `reader` is `writer`, or reads its results directly or through other rules.
+    pub(super) fn depends_on(&self, reader: usize, writer: usize) -> bool {
+        let mut reached = BTreeSet::from([reader]);
+        let mut pending = vec![reader];
+        while let Some(number) = pending.pop() {
+            pending.extend(self.rules[number].producers.iter().flatten().filter(|producer| reached.insert(**producer)));
+        }
+        reached.contains(&writer)
+    }
+}

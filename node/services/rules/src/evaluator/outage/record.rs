@@ -1,0 +1,83 @@
+//! Decides which observations of the leader's node were outages of the workspace, and replicates those.
+
+use super::{MEMORY_MS, Outage, Recovery};
+use crate::RulesHandle;
+use crate::evaluator::commit::propose;
+use crate::evaluator::state::Command;
+use crate::group::{Leader, outages_seen_by};
+use db_client::CallError;
+use futures::future::join_all;
+use meta::LEVEL_OUTAGES;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The timeout of a question to another node, and the pause between two about an ongoing outage.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// An outage that ends further in the future was recorded before the clocks went back.
+const AHEAD_MS_MAX: i64 = 10_000;
+
+#[derive(Debug, Default)]
+pub(super) struct OutageRecord {
+    /// The observations of this node that were last compared with those of the others, and when.
+    observed: Vec<Outage>,
+    compared_at: Option<Instant>,
+    ended: Vec<Outage>,
+    ongoing: Option<Outage>,
+}
+
+impl Recovery {
+    /// Adds an outage that the monitors may have missed.
+    pub(crate) async fn add(&self, outage: Outage) {
+        self.record.lock().await.ended.push(outage);
+    }
+
+    /// Returns the recent outages in order. `observed` are those of this node's monitor.
+    pub(crate) async fn outages(&self, node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage]) -> Result<Vec<Outage>, CallError> {
+        let mut record = self.record.lock().await;
+        let had_outages = !record.ended.is_empty() || record.ongoing.is_some();
+        let is_ongoing = observed.last().is_some_and(|outage| outage.end_ms == Outage::ONGOING);
+        if record.observed != observed || (is_ongoing && record.compared_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL)) {
+            let mut confirmed = confirm(node, leader, observed).await;
+            record.ongoing = confirmed.pop_if(|outage| outage.end_ms == Outage::ONGOING);
+            record.ended.extend(confirmed);
+            record.observed = observed.to_vec();
+            record.compared_at = Some(Instant::now());
+        }
+        let now_ms = leader.now()?;
+        let stored = leader.read(|state| state.evaluator.outages.clone());
+        record.ended.extend(&stored);
+        record.ended.retain(|outage| (now_ms - MEMORY_MS..=now_ms + AHEAD_MS_MAX).contains(&outage.end_ms));
+        Outage::join(&mut record.ended);
+        if record.ended != stored && node.metadata.view().get().level >= LEVEL_OUTAGES {
+            propose(leader, Command::SetOutages(record.ended.clone())).await?;
+        }
+        let mut outages = record.ended.iter().copied().chain(record.ongoing).collect();
+        Outage::join(&mut outages);
+        if had_outages && outages.is_empty() {
+            *self.catalog.lock().await = None;
+            self.surveys.clear();
+            self.gaps.lock().clear();
+        }
+        Ok(outages)
+    }
+}
+
+/// Removes the times that rules have passed, and those in which another node saw that the workspace took writes. The restart or the
+/// isolation of the leader's own node is therefore no outage.
+async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage]) -> Vec<Outage> {
+    let Some(start_ms) = leader.read(|state| state.evaluator.evaluated_until_ms()) else { return Vec::new() };
+    let suspected = intersection(observed, &[Outage { start_ms, end_ms: Outage::ONGOING }]);
+    if suspected.is_empty() {
+        return suspected;
+    }
+    let witnesses = node.peers.others().into_keys().filter(|store| !node.peers.is_silent_for(*store, ASK_INTERVAL));
+    // A node of an earlier release answers with an error.
+    let answers = join_all(witnesses.map(|store| outages_seen_by(node, store, leader.workspace(), ASK_INTERVAL))).await;
+    answers.into_iter().flatten().fold(suspected, |common, seen| intersection(&common, &seen))
+}
+
+fn intersection(left: &[Outage], right: &[Outage]) -> Vec<Outage> {
+    let common = |a: Outage, b: Outage| Outage { start_ms: a.start_ms.max(b.start_ms), end_ms: a.end_ms.min(b.end_ms) };
+    left.iter().flat_map(|a| right.iter().map(move |b| common(*a, *b))).filter(|outage| outage.start_ms < outage.end_ms).collect()
+}
