@@ -214,7 +214,7 @@ async fn start<H: Host>(
     };
     let machines = Machines::default();
     let services = Services::new(database::open(config, host, identity, peers, heard, exposition, Arc::new(machines.clone()))?);
-    let node = Arc::new(api_handle(&services));
+    let node = Arc::new(api_handle(&services, machines.clone()));
     scraper::file::load(node.scraper())?;
     rpc.serve(NodeService::new(Arc::clone(&node)), node.cluster().groups().inbox());
     operator::refresh_peers(node.placement());
@@ -235,9 +235,10 @@ async fn remembered(config: &Config, identity: &Identity, peers: &Peers) -> Opti
     watch::synced_elsewhere(peers, bootstrap::known_nodes(config, identity), cluster_id, StoreId(membership.store_id)).await
 }
 
-fn api_handle(services: &Services) -> ApiHandle {
+fn api_handle(services: &Services, control_machines: Machines<rules::group::WorkspaceState>) -> ApiHandle {
     ApiHandle::new(ApiParts {
         db: Arc::clone(&services.db),
+        control_machines,
         rule_definitions: Arc::clone(&services.rule_definitions),
         rules: Arc::clone(&services.rules),
         scraper: Arc::clone(&services.scraper),

@@ -16,6 +16,7 @@ use proto::node::{
     ProposeMetaRequest, ReadFrame, ReadRequest, RecentSeriesReply, RecentSeriesRequest, RecoveryReply, RecoveryRequest, RulesReply,
     RulesRequest, ScanReply, ScanRequest, UsageReply, UsageRequest, WriteReply, WriteRequest,
 };
+use proto::node::{CompleteUntilReply, CompleteUntilRequest};
 use proto::node::{FetchContentReply, FetchContentRequest, MetaPiece};
 use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
 use query::CancelOnDrop;
@@ -214,6 +215,13 @@ impl NodeRpc for NodeService {
         Ok(Response::new(frames.take_until(tokio::time::sleep_until(deadline)).boxed()))
     }
 
+    async fn complete_until(&self, request: Request<CompleteUntilRequest>) -> Result<Response<CompleteUntilReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        let request = request.into_inner();
+        let local = self.replica(request.shard, &request.workspace)?;
+        Ok(Response::new(CompleteUntilReply { time_ms: storage::read::stale::complete_until(&local, request.known_revision) }))
+    }
+
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanReply>, Status> {
         let left = self.admit(&request, |request| request.header.as_ref())?;
         let request = request.into_inner();
@@ -357,6 +365,10 @@ impl NodeRpc for ProbeOnly {
     }
 
     async fn execute(&self, _: Request<ExecuteRequest>) -> Result<Response<Self::ExecuteStream>, Status> {
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn complete_until(&self, _: Request<CompleteUntilRequest>) -> Result<Response<CompleteUntilReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

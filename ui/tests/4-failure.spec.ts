@@ -86,4 +86,8 @@ test("without two of three nodes, no page shows a leader or keeps loading", asyn
     await expect(page.getByText("Loading…")).toHaveCount(0, { timeout: 10_000 });
   }
   await expect(page.getByRole("alert")).toContainText("unavailable");
+
+  await open("query", { workspace: "system", "g0.expr": "count(flotilla_disk_full)" });
+  await expect(page.getByRole("note")).toContainText("the data of the remaining nodes");
+  await expect(page.getByText(/stale read: .* the result is complete up to/)).toBeVisible();
 });

@@ -4,7 +4,7 @@ use crate::access::{Gate, Recorder};
 use crate::admin::health::Monitor;
 use crate::prometheus::status::Build;
 use cluster::ClusterHandle;
-use control_groups::ControlReplicas;
+use control_groups::{ControlReplicas, Machines};
 use cost::CostHandle;
 use database::Database;
 use forward::ForwardHandle;
@@ -14,6 +14,7 @@ use placement::PlacementHandle;
 use query::QueryHandle;
 use rule_definitions::RuleDefinitions;
 use rules::RulesHandle;
+use rules::group::WorkspaceState;
 use scraper::ScraperHandle;
 use std::sync::Arc;
 use storage::StorageHandle;
@@ -23,6 +24,8 @@ use storage::StorageHandle;
 pub struct ApiParts {
     /// The database.
     pub db: Arc<Database>,
+    /// The state machines of the control groups on this node.
+    pub control_machines: Machines<WorkspaceState>,
     /// The parsed rule files and rule settings.
     pub rule_definitions: Arc<RuleDefinitions>,
     /// Rules and Alertmanager.
@@ -150,6 +153,10 @@ impl ApiHandle {
     #[must_use]
     pub fn audit(&self) -> &Recorder {
         &self.audit
+    }
+
+    pub(crate) fn control_machines(&self) -> &Machines<WorkspaceState> {
+        &self.parts.control_machines
     }
 
     pub(crate) fn monitor(&self) -> &Monitor {

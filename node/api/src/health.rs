@@ -5,9 +5,12 @@ use crate::http::respond;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use cluster::availability::{Cause, Overview};
+use meta::MetaState;
 use meta::placement::target_of;
 use meta::state::{ReplicaRecord, ReplicaRole};
 use model::{ShardId, WorkspaceId};
+use storage::read::scatter::shards_in_range;
+use storage::read::stale;
 
 /// 200 while the process lives, whatever the cluster does.
 #[must_use]
@@ -23,11 +26,13 @@ pub fn writable() -> Response {
 
 /// 200 when a write or a query sent now succeeds; 503 names what is missing.
 ///
-/// With `replicas=all` in the query string, the node must also have caught up in every group.
+/// With `replicas=all` in the query string, the node must also have caught up in every group. With `for=reads`, it only has to
+/// answer stale reads.
 #[must_use]
 pub fn ready(node: &ApiHandle, query: &str) -> Response {
-    let needs_all = query.split('&').any(|parameter| parameter == "replicas=all");
-    match missing(node).or_else(|| needs_all.then(|| lagging_replica(node)).flatten()) {
+    let has = |wanted| query.split('&').any(|parameter| parameter == wanted);
+    let obstacle = if has("for=reads") { unreadable(node) } else { missing(node) };
+    match obstacle.or_else(|| has("replicas=all").then(|| lagging_replica(node)).flatten()) {
         None => respond::text(StatusCode::OK, "Flotilla is Ready.\n"),
         Some(reason) => not_ready(node, &reason),
     }
@@ -48,26 +53,54 @@ pub fn service_unavailable(stopping: bool, reason: &str) -> Response {
     response
 }
 
-/// What keeps the node from being ready.
-#[must_use]
-pub fn missing(node: &ApiHandle) -> Option<String> {
+/// What keeps the node from answering stale reads.
+fn unreadable(node: &ApiHandle) -> Option<String> {
+    if !node.gate().admits_reads(node) {
+        return Some("the node cannot tell whether credentials were revoked".to_owned());
+    }
+    // A ready node can be read.
+    missing(node)?;
+    let meta = node.cluster().meta().get();
+    own_fault(node, &meta).or_else(|| {
+        let Some(workspace) = meta.workspaces.get(WorkspaceId::DEFAULT) else { return missing(node) };
+        let is_voter = |shard| meta.replica_on(shard, node.cluster().store_id()).is_some_and(|replica| replica.role == ReplicaRole::Voter);
+        let is_open = |shard| node.storage().shards().get(shard).is_some_and(|local| stale::is_readable(&local));
+        let closed = shards_in_range(workspace, i64::MIN, i64::MAX).into_iter().find(|shard| is_voter(*shard) && !is_open(*shard))?;
+        Some(format!("the replica of shard {closed} is not open"))
+    })
+}
+
+/// What keeps the node from serving, even if all other nodes work.
+fn own_fault(node: &ApiHandle, meta: &MetaState) -> Option<String> {
     if node.cluster().is_shutting_down() {
         return Some("shutting down".to_owned());
     }
     let store = node.cluster().store_id();
-    let meta = node.cluster().meta().get();
     if meta.cluster_id.is_none() {
         return Some("the cluster is not bootstrapped".to_owned());
     }
     if meta.removed_stores.contains_key(&store.0) {
         return Some(placement::operator::REMOVED.to_owned());
     }
-    if let Some(impairment) = node.cluster().progress().impairment(store) {
+    if let Some(impairment) = node.cluster().progress().impairment(store).filter(|_| node.cluster().nodes_at_fault().contains_key(&store)) {
         return Some(format!("the node is impaired: {}", node.cluster().describe(impairment)));
     }
     // Whoever changes one binary after the other must not go on.
-    if let Some(halted) = node.cluster().groups().halted().first() {
-        return Some(halted.to_string());
+    node.cluster().groups().halted().first().map(ToString::to_string)
+}
+
+/// What keeps the node from being ready.
+#[must_use]
+pub fn missing(node: &ApiHandle) -> Option<String> {
+    let store = node.cluster().store_id();
+    let meta = node.cluster().meta().get();
+    if let Some(fault) = own_fault(node, &meta) {
+        return Some(fault);
+    }
+    if node.cluster().is_impaired()
+        && let Some(lost) = node.cluster().isolation()
+    {
+        return Some(lost.to_string());
     }
     // On a full disk a replica does not get what it lacks until there is room, and others answer for it.
     let can_catch_up = !node.cluster().disk_state().is_reserve_spent();

@@ -10,7 +10,7 @@ pub mod exemplars_api;
 pub mod family_api;
 pub mod features_api;
 mod federate;
-mod gaps;
+pub(crate) mod gaps;
 pub mod import;
 pub mod metadata_api;
 pub(crate) mod name_stats;

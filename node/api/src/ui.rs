@@ -9,6 +9,7 @@
 //! | `rule_check`, `alertmanager_check` | validation of a rule group and of an Alertmanager definition |
 
 mod alertmanager_check;
+pub(crate) mod document_source;
 pub mod files;
 pub(crate) mod pages;
 mod permissions;

@@ -3,7 +3,7 @@
 use crate::support::{Caller, Up, now_ms, series, suspend};
 use reqwest::StatusCode;
 use rustix::process::{Signal, kill_process};
-use serde_json::{Value, json};
+use serde_json::json;
 
 const QUERIES: [&str; 12] = [
     "sum(m)",
@@ -48,10 +48,7 @@ async fn every_node_answers_alike_and_a_lost_majority_is_told() {
     let time = (t / 1000).to_string();
     let ask = |query: &'static str, partial: &'static str| {
         let (caller, time) = (&caller, &time);
-        async move {
-            // A sixteenth of it is left to tell which shards are silent.
-            caller.get(0, "/api/v1/query", &[("query", query), ("time", time), ("timeout", "8s"), ("partial_response", partial)]).await
-        }
+        async move { caller.get(0, "/api/v1/query", &[("query", query), ("time", time), ("partial_response", partial)]).await }
     };
     let ((status, body), absent, partial) = tokio::join!(ask("sum(m)", "false"), ask("absent(m)", "true"), ask("sum(m)", "true"));
     assert_eq!((status, &body["errorType"]), (StatusCode::SERVICE_UNAVAILABLE, &json!("unavailable")), "{body}");
@@ -59,9 +56,9 @@ async fn every_node_answers_alike_and_a_lost_majority_is_told() {
     let (status, body) = partial;
     assert_eq!(status, StatusCode::OK, "{body}");
     let warning = body["warnings"][0].as_str().unwrap_or_default();
-    assert!(warning.contains("unavailable: result is partial at ") && warning.starts_with("shards ["), "{body}");
+    assert!(warning.starts_with("stale read: there is no majority without node-2, node-3; the result is complete up to "), "{body}");
     for pid in &up.node_pids()[1..] {
         kill_process(*pid, Signal::CONT).unwrap();
     }
-    assert_ne!(body["data"], Value::Null);
+    assert_eq!(body["data"]["result"][0]["value"][1], "20000");
 }

@@ -36,6 +36,9 @@ async fn a_node_without_a_quorum_calls_the_emergency_webhook() {
         assert_eq!([&notification["version"], &notification["commonLabels"]["alertname"]], ["4", "FlotillaNoLeader"]);
         for alert in notification["alerts"].as_array().unwrap().iter().filter(|alert| alert["labels"]["node"] == "node-1") {
             let kind = alert["labels"]["group"].as_str().unwrap().split('-').next().unwrap();
+            if alert["status"] == "firing" {
+                assert_eq!(alert["annotations"]["missing_nodes"], "node-2, node-3");
+            }
             recorded.lock().unwrap().insert(kind.to_owned(), alert["status"].as_str().unwrap().to_owned());
         }
     };

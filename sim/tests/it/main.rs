@@ -11,6 +11,7 @@ mod hibernate;
 mod impaired;
 #[path = "../../src/interpose.rs"]
 mod interpose;
+mod last_node;
 mod members;
 mod outages;
 mod recovery;

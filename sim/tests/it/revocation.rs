@@ -64,6 +64,32 @@ fn a_node_that_is_cut_off_serves_only_root_after_the_limit() {
 }
 
 #[test]
+fn known_credentials_may_only_read_during_the_grace_period_which_a_restart_does_not_renew() {
+    scenario::run(async |cluster| {
+        let [one, two, last] = cluster.start(&[&FLAGS[..], &["--auth.read-grace=30s"]].concat()).await;
+        let known = user(last, "known").await;
+        let has_time = async || last.inspect(|node| node.cluster().meta().get().clock)?;
+        cluster.eventually("the meta group has recorded the time", TIMEOUT, has_time).await;
+        assert_eq!(query(last, known).await, 200);
+        one.kill();
+        two.kill();
+        cluster.sleep(LIMIT).await;
+        assert_eq!([query(last, known).await, query(last, "Basic YTpi").await], [200, 403]);
+        let changes = ["/api/v1/write", "/session", "/alertmanager/api/v2/silences", "/api/v1/admin/tsdb/delete_series"];
+        for refusal in futures::future::join_all(changes.map(|path| last.send_as(known, "POST", path, ""))).await {
+            assert!(refusal.status == 503 && refusal.text.contains("cut off"), "{}", refusal.text);
+        }
+
+        last.stop().await;
+        last.start();
+        cluster.eventually("it can be read", TIMEOUT, async || (last.get("/-/ready?for=reads").await.status == 200).then_some(())).await;
+        assert_eq!(query(last, known).await, 200);
+        cluster.sleep(3 * LIMIT).await;
+        assert_eq!([query(last, known).await, last.get("/-/ready?for=reads").await.status], [503, 503]);
+    });
+}
+
+#[test]
 fn a_majority_of_nodes_serves_users_without_the_meta_group() {
     scenario::run(async |cluster| {
         let nodes: [Node<'_>; 7] = cluster.start(&FLAGS).await;

@@ -51,18 +51,23 @@ function errorMessage(text: string): string {
   }
 }
 
+/** The reads that the remaining nodes can answer without a majority. */
+const STALE_READS =
+  /^workspaces\/[^/]+\/(api\/v1\/(query|query_range|query_exemplars|series|labels|label|metadata)|dashboards|pages)(\/|$)/;
+
 export async function send(
   route: string,
   { method, params = {}, form, json, yaml, file, headers: extraHeaders, signal, authorization }: Options = {},
 ): Promise<Response> {
   const url = new URL(route, apiRoot);
-  url.search = encode(params).toString();
+  const stale = !method && STALE_READS.test(route) ? { partial_response: "auto" } : {};
+  url.search = encode(form ? params : { ...stale, ...params }).toString();
   const headers = new Headers(extraHeaders);
   const credentials = authorization ?? getAuthorization();
   if (credentials) headers.set("Authorization", credentials);
   if (json !== undefined) headers.set("Content-Type", "application/json");
   if (yaml !== undefined) headers.set("Content-Type", "application/yaml");
-  const body = form ? encode(form) : json === undefined ? (yaml ?? file) : JSON.stringify(json);
+  const body = form ? encode({ ...stale, ...form }) : json === undefined ? (yaml ?? file) : JSON.stringify(json);
   const response = await fetch(url, { method: method ?? (body === undefined ? "GET" : "POST"), headers, body, signal }).catch(() => {
     throw new ApiError(`Cannot reach the node at ${url.host}.`, 0);
   });

@@ -9,6 +9,8 @@ export interface Problem {
   summary: string;
   /** What users cannot do now. */
   impact: string | null;
+  /** The activities that fail, such as `query`. */
+  cannot: string[];
   runbook: string;
 }
 

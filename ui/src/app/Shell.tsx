@@ -6,7 +6,7 @@ import { sessionExpiry } from "../api/credentials";
 import { OutageContext, outageOf, useWorkspaceHealth } from "../api/health";
 import { signOut } from "../api/session";
 import { Denied } from "../components/Denied";
-import { ClusterVerdict, WorkspaceVerdict } from "../components/Health";
+import { ClusterVerdict, StaleReadsBanner, WorkspaceVerdict } from "../components/Health";
 import { followLink } from "../components/Link";
 import { Empty, Loading } from "../components/Loaded";
 import { pageHref, setParams, usePage, useParams } from "../lib/url";
@@ -81,6 +81,7 @@ export function Shell() {
           {!hasOwnHeading && <Title>{page?.title ?? "Not found"}</Title>}
           <ErrorBoundary key={`${id} ${workspace}`}>
             {showsCluster ? <ClusterVerdict /> : <WorkspaceVerdict health={health} />}
+            <StaleReadsBanner health={health} />
             <OutageContext value={outageOf(health)}>
               <Suspense fallback={<Loading />}>{content}</Suspense>
             </OutageContext>

@@ -22,13 +22,15 @@ const highlighting = HighlightStyle.define([
 /** Completion and linting. What the principal may not read is completed from an empty list. */
 function language({ base, may }: Session) {
   const fetchFn = (url: RequestInfo, init?: RequestInit) => {
-    const route = new URL(String(url)).pathname;
+    const target = new URL(String(url));
+    target.searchParams.set("partial_response", "auto");
+    const route = target.pathname;
     const action = route.endsWith("/metadata") ? "aps:GetMetricMetadata" : route.endsWith("/series") ? "aps:GetSeries" : "aps:GetLabels";
     if (!may(action)) return Promise.resolve(Response.json({ status: "success", data: [] }));
     const headers = new Headers(init?.headers);
     const authorization = getAuthorization();
     if (authorization) headers.set("Authorization", authorization);
-    return fetch(url, { ...init, headers });
+    return fetch(target, { ...init, headers });
   };
   return new PromQLExtension().setComplete({ remote: { url: apiRoot + base, fetchFn } }).asExtension();
 }

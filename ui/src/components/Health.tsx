@@ -75,3 +75,14 @@ export function WorkspaceVerdict({ health }: { health?: Health }) {
   const causes = (showsCauses && cluster?.problems.filter(({ kind }) => CAUSES.includes(kind))) || [];
   return <Verdict health={{ ...health, problems: [...causes, ...health.problems] }}>This workspace is {health.verdict}.</Verdict>;
 }
+
+/** Explains why pages still show data while the verdict says that queries fail. */
+export function StaleReadsBanner({ health }: { health?: Health }) {
+  if (!health?.problems.some(({ kind, cannot }) => kind === "no_quorum" && cannot.includes("query"))) return null;
+  return (
+    <Alert role="note" py="xs" color="yellow">
+      <b>You are seeing the data of the remaining nodes.</b> Newer samples may be missing. The warning of each query says up to when its
+      result is complete.
+    </Alert>
+  );
+}

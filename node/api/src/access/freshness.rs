@@ -38,7 +38,7 @@ pub(super) struct Freshness {
 
 impl Freshness {
     /// Waits for the newest metadata before the first decision, and before each change of identities. Refuses all but root while
-    /// the metadata may be older than `--auth.max-staleness`.
+    /// the metadata may be older than `--auth.max-staleness`, except for reads during `--auth.read-grace`.
     pub(super) async fn ensure(&self, node: &ApiHandle, route: &Route, head: &Parts) -> Result<(), Refusal> {
         let is_decided = route.action.is_some() || matches!(route.endpoint, Endpoint::Sts | Endpoint::SignIn(_));
         let is_change = route.action == Some(Action::ChangeIdentities);
@@ -58,9 +58,29 @@ impl Freshness {
         if grants_nothing || (route.action.is_some() && is_root_session(node, head)) {
             return Ok(());
         }
+        // A new session would outlast the grace period.
+        let is_read = route.action.is_some_and(Action::is_read) && !matches!(route.endpoint, Endpoint::Sts | Endpoint::SignIn(_));
+        if is_read && self.admits_reads(node) {
+            return Ok(());
+        }
         let mut synced_at = self.synced_at.subscribe();
         timeout(SYNC_WAIT, synced_at.wait_for(is_recent)).await.map(drop).map_err(|_| Refusal::Busy(CUT_OFF.to_owned()))
     }
+
+    /// Whether the identities are recent enough to decide on reads.
+    pub(super) fn admits_reads(&self, node: &ApiHandle) -> bool {
+        let config = &node.cluster().config().auth;
+        let Some(limit) = config.max_staleness else { return true };
+        let age = self.synced_at.borrow().map(|at| at.elapsed());
+        let age = age.or_else(|| stored_age(node).filter(|_| !config.read_grace.is_zero()));
+        age.is_some_and(|age| age <= limit.saturating_add(config.read_grace))
+    }
+}
+
+/// Returns the age of the metadata of a node that has reached no majority since its start. The meta group records the time every minute.
+fn stored_age(node: &ApiHandle) -> Option<Duration> {
+    let recorded_ms = node.cluster().meta().get().clock?.now_ms;
+    u64::try_from(node.cluster().clock().now_ms().saturating_sub(recorded_ms)).ok().map(Duration::from_millis)
 }
 
 /// Compares the node's metadata with that of a majority, until dropped.

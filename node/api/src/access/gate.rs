@@ -159,6 +159,11 @@ impl Gate {
         self.is_on
     }
 
+    /// Whether users other than root can read now.
+    pub(crate) fn admits_reads(&self, node: &ApiHandle) -> bool {
+        !self.is_on || self.freshness.admits_reads(node)
+    }
+
     /// Whose web identities are trusted, as far as roles do.
     #[must_use]
     pub fn issuers(&self) -> &TrustedIssuers {

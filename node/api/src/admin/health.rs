@@ -19,7 +19,7 @@ mod tests;
 pub(crate) use assess::assess;
 pub(crate) use monitor::Monitor;
 pub use monitor::{report_certificates, report_import, run};
-pub(crate) use observe::{Observations, current_leader};
+pub(crate) use observe::{Observations, current_leader, notes};
 
 use crate::ApiHandle;
 use crate::amp::ControlError;

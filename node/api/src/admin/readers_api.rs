@@ -8,6 +8,7 @@ use crate::http::extract::{ReadLimits, read_body};
 use crate::http::{etag, respond, user_json};
 use crate::prometheus::ruler::{success, unavailable};
 use crate::routes::ReadersEndpoint;
+use crate::ui::document_source::DocumentSource;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
@@ -31,12 +32,13 @@ pub(crate) async fn answer(
 ) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
-    if !newest(node.cluster()).await.map_err(unavailable)?.workspaces.contains_key(id) {
+    let source = DocumentSource::of(node, id, &head);
+    if !source.is_stale() && !newest(node.cluster()).await.map_err(unavailable)?.workspaces.contains_key(id) {
         return Err(ApiError::new(ErrorType::NotFound, format_args!("there is no workspace {id}")));
     }
     let precondition = etag::precondition(&head.headers);
-    let dashboards = Dashboards { node, workspace: id };
-    match endpoint {
+    let dashboards = Dashboards { node, workspace: id, source: &source };
+    let response = match endpoint {
         ReadersEndpoint::ListDashboards => dashboards.list().await,
         ReadersEndpoint::ListCostDashboards => dashboards.list_for_cost().await,
         ReadersEndpoint::GetDashboard => dashboards.get(name).await,
@@ -45,7 +47,8 @@ pub(crate) async fn answer(
         ReadersEndpoint::DeleteDashboard => dashboards.delete(name, precondition).await,
         ReadersEndpoint::GetKeepList => Ok(show(&keep_list(node, id).await?.0)),
         ReadersEndpoint::PutKeepList => put_keep_list(node, id, body, precondition).await,
-    }
+    };
+    Ok(source.mark(response?))
 }
 
 /// Returns the list, and the precondition under which it is still the current one.

@@ -55,6 +55,12 @@ pub fn has_form(head: &Parts) -> bool {
     (head.method == Method::POST || head.method == Method::PUT) && is_form
 }
 
+/// Whether the URL of a request asks for stale reads.
+#[must_use]
+pub fn asks_for_stale_reads(uri: &axum::http::Uri) -> bool {
+    Params::new(uri.query().unwrap_or(""), None).is_ok_and(|params| params.accepts_stale_reads() == Some(true))
+}
+
 impl Params {
     /// Merges the URL's query with a form body (`None` unless the request is a POST of `application/x-www-form-urlencoded`).
     ///
@@ -95,6 +101,12 @@ impl Params {
     /// All values of `name`, those of the body first.
     pub fn all<'s>(&'s self, name: &str) -> impl Iterator<Item = &'s str> {
         self.pairs.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether `partial_response` accepts stale reads, or `None` if it is absent.
+    #[must_use]
+    pub fn accepts_stale_reads(&self) -> Option<bool> {
+        Some(self.get("partial_response")).filter(|value| !value.is_empty()).map(|value| matches!(value, "true" | "auto"))
     }
 
     /// A parameter that is `true` or `false`, and false if it is absent.

@@ -51,7 +51,7 @@ const EVALUATION: &[Parameter] = &[
     optional("stats", "`true` or `all` adds query statistics."),
     optional("explain", "`analyze` adds the plan and statistics per shard."),
     optional("nocache", "`1` bypasses the result cache."),
-    optional("partial_response", "`true` omits shards that are unavailable."),
+    optional("partial_response", "`auto` reads the remaining replicas of shards without a majority. `true` also omits shards that fail."),
     optional("max_samples_processed_warning_threshold", "Number of processed samples above which the response has a warning."),
     optional("max_samples_processed_error_threshold", "Number of processed samples above which the query fails."),
 ];
@@ -59,6 +59,7 @@ const INTERVAL: &[Parameter] =
     &[optional("start", "Start of the time range, as RFC 3339 or Unix seconds."), optional("end", "End of the time range, inclusive.")];
 const SELECTORS: &[Parameter] = &[required("match[]", "Series selectors.")];
 const FILTERS: &[Parameter] = &[optional("match[]", "Series selectors.")];
+const STALE: &[Parameter] = &[optional("partial_response", "`true` or `auto` reads the remaining replicas of shards without a majority.")];
 const LIMIT: &[Parameter] = &[optional("limit", "Maximum number of results.")];
 const METRIC: &[Parameter] = &[optional("metric", "Metric name. Default: all metrics.")];
 const COST: &[Parameter] = &[
@@ -87,11 +88,11 @@ pub(super) fn of(endpoint: Endpoint) -> Option<Details> {
     Some(match endpoint {
         Endpoint::Prometheus(P::Query) => api("Evaluate an instant query", &[QUERY, TIME, EVALUATION, LIMIT][..]),
         Endpoint::Prometheus(P::QueryRange) => api("Evaluate a range query", &[QUERY, STEPS, EVALUATION, LIMIT]),
-        Endpoint::Prometheus(P::QueryExemplars) => api("List the exemplars of the series in a query", &[QUERY, INTERVAL]),
-        Endpoint::Prometheus(P::Series) => api("List series", &[SELECTORS, INTERVAL, LIMIT]),
-        Endpoint::Prometheus(P::Labels) => api("List label names", &[FILTERS, INTERVAL, LIMIT]),
-        Endpoint::Prometheus(P::LabelValues) => api("List the values of a label", &[FILTERS, INTERVAL, LIMIT]),
-        Endpoint::Prometheus(P::Metadata) => api("List metric metadata", &[METRIC, LIMIT]),
+        Endpoint::Prometheus(P::QueryExemplars) => api("List the exemplars of the series in a query", &[QUERY, INTERVAL, STALE]),
+        Endpoint::Prometheus(P::Series) => api("List series", &[SELECTORS, INTERVAL, LIMIT, STALE]),
+        Endpoint::Prometheus(P::Labels) => api("List label names", &[FILTERS, INTERVAL, LIMIT, STALE]),
+        Endpoint::Prometheus(P::LabelValues) => api("List the values of a label", &[FILTERS, INTERVAL, LIMIT, STALE]),
+        Endpoint::Prometheus(P::Metadata) => api("List metric metadata", &[METRIC, LIMIT, STALE]),
         Endpoint::Prometheus(P::FormatQuery) => api("Format a query", &[QUERY]),
         Endpoint::Prometheus(P::ParseQuery) => api("Parse a query into a syntax tree", &[QUERY]),
         Endpoint::Prometheus(P::TsdbStatus) => api("Show cardinality statistics", &[LIMIT]),

@@ -45,6 +45,7 @@ async fn read_exemplars(node: &ApiHandle, workspaces: &Federation, params: &Para
     let cancel = CancelOnDrop::default();
     let deadline = Instant::now() + node.cluster().config().query.timeout;
     let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
+    let warnings = workspaces.with_stale_warning(warnings);
     let mut by_series: BTreeMap<Labels, Vec<FoundExemplar>> = BTreeMap::new();
     for (member, part) in found.into_iter().flat_map(|(member, parts)| parts.into_iter().map(move |part| (member, part))) {
         if let Found::Exemplars(series) = part {

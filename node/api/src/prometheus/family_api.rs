@@ -36,6 +36,7 @@ async fn read_metadata(node: &ApiHandle, workspaces: &Federation, params: &Param
     let cancel = CancelOnDrop::default();
     let deadline = Instant::now() + node.cluster().config().query.timeout;
     let found = workspaces.read(node.query(), &spec, deadline, &cancel.cancelled).await.map_err(read_error)?;
+    let warnings = workspaces.with_stale_warning(warnings);
     let mut families: BTreeMap<String, Vec<Known>> = BTreeMap::new();
     for (family, known) in found.into_iter().flat_map(|(_, parts)| newest(parts)) {
         let entries = families.entry(family).or_default();

@@ -10,7 +10,7 @@ use query::gaps::Gaps;
 const MISSING_DATA: HeaderName = HeaderName::from_static("x-missing-data");
 
 /// Marks a response that has `warnings` about gaps as partial. The first one is repeated in a header, for formats without warnings.
-pub(super) fn marked(mut response: Response, warnings: &[String]) -> Response {
+pub(crate) fn marked(mut response: Response, warnings: &[String]) -> Response {
     if let Some(first) = warnings.first() {
         response.headers_mut().insert("x-partial-response", HeaderValue::from_static("true"));
         response.headers_mut().extend(HeaderValue::from_str(first).ok().map(|value| (MISSING_DATA, value)));

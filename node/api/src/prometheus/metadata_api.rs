@@ -106,9 +106,9 @@ fn texts_of(found: Parts<'_>) -> BTreeSet<String> {
     found.into_iter().flat_map(|(_, parts)| parts).flat_map(texts).collect()
 }
 
-/// The warnings for gaps in the requested time range.
+/// The warnings for stale reads, and for gaps in the requested time range.
 fn gaps(workspaces: &Federation, params: &Params) -> Vec<String> {
-    Gaps::find(workspaces, params.interval().ok()).warnings()
+    workspaces.with_stale_warning(Gaps::find(workspaces, params.interval().ok()).warnings())
 }
 
 fn texts(found: &BTreeSet<String>, limit: Option<usize>, gaps: &[String]) -> Response {

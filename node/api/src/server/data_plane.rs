@@ -9,7 +9,7 @@ use crate::admin::active_api;
 use crate::http::asker::Asker;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::extract::{ReadLimits, read_body};
-use crate::http::params::{Params, has_form};
+use crate::http::params::{Params, asks_for_stale_reads, has_form};
 use crate::prometheus::{
     self, admin_api, cardinality_api, cost_report, exemplars_api, family_api, features_api, metadata_api, query_api, read_routes,
     remote_write, text_api, tsdb_api,
@@ -87,6 +87,8 @@ pub(super) async fn read(
 ) -> Result<Response, Response> {
     let workspaces = federation_of(node, granted).await?;
     let _serving = begin_serving(node, &workspaces);
+    // The clients of remote read and federation show no warnings, so `--query.stale-reads` does not apply to them.
+    let workspaces = workspaces.with_stale_reads(asks_for_stale_reads(request.uri()));
     Ok(Box::pin(read_routes::answer(node, endpoint, &workspaces, request)).await)
 }
 
@@ -126,7 +128,15 @@ pub(super) async fn prometheus(
     let (head, body) = request.into_parts();
     let asker = Asker::of(&head);
     let params = read_params(&head, body).await?;
+    let accepts_stale_reads = params.accepts_stale_reads().unwrap_or(node.cluster().config().query.allows_stale_reads);
+    let workspaces = workspaces.with_stale_reads(accepts_stale_reads && reports_stale_reads(endpoint));
     Ok(dispatch_prometheus(node, endpoint, &workspaces, path, &params, &asker).await.into_response())
+}
+
+/// Whether the handler passes the warning about stale reads on.
+const fn reports_stale_reads(endpoint: PrometheusEndpoint) -> bool {
+    use PrometheusEndpoint as E;
+    matches!(endpoint, E::Query | E::QueryRange | E::Series | E::Labels | E::LabelValues | E::Metadata | E::QueryExemplars)
 }
 
 pub(super) async fn cost_report(node: &ApiHandle, granted: &Granted, request: Request<Body>) -> Result<Response, Response> {

@@ -2,6 +2,7 @@
 
 mod content;
 
+use super::document_source::DocumentSource;
 use super::success;
 use crate::ApiHandle;
 use crate::http::error::{ApiError, ErrorType};
@@ -33,15 +34,16 @@ pub(crate) async fn answer(
     let (head, body) = request.into_parts();
     let change = |text| Change::new(Kind::Page, name, text, etag::precondition(&head.headers));
     let failed = |error: Error| api_error(name, &error);
+    let source = DocumentSource::of(node, workspace, &head);
     match endpoint {
         PageEndpoint::ListPages => {
-            let pages = documents::list(node.rules(), workspace, Kind::Page).await.map_err(failed)?;
-            Ok(success(&pages.iter().map(|(name, document)| summary(name, document)).collect()))
+            let pages = documents::list(&source, workspace, Kind::Page).await.map_err(failed)?;
+            Ok(source.mark(success(&pages.iter().map(|(name, document)| summary(name, document)).collect())))
         }
         PageEndpoint::GetPage => {
-            let document = documents::get(node.rules(), workspace, Kind::Page, name).await.map_err(failed)?;
+            let document = documents::get(&source, workspace, Kind::Page, name).await.map_err(failed)?;
             let document = document.ok_or_else(|| ApiError::new(ErrorType::NotFound, format_args!("there is no page {}", quote(name))))?;
-            show(&document.text)
+            Ok(source.mark(show(&document.text)?))
         }
         PageEndpoint::PutPage => {
             // Browsers remove these segments from a path, so they could not open such a page.

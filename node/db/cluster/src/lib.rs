@@ -12,6 +12,7 @@ mod handle;
 pub mod identity;
 mod leadership;
 pub mod liveness;
+pub mod majority;
 pub mod meta_client;
 pub mod meta_sync;
 pub mod metrics;

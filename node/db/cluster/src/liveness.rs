@@ -27,6 +27,8 @@ pub struct Liveness {
     pub(crate) heard_synced: RwLock<BTreeMap<StoreId, u64>>,
     /// Other stores that cannot lead now, as they told last.
     pub(crate) unfit: RwLock<BTreeSet<StoreId>>,
+    /// When a request last ended for lack of a [majority](crate::majority), by the monotonic clock.
+    pub(crate) gave_up_at: RwLock<Option<Duration>>,
     /// Held while the file of [fenced](crate::fence) stores is replaced.
     pub(crate) fence_file: Mutex<()>,
 }

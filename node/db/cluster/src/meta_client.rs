@@ -88,7 +88,8 @@ pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Resu
 /// See [`MetaError`]: also where this node does not hear of it in time.
 pub fn newest(node: &ClusterHandle) -> BoxFuture<'_, Result<Arc<MetaState>, MetaError>> {
     Box::pin(async move {
-        let MetaResponse::Revision { revision } = propose(node, MetaCommand::Confirm).await? else {
+        let confirmed = node.while_majority(ShardId::META, propose(node, MetaCommand::Confirm)).await;
+        let MetaResponse::Revision { revision } = confirmed.map_err(|lost| MetaError::Unavailable { reason: lost.to_string() })?? else {
             return Err(MetaError::Malformed { reason: "no revision".to_owned() });
         };
         let reached = node.meta().reached(revision, Instant::now() + BUDGET).await;

@@ -28,7 +28,9 @@ pub async fn ensure_control_group(node: &ClusterHandle, workspace: &str) -> Resu
     if control_group(node, workspace).is_ok() {
         return Ok(());
     }
-    match meta_client::propose(node, MetaCommand::AssignControlGroup { id: workspace.to_owned() }).await.map_err(CallError::unavailable)? {
+    let assign = meta_client::propose(node, MetaCommand::AssignControlGroup { id: workspace.to_owned() });
+    let response = node.while_majority(ShardId::META, assign).await.map_err(CallError::unavailable)?;
+    match response.map_err(CallError::unavailable)? {
         MetaResponse::Revision { revision } => {
             let reached = node.meta().reached(revision, Instant::now() + TIMEOUT).await;
             reached.map(drop).ok_or_else(|| CallError::unavailable("this node has outdated cluster metadata"))
@@ -53,6 +55,12 @@ pub async fn call(node: &StorageHandle, message: &Envelope<'_>) -> Result<Bytes,
         // Another node may have assigned the group a moment ago.
         meta_client::newest(node.cluster()).await.map_err(CallError::unavailable)?;
     }
+    let group = control_group(node.cluster(), workspace)?;
+    node.cluster().while_majority(group, Box::pin(call_leader(node, message))).await.map_err(CallError::unavailable)?
+}
+
+async fn call_leader(node: &StorageHandle, message: &Envelope<'_>) -> Result<Bytes, CallError> {
+    let workspace = message.workspace;
     let deadline = Instant::now() + TIMEOUT;
     let mut attempt = 0;
     loop {

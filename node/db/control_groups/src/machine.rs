@@ -33,6 +33,13 @@ impl<S: State> Machines<S> {
         }))
     }
 
+    /// Reads what `replica` has applied for a workspace, which may be outdated. Returns `None` if the replica is not open.
+    pub fn read_stale<T>(&self, replica: ReplicaId, workspace: &str, read: impl FnOnce(&S) -> T) -> Option<T> {
+        let machine = self.get(replica)?;
+        let applied = machine.applied.read();
+        Some(read(applied.state.workspaces.get(workspace).unwrap_or(&S::default())))
+    }
+
     pub(super) fn get(&self, replica: ReplicaId) -> Option<Arc<Machine<S>>> {
         self.0.lock().get(&replica)?.upgrade()
     }

@@ -18,6 +18,7 @@ use storage::read::fragment_service::ReadError;
 use storage::read::memory::Claim;
 use storage::read::route::Route;
 use storage::read::scatter::{client_of, error_of, wait_for, wait_to_retry};
+use storage::read::stale::{ShardRead, StaleReads, local_replica};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
 
@@ -70,14 +71,38 @@ pub struct Question {
     pub cancelled: Arc<AtomicBool>,
     /// The threads for the shards on this node.
     pub threads: LocalQueue,
+    /// Present if the query accepts stale reads.
+    pub stale_reads: Option<Arc<StaleReads>>,
 }
 
 impl Question {
-    /// Asks one shard until a replica answers or the deadline passes, the first being attempt number `first`.
+    /// Asks one shard until a replica answers or the deadline passes, the first being attempt number `first`. Returns `None` if a
+    /// stale read finds no replica.
     ///
     /// # Errors
     /// No replica answered in time, the shard map has changed, or a replica gave an answer that no other will better.
-    pub async fn ask(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<ShardAnswer, ReadError> {
+    pub async fn ask(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<Option<ShardAnswer>, ReadError> {
+        let current = Box::pin(self.ask_current(node, shard, first));
+        let answer = self.read_of(node, shard).run(current, |store| Box::pin(self.ask_stale(node, shard, store))).await;
+        answer.inspect_err(|error| self.memory.note_error(error))
+    }
+
+    pub(crate) fn read_of<'a>(&'a self, node: &'a QueryHandle, shard: ShardId) -> ShardRead<'a> {
+        let stale_reads = self.stale_reads.as_deref();
+        ShardRead { node: node.storage(), workspace: &self.workspace, shard, known_revision: self.spec.known_revision, stale_reads }
+    }
+
+    async fn ask_stale(&self, node: &QueryHandle, shard: ShardId, store: StoreId) -> Result<ShardAnswer, ReadError> {
+        let mut stale = self.clone();
+        stale.spec.skips_barrier = true;
+        let Some(local) = local_replica(node.storage(), shard, store) else {
+            return stale.receive(node, shard, stale.open(node, shard, store, self.deadline).await?, self.deadline).await;
+        };
+        let execution = Execution::ready(node.storage(), local, stale.spec, &self.memory, self.deadline, stale.cancelled).await?;
+        self.compute(execution, Unfinished::new(shard, store), self.deadline, |answer| answer).await
+    }
+
+    async fn ask_current(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<ShardAnswer, ReadError> {
         let mut route = self.route(node, shard);
         for attempt in first.. {
             let deadline = self.memory.replica_deadline(self.deadline);
@@ -121,9 +146,21 @@ impl Question {
                 return node.cluster().compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
             }
         };
+        self.compute(execution, Unfinished::new(shard, store), deadline, then).await
+    }
+
+    async fn compute<T: Send + 'static>(
+        &self,
+        execution: Execution,
+        answer: Unfinished,
+        deadline: Instant,
+        then: impl FnOnce(ShardAnswer) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let shard = answer.shard;
+        let unavailable = |reason: &str| ReadError::Unavailable { shard, reason: reason.to_owned() };
         let budget = self.budget.clone();
         // It has the query's place; the budget ends it by the deadline.
-        let work = self.threads.run(move || answer_of(execution, Unfinished::new(shard, store), &budget).map(then));
+        let work = self.threads.run(move || answer_of(execution, answer, &budget).map(then));
         match tokio::time::timeout_at(deadline, work).await {
             Ok(Some(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
             Ok(None) => Err(unavailable("the evaluation was aborted")),
@@ -221,6 +258,7 @@ impl Question {
             generations: residence.map(|residence| residence.generations.iter().map(to_wire).collect()).unwrap_or_default(),
             samples_max: self.spec.samples_max,
             bytes_max: self.spec.bytes_max,
+            skips_barrier: self.spec.skips_barrier,
             ticket: Some(self.memory.ticket().into()),
         }
     }
@@ -309,6 +347,7 @@ pub fn spec_of(request: &ExecuteRequest) -> Result<ExecuteSpec, tonic::Status> {
         residence,
         known_revision: request.known_revision,
         barriers: None,
+        skips_barrier: request.skips_barrier,
         samples_max: request.samples_max,
         bytes_max: request.bytes_max,
     })

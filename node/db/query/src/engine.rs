@@ -28,7 +28,7 @@ use storage::read::changes::Versions;
 use storage::read::execute::ExecuteSpec;
 use storage::read::fragment_service::{Found, ReadError, ReadKind, ReadSpec};
 use storage::read::memory::{Claim, setting_hint};
-use storage::read::scatter::{scatter, shards_in_range};
+use storage::read::scatter::{newer_map, scatter, shards_in_range};
 use tokio::time::Instant;
 
 /// Slices of time into which a query that needs too much memory is cut, at most.
@@ -154,9 +154,10 @@ pub fn budget(node: &QueryHandle, memory: &Claim, samples_max: u64, deadline: In
 pub async fn evaluate(node: &QueryHandle, workspaces: &Federation, job: Job<'_>) -> Result<Answer, QueryError> {
     // A shard that is silent is no proof that a series is absent.
     let job = Job { partial_response: job.partial_response && !job.plan.tells_absence(), ..job };
+    let strict = job.plan.tells_absence().then(|| workspaces.clone().with_stale_reads(false));
     let mut run = Run {
         node,
-        members: workspaces.members().to_vec(),
+        members: strict.as_ref().unwrap_or(workspaces).members().to_vec(),
         job: &job,
         shards: Vec::new(),
         versions: Versions::new(),
@@ -214,8 +215,8 @@ impl Run<'_> {
         self.begin_again();
         let has = |member: &&mut Member| shards_in_range(&member.workspace.record, i64::MIN, i64::MAX).contains(&shard);
         let member = self.members.iter_mut().find(has).ok_or(ReadError::StaleMap { shard })?;
-        let newer = self.node.cluster().meta().newer_map(&member.workspace.record, self.job.deadline).await;
-        *member = member.renewed(newer.ok_or(ReadError::StaleMap { shard })?);
+        let newer = newer_map(self.node.storage(), &member.workspace.record, shard, self.job.deadline).await?;
+        *member = member.renewed(newer);
         Ok(())
     }
 
@@ -284,7 +285,10 @@ impl Run<'_> {
             let mut answers = stream::iter(asks).buffer_unordered(SHARDS_PER_WORKSPACE_MAX as usize);
             while let Some((shard, answer)) = answers.next().await {
                 match answer {
-                    Ok(answer) => {
+                    Ok(None) => {
+                        self.missing.insert(shard);
+                    }
+                    Ok(Some(answer)) => {
                         // Large answers are merged while other shards still compute.
                         if unmerged_bytes >= UNMERGED_BYTES_MAX {
                             let earlier = std::mem::take(&mut unmerged);
@@ -337,7 +341,8 @@ impl Run<'_> {
             let steps = add(&mut gather, vec![(frames, held)]).and_then(|()| gather.finish_steps(&distributed));
             (stats, steps)
         });
-        match answer.await {
+        let Ok(answer) = question.read_of(self.node, *only).while_majority(Box::pin(answer)).await else { return Ok(Here::Failed) };
+        match answer {
             Ok((stats, steps)) => {
                 self.note(stats);
                 Ok(Here::Done(steps?))
@@ -399,6 +404,7 @@ impl Run<'_> {
                 residence: residence.map(Arc::new),
                 known_revision: workspace.decided_rev,
                 barriers: member.barriers.clone(),
+                skips_barrier: false,
                 samples_max: self.job.samples_max,
                 // The budget of the node that computes it is the limit.
                 bytes_max: u64::MAX,
@@ -407,6 +413,7 @@ impl Run<'_> {
             budget: self.job.budget.clone(),
             memory: self.job.memory.clone(),
             cancelled: Arc::clone(&self.job.cancelled),
+            stale_reads: member.stale_reads.clone(),
             // A fragment that downloads blocks its thread without using a core.
             threads: LocalQueue::new(if self.job.memory.downloads().is_allowed() { usize::MAX } else { base::compute::cores() }),
         })
@@ -434,6 +441,7 @@ impl Run<'_> {
             let spec = ReadSpec {
                 matcher_sets,
                 gathered,
+                stale_reads: member.stale_reads.clone(),
                 memory: Some(self.job.memory.clone()),
                 ..ReadSpec::new(kind, select.start_ms, select.end_ms)
             };

@@ -70,6 +70,7 @@ pub async fn run(
             break (body?, claim);
         }
     };
+    let warnings = workspaces.with_stale_warning(warnings);
     if !format.is_protobuf {
         body.splice(..0, warnings.iter().flat_map(|warning| format!("# {warning}\n").into_bytes()));
     }

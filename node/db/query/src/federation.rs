@@ -16,7 +16,8 @@ use promql::Fragment;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use storage::read::fragment_service::{Found, ReadError, ReadSpec};
-use storage::read::scatter::scatter;
+use storage::read::scatter::{scatter, shards_in_range};
+use storage::read::stale::StaleReads;
 use tokio::time::Instant;
 
 pub use base::scope::WORKSPACE_LABEL;
@@ -35,6 +36,8 @@ pub struct Member {
     label: Option<&'static str>,
     /// See [`Federation::with_barriers`].
     pub(crate) barriers: Option<Arc<Barriers>>,
+    /// See [`Federation::with_stale_reads`]. All members share it.
+    pub(crate) stale_reads: Option<Arc<StaleReads>>,
 }
 
 /// The workspaces of a request, in the order of their ids.
@@ -46,7 +49,12 @@ impl Federation {
     #[must_use]
     pub fn new(workspaces: Vec<(Arc<Workspace>, Scope)>) -> Self {
         let label = (workspaces.len() > 1).then_some(WORKSPACE_LABEL);
-        Self(workspaces.into_iter().map(|(workspace, reads)| Member { workspace, reads, label, barriers: None }).collect())
+        Self(
+            workspaces
+                .into_iter()
+                .map(|(workspace, reads)| Member { workspace, reads, label, barriers: None, stale_reads: None })
+                .collect(),
+        )
     }
 
     /// Takes the `source_tenants` of a rule group. As in Mimir, their series have [`TENANT_LABEL`] even if there is only one.
@@ -55,7 +63,13 @@ impl Federation {
         Self(
             workspaces
                 .into_iter()
-                .map(|workspace| Member { workspace, reads: Scope::default(), label: Some(TENANT_LABEL), barriers: None })
+                .map(|workspace| Member {
+                    workspace,
+                    reads: Scope::default(),
+                    label: Some(TENANT_LABEL),
+                    barriers: None,
+                    stale_reads: None,
+                })
                 .collect(),
         )
     }
@@ -65,6 +79,20 @@ impl Federation {
     pub fn with_barriers(mut self, barriers: &Arc<Barriers>) -> Self {
         self.0.iter_mut().for_each(|member| member.barriers = Some(Arc::clone(barriers)));
         self
+    }
+
+    /// Allows or forbids [stale reads](storage::read::stale). A request that allows them must return [`Self::with_stale_warning`].
+    #[must_use]
+    pub fn with_stale_reads(mut self, are_allowed: bool) -> Self {
+        let stale_reads = are_allowed.then(Arc::default);
+        self.0.iter_mut().for_each(|member| member.stale_reads.clone_from(&stale_reads));
+        self
+    }
+
+    /// Puts the warning about stale reads, if there were any, before `warnings`. Call it after the reads.
+    #[must_use]
+    pub fn with_stale_warning(&self, warnings: Vec<String>) -> Vec<String> {
+        self.0.first().and_then(|member| member.stale_reads.as_ref()?.report()).into_iter().chain(warnings).collect()
     }
 
     /// All of them.
@@ -112,7 +140,7 @@ impl Federation {
         let mut reads = Vec::with_capacity(self.0.len());
         for member in &self.0 {
             let Some(matcher_sets) = member.selectors(&spec.matcher_sets) else { continue };
-            let spec = ReadSpec { matcher_sets, ..spec.clone() };
+            let spec = ReadSpec { matcher_sets, stale_reads: member.stale_reads.clone(), ..spec.clone() };
             reads.push(async move { Ok((member, scatter(node.storage(), &member.workspace.record, spec, deadline, cancelled).await?)) });
         }
         try_join_all(reads).await
@@ -124,6 +152,12 @@ impl Member {
     #[must_use]
     pub fn id(&self) -> &str {
         &self.workspace.record.id
+    }
+
+    /// Whether a read of some of its shards would be stale now.
+    pub(crate) fn expects_stale_reads(&self, node: &QueryHandle) -> bool {
+        let lacks_majority = |shard| node.cluster().missing_majority(shard).is_some();
+        self.stale_reads.is_some() && shards_in_range(&self.workspace.record, i64::MIN, i64::MAX).into_iter().any(lacks_majority)
     }
 
     /// The same with a newer record.

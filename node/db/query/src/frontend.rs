@@ -74,7 +74,7 @@ pub struct Answer {
     pub shards: Vec<ShardStats>,
     /// Whether samples of some shards are missing, which a warning tells.
     pub is_partial: bool,
-    /// A warning for each gap that the query reads. They are not among the warnings of the result.
+    /// A warning for stale reads, and for each gap that the query reads. They are not among the warnings of the result.
     pub gaps: Vec<String>,
     /// Warnings about the metrics that a cost plan drops or keeps for less time. They are not among those of the result either.
     pub cost_warnings: Vec<String>,
@@ -162,6 +162,7 @@ async fn run_charged(
     let downloaded = attempts.downloaded();
     log::note(node, workspaces, &request, result.stats.samples_queryable, downloaded, &timings);
     let cost_warnings = crate::cost_plan::warnings(workspaces, plan.fragments(), node.cluster().clock().now_ms());
+    let gaps = workspaces.with_stale_warning(gaps);
     Ok(Answer { result, shards, is_partial, gaps, cost_warnings, plan: explained, timings, downloaded, memory })
 }
 
@@ -320,7 +321,7 @@ impl Query<'_> {
         let params = self.request.params;
         let is_wanted = self.request.cache && !self.request.partial_response && self.node.results().takes(self.expr, &plan);
         // Results of several workspaces are not kept: what they include cannot be told by one shard map.
-        let Some(only) = self.workspaces.only().filter(|_| is_wanted) else {
+        let Some(only) = self.workspaces.only().filter(|only| is_wanted && !only.expects_stale_reads(self.node)) else {
             return Ok(self.evaluate_plan(plan).await?.into());
         };
         let workspace = &only.workspace.record;
@@ -335,7 +336,12 @@ impl Query<'_> {
             // What reads nothing is not worth keeping.
             looks_back_ms: oldest_read.map_or(i64::MAX, |oldest_ms| params.start_ms.saturating_sub(oldest_ms)),
         };
-        match self.node.results().answer(&ask, self).await {
+        // The cache never sees a stale read, even if the majority is lost meanwhile.
+        let strict = self.workspaces.clone().with_stale_reads(false);
+        match self.node.results().answer(&ask, &Query { workspaces: &strict, ..*self }).await {
+            Err(QueryError::Read(ReadError::Unavailable { .. })) if only.expects_stale_reads(self.node) => {
+                Ok(self.evaluate_plan(plan).await?.into())
+            }
             // Evaluation waits for the newer map; what is kept belongs to the older one.
             Err(QueryError::Read(ReadError::StaleMap { .. })) => Ok(self.evaluate_plan(plan).await?.into()),
             result => Ok(Answered { result: result?, shards: Vec::new(), is_partial: false }),

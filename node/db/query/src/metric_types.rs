@@ -45,7 +45,8 @@ impl Lookup<'_> {
         for member in self.members {
             let Some(matcher_sets) = member.selectors(selectors) else { continue };
             let memory = Some(self.memory.clone());
-            let spec = ReadSpec { matcher_sets, limit: Some(1), memory, ..ReadSpec::new(ReadKind::Series, start_ms, end_ms) };
+            let stale_reads = member.stale_reads.clone();
+            let spec = ReadSpec { matcher_sets, limit: Some(1), memory, stale_reads, ..ReadSpec::new(ReadKind::Series, start_ms, end_ms) };
             lookups.push(self.find_in(member, spec));
         }
         Ok(try_join_all(lookups).await?.concat())

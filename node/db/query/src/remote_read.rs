@@ -70,7 +70,8 @@ pub async fn run(
     let purpose = if request.is_streamed { Purpose::Stream } else { Purpose::Samples };
     let mut session = Session::admit(node, workspaces, purpose, &request.selections, client).await?;
     if request.is_streamed {
-        return Ok((Response::Chunks(stream::start(node, session, request.selections, external).await?), warnings));
+        let frames = stream::start(node, session, request.selections, external).await?;
+        return Ok((Response::Chunks(frames), workspaces.with_stale_warning(warnings)));
     }
     loop {
         let claim = session.next_attempt().await?;
@@ -78,7 +79,7 @@ pub async fn run(
             .attempt(Box::pin(session.within(session.deadline(), samples::respond(&session, &claim, &request.selections, &external))))
             .await;
         if let Some(body) = outcome {
-            return Ok((Response::Samples(body?, claim), warnings));
+            return Ok((Response::Samples(body?, claim), workspaces.with_stale_warning(warnings)));
         }
     }
 }

@@ -11,5 +11,6 @@ pub mod memory;
 pub mod route;
 pub mod scan;
 pub mod scatter;
+pub mod stale;
 pub mod storage;
 pub mod unsent;

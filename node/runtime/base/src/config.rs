@@ -153,6 +153,8 @@ pub struct AuthConfig {
     pub session_duration: Duration,
     /// How long a node that is cut off accepts credentials other than root's. `None` is without a limit.
     pub max_staleness: Option<Duration>,
+    /// How much longer than `max_staleness` it accepts them for reads.
+    pub read_grace: Duration,
 }
 
 /// The audit log.
@@ -339,6 +341,8 @@ pub struct QueryConfig {
     pub cache_min_time: Duration,
     /// Whether this node records which metrics are queried.
     pub tracks_usage: bool,
+    /// Whether queries without `partial_response` accept stale reads.
+    pub allows_stale_reads: bool,
     /// How long queries must be recorded before a metric without readers counts as unused; more than 0.
     pub usage_observation: Duration,
     /// Experimental parts of the language that are turned on.

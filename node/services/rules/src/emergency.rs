@@ -6,8 +6,12 @@
 use crate::RulesHandle;
 use alerting::receivers::webhook_body;
 use alerting::template::notification::{Alert, Data, KeyValues, Status};
+use base::config::Config;
 use futures::future::{BoxFuture, join_all};
+use meta::MetaState;
+use meta::state::{ShardRecord, WorkspaceRecord};
 use model::ShardId;
+use rule_definitions::settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +21,8 @@ const ALERT_NAME: &str = "FlotillaNoLeader";
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A node is named as missing after this time without a reply to a ping.
+const MISSING_AFTER: Duration = Duration::from_secs(1);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Watches the groups if a webhook is configured. Runs until dropped.
@@ -30,11 +36,26 @@ pub fn run(node: Arc<RulesHandle>) -> BoxFuture<'static, ()> {
             let leaderless = leaderless_groups(&node).await;
             outages.observe(&leaderless, Instant::now(), node.local.clock().now_ms());
             let Some(report) = outages.report(config.after, Instant::now()) else { continue };
-            if send(&node, url.expose(), ("alertname", ALERT_NAME), &report, describe).await {
+            if send(&node, url.expose(), ("alertname", ALERT_NAME), &report, |group| describe(&node, *group)).await {
                 outages.delivered(report, Instant::now());
             }
         }
     })
+}
+
+/// Returns a note for the status if a cluster of several nodes sends alerts, and this node has no webhook.
+#[must_use]
+pub fn missing_webhook_note(config: &Config, meta: &MetaState) -> Option<String> {
+    let is_needed = config.emergency.webhook_url.is_none() && meta.stores.len() > 1 && meta.workspaces.values().any(sends_alerts);
+    let note = "this node has no --emergency.webhook-url: if the cluster loses its majority, alerts stop and nobody is notified";
+    is_needed.then(|| note.to_owned())
+}
+
+fn sends_alerts(workspace: &WorkspaceRecord) -> bool {
+    // The search saves parsing the settings of every workspace.
+    let settings = workspace.service.rule_settings.as_deref().filter(|text| text.contains("alertmanagers"));
+    workspace.service.alert_manager.is_some()
+        || settings.is_some_and(|text| Settings::parse(text).is_ok_and(|parsed| !parsed.alertmanagers.is_empty()))
 }
 
 async fn leaderless_groups(node: &RulesHandle) -> BTreeSet<ShardId> {
@@ -105,12 +126,22 @@ fn pairs(pairs: &[(&str, &str)]) -> KeyValues {
 }
 
 /// Returns the labels and the annotations of the alert about a group.
-fn describe(group: &ShardId) -> (KeyValues, KeyValues) {
-    let (name, summary) = match *group {
+fn describe(node: &RulesHandle, group: ShardId) -> (KeyValues, KeyValues) {
+    let (name, summary) = match group {
         ShardId::META => ("meta".to_owned(), "The meta group has no leader. The cluster cannot change its configuration."),
         _ => (format!("control-{}", group.0), "A control group has no leader. Its workspaces evaluate no rules and send no alerts."),
     };
-    (pairs(&[("group", &name), ("severity", "critical")]), pairs(&[("summary", summary)]))
+    let meta = node.metadata.view().get();
+    let silent =
+        meta.record(group).into_iter().flat_map(ShardRecord::voting_stores).filter(|store| node.peers.is_silent_for(*store, MISSING_AFTER));
+    let missing: BTreeSet<&str> = silent.filter_map(|store| Some(meta.stores.get(&store.0)?.report.name.as_str())).collect();
+    let missing = Vec::from_iter(missing).join(", ");
+    let mut annotations = pairs(&[("summary", summary)]);
+    if !missing.is_empty() {
+        let description = format!("{} cannot reach {missing}.", node.local.config().node.name);
+        annotations.extend(pairs(&[("description", &description), ("missing_nodes", &missing)]));
+    }
+    (pairs(&[("group", &name), ("severity", "critical")]), annotations)
 }
 
 /// Calls the webhook, and returns whether it has accepted the report. The alerts are grouped by `label`, the cluster and this node.

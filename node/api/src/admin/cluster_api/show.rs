@@ -5,7 +5,7 @@ use crate::admin::health::{Observations, assess, current_leader};
 use api_types::Open;
 use api_types::cluster::{Change, Generation, Node, NodeState, Operator, Replica, Scale, Shard, Workspace, WorkspaceDetails};
 use api_types::status::{Readiness, Status, UnavailableReplica};
-use cluster::availability::Overview;
+use cluster::availability::{Cause, Overview};
 use meta::MetaState;
 use meta::placement::{held, led, redundancy_target};
 use meta::state::{GenerationRecord, ReplicaChange, ReplicaRecord, ShardRecord, StoreRecord, WorkspaceRecord};
@@ -61,7 +61,11 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     // Read first, so that a node that becomes silent meanwhile counts either here or in the overview.
     let longest_silence_ms = u64::try_from(node.cluster().longest_silence().as_millis()).ok();
     let overview = Overview::of(node.cluster(), meta);
-    let unavailable = overview.unavailable(meta).map(|(record, replica, cause)| UnavailableReplica {
+    let at_fault = node.cluster().nodes_at_fault();
+    let unavailable = overview
+        .unavailable(meta)
+        .filter(|(_, replica, cause)| *cause != Cause::Impaired || at_fault.contains_key(&StoreId(replica.store)));
+    let unavailable = unavailable.map(|(record, replica, cause)| UnavailableReplica {
         shard: record.shard,
         replica: replica.replica,
         node: replica.store,
@@ -96,14 +100,14 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
         groups_without_leader_here: leaderless,
         changes: meta.changes.len(),
         warnings: seen.warnings,
-        notes: backup::health::notes(meta, seen.now_ms),
+        notes: crate::admin::health::notes(node, meta, seen.now_ms),
         ready: seen.not_ready.map_or(Readiness::Ready(true), Readiness::Missing),
     }
 }
 
 /// Describes why a store is impaired, if it is.
 pub(super) fn impairment(node: &ApiHandle, store: u64) -> Option<String> {
-    node.cluster().faulty_nodes().get(&StoreId(store)).map(|impairment| node.cluster().describe(*impairment))
+    node.cluster().nodes_at_fault().get(&StoreId(store)).map(|impairment| node.cluster().describe(*impairment))
 }
 
 pub(super) fn store(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> Node {

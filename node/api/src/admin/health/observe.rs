@@ -46,6 +46,13 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     .concat()
 }
 
+/// Returns the `notes` of the status, which do not affect the verdict.
+pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, now_ms: Timestamp) -> Vec<String> {
+    let mut notes = backup::health::notes(meta, now_ms);
+    notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
+    notes
+}
+
 impl Observations {
     /// Collects the current observations of this node. O(replicas).
     pub(crate) fn of(node: &ApiHandle, meta: &MetaState, overview: &Overview) -> Self {
@@ -63,7 +70,7 @@ impl Observations {
             unreachable,
             impaired: node
                 .cluster()
-                .faulty_nodes()
+                .nodes_at_fault()
                 .into_iter()
                 .map(|(store, impairment)| (store.0, node.cluster().describe(impairment)))
                 .collect(),

@@ -6,6 +6,7 @@ use crate::admin::rule_lists;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::{etag, respond};
 use crate::prometheus::ruler::{success, unavailable};
+use crate::ui::document_source::DocumentSource;
 use api_types::workspace::{self as answers, DashboardList, DashboardSummary, Uploaded};
 use axum::response::Response;
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 pub(super) struct Dashboards<'a> {
     pub(super) node: &'a ApiHandle,
     pub(super) workspace: &'a str,
+    pub(super) source: &'a Arc<DocumentSource>,
 }
 
 #[derive(Serialize)]
@@ -46,7 +48,7 @@ impl Dashboards<'_> {
     }
 
     pub(super) async fn get(&self, name: &str) -> Result<Response, ApiError> {
-        let stored = documents::get_whole(self.node.rules(), self.workspace, Kind::Dashboard, name).await.map_err(failed)?;
+        let stored = documents::get_whole(self.source, self.workspace, Kind::Dashboard, name).await.map_err(failed)?;
         let (node, workspace, name) = (Arc::clone(self.node.scraper()), self.workspace.to_owned(), name.to_owned());
         let show = move || {
             let document = stored.or_else(|| built_in(&workspace, &name)).ok_or_else(|| missing(&name))?;
@@ -96,7 +98,7 @@ impl Dashboards<'_> {
     }
 
     async fn summaries(&self) -> Result<Vec<DashboardSummary>, ApiError> {
-        let mut all = documents::list(self.node.rules(), self.workspace, Kind::Dashboard).await.map_err(failed)?;
+        let mut all = documents::list(self.source, self.workspace, Kind::Dashboard).await.map_err(failed)?;
         let (node, workspace) = (Arc::clone(self.node.scraper()), self.workspace.to_owned());
         let describe = move || {
             add_built_in(&workspace, &mut all);

@@ -67,7 +67,7 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
         (pairs, f64::from(u8::from(!node.is_silent(store.store_id))))
     });
     family(text, REACHABLE, reachable);
-    let impaired = node.faulty_nodes().into_iter().filter_map(|(store, impairment)| {
+    let impaired = node.nodes_at_fault().into_iter().filter_map(|(store, impairment)| {
         let name = &meta.stores.get(&store.0)?.report.name;
         Some((labels(&[("cause", impairment.cause.name()), ("node_id", &store.to_string()), ("node_name", name)]), 1.0))
     });

@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use storage::read::fragment_service::ReadError;
 use storage::read::scan::{self, Scanned, Step, Target};
+use storage::read::scatter::newer_map;
 use tokio::time::Instant;
 use tsdb::TimeRange;
 
@@ -126,9 +127,9 @@ async fn list_workspace(
         let known_revision = member.workspace.record.decided_rev;
         let step = Step::List { matcher_sets: matcher_sets.clone(), known_revision, added_label: added_label.clone() };
         match list_shards(session, sources_of(&member, selection), &step, deadline).await {
-            Err(stale @ QueryError::Read(ReadError::StaleMap { .. })) => {
-                let newer = session.node.cluster().meta().newer_map(&member.workspace.record, deadline).await;
-                member = member.renewed(newer.ok_or(stale)?);
+            Err(QueryError::Read(ReadError::StaleMap { shard })) => {
+                let newer = newer_map(session.node.storage(), &member.workspace.record, shard, deadline).await?;
+                member = member.renewed(newer);
             }
             result => return result,
         }
@@ -169,7 +170,13 @@ fn sources_of(member: &Member, selection: &Selection) -> Vec<Source> {
 
 impl Source {
     async fn run(&self, session: &Session, range: TimeRange, step: &Step, deadline: Instant) -> Result<Scanned, ReadError> {
-        let target = Target { workspace: self.member.id(), shard: self.shard, range };
+        let target = Target {
+            workspace: self.member.id(),
+            shard: self.shard,
+            range,
+            known_revision: self.member.workspace.record.decided_rev,
+            stale_reads: self.member.stale_reads.as_deref(),
+        };
         let (claim, cancelled) = (session.claim.as_ref().ok_or(ReadError::Cancelled)?, session.active.handle().flag());
         loop {
             match scan::run(session.node.storage(), target, step, claim, patience(deadline), &cancelled).boxed().await {

@@ -31,6 +31,8 @@ pub struct ExecuteSpec {
     pub known_revision: u64,
     /// The read barriers of earlier queries, if they are recent enough for this one.
     pub barriers: Option<Arc<Barriers>>,
+    /// Whether the replica answers with what it has applied, for a [stale read](crate::read::stale).
+    pub skips_barrier: bool,
     /// Samples that may be held.
     pub samples_max: u64,
     /// Bytes that may be held, if the query memory of the node allows that many.
@@ -105,6 +107,7 @@ impl Execution {
         let (known, downloads) = (KnownMap { revision: spec.known_revision, range }, claim.downloads());
         let until = barrier_deadline(downloads, deadline);
         let applied = match spec.barriers.as_ref().and_then(|barriers| barriers.get(local.id)) {
+            _ if spec.skips_barrier => 0,
             Some(index) => caught_up(node, &local, index, known, until).await?,
             None => ready(node, &local, known, until).await?,
         };

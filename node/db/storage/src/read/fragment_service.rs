@@ -69,7 +69,7 @@ pub(super) async fn read_local(
     let shard = local.id;
     let downloads = spec.memory.as_ref().map_or_else(Arc::default, |claim| Arc::clone(claim.downloads()));
     let known = KnownMap { revision: spec.known_revision, range: spec.meets() };
-    let applied = ready(node, &local, known, barrier_deadline(&downloads, deadline)).await?;
+    let applied = if spec.skips_barrier { 0 } else { ready(node, &local, known, barrier_deadline(&downloads, deadline)).await? };
     if matches!(spec.kind, ReadKind::Changes) {
         let range = TimeRange { after_ms: spec.start_ms, to_ms: spec.end_ms };
         return Ok(Found::Changes(ShardChanges { shard, applied, changes: local.shard.changes(range) }));

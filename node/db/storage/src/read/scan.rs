@@ -16,6 +16,7 @@ use super::fragment_service::{KnownMap, ReadError, barrier_deadline, ready, stor
 use super::memory::Claim;
 use super::route::Route;
 use super::scatter::wait_to_retry;
+use super::stale::{ShardRead, StaleReads, local_replica};
 use crate::StorageHandle;
 use crate::cold::read::{ColdRead, Needs, Request};
 use crate::shard::LocalShard;
@@ -72,6 +73,17 @@ pub struct Target<'a> {
     pub shard: ShardId,
     /// The time range.
     pub range: TimeRange,
+    /// The newest decided revision of the shard map that the reader knows.
+    pub known_revision: u64,
+    /// Present if the request accepts stale reads.
+    pub stale_reads: Option<&'a StaleReads>,
+}
+
+/// What a replica may do for a step.
+#[derive(Clone, Copy, Debug)]
+struct StepOptions {
+    may_download: bool,
+    skips_barrier: bool,
 }
 
 /// Runs a step on the local replica or on another, and retries until a replica answers or the deadline passes.
@@ -86,17 +98,45 @@ pub async fn run(
     deadline: Instant,
     cancelled: &Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {
+    let Target { workspace, shard, range, known_revision, stale_reads } = target;
+    let current = Box::pin(run_current(node, target, step, claim, deadline, cancelled));
+    let substitute = |store| async move {
+        let options = StepOptions { may_download: claim.downloads().is_allowed(), skips_barrier: true };
+        let result = match local_replica(node, shard, store) {
+            Some(local) => run_local(node, local, range, step.clone(), options, deadline, Arc::clone(cancelled)).await,
+            None => rpc::call_store(node, target, step, options, store, deadline).await,
+        };
+        result.inspect_err(|error| claim.note_error(error))
+    };
+    let read = ShardRead { node, workspace, shard, known_revision, stale_reads };
+    let Some(scanned) = read.run(current, |store| Box::pin(substitute(store))).await? else {
+        let complete = if let Step::Page { ids, .. } = step { ids.len() } else { 0 };
+        return Ok(Scanned { page: Page { complete, ..Page::default() }, ..Scanned::default() });
+    };
+    claim.downloads().add(scanned.downloaded);
+    Ok(scanned)
+}
+
+async fn run_current(
+    node: &StorageHandle,
+    target: Target<'_>,
+    step: &Step,
+    claim: &Claim,
+    deadline: Instant,
+    cancelled: &Arc<AtomicBool>,
+) -> Result<Scanned, ReadError> {
     let (mut attempt, mut route) = (0, Route::new(node, target.shard, target.range.after_ms, Some(claim)));
     loop {
-        let (may_download, until) = (claim.downloads().is_allowed(), claim.replica_deadline(deadline));
+        let options = StepOptions { may_download: claim.downloads().is_allowed(), skips_barrier: false };
+        let until = claim.replica_deadline(deadline);
         let result = match node.answering(target.shard) {
             // Every other attempt goes to another node, because the local replica may be cut off.
             Some(local) if attempt % 2 == 0 => {
-                run_local(node, local, target.range, step.clone(), may_download, until, Arc::clone(cancelled)).await
+                run_local(node, local, target.range, step.clone(), options, until, Arc::clone(cancelled)).await
             }
-            _ => rpc::call(node, target, step, may_download, &mut route, until).await,
+            _ => rpc::call(node, target, step, options, &mut route, until).await,
         };
-        let Err(error) = result else { return result.inspect(|scanned| claim.downloads().add(scanned.downloaded)) };
+        let Err(error) = result else { return result };
         claim.note_error(&error);
         wait_to_retry(node, target.workspace, error, attempt, deadline).await?;
         attempt += 1;
@@ -108,17 +148,19 @@ async fn run_local(
     local: Arc<LocalShard>,
     range: TimeRange,
     step: Step,
-    may_download: bool,
+    options: StepOptions,
     deadline: Instant,
     cancelled: Arc<AtomicBool>,
 ) -> Result<Scanned, ReadError> {
-    let downloads = Arc::new(Downloads::new(may_download));
+    let downloads = Arc::new(Downloads::new(options.may_download));
     let known = match step {
         Step::List { known_revision, .. } => KnownMap { revision: known_revision, range: (range.first_ms(), range.to_ms) },
         // A generation that was added after the list holds only samples that were written after the scan began.
         Step::Page { .. } => KnownMap::ANY,
     };
-    ready(node, &local, known, barrier_deadline(&downloads, deadline)).await?;
+    if !options.skips_barrier {
+        ready(node, &local, known, barrier_deadline(&downloads, deadline)).await?;
+    }
     let cold = match &step {
         Step::List { .. } => ColdRead::default(),
         Step::Page { ids, .. } => {

@@ -1,12 +1,13 @@
 //! Sends a read to every shard that may hold an answer and gathers what they found.
 //!
 //! A shard is read from this node's own replica when there is one (behind the leader's read barrier), else from another along its [`Route`].
-//! A shard that cannot answer within the deadline fails the read: never silently partial.
+//! A shard that cannot answer within the deadline fails the read: never silently partial. See [`stale`] for the exception.
 
 use super::changes::ShardChanges;
 use super::fragment_service::{COPIES, Found, ReadError, ReadKind, ReadSpec, read_local};
 use super::frames::FrameReader;
 use super::route::Route;
+use super::stale::{self, ShardRead};
 use crate::StorageHandle;
 use cluster::peers::{header, request};
 use cluster::view::Workspace;
@@ -82,14 +83,28 @@ pub(super) async fn read_shards(
         let workspace = newest.as_deref().map_or(workspace, |newest| &newest.record);
         spec.known_revision = workspace.decided_rev;
         let shards = shards_in_range(workspace, spec.start_ms, spec.end_ms);
-        let reads = shards.into_iter().map(|shard| read_shard(node, &workspace.id, shard, spec.clone(), deadline, Arc::clone(cancelled)));
+        let reads = shards.into_iter().map(|shard| read_or_substitute(node, &workspace.id, shard, &spec, deadline, cancelled));
         match try_join_all(reads).await {
-            Err(stale @ ReadError::StaleMap { .. }) if !matches!(spec.kind, ReadKind::Changes) => {
-                newest = Some(node.cluster().meta().newer_map(workspace, deadline).await.ok_or(stale)?);
+            Err(ReadError::StaleMap { shard }) if !matches!(spec.kind, ReadKind::Changes) => {
+                newest = Some(newer_map(node, workspace, shard, deadline).await?);
             }
-            outcome => return outcome,
+            outcome => return Ok(outcome?.into_iter().flatten().collect()),
         }
     }
+}
+
+/// Waits for a newer shard map than that of `known`, after `shard` has reported one.
+///
+/// # Errors
+/// None arrives by the deadline, or the meta group has no majority.
+pub async fn newer_map(
+    node: &StorageHandle,
+    known: &WorkspaceRecord,
+    shard: ShardId,
+    deadline: Instant,
+) -> Result<Arc<Workspace>, ReadError> {
+    let newer = node.cluster().while_majority(ShardId::META, Box::pin(node.cluster().meta().newer_map(known, deadline))).await;
+    newer.map_err(|lost| stale::unavailable(shard, &lost))?.ok_or(ReadError::StaleMap { shard })
 }
 
 /// Shards of every generation that covers some of `[start_ms, end_ms]`.
@@ -102,6 +117,27 @@ pub fn shards_in_range(workspace: &WorkspaceRecord, start_ms: i64, end_ms: i64) 
         }
     }
     shards
+}
+
+async fn read_or_substitute(
+    node: &StorageHandle,
+    workspace: &str,
+    shard: ShardId,
+    spec: &ReadSpec,
+    deadline: Instant,
+    cancelled: &Arc<AtomicBool>,
+) -> Result<Option<Found>, ReadError> {
+    let current = Box::pin(read_shard(node, workspace, shard, spec.clone(), deadline, Arc::clone(cancelled)));
+    let substitute = |store| async move {
+        let unconfirmed = ReadSpec { skips_barrier: true, ..spec.clone() };
+        let result = match stale::local_replica(node, shard, store) {
+            Some(local) => read_local(node, local, unconfirmed, deadline, Arc::clone(cancelled)).await,
+            None => read_from(node, workspace, shard, store, &unconfirmed, deadline).await,
+        };
+        result.inspect_err(|error| spec.memory.iter().for_each(|claim| claim.note_error(error)))
+    };
+    let read = ShardRead { node, workspace, shard, known_revision: spec.known_revision, stale_reads: spec.stale_reads.as_deref() };
+    read.run(current, |store| Box::pin(substitute(store))).await
 }
 
 async fn read_shard(
@@ -173,7 +209,7 @@ async fn read_remote(
     receive(node, shard, route.respond(store, ask(store), ask).await?, spec, deadline).await
 }
 
-/// Reads from the replica of one store, behind its read barrier.
+/// Reads from the replica of one store.
 ///
 /// # Errors
 /// See [`ReadError`].
@@ -366,6 +402,7 @@ fn to_wire(node: &StorageHandle, workspace: &str, shard: ShardId, spec: &ReadSpe
         end_ms: spec.end_ms,
         limit: spec.limit.map_or(0, |l| l as u64),
         ticket: spec.memory.as_ref().map(|claim| claim.ticket().into()),
+        skips_barrier: spec.skips_barrier,
         ..ReadRequest::default()
     };
     let kind = match &spec.kind {
@@ -461,5 +498,5 @@ pub fn from_wire(request: &ReadRequest) -> Result<ReadSpec, tonic::Status> {
     let duplicates = request.duplicates.as_deref().map(Duplicates::decode).transpose();
     let duplicates = duplicates.map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
     let duplicates = Arc::new(duplicates.map(|series| (ShardId(request.shard), series)).into_iter().collect());
-    Ok(ReadSpec { matcher_sets, known_revision: request.known_revision, limit, duplicates, ..spec })
+    Ok(ReadSpec { matcher_sets, known_revision: request.known_revision, limit, duplicates, skips_barrier: request.skips_barrier, ..spec })
 }

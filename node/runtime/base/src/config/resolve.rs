@@ -220,6 +220,7 @@ fn read_query(reader: &mut Reader<'_>) -> QueryConfig {
         },
         cache_bytes: reader.read(&s::QUERY_CACHE, value::bytes),
         cache_min_time: reader.read(&s::QUERY_CACHE_MIN_TIME, value::duration),
+        allows_stale_reads: reader.read(&s::QUERY_STALE_READS, value::boolean),
         tracks_usage: reader.read(&s::QUERY_USAGE_TRACKING, value::boolean),
         usage_observation: reader.read(&s::QUERY_USAGE_OBSERVATION, value::positive_duration),
         features: reader.read(&s::QUERY_ENABLE_FEATURE, |text| QueryFeatures::parse(text).map_err(ValueError::Feature)),
@@ -264,7 +265,8 @@ fn read_auth(reader: &mut Reader<'_>) -> AuthConfig {
     }
     let session_duration = reader.read(&s::AUTH_SESSION_DURATION, value::positive_duration);
     let max_staleness = reader.read(&s::AUTH_MAX_STALENESS, value::interval);
-    AuthConfig { is_on, root, may_root_write, issuers, sso, session_duration, max_staleness }
+    let read_grace = reader.read(&s::AUTH_READ_GRACE, value::duration);
+    AuthConfig { is_on, root, may_root_write, issuers, sso, session_duration, max_staleness, read_grace }
 }
 
 /// Without a word about access a node serves its own machine only.

@@ -110,6 +110,7 @@ settings! {
     AUTH_SSO_SCOPES = "auth.sso_scopes", "auth.sso-scopes", "A,B,C", "email,profile", "Comma-separated scopes that single sign-on requests in addition to openid.";
     AUTH_SESSION_DURATION = "auth.session_duration", "auth.session-duration", "DURATION", "12h", "How long a session of the web UI lasts. The maximum session duration of a role also applies.";
     AUTH_MAX_STALENESS = "auth.max_staleness", "auth.max-staleness", "DURATION", "1m", "How long a node that cannot learn of revocations still serves users other than root. 0 removes the limit.";
+    AUTH_READ_GRACE = "auth.read_grace", "auth.read-grace", "DURATION", "0s", "Time after --auth.max-staleness during which the credentials that the node knows may still read. This includes credentials that were revoked meanwhile.";
     AWS_REGION = "aws.region", "aws.region", "REGION", "us-east-1", "Region in ARNs. Must be the same on all nodes.";
     AWS_ACCOUNT_ID = "aws.account_id", "aws.account-id", "DIGITS", "000000000000", "Twelve-digit account ID in ARNs. Must be the same on all nodes.";
     AWS_CREDENTIALS = "aws.credentials", "aws.credentials", "SOURCE", "", "Source of the node's own credentials for S3, KMS, SNS and EC2 discovery: keys, profile, web-identity, pod-identity or instance-role. No other source is tried. Default: none.";
@@ -202,6 +203,7 @@ settings! {
     QUERY_MAX_REGEX_LENGTH = "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Maximum length of a regular expression in a query, a `match[]` selector or a relabel rule, at most 1MiB.";
     QUERY_CACHE = "query.cache", "query.cache", "BYTES", "128MiB", "Size of the result cache. It is part of storage.memory and at most 1/16 of it. 0 disables the cache.";
     QUERY_CACHE_MIN_TIME = "query.cache_min_time", "query.cache-min-time", "DURATION", "1ms", "Minimum evaluation time for a range query's result to be cached.";
+    QUERY_STALE_READS = "query.stale_reads", "query.stale-reads", "BOOL", "false", "While a shard has no majority, answer queries from its remaining replicas, with a warning. A request can refuse this with partial_response=false. Rules never read this way.";
     QUERY_USAGE_TRACKING = "query.usage_tracking", "query.usage-tracking", "BOOL", "true", "Record which metrics are queried. While this is off on any node, no metric is reported as unused.";
     QUERY_USAGE_OBSERVATION = "query.usage_observation", "query.usage-observation", "DURATION", "30d", "How long queries must be recorded before a metric without readers counts as unused. Should be the same on all nodes.";
     QUERY_ENABLE_FEATURE = "query.enable_feature", "enable-feature", "A,B,C", "", "Comma-separated experimental PromQL features: promql-experimental-functions, promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal, promql-per-step-stats, use-start-timestamps, type-and-unit-labels.";

@@ -117,6 +117,7 @@ fn defaults_are_a_whole_configuration() {
         cache_bytes: 128 << 20,
         cache_min_time: Duration::from_millis(1),
         tracks_usage: true,
+        allows_stale_reads: false,
         usage_observation: minutes(30 * 24 * 60),
         features: QueryFeatures::default(),
     };

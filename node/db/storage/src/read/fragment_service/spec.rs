@@ -2,6 +2,7 @@
 
 use crate::read::changes::ShardChanges;
 use crate::read::memory::{Claim, setting_hint};
+use crate::read::stale::StaleReads;
 use model::{Labels, Matcher, ShardId};
 use promql::source::RawSeries;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,6 +96,10 @@ pub struct ReadSpec {
     pub duplicates: Arc<BTreeMap<ShardId, Duplicates>>,
     /// The claim that is charged for what is found. Without one, `scatter` holds a claim of its own until it returns.
     pub memory: Option<Claim>,
+    /// Present if the request accepts stale reads.
+    pub stale_reads: Option<Arc<StaleReads>>,
+    /// Whether the replica answers with what it has applied, for a [stale read](crate::read::stale).
+    pub skips_barrier: bool,
 }
 
 impl ReadSpec {
@@ -117,6 +122,8 @@ impl ReadSpec {
             gathered: Arc::default(),
             duplicates: Arc::default(),
             memory: None,
+            stale_reads: None,
+            skips_barrier: false,
         }
     }
 

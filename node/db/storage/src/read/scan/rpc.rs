@@ -1,6 +1,6 @@
 //! Both ends of the RPC `Scan`.
 
-use super::{Page, Scanned, Step, Target, run_local};
+use super::{Page, Scanned, Step, StepOptions, Target, run_local};
 use crate::StorageHandle;
 use crate::read::fragment_service::{COPIES, ReadError};
 use crate::read::frames::{FrameReader, put_samples};
@@ -8,7 +8,7 @@ use crate::read::route::Route;
 use crate::read::scatter::{client_of, error_of, sets_from_wire, sets_to_wire, status_of};
 use crate::shard::LocalShard;
 use cluster::peers::{header, request};
-use model::StoreId;
+use model::{ShardId, StoreId};
 use promql::source::RawSeries;
 use proto::node::{ScanList, ScanPage, ScanReply, ScanRequest, scan_request};
 use std::sync::Arc;
@@ -23,14 +23,30 @@ pub(super) async fn call(
     node: &StorageHandle,
     target: Target<'_>,
     step: &Step,
-    may_download: bool,
+    options: StepOptions,
     route: &mut Route<'_>,
     deadline: Instant,
 ) -> Result<Scanned, ReadError> {
     let shard = target.shard;
     let store = route.next_store().ok_or_else(|| ReadError::Unavailable { shard, reason: "no replica can be read".to_owned() })?;
-    let ask = |store| Box::pin(request_step(node, target, step, may_download, store, deadline));
+    let ask = |store| Box::pin(request_step(node, target, step, options, store, deadline));
     let reply = route.respond(store, ask(store), ask).await?;
+    receive(node, shard, reply).await
+}
+
+/// Runs a step on `store`, without a hedge.
+pub(super) async fn call_store(
+    node: &StorageHandle,
+    target: Target<'_>,
+    step: &Step,
+    options: StepOptions,
+    store: StoreId,
+    deadline: Instant,
+) -> Result<Scanned, ReadError> {
+    receive(node, target.shard, request_step(node, target, step, options, store, deadline).await?).await
+}
+
+async fn receive(node: &StorageHandle, shard: ShardId, reply: ScanReply) -> Result<Scanned, ReadError> {
     let decoded =
         node.cluster().compute(move || decode(reply)).await.map_err(|error| ReadError::Unavailable { shard, reason: error.to_string() })?;
     decoded.map_err(|error| ReadError::BadAnswer { shard, reason: error.to_string() })
@@ -40,7 +56,7 @@ async fn request_step(
     node: &StorageHandle,
     target: Target<'_>,
     step: &Step,
-    may_download: bool,
+    options: StepOptions,
     store: StoreId,
     deadline: Instant,
 ) -> Result<ScanReply, ReadError> {
@@ -55,7 +71,8 @@ async fn request_step(
         after_ms: target.range.after_ms,
         to_ms: target.range.to_ms,
         step: Some(step_to_wire(step)),
-        may_download,
+        may_download: options.may_download,
+        skips_barrier: options.skips_barrier,
     };
     match tokio::time::timeout_at(deadline, node.cluster().while_heard(store, Box::pin(client.scan(request(message, left))))).await {
         Ok(Some(Ok(reply))) => Ok(reply.into_inner()),
@@ -88,8 +105,8 @@ pub async fn serve(
         }
     };
     let range = TimeRange { after_ms: request.after_ms, to_ms: request.to_ms };
-    let scanned =
-        run_local(node, local, range, step, request.may_download, deadline, cancelled).await.map_err(|error| status_of(&error))?;
+    let options = StepOptions { may_download: request.may_download, skips_barrier: request.skips_barrier };
+    let scanned = run_local(node, local, range, step, options, deadline, cancelled).await.map_err(|error| status_of(&error))?;
     // A step has a bounded size and never waits for memory, because a stream that has begun cannot release its own.
     let bytes = size_of_val(&scanned.ids[..]) + scanned.page.series.iter().map(RawSeries::heap_bytes).sum::<usize>();
     let _memory = node.admit_read(false).pinned((COPIES * bytes) as u64);

@@ -54,6 +54,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("query.max_regex_length", "100"),
     ("query.cache", "0"),
     ("query.cache_min_time", "1s"),
+    ("query.stale_reads", "true"),
     ("query.usage_tracking", "false"),
     ("query.usage_observation", "7d"),
     ("query.enable_feature", "promql-per-step-stats"),
