@@ -57,6 +57,11 @@ class Chart(unittest.TestCase):
         version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
         self.assertEqual(yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"], version)
 
+    def test_with_stale_reads_the_last_pod_stays_ready(self):
+        for values, path in [({}, "/-/ready"), ({"settings": {"query": {"stale_reads": True}}}, "/-/ready?for=reads")]:
+            container = pod_spec(render(values)["StatefulSet", "flotilla"])["containers"][0]
+            self.assertEqual(container["readinessProbe"]["httpGet"]["path"], path)
+
     def test_invalid_values_are_refused_with_their_cause(self):
         senders = {"collection": {"cluster": "a"}, "agent": {"enabled": True}}
         for values, cause in [

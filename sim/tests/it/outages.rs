@@ -1,6 +1,7 @@
 //! Rules through outages, compared with a reference that has every sample on time.
 
 mod check;
+mod gaps;
 mod reference;
 mod sources;
 
@@ -86,13 +87,14 @@ impl<'c> Site<'c> {
 
     /// Fails any nodes in any way, often again before the senders have caught up.
     async fn fail_at_random(&self, random: &mut Random) {
+        let resharded_round = random.within(0..=3);
         for round in 0..3 {
             let mut nodes = random.shuffled(self.cluster.nodes());
             let count_min = if round == 0 { nodes.len() / 2 + 1 } else { 1 };
             let faults = &[Fault::Kill, Fault::Stop, Fault::Isolate][..nodes.len().clamp(2, 3)];
             nodes.truncate(random.within(count_min as u64..=nodes.len() as u64) as usize);
-            if random.chance(30) {
-                reshard(nodes[0], round + 2).await;
+            if round == resharded_round {
+                reshard(nodes[0], 2).await;
             }
             let seconds = if round == 0 || random.chance(50) { random.within(40..=130) } else { random.within(1..=20) };
             if random.chance(30) {

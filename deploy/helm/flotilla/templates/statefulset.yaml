@@ -138,7 +138,8 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 302400
           readinessProbe:
-            httpGet: {path: /-/ready, port: http, scheme: {{ upper $scheme }}}
+            {{- $staleReads := has (dig "query" "stale_reads" false .Values.settings | toString) (list "true" "on") }}
+            httpGet: {path: {{ ternary "/-/ready?for=reads" "/-/ready" $staleReads | quote }}, port: http, scheme: {{ upper $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:

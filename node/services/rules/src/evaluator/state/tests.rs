@@ -208,3 +208,21 @@ fn commands_of_level_9_have_golden_bytes() {
         assert_eq!(serde_json::to_string(&serde_json::from_str::<Command>(golden).unwrap()).unwrap(), golden);
     }
 }
+
+#[test]
+fn outages_and_gaps_have_golden_bytes_and_leave_no_trace_in_a_checkpoint_when_they_end() {
+    let outages = r#"[{"start_ms":1,"end_ms":2}]"#;
+    let gaps = r#"[{"previous_ms":1,"first_ms":2,"last_ms":3,"next_ms":4}]"#;
+    let mut state = WorkspaceState::default();
+    let mut set = |sequence, outages: &str, gaps: &str| {
+        let edit = serde_json::from_str(&format!(r#"{{"set_gaps":{{"rule":9,"gaps":{gaps}}}}}"#)).unwrap();
+        apply(&mut state, 0, serde_json::from_str(&format!(r#"{{"set_outages":{outages}}}"#)).unwrap());
+        apply(&mut state, 0, Command::Commit(commit("g", sequence, 0, vec![edit])));
+        let restored: State = serde_json::from_str(&serde_json::to_string(&state.evaluator).unwrap()).unwrap();
+        serde_json::to_string(&restored).unwrap()
+    };
+    let stored = set(1, outages, gaps);
+    assert!(stored.contains(&format!(r#""outages":{outages}"#)) && stored.contains(&format!(r#""gaps":{{"9":{gaps}}}"#)), "{stored}");
+    let stored = set(2, "[]", "[]");
+    assert!(!stored.contains("outages") && !stored.contains("gaps"), "{stored}");
+}
