@@ -1,6 +1,6 @@
 //! Alertmanager while its leader changes.
 
-use crate::support::{THREE_SHARDS, TIMEOUT, call, control_leader, wait_level};
+use crate::support::{THREE_SHARDS, TIMEOUT, call, control_leader, wait_egress_fault, wait_level};
 use alerting::receivers::Content;
 use api::ApiHandle;
 use futures::FutureExt;
@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sim::scenario::{self, Cluster, Node};
 use std::sync::Arc;
+use std::time::Duration;
 
 const API: &str = "/alertmanager/api/v2";
 const HOUR_MS: i64 = 3_600_000;
@@ -170,5 +171,40 @@ fn i33_another_node_posts_to_an_external_alertmanager_that_the_leader_cannot_rea
         let (leader, other) = (senders[0].0, senders[1].0);
         assert_ne!(leader, other);
         assert_eq!(senders, [(leader, json!("First")), (other, json!("First")), (other, json!("Second"))]);
+    });
+}
+
+#[test]
+fn i33_a_leader_whose_packets_to_receivers_are_dropped_delays_a_page_by_seconds_and_is_named() {
+    scenario::run(async |cluster| {
+        let nodes @ [one, _, _] = cluster.start(&[THREE_SHARDS, "--rules.alert.resend-delay=1h"]).await;
+        wait_level(&nodes).await;
+        call(one, "POST", "/mimir/api/v1/alerts", &alerting::alertmanager::definition::wrap(CONFIG, &[])).await.assert_status(201);
+        let leader = control_leader(one).await;
+        let received = Arc::new(Mutex::new(Vec::new()));
+        for node in nodes {
+            let delay = if node == leader { TIMEOUT } else { Duration::ZERO };
+            let received = Arc::clone(&received);
+            node.inspect(|node| {
+                node.rules().notifier().intercept_probes(move || tokio::time::sleep(delay).map(|()| true).boxed());
+                node.rules().notifier().intercept(move |_, message| {
+                    let Content::Http(http) = &message.content else { panic!("all requests use HTTP") };
+                    received.lock().extend(delay.is_zero().then(|| http.requests[0].url.expose().to_owned()));
+                    // The receiver is slow, which must not repeat a request.
+                    tokio::time::sleep(delay + Duration::from_secs(5)).map(|()| Ok(Default::default())).boxed()
+                });
+            });
+        }
+        let arrives = async |host: &str| received.lock().iter().any(|url| url.contains(host)).then_some(());
+        send_alert(one, "Page", HOUR_MS).await;
+        cluster.eventually("the page arrives", Duration::from_secs(5), async || arrives("webhook").await).await;
+        wait_recorded(one, "Page", 1).await;
+        assert_eq!(received.lock().len(), 1);
+        wait_egress_fault(nodes.into_iter().find(|node| *node != leader).unwrap(), leader, "receivers").await;
+
+        let settings = "alerting: {alertmanagers: [{timeout: 30s, static_configs: [targets: ['external.invalid:9093']]}]}";
+        call(one, "PUT", "/config/v1/rule-settings", settings).await.assert_status(202);
+        call(one, "POST", "/config/v1/rules/a", "{name: g, interval: 1s, rules: [{alert: A, expr: vector(1)}]}").await.assert_status(202);
+        cluster.eventually("the alert arrives", Duration::from_secs(8), async || arrives("external").await).await;
     });
 }

@@ -19,6 +19,7 @@ mod reshard;
 mod revocation;
 mod ruler;
 mod scenarios;
+mod scrapes;
 mod seeds;
 mod series_memory;
 mod steps;

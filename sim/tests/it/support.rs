@@ -79,6 +79,17 @@ pub(crate) async fn wait_metric(node: Node<'_>, series: &str, is_expected: impl 
     node.cluster.eventually(&what, TIMEOUT, async || node.metric(series).await.filter(|value| is_expected(*value))).await;
 }
 
+/// Waits until `asked` reports that `subject` cannot connect to `servers`, and checks that its replicas still count.
+pub(crate) async fn wait_egress_fault(asked: Node<'_>, subject: Node<'_>, servers: &str) {
+    let name = subject.name();
+    let series = format!(r#"flotilla_cluster_node_impaired{{cause="egress",node_id="{}",node_name="{name}"}}"#, subject.id());
+    wait_metric(asked, &series, |value| value > 0.0).await;
+    let status = status(asked).await;
+    assert!(status["problems"].to_string().contains(&format!("Node {name} is impaired: it cannot connect to {servers}")), "{status}");
+    assert!(status["verdict"] == "degraded" && status["groupsAtTarget"] != 0, "{status}");
+    subject.get("/-/ready").await.assert_status(200);
+}
+
 /// Returns the sorted IDs of the nodes of each group, or `None` while a replica is changing. The meta group is first.
 pub(crate) async fn placement(node: Node<'_>) -> Option<Vec<Vec<u64>>> {
     let voters = |shard: &Value| {

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use meta::state::WorkspaceRecord;
-use model::seal::{DataKey, KeyProvider};
+use model::seal::{DataKey, KeyProvider, Seal};
 use rand::RngExt;
 use std::error::Error;
 use std::fmt::Debug;
@@ -20,6 +20,8 @@ pub struct DocumentKeys(pub Vec<DataKey>);
 pub trait WorkspaceKeys: Debug + Send + Sync {
     /// Returns the keys for the documents of a workspace. An external key provider is asked if the workspace has one.
     fn document_keys<'a>(&'a self, workspace: &'a WorkspaceRecord) -> BoxFuture<'a, Result<DocumentKeys, Box<dyn Error + Send + Sync>>>;
+    /// Returns what encrypts the local files of a workspace, unless its key is unavailable. Only a node without the key asks a provider.
+    fn seal<'a>(&'a self, workspace: &'a WorkspaceRecord) -> BoxFuture<'a, Option<Seal>>;
     /// Makes the wrapped data key of a new workspace, if the cluster encrypts.
     fn new_workspace_key(&self, workspace: &str) -> Option<String>;
 }

@@ -10,7 +10,8 @@
 //! | [`write`](mod@write), [`scrape`] | Write samples, and the bodies of scrapes |
 //! | [`query`], [`statistics`], [`usage`] | Read samples, their volume, and the record of earlier queries |
 //! | [`shards`] | Reads the unsent samples of the shards that this node leads |
-//! | [`keys`] | Encrypts configurations |
+//! | [`keys`] | Encrypts configurations and local files |
+//! | [`reach`] | Tells a server that is down from a node that has no route to it |
 
 pub mod import_summary;
 pub mod keys;
@@ -19,6 +20,7 @@ mod message;
 mod node;
 mod placement;
 pub mod query;
+pub mod reach;
 pub mod scrape;
 pub mod shards;
 pub mod state;
@@ -27,8 +29,10 @@ pub mod usage;
 pub mod write;
 
 pub use cluster::contents::{ContentUnavailable, Fetched};
+pub use cluster::egress::EgressFault;
 pub use cluster::identity::random_hex;
 pub use cluster::meta_client::MetaError;
+pub use cluster::time::NoTime;
 pub use cluster::view::{MetaChanges, MetaView, Workspace};
 pub use message::{CallError, Envelope, Messenger, Serve, Service};
 pub use node::{LocalNode, Metadata, Peers};

@@ -1,6 +1,6 @@
 //! This node, the other nodes, and the metadata that they share.
 
-use crate::{ContentUnavailable, Fetched, MetaError, MetaView};
+use crate::{ContentUnavailable, EgressFault, Fetched, MetaError, MetaView};
 use base::compute::{ComputeError, Lane};
 use base::config::Config;
 use base::memory::Shares;
@@ -38,6 +38,10 @@ pub trait LocalNode: Debug + Send + Sync {
     fn is_fit(&self) -> bool;
     /// Whether it has been impaired recently.
     fn is_on_probation(&self) -> bool;
+    /// Shows a fault in the cluster status. The caller repeats this after each [`RECHECK_PAUSE`](crate::reach::RECHECK_PAUSE) while it lasts.
+    fn report_egress_fault(&self, fault: EgressFault);
+    /// The free space of its data directory at the last measurement, or [`u64::MAX`] if there is none.
+    fn free_disk_bytes(&self) -> u64;
     /// Whether it belongs to a clone that may not scrape, notify or forward yet.
     fn is_paused(&self) -> bool;
     /// Waits until it is not paused. It is never paused again.

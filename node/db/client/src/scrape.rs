@@ -7,9 +7,11 @@ use relabel::RulesError;
 use scrape_config::LabelSet;
 use scrape_config::job::Job;
 use scrape_config::result::{Attempt, FamilyMetadata};
+use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
+use tsdb::error::Unreadable;
 
 /// Writes scraped samples.
 pub trait ScrapeWriter: Debug + Send + Sync {
@@ -18,6 +20,11 @@ pub trait ScrapeWriter: Debug + Send + Sync {
     /// # Errors
     /// A relabel rule is invalid.
     fn compile(&self, job: &Job) -> Result<Arc<dyn CompiledJob>, RulesError>;
+    /// Reads what [`ScrapeBatch::encode`] returned. Takes too long for the reactor.
+    ///
+    /// # Errors
+    /// The bytes are damaged, or of an unknown version.
+    fn decode(&self, bytes: &[u8], selection: SampleSelection) -> Result<Box<dyn ScrapeBatch>, Unreadable>;
 }
 
 /// The sample rules of a job.
@@ -53,6 +60,28 @@ pub trait ScrapeBatch: Debug + Send + Sync {
     fn bytes(&self) -> usize;
     /// The number of its samples.
     fn samples(&self) -> u64;
+    /// The series that shows whether its slot is written. There is none for the end of a target, or if rules drop all report series.
+    fn report_series(&self) -> Option<ReportSeries>;
+    /// Returns it in a compressed form that another process can read. Takes too long for the reactor.
+    fn encode(&self) -> Vec<u8>;
     /// Writes it. A sample for a slot that another node has written is not an error.
     fn write<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, Result<(), WriteFailure>>;
+}
+
+/// The samples of an encoded batch that are wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SampleSelection {
+    /// All of them.
+    All,
+    /// Only the stale markers.
+    StaleMarkers,
+}
+
+/// A series that gets a sample from every scrape of a target, whichever node makes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportSeries {
+    /// Its stored labels.
+    pub labels: LabelSet,
+    /// The bits of this scrape's value, if the series is `scrape_duration_seconds`. They tell two scrapes of one slot apart.
+    pub duration_bits: Option<u64>,
 }

@@ -6,6 +6,7 @@ pub mod contents;
 pub mod copies;
 pub mod disk;
 pub mod duplicates;
+pub mod egress;
 pub mod exposition;
 pub mod fence;
 mod handle;

@@ -2,6 +2,7 @@
 
 use crate::ClusterHandle;
 use crate::availability::{Cause, Overview};
+use crate::egress::EgressFault;
 use crate::time::NoTime;
 use meta::MetaState;
 use meta::state::{ReplicaRole, ShardRecord};
@@ -16,6 +17,8 @@ use std::time::Duration;
 pub struct PeerConditions {
     reported: RwLock<BTreeMap<StoreId, Conditions>>,
     findings: RwLock<Health>,
+    /// The monotonic time until which each fault of this node counts.
+    pub(crate) egress_faults: RwLock<BTreeMap<EgressFault, Duration>>,
 }
 
 impl ClusterHandle {

@@ -7,6 +7,7 @@ use base::memory::Shares;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster::copies::Restriction;
+use cluster::egress::EgressFault;
 use cluster::exposition::Exposition;
 use cluster::peers::{header, request};
 use cluster::time::ClusterTime;
@@ -18,8 +19,10 @@ use futures::future::{BoxFuture, join_all, pending};
 use meta::service::Definition;
 use meta::state::WorkspaceRecord;
 use meta::{MetaCommand, MetaResponse, MetaState};
-use model::{Clock, ShardId, StoreId};
+use model::seal::{Seal, StoreKeys};
+use model::{Clock, ShardId, StoreId, WorkspaceId};
 use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
+use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
@@ -65,6 +68,14 @@ impl LocalNode for Database {
 
     fn is_on_probation(&self) -> bool {
         self.cluster.is_on_probation()
+    }
+
+    fn report_egress_fault(&self, fault: EgressFault) {
+        self.cluster.report_egress_fault(fault);
+    }
+
+    fn free_disk_bytes(&self) -> u64 {
+        self.cluster.disk_state().free_bytes()
     }
 
     fn is_paused(&self) -> bool {
@@ -188,6 +199,20 @@ impl Messenger for Database {
 impl WorkspaceKeys for Database {
     fn document_keys<'a>(&'a self, workspace: &'a WorkspaceRecord) -> BoxFuture<'a, Result<DocumentKeys, Box<dyn Error + Send + Sync>>> {
         Box::pin(async move { Ok(self.storage.keys().document_keys(workspace).await?) })
+    }
+
+    fn seal<'a>(&'a self, workspace: &'a WorkspaceRecord) -> BoxFuture<'a, Option<Seal>> {
+        Box::pin(async move {
+            let id = WorkspaceId::new(&workspace.id);
+            let of_replicas = &self.storage.keys().seal;
+            if of_replicas.serves_workspace(&id) && of_replicas.keys_of(&id) == workspace.key_count() {
+                return Some(of_replicas.clone());
+            }
+            let DocumentKeys(keys) = self.document_keys(workspace).await.ok().filter(|keys| !keys.0.is_empty())?;
+            let seal = Seal::encrypting(StoreKeys { store: self.store_id(), boot: rand::rng().random(), boots: BTreeMap::new() });
+            seal.add_workspace(id, keys);
+            Some(seal)
+        })
     }
 
     fn new_workspace_key(&self, workspace: &str) -> Option<String> {

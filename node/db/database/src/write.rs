@@ -4,7 +4,7 @@ use crate::Database;
 use base::scope::Scope;
 use db_client::Workspace;
 use db_client::import_summary::Summary;
-use db_client::scrape::{CompiledJob, RecordedScrape, ScrapeBatch, ScrapeWriter, TargetWriter};
+use db_client::scrape::{CompiledJob, RecordedScrape, ReportSeries, SampleSelection, ScrapeBatch, ScrapeWriter, TargetWriter};
 use db_client::write::{RuleSample, SampleWriter, Series, WriteFailure, WriteFailureKind};
 use futures::future::BoxFuture;
 use ingest::scrape::{Batch, JobRules, TargetSeries, write_batch};
@@ -17,6 +17,7 @@ use scrape_config::result::{Attempt, FamilyMetadata};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
+use tsdb::error::Unreadable;
 
 impl SampleWriter for Database {
     fn write<'a>(&'a self, workspace: &'a Arc<Workspace>, samples: Arc<[RuleSample]>) -> BoxFuture<'a, Result<(), WriteFailure>> {
@@ -62,6 +63,10 @@ impl ScrapeWriter for Database {
     fn compile(&self, job: &Job) -> Result<Arc<dyn CompiledJob>, RulesError> {
         Ok(Arc::new(WithIngest { ingest: Arc::clone(&self.ingest), value: Arc::new(JobRules::new(job)?) }))
     }
+
+    fn decode(&self, bytes: &[u8], selection: SampleSelection) -> Result<Box<dyn ScrapeBatch>, Unreadable> {
+        Ok(Box::new(WithIngest { ingest: Arc::clone(&self.ingest), value: Arc::new(Batch::decode(bytes, selection)?) }))
+    }
 }
 
 impl CompiledJob for WithIngest<Arc<JobRules>> {
@@ -100,6 +105,14 @@ impl ScrapeBatch for WithIngest<Arc<Batch>> {
 
     fn samples(&self) -> u64 {
         self.value.samples()
+    }
+
+    fn report_series(&self) -> Option<ReportSeries> {
+        self.value.report_series()
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        self.value.encode()
     }
 
     fn write<'a>(&'a self, workspace: &'a Arc<Workspace>) -> BoxFuture<'a, Result<(), WriteFailure>> {

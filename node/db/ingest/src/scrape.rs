@@ -8,6 +8,7 @@
 //! | `resolve` | From exposed labels to stored labels |
 //! | `catalog`, `label_store`, `metadata` | What is remembered of a target |
 //! | `batch`, `report` | The result of a slot, and its `up` and `scrape_*` series |
+//! | `codec` | The form of a batch on disk |
 //!
 //! Only a new series has its labels parsed, relabeled and hashed. A known one is recognized by a hash of its text, usually at the
 //! position that it had in the previous scrape. Its stored labels are kept compressed, for a shard that asks for them.
@@ -15,6 +16,7 @@
 mod batch;
 mod catalog;
 mod classic;
+mod codec;
 mod error;
 mod label_store;
 mod metadata;

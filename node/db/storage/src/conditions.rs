@@ -2,6 +2,7 @@
 
 use crate::{StorageHandle, cold};
 use base::config::{Config, TlsMode};
+use cluster::egress::EgressFault;
 use meta::MetaState;
 use proto::node::{Conditions, Health};
 
@@ -15,6 +16,8 @@ pub fn own(node: &StorageHandle) -> Option<Conditions> {
         is_rpc_unprotected: is_rpc_unprotected(node.cluster().config()),
         health: Some(node.cluster().health()).filter(|health| *health != Health::default()),
         cold: cold::health::own(node),
+        lacks_route_to_targets: node.cluster().has_egress_fault(EgressFault::Targets),
+        lacks_route_to_receivers: node.cluster().has_egress_fault(EgressFault::Receivers),
         missing_keys: node.keys().missing(),
         failed_key_probes: u32::try_from(node.keys().failed_probes()).unwrap_or(u32::MAX),
     };

@@ -97,6 +97,14 @@ impl Client {
         Ok(Self { pool, dialer })
     }
 
+    /// Opens a new connection for `uri`, and closes it without a request. The caller limits the time.
+    ///
+    /// # Errors
+    /// No connection could be opened.
+    pub async fn probe(&self, uri: &Uri) -> Result<(), ConnectError> {
+        self.dialer.connect(uri).await.map(drop)
+    }
+
     /// Sends a request that is safe to repeat. It follows no redirect, and the caller limits the time and the size of the response.
     ///
     /// A server may close an idle connection just as a request is sent. So a request that fails on a used connection is sent again.

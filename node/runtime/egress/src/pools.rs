@@ -65,6 +65,14 @@ impl Pools {
         Ok(pool.request(request).await.map_err(failed)?.map(Body::new))
     }
 
+    /// Opens a new TCP connection to a server, and closes it without a request. The caller limits the time.
+    ///
+    /// # Errors
+    /// No connection could be opened.
+    pub async fn probe(&self, host: &str, port: u16) -> Result<(), ConnectError> {
+        proxy::connect(&self.connector, self.proxy.as_deref(), host, port).await.map(drop)
+    }
+
     async fn get(&self, key: PoolKey) -> Result<Pool, ConnectError> {
         if let Some(pool) = self.pools.lock().get(&key) {
             return Ok(pool.clone());

@@ -112,6 +112,18 @@ pub enum FetchError {
     Busy,
 }
 
+impl FetchError {
+    /// Whether a missing route from this node to the server can be the cause.
+    #[must_use]
+    pub fn is_unanswered(&self) -> bool {
+        match self {
+            Self::Timeout { .. } | Self::Connection(_) | Self::OutOfConnections => true,
+            Self::OAuth2 { cause } => cause.is_unanswered(),
+            _ => false,
+        }
+    }
+}
+
 impl From<ConnectError> for FetchError {
     fn from(error: ConnectError) -> Self {
         if error == ConnectError::LookupsBusy { Self::Busy } else { Self::Connection(error) }

@@ -205,6 +205,24 @@ impl Fetcher {
         tokio::time::timeout(timeout, attempt).await.unwrap_or_else(timed_out)
     }
 
+    /// Returns whether a new connection to a target opens within `timeout`, or `None` if this node is too busy to tell. Sends no request.
+    pub fn probe<'a>(&'a self, caller: &'a Caller, job: &'a Job, url: &'a str, timeout: Duration) -> BoxFuture<'a, Option<bool>> {
+        let intercepted = self.0.interceptor.read().as_ref().map(|interceptor| interceptor(url));
+        let connect = async move {
+            match intercepted {
+                Some(response) => response.await.err().filter(FetchError::is_unanswered).map_or(Ok(()), Err),
+                None => request::probe(&self.0, &*scope::current(&self.0, caller)?, url, &job.http).await,
+            }
+        };
+        Box::pin(async move {
+            // The time starts when the probe has a connection of the budget.
+            match self.with_connection(async { tokio::time::timeout(timeout, connect).await }).await.ok()? {
+                Ok(Err(FetchError::Busy)) => None,
+                result => Some(matches!(result, Ok(Ok(())))),
+            }
+        })
+    }
+
     fn body_bytes_max(&self, caller: &Caller, job: &Job) -> u64 {
         match (job.body_bytes_max, self.0.parts.body_bytes_max) {
             (0, node) => node,

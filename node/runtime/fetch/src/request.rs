@@ -5,7 +5,7 @@ use super::source::{self, ApiServer};
 use super::{FetchError, Get, SentSecrets, Shared};
 use axum::body::Body;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use base::config::SecretText;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -32,20 +32,7 @@ pub(super) async fn get(shared: &Shared, scope: &Scope, get: &Get<'_>) -> Result
 
 /// Sends `get`, as a `POST` if there is a `body`. Returns the response, whatever its status.
 pub(super) async fn send(shared: &Shared, scope: &Scope, get: &Get<'_>, body: Option<Bytes>) -> Result<Response<Body>, FetchError> {
-    // As in Go, an address without a host, such as `:9100`, is on this machine.
-    let local = || get.url.split_once("://:").and_then(|(scheme, rest)| egress::parse_url(&format!("{scheme}://localhost:{rest}")));
-    let mut url = egress::parse_url(get.url).or_else(local).ok_or(BAD_URL)?;
-    let token_source = scope.source.as_ref().filter(|_| source::sends_token(get.http));
-    let omits_token = token_source.is_some_and(|own| source::omits_token(own, &url));
-    let sends_token = token_source.is_some() && !omits_token;
-    let api = match &scope.source {
-        Some(own) if sends_token || source::is_api_alias(&url) => ApiServer::of(shared, own).await?,
-        _ => None,
-    };
-    if let Some(api) = api.as_ref().filter(|_| source::is_api_alias(&url)) {
-        url = api.resolve(&url);
-    }
-    let session = Session { shared, scope, http: get.http, sends_token, omits_token, api };
+    let (session, url) = start_session(shared, scope, get.url, get.http).await?;
     let (private, oauth2) = session.private_headers(&url).await?;
     let secrets = body.is_some().then(|| SentSecrets::of(&url, private.values().chain(get.headers.values())));
     let mut response = session.send(url, &get.headers, &private, body).await?;
@@ -56,6 +43,40 @@ pub(super) async fn send(shared: &Shared, scope: &Scope, get: &Get<'_>, body: Op
         scope.tokens.forget("", &client);
     }
     Ok(response)
+}
+
+/// Opens a connection as a request to `address` would, and sends nothing.
+pub(super) async fn probe(shared: &Shared, scope: &Scope, address: &str, http: &HttpClient) -> Result<(), FetchError> {
+    let (session, url) = start_session(shared, scope, address, http).await?;
+    let mut route = session.route(&url)?;
+    if session.sends_token {
+        source::protect_token(&mut route, &url, session.api.as_ref())?;
+    }
+    let uri: Uri = Redirects::new(url).uri().try_into().map_err(|_| BAD_URL)?;
+    Ok(scope.client(shared, route).await?.probe(&uri).await?)
+}
+
+/// Returns the session for a request to `address`, and the URL that the request goes to.
+async fn start_session<'a>(
+    shared: &'a Shared,
+    scope: &'a Scope,
+    address: &str,
+    http: &'a HttpClient,
+) -> Result<(Session<'a>, Url), FetchError> {
+    // As in Go, an address without a host, such as `:9100`, is on this machine.
+    let local = || address.split_once("://:").and_then(|(scheme, rest)| egress::parse_url(&format!("{scheme}://localhost:{rest}")));
+    let mut url = egress::parse_url(address).or_else(local).ok_or(BAD_URL)?;
+    let token_source = scope.source.as_ref().filter(|_| source::sends_token(http));
+    let omits_token = token_source.is_some_and(|own| source::omits_token(own, &url));
+    let sends_token = token_source.is_some() && !omits_token;
+    let api = match &scope.source {
+        Some(own) if sends_token || source::is_api_alias(&url) => ApiServer::of(shared, own).await?,
+        _ => None,
+    };
+    if let Some(api) = api.as_ref().filter(|_| source::is_api_alias(&url)) {
+        url = api.resolve(&url);
+    }
+    Ok((Session { shared, scope, http, sends_token, omits_token, api }, url))
 }
 
 struct Session<'a> {

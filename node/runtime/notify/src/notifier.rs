@@ -1,6 +1,7 @@
 //! Delivers messages, one attempt at a time.
 
 use crate::http::{Response, Session, parse_url};
+use crate::server::{ServerAddress, ServerKind};
 use crate::slots::Slots;
 use crate::topics::Topics;
 use crate::{SendError, aws, smtp};
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Interceptor = Box<dyn Fn(&str, &Message) -> BoxFuture<'static, Result<Sent, SendError>> + Send + Sync>;
+type ProbeInterceptor = Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// What a [`Notifier`] is built from.
 pub struct Parts {
@@ -55,6 +57,7 @@ pub struct Notifier {
     topics: Topics,
     clock: Arc<dyn Clock>,
     interceptor: OnceLock<Interceptor>,
+    probe_interceptor: OnceLock<ProbeInterceptor>,
 }
 
 impl Notifier {
@@ -73,6 +76,7 @@ impl Notifier {
             topics: Topics(sns),
             clock,
             interceptor: OnceLock::new(),
+            probe_interceptor: OnceLock::new(),
         }
     }
 
@@ -80,6 +84,27 @@ impl Notifier {
     /// Only the first call has an effect.
     pub fn intercept(&self, deliver: impl Fn(&str, &Message) -> BoxFuture<'static, Result<Sent, SendError>> + Send + Sync + 'static) {
         self.interceptor.get_or_init(|| Box::new(deliver));
+    }
+
+    /// Lets `connects` answer the probes of an [intercepted](Self::intercept) notifier, which otherwise all succeed.
+    pub fn intercept_probes(&self, connects: impl Fn() -> BoxFuture<'static, bool> + Send + Sync + 'static) {
+        self.probe_interceptor.get_or_init(|| Box::new(connects));
+    }
+
+    /// Returns whether a new connection to a server opens within `timeout`. Sends nothing.
+    pub fn probe<'a>(&'a self, server: &'a ServerAddress, timeout: Duration) -> BoxFuture<'a, bool> {
+        let connect = async move {
+            if let Some(connects) = self.probe_interceptor.get() {
+                return connects().await;
+            }
+            match server.kind {
+                _ if self.interceptor.get().is_some() => true,
+                ServerKind::Http => self.pools.probe(&server.host, server.port).await.is_ok(),
+                ServerKind::Smtp => self.connector.connect(&server.host, server.port).await.is_ok(),
+                ServerKind::OfOperator => Connector::Unchecked.connect(&server.host, server.port).await.is_ok(),
+            }
+        };
+        Box::pin(async move { tokio::time::timeout(timeout, connect).await.unwrap_or(false) })
     }
 
     /// Returns a warning for each integration that relies on the node's AWS credentials and may not use them.

@@ -1,5 +1,9 @@
 //! Chooses the node that sends to a destination which the leader has failed to reach.
 
+mod routes;
+
+pub(crate) use routes::{ReceiverRoutes, watch_attempt};
+
 use crate::RulesHandle;
 use model::StoreId;
 use parking_lot::Mutex;
@@ -32,10 +36,16 @@ impl<K: Ord> Detours<K> {
             .copied()
             .map(StoreId)
             .filter(|store| meta.level >= meta::LEVEL_RELAYED_NOTIFICATIONS && is_usable(node, *store));
-        let next = usable.min_by_key(|store| (*store <= failed, *store));
+        if let Some(next) = usable.min_by_key(|store| (*store <= failed, *store)) {
+            self.pass_to(key, next);
+        }
+    }
+
+    /// Passes the attempts to `store`.
+    pub(crate) fn pass_to(&self, key: K, store: StoreId) {
         let mut detours = self.0.lock();
         detours.retain(|_, (_, since)| since.elapsed() < DETOUR_LIFETIME);
-        detours.extend(next.map(|store| (key, (store, Instant::now()))));
+        detours.insert(key, (store, Instant::now()));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::alertmanager::test_notification;
 use crate::builtin::fallback::Reported;
+use crate::detours::ReceiverRoutes;
 use crate::evaluator::Cache;
 use crate::evaluator::outage::monitor::WriteMonitor;
 use crate::fair_share::FairShare;
@@ -29,6 +30,7 @@ pub struct RulesHandle {
     pub(crate) definitions: Arc<RuleDefinitions>,
     leaders: Arc<Leaders<Leader>>,
     notifier: Notifier,
+    pub(crate) receiver_routes: ReceiverRoutes,
     pub(crate) rule_cache: Cache,
     pub(crate) write_monitor: WriteMonitor,
     pub(crate) rule_templates: FairShare,
@@ -57,6 +59,7 @@ impl RulesHandle {
             definitions,
             leaders: Arc::default(),
             notifier: notifier(db(), db()),
+            receiver_routes: ReceiverRoutes::default(),
             rule_cache: Cache::default(),
             write_monitor: WriteMonitor::default(),
             rule_templates: FairShare::for_cores(),

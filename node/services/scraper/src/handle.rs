@@ -10,6 +10,7 @@ use crate::scheduler::Scheduler;
 use crate::supervisor::Leaders;
 use db_client::keys::WorkspaceKeys;
 use db_client::leadership::Leaderships;
+use db_client::query::Querier;
 use db_client::scrape::ScrapeWriter;
 use db_client::{LocalNode, Messenger, Metadata, Peers};
 use fetch::{Caller, Fetcher};
@@ -25,6 +26,7 @@ pub struct ScraperHandle {
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) messenger: Arc<dyn Messenger>,
     pub(crate) writer: Arc<dyn ScrapeWriter>,
+    pub(crate) querier: Arc<dyn Querier>,
     pub(crate) keys: Arc<dyn WorkspaceKeys>,
     pub(crate) leaderships: Arc<dyn Leaderships>,
     pub(crate) documents: Arc<dyn documents::Transport>,
@@ -43,7 +45,7 @@ pub struct ScraperHandle {
 impl ScraperHandle {
     /// Creates the service. Starts no task.
     #[must_use]
-    pub fn new<D: LocalNode + Metadata + Peers + Messenger + ScrapeWriter + WorkspaceKeys + 'static>(
+    pub fn new<D: LocalNode + Metadata + Peers + Messenger + ScrapeWriter + Querier + WorkspaceKeys + 'static>(
         db: &Arc<D>,
         leaderships: Arc<dyn Leaderships>,
         documents: Arc<dyn documents::Transport>,
@@ -57,6 +59,7 @@ impl ScraperHandle {
             peers: db(),
             messenger: db(),
             writer: db(),
+            querier: db(),
             keys: db(),
             leaderships,
             documents,
@@ -66,7 +69,7 @@ impl ScraperHandle {
             leaders: Leaders::default(),
             lists: Lists::default(),
             scheduler: Scheduler::default(),
-            queue: WriteQueue::new(db().shares().scrape_queue),
+            queue: WriteQueue::new(db().shares().scrape_queue, db().clock().monotonic()),
             watches: Watches::default(),
             routing_problems: routing::Problems::default(),
             dashboard_problems: dashboards::Problems::default(),
@@ -83,6 +86,12 @@ impl ScraperHandle {
     #[must_use]
     pub fn fetcher(&self) -> &Fetcher {
         &self.fetcher
+    }
+
+    /// The timestamp of the oldest scrape of a workspace that this node has made and not written yet, in memory or on disk. O(log n).
+    #[must_use]
+    pub fn oldest_queued_ms(&self, workspace: &str) -> Option<i64> {
+        self.queue.unwritten.oldest_ms(workspace)
     }
 
     pub(crate) fn caller(&self, access: &Access) -> Caller {

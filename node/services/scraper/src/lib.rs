@@ -12,7 +12,8 @@
 //! | `supervisor`, `leader` | The leader of a workspace, which runs discovery and publishes lists of targets |
 //! | `list`, `lists`, `sync`, `rpc` | Those lists, and how they reach all nodes |
 //! | `scheduler` | The owner and the slots of each target, and its scrapes |
-//! | [`queue`] | Samples that wait to be written |
+//! | [`queue`] | Samples that wait to be written, in memory and on disk |
+//! | `routes` | The targets that only other nodes reach |
 //! | [`status`] | The state of pools and targets, gathered from all nodes |
 
 pub mod dashboards;
@@ -27,6 +28,7 @@ pub mod metrics;
 pub mod monitors;
 pub mod owned_rules;
 pub mod queue;
+mod routes;
 mod rpc;
 mod scheduler;
 pub mod scrapers;

@@ -181,6 +181,11 @@ impl ListedPool {
         self.pages.iter().flat_map(|page| &page.entries)
     }
 
+    /// Finds a target by its [`Entry::id`].
+    pub(crate) fn find(&self, id: u64) -> Option<&Shared<Entry>> {
+        self.pages.iter().find_map(|page| page.entries.get(page.entries.binary_search_by_key(&id, |entry| entry.id).ok()?))
+    }
+
     /// The error of every scrape while the pool has more targets than its `target_limit`, in the words of Prometheus.
     pub(crate) fn limit_error(&self) -> Option<String> {
         let (targets, limit) = (self.entries().count() as u64, self.spec.job.targets_max);

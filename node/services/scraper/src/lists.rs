@@ -1,11 +1,11 @@
 //! The lists that this node holds, and those that the other nodes have announced.
 
 use crate::ScraperHandle;
-use crate::list::{List, Version};
+use crate::list::{List, Shared, Version};
 use model::StoreId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -27,6 +27,21 @@ pub(crate) struct Announcement {
     pub(crate) versions: BTreeMap<String, Version>,
     /// For each workspace that the node leads, how many pools of the operator's file have problems. Zeros are left out.
     pub(crate) faulty_pools: BTreeMap<String, usize>,
+    /// The workspaces whose spooled scrapes should be written before newer ones, each with the start of its outage.
+    #[serde(default)]
+    pub(crate) spooled_since_ms: BTreeMap<String, i64>,
+    /// Empty before feature level 11, because all nodes must compute the same owners.
+    #[serde(default)]
+    pub(crate) missing_routes: MissingRoutes,
+}
+
+/// The targets that a node cannot connect to, although another node can.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MissingRoutes {
+    /// By their hashes.
+    pub(crate) targets: Shared<BTreeSet<u64>>,
+    /// Whether it probably reaches no other target either.
+    pub(crate) affects_all: bool,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +103,31 @@ impl Lists {
             let faulty = &mut state.own.faulty_pools;
             let before = if count > 0 { faulty.insert(workspace.to_owned(), count) } else { faulty.remove(workspace) };
             before.unwrap_or(0) != count
+        });
+    }
+
+    pub(crate) fn set_spooled_since(&self, workspace: &str, since_ms: Option<i64>) {
+        self.change(|state| {
+            let spooled = &mut state.own.spooled_since_ms;
+            let before = spooled.remove(workspace);
+            spooled.extend(since_ms.map(|since_ms| (workspace.to_owned(), since_ms)));
+            before != since_ms
+        });
+    }
+
+    pub(crate) fn spooled_since_ms(&self, workspace: &str) -> Option<i64> {
+        self.state.lock().own.spooled_since_ms.get(workspace).copied()
+    }
+
+    pub(crate) fn missing_routes(&self) -> MissingRoutes {
+        self.state.lock().own.missing_routes.clone()
+    }
+
+    pub(crate) fn edit_missing_routes(&self, edit: impl FnOnce(&mut MissingRoutes)) {
+        self.change(|state| {
+            let before = state.own.missing_routes.clone();
+            edit(&mut state.own.missing_routes);
+            state.own.missing_routes != before
         });
     }
 

@@ -1,35 +1,67 @@
-//! Samples that wait to be written.
+//! Samples that wait to be written. They wait in memory, and during an outage in the spool on disk.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `backlog`, `writer` | The batches in memory, and the task that writes or spools them |
+//! | `spool`, `segments`, `segment_file` | Adding to the spool; its order and limits; its files |
+//! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
+//! | `turn` | Whether the node is cut off, and whether older scrapes go first |
+//! | `unwritten` | The oldest slot in any of these |
 
+mod backfill;
 mod backlog;
+mod segment_file;
+mod segments;
+mod spool;
+mod turn;
+mod unwritten;
+mod vacancy;
+mod writer;
 
-use crate::scheduler::TICK_MS;
+pub(crate) use spool::resume;
+pub(crate) use turn::observe_contact;
+
 use crate::{ScraperHandle, metrics};
 use backlog::{Backlog, Waiting};
-use base::task::isolated;
+use db_client::Workspace;
 use db_client::scrape::ScrapeBatch;
-use db_client::write::WriteFailureKind;
-use futures::future::join_all;
 use parking_lot::Mutex;
+use segments::{Medium, Segments};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use turn::Interruption;
+use unwritten::{UnwrittenSlot, UnwrittenSlots};
 
-/// Writes are released this long after the scrapes of a tick have started. By then most targets have answered.
-const RELEASE_MS: i64 = 50;
 /// The limits of the pause before a retry. It is short, because it also delays the other targets of the workspace.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 const FLUSH_POLL: Duration = Duration::from_millis(20);
+/// How long a stopping node waits for its last batches to reach the disk.
+const LAST_SPOOL_MAX: Duration = Duration::from_secs(1);
 
-/// The batches of this node that are not written yet. Its memory is bounded: when it is full, the oldest batch is dropped and counted.
+/// The batches of this node that are not written yet. It is bounded: when it is full, the oldest batches are dropped and counted.
 #[derive(Debug)]
 pub struct WriteQueue {
     backlog: Mutex<Backlog<Write>>,
+    spool: Mutex<Segments>,
+    pub(crate) unwritten: UnwrittenSlots,
+    interruption: Mutex<Interruption>,
+    /// Set when a stopping node no longer waits for writes.
+    is_closing: AtomicBool,
 }
 
 impl WriteQueue {
-    pub(crate) fn new(bytes_max: u64) -> Self {
-        Self { backlog: Mutex::new(Backlog::new(usize::try_from(bytes_max).unwrap_or(usize::MAX))) }
+    /// `now` is the monotonic time.
+    pub(crate) fn new(bytes_max: u64, now: Duration) -> Self {
+        Self {
+            backlog: Mutex::new(Backlog::new(usize::try_from(bytes_max).unwrap_or(usize::MAX))),
+            spool: Mutex::default(),
+            unwritten: UnwrittenSlots::default(),
+            interruption: Mutex::new(Interruption::Start(now)),
+            is_closing: AtomicBool::new(false),
+        }
     }
 }
 
@@ -51,6 +83,7 @@ impl WriteStatus {
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) batch: Box<dyn ScrapeBatch>,
+    pub(crate) slot: UnwrittenSlot,
     /// When the workspace was created. A later one with the same ID does not get the batch.
     pub(crate) created_ms: i64,
     pub(crate) status: WriteStatus,
@@ -61,7 +94,7 @@ pub(crate) fn push(node: &Arc<ScraperHandle>, workspace: &str, target_hash: u64,
     let bytes = write.batch.bytes() + size_of::<Waiting<Write>>();
     let mut backlog = node.queue.backlog.lock();
     if backlog.push(workspace, Waiting { target: target_hash, bytes, value: write }) {
-        node.local.tasks().spawn("scrape writer", run_writer(Arc::clone(node), workspace.to_owned()));
+        node.local.tasks().spawn("scrape writer", writer::run(Arc::clone(node), workspace.to_owned()));
     }
     while let Some((workspace, dropped)) = backlog.evict() {
         metrics::scrapes::count_dropped(&workspace, dropped.batch.samples());
@@ -71,54 +104,20 @@ pub(crate) fn push(node: &Arc<ScraperHandle>, workspace: &str, target_hash: u64,
     }
 }
 
-/// Waits until the queue is empty, but not longer than `timeout`.
+/// Writes the batches in memory for up to `timeout`, and moves the rest to the disk.
 pub(crate) async fn flush(node: &ScraperHandle, timeout: Duration) {
     let deadline = Instant::now() + timeout;
-    loop {
-        let bytes = node.queue.backlog.lock().total_bytes();
-        if bytes == 0 {
-            return;
-        }
-        if Instant::now() >= deadline {
-            return tracing::warn!(bytes, "scraped samples could not be written before the stop, and are lost");
-        }
+    while node.queue.backlog.lock().total_bytes() > 0 && Instant::now() < deadline + LAST_SPOOL_MAX {
+        node.queue.is_closing.store(Instant::now() >= deadline, Ordering::Relaxed);
         sleep(FLUSH_POLL).await;
     }
-}
-
-/// Writes the batches of a workspace until none is left. Those of one round reach their shards together, and share log entries.
-async fn run_writer(node: Arc<ScraperHandle>, workspace: String) {
-    let mut pause = None;
-    loop {
-        let until_release = Duration::from_millis((RELEASE_MS - node.metadata.time().latest()).rem_euclid(TICK_MS).unsigned_abs());
-        sleep(pause.unwrap_or(until_release)).await;
-        let (round, has_more) = node.queue.backlog.lock().take(&workspace);
-        let retries = join_all(round.iter().map(|waiting| write(&node, &workspace, &waiting.value))).await;
-        let retry_after = retries.iter().flatten().min().map(|after| (*after).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX));
-        // While some writes succeed, the batches that wait behind them go on at once.
-        let has_progressed = retries.contains(&None);
-        pause = if has_more && has_progressed { Some(Duration::ZERO) } else { retry_after };
-        let bytes = round.iter().map(|waiting| waiting.bytes).sum();
-        let again = round.into_iter().zip(retries).filter_map(|(waiting, retry)| retry.map(|_| waiting)).collect();
-        let mut backlog = node.queue.backlog.lock();
-        let has_work = backlog.finish(&workspace, bytes, again);
-        metrics::scrapes::set_queue_bytes(&workspace, backlog.bytes(&workspace));
-        if !has_work {
-            return;
-        }
+    let bytes = node.queue.backlog.lock().total_bytes() as u64 + node.queue.spool.lock().bytes_in(Medium::Memory);
+    if bytes > 0 {
+        tracing::warn!(bytes, "scraped samples could not be written before the stop, and are lost");
     }
 }
 
-/// Makes one attempt. Returns when to repeat it, or `None` if its result is final.
-async fn write(node: &ScraperHandle, id: &str, write: &Write) -> Option<Duration> {
-    let workspace = node.metadata.view().workspace(id).filter(|known| known.record.created_ms == write.created_ms)?;
-    let Some(result) = isolated("scrape writer", write.batch.write(&workspace)).await else {
-        metrics::scrapes::count_dropped(id, write.batch.samples());
-        return None;
-    };
-    write.status.set(result.as_ref().err().map(ToString::to_string));
-    match result.err()?.kind {
-        WriteFailureKind::RateLimited(retry_after) | WriteFailureKind::Unavailable(retry_after) => Some(retry_after),
-        WriteFailureKind::Rejected | WriteFailureKind::Invalid => None,
-    }
+/// Returns the workspace that has this ID, if it was created at `created_ms`.
+fn current_workspace(node: &ScraperHandle, id: &str, created_ms: i64) -> Option<Arc<Workspace>> {
+    node.metadata.view().workspace(id).filter(|known| known.record.created_ms == created_ms)
 }

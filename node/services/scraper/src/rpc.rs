@@ -2,6 +2,7 @@
 
 use crate::ScraperHandle;
 use crate::lists::Announcement;
+use crate::routes::{self, TargetKey};
 use crate::status::Filter;
 use bytes::Bytes;
 use db_client::state::{decode, encode};
@@ -31,6 +32,8 @@ pub(crate) enum Message {
     Outcomes(Filter, u64),
     /// The problems that the leader has found in the dashboards of an origin, if it has read them. Sent from feature level 10 on.
     DashboardProblems(OriginKind),
+    /// Whether the receiver connects to a target within this time, if it can tell. Sent from feature level 11 on.
+    Probe(TargetKey, Duration),
 }
 
 /// Makes one attempt to send a message to `store`, which may be this node.
@@ -55,11 +58,13 @@ fn envelope<'a>(node: &'a ScraperHandle, workspace: &'a str, message: &Message) 
 
 impl Serve for ScraperHandle {
     fn serve<'a>(&'a self, workspace: &'a str, payload: &'a [u8]) -> BoxFuture<'a, Bytes> {
-        Box::pin(async move { serve(self, workspace, payload).unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default()) })
+        Box::pin(
+            async move { serve(self, workspace, payload).await.unwrap_or_else(|error| encode(&Err::<(), _>(error)).unwrap_or_default()) },
+        )
     }
 }
 
-fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {
+async fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<Bytes, CallError> {
     fn reply<T: Serialize>(response: T) -> Result<Bytes, CallError> {
         encode(&Ok::<T, CallError>(response)).map_err(CallError::malformed)
     }
@@ -72,6 +77,7 @@ fn serve(node: &ScraperHandle, workspace: &str, payload: &[u8]) -> Result<Bytes,
         Message::DashboardProblems(kind) => reply(crate::dashboards::report(node, workspace, kind)?),
         Message::Outline => reply(lists.get(workspace).map(|list| list.outline())),
         Message::Pieces(wanted) => reply(lists.get(workspace).map(|list| list.reply(wanted)).unwrap_or_default()),
+        Message::Probe(target, timeout) => reply(routes::probe(node, workspace, &target, timeout).await),
         Message::Report(filter) => reply(crate::supervisor::report(node, workspace, &filter)?),
         Message::Outcomes(filter, from) => reply(node.scheduler.outcomes(workspace, &filter, from)),
     }

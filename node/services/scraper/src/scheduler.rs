@@ -5,14 +5,16 @@ mod ownership;
 mod schedule;
 mod scrapes;
 mod slots;
+mod time;
 
 pub(crate) use ownership::Owners;
 pub(crate) use slots::TICK_MS;
+pub(crate) use time::now_ms;
 
 use crate::list::{List, Version};
 use crate::lists::{Announcement, is_of_current};
 use crate::status::{Filter, Outcomes};
-use crate::{ScraperHandle, metrics};
+use crate::{ScraperHandle, metrics, queue};
 use contact::Contact;
 use model::StoreId;
 use parking_lot::Mutex;
@@ -38,6 +40,7 @@ const PAGE_ITEMS: usize = 5_000;
 pub(crate) struct Scheduler {
     workspaces: Mutex<BTreeMap<String, Plan>>,
     contact: watch::Sender<Contact>,
+    last_offset: time::LastOffset,
     /// The running scrapes. No more start once it is closed.
     running: TaskTracker,
 }
@@ -96,11 +99,14 @@ struct Ticker {
     offset_ms: Option<i64>,
     others: Vec<Arc<Announcement>>,
     had_stalled: bool,
+    /// Whether this node and `others` are a minority. None of them is fit then, and they share all targets.
+    is_minority: bool,
 }
 
 /// Runs until dropped.
 pub(crate) async fn run(node: Arc<ScraperHandle>) {
     node.local.unpaused().await;
+    queue::resume(&node).await;
     let (mut ticker, mut changes) = (Ticker::default(), node.lists.watch());
     loop {
         let pause_ms = ticker.tick(&node);
@@ -121,7 +127,8 @@ impl Ticker {
         }
         let mut has_stalled = false;
         scheduler.contact.send_modify(|contact| has_stalled = contact.observe(monotonic, node.metadata.time().majority_seen_at()));
-        let Some(now_ms) = node.metadata.time().now().ok().filter(|_| !scheduler.running.is_closed()) else { return Some(TICK_MS) };
+        queue::observe_contact(node);
+        let Some(now_ms) = now_ms(node).filter(|_| !scheduler.running.is_closed()) else { return Some(TICK_MS) };
         let offset_ms = now_ms.saturating_sub(i64::try_from(monotonic.as_millis()).unwrap_or(i64::MAX));
         if self.offset_ms.replace(offset_ms).is_some_and(|before_ms| offset_ms.saturating_sub(before_ms).saturating_abs() > JUMP_MS) {
             workspaces.values_mut().for_each(|plan| (plan.schedule, plan.owners) = Default::default());
@@ -129,6 +136,11 @@ impl Ticker {
         // Right after a pause of this process, all others seem unreachable.
         if std::mem::replace(&mut self.had_stalled, has_stalled) || !has_stalled || workspaces.is_empty() {
             self.others = fit_others(node);
+            let can_share = node.metadata.view().get().level >= meta::LEVEL_OUTAGES;
+            self.is_minority = can_share && self.others.is_empty() && node.metadata.time().now().is_err();
+            if self.is_minority {
+                self.others = node.lists.reachable(node);
+            }
         }
         workspaces.retain(|id, plan| is_of_current(node, id, plan.version));
         for (id, list) in lists.iter().filter(|(id, list)| is_of_current(node, id, list.version)) {
@@ -137,12 +149,13 @@ impl Ticker {
             }
         }
         // A node that is stopping keeps its targets until the others have taken over, and takes none of theirs.
-        let (is_fit, is_leaving) = (node.local.is_fit(), node.lists.is_leaving());
+        let (is_fit, is_leaving) = (node.local.is_fit() || self.is_minority, node.lists.is_leaving());
         let is_in_contact = scheduler.contact.borrow().unbroken_for() >= CURRENT_AFTER;
         let mut next_ms = now_ms - now_ms.rem_euclid(TICK_MS) + TICK_MS;
         workspaces.retain(|id, plan| {
             let Some(list) = node.lists.get(id) else { return false };
             let owners = Owners::new(node.local.store_id(), is_fit, &self.others, id, plan.required(list.version, monotonic));
+            let owners = owners.with_own_routes(node.local.store_id(), node.lists.missing_routes());
             if !is_leaving && (list.version, &owners) != (plan.version, &plan.owners) {
                 plan.update(node.local.store_id(), id, &list, owners, now_ms);
             }
@@ -157,7 +170,7 @@ impl Ticker {
             next_ms = plan.schedule.next_due_ms().map_or(next_ms, |due_ms| due_ms.min(next_ms));
             !list.pools.is_empty() || plan.schedule.next_due_ms().is_some()
         });
-        Some((next_ms - node.metadata.time().now().unwrap_or(now_ms)).clamp(1, TICK_MS))
+        Some((next_ms - time::now_ms(node).unwrap_or(now_ms)).clamp(1, TICK_MS))
     }
 }
 

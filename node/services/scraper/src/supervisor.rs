@@ -2,7 +2,7 @@
 
 use crate::leader::{self, Findings};
 use crate::status::{Filter, Report};
-use crate::{ScraperHandle, dashboards, file, monitors, queue, scheduler, scrapers, sync};
+use crate::{ScraperHandle, dashboards, file, monitors, queue, routes, scheduler, scrapers, sync};
 use base::task::isolated;
 use db_client::CallError;
 use parking_lot::Mutex;
@@ -22,8 +22,8 @@ const RESTART_PAUSE: Duration = Duration::from_secs(5);
 const HANDOVER_MAX: Duration = Duration::from_secs(1);
 /// How long it waits for running scrapes. With the default timeout and 15 s slots, another node catches up any that run longer.
 const SCRAPES_MAX: Duration = Duration::from_secs(7);
-/// How long it waits for the last writes.
-const FLUSH_MAX: Duration = Duration::from_secs(5);
+/// How long it waits for the last writes. The rest then has a second to reach the disk.
+const FLUSH_MAX: Duration = Duration::from_secs(4);
 
 /// The latest findings of the leaders that run on this node, by workspace. There are none until a leader has looked at its definitions.
 #[derive(Debug, Default)]
@@ -47,6 +47,7 @@ pub fn start(node: &Arc<ScraperHandle>) {
     tasks.spawn("provisioned dashboards", dashboards::run(Arc::clone(node)));
     tasks.spawn("scrape announcements", sync::run_announcer(Arc::clone(node)));
     tasks.spawn("scrape lists", sync::run_fetcher(Arc::clone(node)));
+    tasks.spawn("routes to targets", routes::run(Arc::clone(node)));
     tasks.spawn("scrape scheduler", scheduler::run(Arc::clone(node)));
 }
 

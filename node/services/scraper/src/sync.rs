@@ -53,7 +53,7 @@ pub(crate) async fn run_announcer(node: Arc<ScraperHandle>) {
     loop {
         let (own, processes, others) = (node.lists.announcement(node), node.peers.process_starts(), node.peers.others());
         informed.retain(|store, _| others.contains_key(store));
-        let mut is_idle = own.faulty_pools.is_empty() && node.lists.with_pools().is_empty();
+        let mut is_idle = own.faulty_pools.is_empty() && own.spooled_since_ms.is_empty() && node.lists.with_pools().is_empty();
         for store in others.into_keys().filter(|_| own.number > 0) {
             let (process, number) = (processes.get(&store).copied(), own.number);
             if informed.get(&store).is_some_and(|known| (known.0, known.1) == (process, number) && known.2.elapsed() < ANNOUNCE_AGAIN) {

@@ -73,6 +73,7 @@ impl Observations {
                 .nodes_at_fault()
                 .into_iter()
                 .map(|(store, impairment)| (store.0, node.cluster().describe(impairment)))
+                .chain(node.cluster().egress_faults().into_iter().map(|(store, fault)| (store.0, fault.description().to_owned())))
                 .collect(),
             unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
             reports,

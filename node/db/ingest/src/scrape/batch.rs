@@ -1,13 +1,16 @@
 //! The samples of one slot of one target.
 
 use super::catalog::{Fate, Series, Stored};
-use super::label_store::LabelStore;
+use super::label_store::{LabelReader, LabelStore};
 use super::metadata::Metadata;
+use super::report::DURATION;
 use crate::split::Contents;
 use crate::split::sink::PointExemplar;
+use db_client::scrape::ReportSeries;
 use model::Timestamp;
 use std::ops::Range;
 use tsdb::record::Value;
+use tsdb::rows::labels_of;
 
 /// Bytes of a row with one float and without labels, in a part.
 const ROW_BYTES: usize = 61;
@@ -70,6 +73,20 @@ impl Batch {
     #[must_use]
     pub fn samples(&self) -> u64 {
         (self.reports.len() + self.rows.len()) as u64
+    }
+
+    /// Returns `scrape_duration_seconds`, or another report series if the workspace's rules drop that one.
+    #[must_use]
+    pub fn report_series(&self) -> Option<ReportSeries> {
+        let mut reader = LabelReader::new(&self.labels);
+        let stored = self.reports.iter().filter(|row| row.fate == Fate::Stored);
+        let labelled = stored.filter_map(|row| Some((row, labels_of(reader.get(row.series.labels)).ok()?)));
+        let (row, labels) = labelled.min_by_key(|(_, labels)| labels.metric_name() != DURATION)?;
+        let duration_bits = match row.value {
+            Value::Float(seconds) if labels.metric_name() == DURATION => Some(seconds.to_bits()),
+            _ => None,
+        };
+        Some(ReportSeries { labels: labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), duration_bits })
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -4,6 +4,7 @@ use super::batch::Row;
 use super::label_store::{LabelRange, LabelReader, LabelStore, LabelWriter};
 use hashbrown::HashTable;
 use model::Timestamp;
+use model::hash::Identity;
 use model::sample::stale_nan;
 use tsdb::record::Value;
 
@@ -33,6 +34,10 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
+    pub(super) fn new(identity: Identity, labels: LabelRange) -> Self {
+        Self { fp128: [(identity.fp128 >> 64) as u64, identity.fp128 as u64], placement: identity.placement, labels }
+    }
+
     pub(crate) fn fp128(&self) -> u128 {
         u128::from(self.fp128[0]) << 64 | u128::from(self.fp128[1])
     }

@@ -108,6 +108,11 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
+    /// The metadata of a decoded batch. `bytes` is its encoded size.
+    pub(super) fn of_families(families: Vec<FamilyMetadata>, bytes: usize) -> Self {
+        Self { known: Arc::new(Known { families: families.into(), lines: Box::default() }), bytes, hash: 0 }
+    }
+
     /// Takes over `described`, and returns whether that changed anything.
     pub(super) fn update(&mut self, described: &Described, shared: &SharedMetadata) -> bool {
         let hash = if described.is_repeated { self.hash } else { described.hash() };

@@ -4,6 +4,8 @@ use super::Attempt;
 use super::scan::Counts;
 use scrape_config::job::SampleRules;
 
+pub(super) const DURATION: &str = "scrape_duration_seconds";
+
 /// Their names and values.
 pub(super) fn samples(
     attempt: &Attempt,
@@ -13,7 +15,7 @@ pub(super) fn samples(
 ) -> impl Iterator<Item = (&'static str, f64)> + use<> {
     let always = [
         ("up", f64::from(u8::from(is_up))),
-        ("scrape_duration_seconds", attempt.duration.as_secs_f64()),
+        (DURATION, attempt.duration.as_secs_f64()),
         ("scrape_samples_scraped", counts.scraped as f64),
         ("scrape_samples_post_metric_relabeling", counts.kept as f64),
         ("scrape_series_added", counts.series_added as f64),

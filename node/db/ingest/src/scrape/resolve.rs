@@ -116,8 +116,7 @@ impl<'a> Resolver<'a> {
         let identity = self.hasher.get_or_insert_with(|| Identifier::new(workspace.hash_key)).identify(labels.iter().copied());
         self.region.clear();
         labels.iter().for_each(|(name, value)| push_label(&mut self.region, name.as_bytes(), value.as_bytes()));
-        let fp128 = [(identity.fp128 >> 64) as u64, identity.fp128 as u64];
-        Ok((fate, Stored { fp128, placement: identity.placement, labels: store.push(&self.region) }))
+        Ok((fate, Stored::new(identity, store.push(&self.region))))
     }
 }
 

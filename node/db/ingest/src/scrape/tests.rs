@@ -1,6 +1,7 @@
 //! Bodies go through a target into parts, which are rendered as lines of text.
 
 mod bounds;
+mod codec;
 mod conformance;
 mod histograms;
 mod properties;

@@ -4,6 +4,7 @@
 
 use cluster::ClusterHandle;
 use cluster::availability::Overview;
+use cluster::egress::EgressFault;
 use cluster::time::NoTime;
 use meta::MetaState;
 use meta::placement::{is_replaced, target_of};
@@ -71,7 +72,11 @@ pub(super) fn append(text: &mut String, node: &ClusterHandle) {
         let name = &meta.stores.get(&store.0)?.report.name;
         Some((labels(&[("cause", impairment.cause.name()), ("node_id", &store.to_string()), ("node_name", name)]), 1.0))
     });
-    family(text, IMPAIRED, impaired);
+    let without_egress = node.egress_faults().into_keys().filter_map(|store| {
+        let name = &meta.stores.get(&store.0)?.report.name;
+        Some((labels(&[("cause", EgressFault::CAUSE), ("node_id", &store.to_string()), ("node_name", name)]), 1.0))
+    });
+    family(text, IMPAIRED, impaired.chain(without_egress));
 
     let backup_interval = config.backup.store.location.as_ref().map(|_| config.backup.interval.unwrap_or_default().as_secs_f64());
     for (gauge, value) in [

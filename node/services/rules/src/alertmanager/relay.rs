@@ -13,6 +13,7 @@ use model::{StoreId, Timestamp};
 use notify::SendError;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::Duration;
 
 /// The values of the label `reason` besides `other`.
@@ -40,21 +41,26 @@ pub(crate) struct Outcome {
     reason: String,
     pub(super) is_retriable: bool,
     /// Whether the server has not responded.
-    pub(super) is_unanswered: bool,
+    is_unanswered: bool,
     pub(super) retry_after: Option<Duration>,
     /// The addresses that have got a mail which others have not.
     pub(super) accepted: Vec<String>,
 }
 
 impl Outcome {
-    /// Another node has not made the attempt, or has not reported it.
-    pub(super) fn unreported(store: StoreId, error: &CallError) -> Self {
+    /// A node has not made the attempt, or has not reported it.
+    pub(super) fn unreported(store: StoreId, error: &impl Display) -> Self {
         Self {
             error: Some(format!("cannot send through node {store}: {error}")),
             is_retriable: true,
             is_unanswered: true,
             ..Self::default()
         }
+    }
+
+    /// Whether another node may do better.
+    pub(super) fn needs_detour(&self) -> bool {
+        self.is_unanswered && self.is_retriable
     }
 
     /// The label in metrics.

@@ -8,7 +8,7 @@ use super::relay::{self, Outcome};
 use super::throttle::{Destination, Throttles, Turn};
 use super::{Loaded, metrics};
 use crate::RulesHandle;
-use crate::detours::Detours;
+use crate::detours::{Detours, watch_attempt};
 use crate::group::{Leader, notify_through};
 use alerting::alertmanager::alert::labels_bytes;
 use alerting::alertmanager::dispatch::Delivery;
@@ -19,7 +19,7 @@ use base::task;
 use meta::LEVEL_RULE_ALERTS;
 use model::backoff::Backoff;
 use model::planted::{self, Bug};
-use notify::RETRY_AFTER_MAX;
+use notify::{RETRY_AFTER_MAX, ServerAddress};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -212,17 +212,7 @@ impl Sender {
             Err(failure) => return Some(Err(failure)),
         };
         let (config, workspace, began) = (&self.loaded.definition.config, self.leader.workspace(), Instant::now());
-        let key = (config.routes[delivery.route].settings.receiver, delivery.integration);
-        let store = self.detours.choose(&self.node, &key);
-        let outcome = if store == self.node.local.store_id() {
-            Box::pin(relay::send(&self.node, workspace, &mut prepared.message, reached)).await
-        } else {
-            let result = notify_through(&self.node, store, workspace, self.request(delivery, reached)).await;
-            result.unwrap_or_else(|error| Outcome::unreported(store, &error))
-        };
-        if outcome.is_unanswered && outcome.is_retriable {
-            self.detours.pass_on(&self.node, key, store);
-        }
+        let outcome = Box::pin(self.send_by_best_route(delivery, &mut prepared.message, reached)).await;
         reached.extend(outcome.accepted.iter().cloned());
         self.throttles.report(prepared.destination, outcome.retry_after);
         deadline.is_throttled |= outcome.retry_after.is_some();
@@ -232,6 +222,33 @@ impl Sender {
             None => Ok(BTreeMap::new()),
             Some(error) => Err(Failure::new(error, outcome.reason(), outcome.is_retriable)),
         })
+    }
+
+    /// Sends the message from this node or through another one, and chooses the node for the next attempt.
+    async fn send_by_best_route(&self, delivery: &Delivery, message: &mut Message, reached: &BTreeSet<String>) -> Outcome {
+        let workspace = self.leader.workspace();
+        let key = (self.loaded.definition.config.routes[delivery.route].settings.receiver, delivery.integration);
+        let store = self.detours.choose(&self.node, &key);
+        let server = ServerAddress::of_content(&message.content);
+        let attempt = async {
+            if store == self.node.local.store_id() {
+                return Box::pin(relay::send(&self.node, workspace, message, reached)).await;
+            }
+            let result = notify_through(&self.node, store, workspace, self.request(delivery, reached)).await;
+            result.unwrap_or_else(|error| Outcome::unreported(store, &error))
+        };
+        match watch_attempt(&self.node, store, server, attempt, Outcome::needs_detour).await {
+            Ok(outcome) => {
+                if outcome.needs_detour() {
+                    self.detours.pass_on(&self.node, key, store);
+                }
+                outcome
+            }
+            Err(other) => {
+                self.detours.pass_to(key, other);
+                Outcome::unreported(store, &format_args!("it cannot connect to the server, which node {other} reaches"))
+            }
+        }
     }
 
     fn request(&self, delivery: &Delivery, reached: &BTreeSet<String>) -> relay::Request {

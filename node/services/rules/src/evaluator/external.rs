@@ -3,7 +3,7 @@
 //! The leader may be the only node without a route to an Alertmanager, so a second node repeats a request that has failed.
 
 use super::state::{Cursor, RuleAlerts};
-use crate::detours::Detours;
+use crate::detours::{Detours, watch_attempt};
 use crate::group::{Leader, post_alerts_through};
 use crate::log::{Level, Log};
 use crate::{RulesHandle, metrics};
@@ -13,6 +13,7 @@ use meta::state::WorkspaceRecord;
 use model::time::format_time;
 use model::time::millis;
 use model::{Labels, Timestamp};
+use notify::ServerAddress;
 use parking_lot::Mutex;
 use relabel::{Relabel, Relabelled};
 use rule_definitions::destination::{Alertmanager, Key, Route};
@@ -208,25 +209,42 @@ async fn find(node: &RulesHandle, workspace: &WorkspaceRecord, key: &Key) -> Opt
     node.definitions.external_alertmanagers(&workspace.id, &settings).into_iter().find(|target| target.key() == *key)
 }
 
-/// Makes up to two attempts. Before it fails, this node has made one of them, because the others may not know the Alertmanager.
+/// Makes up to three attempts. Before it fails, this node has made one of them, because the others may not know the Alertmanager.
 async fn post(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Result<(), String> {
     let by_other = post_by_detour(node, leader, target, body).await;
     if matches!(by_other, Some(Ok(()))) {
         return Ok(());
     }
-    let own = post_to(node, target, leader.workspace(), body.to_owned()).await;
-    if own.is_ok() || by_other.is_some() {
-        return own;
-    }
-    leader.evaluator().external.detours.pass_on(node, target.key(), node.local.store_id());
+    let detours = &leader.evaluator().external.detours;
+    let attempt = post_to(node, target, leader.workspace(), body.to_owned());
+    let own = match watch_attempt(node, node.local.store_id(), server_of(target), attempt, Result::is_err).await {
+        Ok(own) if own.is_ok() || by_other.is_some() => return own,
+        Ok(own) => {
+            detours.pass_on(node, target.key(), node.local.store_id());
+            own
+        }
+        Err(other) => {
+            detours.pass_to(target.key(), other);
+            Err(format!("cannot connect to the server, which node {other} reaches"))
+        }
+    };
     if matches!(post_by_detour(node, leader, target, body).await, Some(Ok(()))) { Ok(()) } else { own }
+}
+
+fn server_of(target: &Alertmanager) -> Option<ServerAddress> {
+    match target.route {
+        Route::Workspace { .. } => ServerAddress::of_url(&target.url),
+        Route::Operator { .. } => ServerAddress::of_operator_url(&target.url),
+    }
 }
 
 /// Returns `None` unless it is the turn of another node.
 async fn post_by_detour(node: &Arc<RulesHandle>, leader: &Leader, target: &Alertmanager, body: &str) -> Option<Result<(), CallError>> {
     let (detours, key) = (&leader.evaluator().external.detours, target.key());
     let store = Some(detours.choose(node, &key)).filter(|store| *store != node.local.store_id())?;
-    let result = post_alerts_through(node, store, leader.workspace(), Batch { key, body: body.to_owned() }, target.timeout).await;
+    let attempt = post_alerts_through(node, store, leader.workspace(), Batch { key, body: body.to_owned() }, target.timeout);
+    let result = watch_attempt(node, store, server_of(target), attempt, |_| false).await;
+    let result = result.unwrap_or_else(|_| Err(CallError::unavailable("it cannot connect to the server")));
     Some(result.inspect_err(|_| detours.pass_on(node, target.key(), store)))
 }
 

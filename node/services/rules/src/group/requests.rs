@@ -9,6 +9,7 @@ use db_client::state::{decode, encode};
 use db_client::{CallError, Envelope, Serve, Service};
 use futures::future::BoxFuture;
 use model::StoreId;
+use notify::ServerAddress;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub(super) enum Message {
     Documents(documents::Request),
     Usage(UsageRequest),
     Notification(Box<relay::Request>),
+    /// Sent from feature level 11 on.
+    Probe(ServerAddress, Duration),
     ExternalAlerts(external::Batch),
 }
 
@@ -92,6 +95,16 @@ pub(crate) fn notify_through<'a>(
     Box::pin(async move { send(node, store, workspace, &Message::Notification(Box::new(request)), NOTIFICATION_TIMEOUT).await })
 }
 
+/// Returns whether `store` connects to a server within `timeout`, or `None` if it does not tell.
+pub(crate) fn probe_through(
+    node: &Arc<RulesHandle>,
+    store: StoreId,
+    server: ServerAddress,
+    timeout: Duration,
+) -> BoxFuture<'_, Option<bool>> {
+    Box::pin(async move { send(node, store, "", &Message::Probe(server, timeout), NOTIFICATION_TIMEOUT).await.ok() })
+}
+
 /// Has `store` post alerts to an external Alertmanager. Makes one attempt.
 pub(crate) fn post_alerts_through<'a>(
     node: &'a Arc<RulesHandle>,
@@ -151,6 +164,7 @@ async fn serve(node: &Arc<RulesHandle>, workspace: &str, payload: &[u8]) -> Resu
         Message::Documents(request) => reply(super::documents::serve(&*leader()?, request).await?),
         Message::Usage(request) => reply(usage::serve(node, workspace, leader(), request).await?),
         Message::Notification(request) => reply(Box::pin(relay::serve(node, workspace, *request)).await?),
+        Message::Probe(server, timeout) => reply(node.notifier().probe(&server, timeout).await),
         Message::ExternalAlerts(batch) => Box::pin(external::serve(node, workspace, batch)).await.and_then(reply),
         Message::Outages => reply(evaluator::outage::monitor::outages_for_peer(node, workspace)),
         Message::Task(task) => reply(evaluator::execute(node, workspace, task).await),

@@ -8,6 +8,7 @@ const FAILURES: &str = "flotilla_scrape_failures_total";
 const MISSED: &str = "flotilla_scrape_missed_slots_total";
 const DROPPED: &str = "flotilla_scrape_dropped_samples_total";
 const QUEUE_BYTES: &str = "flotilla_scrape_queue_bytes";
+const SPOOL_BYTES: &str = "flotilla_scrape_spool_bytes";
 const DISCOVERY_FAILURES: &str = "flotilla_scrape_discovery_failures_total";
 const FAULTY_POOLS: &str = "flotilla_scrape_faulty_pools";
 
@@ -21,8 +22,9 @@ pub(super) fn describe() {
     describe_counter!(SCRAPES, "Scrapes whose result was recorded, by workspace.");
     describe_counter!(FAILURES, "Scrapes that recorded `up` 0, by workspace.");
     describe_counter!(MISSED, "Slots that this node skipped because it was late, paused or cut off. Another node may have scraped them.");
-    describe_counter!(DROPPED, "Scraped samples that were dropped from the full write queue.");
+    describe_counter!(DROPPED, "Scraped samples that were lost, because the write queue was full, or they expired or were damaged in it.");
     describe_gauge!(QUEUE_BYTES, "Memory of the scraped samples that wait to be written, by workspace.");
+    describe_gauge!(SPOOL_BYTES, "Size of the scrapes that wait on disk for the end of an outage, by workspace.");
     describe_counter!(DISCOVERY_FAILURES, "Failures of service discovery, on the node that leads the workspace.");
 }
 
@@ -59,6 +61,10 @@ pub(crate) fn count_dropped(workspace: &str, samples: u64) {
 
 pub(crate) fn set_queue_bytes(workspace: &str, bytes: usize) {
     gauge!(QUEUE_BYTES, "workspace" => workspace.to_owned()).set(bytes as f64);
+}
+
+pub(crate) fn set_spool_bytes(workspace: &str, bytes: u64) {
+    gauge!(SPOOL_BYTES, "workspace" => workspace.to_owned()).set(bytes as f64);
 }
 
 pub(crate) fn count_discovery_failure(workspace: &str) {

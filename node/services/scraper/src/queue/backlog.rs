@@ -83,6 +83,16 @@ impl<T> Backlog<T> {
         (round, !own.waiting.is_empty())
     }
 
+    /// Takes all batches of a workspace, as one round.
+    pub(super) fn take_all(&mut self, workspace: &str) -> Vec<Waiting<T>> {
+        self.workspaces.get_mut(workspace).map(|own| own.waiting.drain(..).collect()).unwrap_or_default()
+    }
+
+    /// Whether a workspace holds half of its share.
+    pub(super) fn is_half_full(&self, workspace: &str) -> bool {
+        self.workspaces.get(workspace).is_some_and(|own| own.charge() > self.bytes_max / self.workspaces.len() / 2)
+    }
+
     /// Ends a round that had `bytes`, and puts back the batches to repeat. Returns whether the writer must go on.
     pub(super) fn finish(&mut self, workspace: &str, bytes: usize, again: Vec<Waiting<T>>) -> bool {
         let Some(own) = self.workspaces.get_mut(workspace) else { return false };

@@ -1,14 +1,18 @@
 //! Decides which node scrapes a target, by rendezvous hashing. A target changes its node only if that node leaves or a new one joins.
 
 use crate::list::Version;
-use crate::lists::Announcement;
+use crate::lists::{Announcement, MissingRoutes};
 use model::StoreId;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The nodes that share the targets of one workspace, as this node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Owners(Vec<StoreId>);
+pub(crate) struct Owners {
+    stores: Vec<StoreId>,
+    missing_routes: BTreeMap<StoreId, MissingRoutes>,
+}
 
 impl Owners {
     /// `others` are the reachable and fit nodes. Those count that hold at least the version `required` and are not stopping.
@@ -17,19 +21,30 @@ impl Owners {
     pub(crate) fn new(own: StoreId, is_own_fit: bool, others: &[Arc<Announcement>], workspace: &str, required: Version) -> Self {
         let has_list = |version: &Version| version.created_ms == required.created_ms && *version >= required;
         let others = others.iter().filter(|other| !other.is_leaving && other.versions.get(workspace).is_some_and(has_list));
-        let mut stores: Vec<StoreId> = others.map(|other| StoreId(other.store)).collect();
+        let missing_routes: BTreeMap<_, _> = others.map(|other| (StoreId(other.store), other.missing_routes.clone())).collect();
+        let mut stores: Vec<StoreId> = missing_routes.keys().copied().collect();
         if is_own_fit || stores.is_empty() {
             stores.push(own);
         }
-        Self(stores)
+        Self { stores, missing_routes }
+    }
+
+    /// Adds the routes that this node lacks.
+    pub(crate) fn with_own_routes(mut self, own: StoreId, missing: MissingRoutes) -> Self {
+        self.missing_routes.insert(own, missing);
+        self
     }
 
     pub(crate) fn stores(&self) -> &[StoreId] {
-        &self.0
+        &self.stores
     }
 
+    /// A node without a route to the target owns it only if no node has one.
     pub(crate) fn of(&self, hash: u64) -> Option<StoreId> {
-        self.0.iter().copied().min_by_key(|store| xxh3_64_with_seed(&store.0.to_le_bytes(), hash))
+        self.stores.iter().copied().min_by_key(|store| {
+            let lacks_route = self.missing_routes.get(store).map(|missing| [missing.targets.contains(&hash), missing.affects_all]);
+            (lacks_route.unwrap_or_default(), xxh3_64_with_seed(&store.0.to_le_bytes(), hash))
+        })
     }
 }
 

@@ -3,10 +3,12 @@
 use super::slots::Slots;
 use crate::list::{Entry, Shared, Spec};
 use crate::queue::{self, Write, WriteStatus};
+use crate::routes::{self, ListedTarget};
 use crate::status::{Filter, LastScrape, Outcome};
 use crate::{ScraperHandle, metrics};
 use base::task::{blocking, isolated};
 use db_client::Workspace;
+use db_client::reach::{CHECK_AFTER, unless_other_route};
 use db_client::scrape::{CompiledJob, RecordedScrape, ScrapeBatch, TargetWriter};
 use fetch::FetchError;
 use futures::future::join_all;
@@ -83,6 +85,12 @@ struct Fetched<'a> {
     is_too_large: bool,
 }
 
+/// The result of a request, and the monotonic time at which it ended.
+struct Exchange {
+    result: Result<Body, FetchError>,
+    end: Duration,
+}
+
 impl Scraped {
     pub(super) fn new(workspace: Arc<str>, created_ms: i64, hash: u64) -> Self {
         let (members, series, last, write_status) = Default::default();
@@ -134,7 +142,7 @@ impl Scraped {
         let (own, running) = (Arc::clone(node), node.scheduler.running.token());
         let end = async move {
             let tracked = std::mem::take(&mut *self.series.lock().await);
-            tracked.into_iter().for_each(|tracked| self.push(&own, tracked.series.end(slot_ms)));
+            tracked.into_iter().for_each(|tracked| self.push(&own, slot_ms, tracked.series.end(slot_ms)));
         };
         node.local.tasks().spawn("stale markers of a target", async move {
             isolated("stale markers of a target", end).await;
@@ -166,13 +174,13 @@ impl Scraped {
                 tracked.len() - 1
             });
             match self.record(&workspace, &mut tracked[position], fetched, slot_ms).await {
-                (batch, true) => self.push(node, batch),
+                (batch, true) => self.push(node, slot_ms, batch),
                 (batch, false) => of_failures.push(batch),
             }
         }
         // Without the samples of all members, a marker could end a series that one of them still has.
         let ended = tracked.extract_if(.., |tracked| missed == 0 && is_gone(tracked)).map(|tracked| tracked.series.end(slot_ms));
-        of_failures.into_iter().chain(ended).for_each(|batch| self.push(node, batch));
+        of_failures.into_iter().chain(ended).for_each(|batch| self.push(node, slot_ms, batch));
     }
 
     /// Returns `None` if the slot is missed for a reason that says nothing about the target.
@@ -185,13 +193,12 @@ impl Scraped {
                 return None;
             }
         };
-        let time_ms = node.metadata.time().now().ok().filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
+        let time_ms = super::now_ms(node).filter(|now_ms| slots.is_in_time(slot_ms, *now_ms))?;
         if let Some(error) = &member.limit_error {
             return Some(Fetched { member, rules, time_ms, duration: Duration::ZERO, result: Err(error.to_string()), is_too_large: false });
         }
         let start = node.local.clock().monotonic();
-        let result = Box::pin(node.fetcher().scrape(&node.caller(&member.spec.access), member.spec.job(), &member.entry.target)).await;
-        let end = node.local.clock().monotonic();
+        let Exchange { result, end } = self.exchange(node, member).await?;
         let (duration, is_too_large) =
             (end.saturating_sub(start), matches!(result, Err(FetchError::TooLarge { .. } | FetchError::LargerThanMemory { .. })));
         let is_interrupted = duration > timeout(member) + OVERRUN_MAX || matches!(result, Err(FetchError::Busy));
@@ -199,6 +206,22 @@ impl Scraped {
             return None;
         }
         Some(Fetched { member, rules, time_ms, duration, result: result.map_err(|error| error.to_string()), is_too_large })
+    }
+
+    /// Makes the request. Returns `None`, and gives the target away, if only another node connects to it.
+    async fn exchange(&self, node: &ScraperHandle, member: &Member) -> Option<Exchange> {
+        let request = async {
+            let result = Box::pin(node.fetcher().scrape(&node.caller(&member.spec.access), member.spec.job(), &member.entry.target)).await;
+            Exchange { result, end: node.local.clock().monotonic() }
+        };
+        let is_unanswered = |exchange: &Exchange| exchange.result.as_ref().is_err_and(FetchError::is_unanswered);
+        // A target that is always slow needs no probe in every slot.
+        let usual_seconds =
+            self.last.lock().get(&member.id).filter(|(last, _)| last.error.is_none()).map(|(last, _)| last.duration_seconds);
+        let check_after = CHECK_AFTER + Duration::try_from_secs_f64(usual_seconds.unwrap_or(0.0)).unwrap_or_default();
+        let target = ListedTarget { workspace: &self.workspace, pool: &member.pool, entry: &member.entry };
+        let result = unless_other_route(request, is_unanswered, check_after, target.other_route(node)).await;
+        result.inspect_err(|_| routes::note_missing(node, self.hash)).ok()
     }
 
     /// Returns the samples of a slot, and whether the target is up.
@@ -225,8 +248,14 @@ impl Scraped {
         (batch, is_up)
     }
 
-    fn push(&self, node: &Arc<ScraperHandle>, batch: Box<dyn ScrapeBatch>) {
-        queue::push(node, &self.workspace, self.hash, Write { batch, created_ms: self.created_ms, status: self.write_status.clone() });
+    fn push(&self, node: &Arc<ScraperHandle>, slot_ms: i64, batch: Box<dyn ScrapeBatch>) {
+        let slot = node.queue.unwritten.add(&self.workspace, slot_ms);
+        queue::push(
+            node,
+            &self.workspace,
+            self.hash,
+            Write { batch, slot, created_ms: self.created_ms, status: self.write_status.clone() },
+        );
     }
 }
 

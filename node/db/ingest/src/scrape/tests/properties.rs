@@ -37,6 +37,7 @@ proptest! {
             for _ in 0..repeats {
                 let (expected, expected_error) = Target { slot_ms: target.slot_ms, ..Target::new(settings.clone()) }.scrape(&body, protocol);
                 let (batch, error) = target.scrape(&body, protocol);
+                codec::assert_round_trip(&batch);
                 let (markers, found): (Vec<_>, Vec<_>) = samples(&batch).into_iter().partition(|line| line.contains("stale"));
                 prop_assert_eq!((&found, error), (&samples(&expected), expected_error));
                 let without_added = |batch: &Batch| reports(batch).rsplit_once(' ').unwrap().0.to_owned();
@@ -56,6 +57,7 @@ proptest! {
         body[at] = byte;
         let (expected, expected_error) = Target { slot_ms: 1, ..Target::new(settings) }.scrape(&body, Protocol::Protobuf);
         let (batch, error) = target.scrape(&body, Protocol::Protobuf);
+        codec::assert_round_trip(&batch);
         let found: Vec<_> = samples(&batch).into_iter().filter(|line| !line.contains("stale")).collect();
         prop_assert_eq!((found, error), (samples(&expected), expected_error));
     }

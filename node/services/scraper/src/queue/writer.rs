@@ -1,0 +1,119 @@
+//! Writes the batches that wait in memory, and moves them to the spool when they cannot be written.
+
+use super::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Write, current_workspace, spool, turn};
+use crate::scheduler::TICK_MS;
+use crate::{ScraperHandle, metrics};
+use base::task::isolated;
+use db_client::write::WriteFailureKind;
+use futures::future::join_all;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Writes are released this long after the scrapes of a tick have started. By then most targets have answered.
+const RELEASE_MS: i64 = 50;
+/// How long a node that is cut off gathers batches for one file. A crash loses them.
+const GATHER_MAX: Duration = Duration::from_secs(2);
+/// How long batches wait in memory for unavailable shards or for older scrapes. It outlasts an election.
+const WAIT_MAX: Duration = Duration::from_secs(8);
+
+/// The task of one workspace. It runs while the workspace has batches in memory.
+struct QueueWriter {
+    node: Arc<ScraperHandle>,
+    workspace: String,
+    /// When it last spooled batches or found all shards available.
+    progressed_at: Instant,
+    /// Whether a shard was unavailable in the last round.
+    is_blocked: bool,
+    /// The pause before the next round, if that does not wait for a tick.
+    pause: Option<Duration>,
+}
+
+/// Writes the batches of a workspace until none is left.
+pub(super) async fn run(node: Arc<ScraperHandle>, workspace: String) {
+    let mut writer = QueueWriter { node, workspace, progressed_at: Instant::now(), is_blocked: false, pause: None };
+    loop {
+        let until_release_ms = (RELEASE_MS - writer.node.metadata.time().latest() - 1).rem_euclid(TICK_MS) + 1;
+        sleep(writer.pause.take().unwrap_or(Duration::from_millis(until_release_ms.unsigned_abs()))).await;
+        let has_work = writer.step().await;
+        metrics::scrapes::set_queue_bytes(&writer.workspace, writer.node.queue.backlog.lock().bytes(&writer.workspace));
+        if !has_work {
+            return;
+        }
+    }
+}
+
+impl QueueWriter {
+    /// Returns whether batches are left, as do the two kinds of rounds.
+    async fn step(&mut self) -> bool {
+        if turn::is_cut_off(&self.node) || self.is_closing() {
+            let _ = timeout(GATHER_MAX, turn::until(|| self.is_closing() || self.is_half_full())).await;
+            return self.spool_round().await;
+        }
+        let is_behind =
+            self.node.lists.spooled_since_ms(&self.workspace).is_some() || turn::waits_for_other_node(&self.node, &self.workspace);
+        if (is_behind || self.is_blocked) && (self.progressed_at.elapsed() >= WAIT_MAX || self.is_half_full()) {
+            return self.spool_round().await;
+        }
+        is_behind || self.write_round().await
+    }
+
+    fn is_closing(&self) -> bool {
+        self.node.queue.is_closing.load(Ordering::Relaxed)
+    }
+
+    fn is_half_full(&self) -> bool {
+        self.node.queue.backlog.lock().is_half_full(&self.workspace)
+    }
+
+    async fn spool_round(&mut self) -> bool {
+        let round = self.node.queue.backlog.lock().take_all(&self.workspace);
+        let bytes = round.iter().map(|waiting| waiting.bytes).sum();
+        spool::append(&self.node, &self.workspace, round).await;
+        self.progressed_at = Instant::now();
+        self.is_blocked = false;
+        self.node.queue.backlog.lock().finish(&self.workspace, bytes, Vec::new())
+    }
+
+    /// The batches of one round reach their shards together, and share log entries.
+    async fn write_round(&mut self) -> bool {
+        let (round, has_more) = self.node.queue.backlog.lock().take(&self.workspace);
+        let began = Instant::now();
+        let must_spool = || turn::is_cut_off(&self.node) || self.is_closing() || (began.elapsed() >= GATHER_MAX && self.is_half_full());
+        let failures = tokio::select! {
+            biased;
+            failures = join_all(round.iter().map(|waiting| write(&self.node, &self.workspace, &waiting.value))) => failures,
+            () = turn::until(must_spool) => vec![Some(WriteFailureKind::Unavailable(Duration::ZERO)); round.len()],
+        };
+        self.is_blocked = failures.iter().any(|failure| matches!(failure, Some(WriteFailureKind::Unavailable(_))));
+        if !self.is_blocked {
+            self.progressed_at = Instant::now();
+        }
+        let retries: Vec<Option<Duration>> = failures.into_iter().map(|failure| retry_pause(failure?)).collect();
+        // While some writes succeed, the batches that wait behind them go on at once.
+        self.pause = if has_more && retries.contains(&None) { Some(Duration::ZERO) } else { retries.iter().flatten().min().copied() };
+        let bytes = round.iter().map(|waiting| waiting.bytes).sum();
+        let again = round.into_iter().zip(retries).filter_map(|(waiting, retry)| retry.map(|_| waiting)).collect();
+        self.node.queue.backlog.lock().finish(&self.workspace, bytes, again)
+    }
+}
+
+/// Returns when to repeat a write, or `None` if its result is final.
+pub(super) fn retry_pause(failure: WriteFailureKind) -> Option<Duration> {
+    match failure {
+        WriteFailureKind::RateLimited(after) | WriteFailureKind::Unavailable(after) => Some(after.clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)),
+        WriteFailureKind::Rejected | WriteFailureKind::Invalid => None,
+    }
+}
+
+/// Makes one attempt, and returns its failure.
+async fn write(node: &ScraperHandle, id: &str, write: &Write) -> Option<WriteFailureKind> {
+    let workspace = current_workspace(node, id, write.created_ms)?;
+    let Some(result) = isolated("scrape writer", write.batch.write(&workspace)).await else {
+        metrics::scrapes::count_dropped(id, write.batch.samples());
+        return None;
+    };
+    write.status.set(result.as_ref().err().map(ToString::to_string));
+    Some(result.err()?.kind)
+}
