@@ -88,12 +88,6 @@ impl ScraperHandle {
         &self.fetcher
     }
 
-    /// The timestamp of the oldest scrape of a workspace that this node has made and not written yet, in memory or on disk. O(log n).
-    #[must_use]
-    pub fn oldest_queued_ms(&self, workspace: &str) -> Option<i64> {
-        self.queue.unwritten.oldest_ms(workspace)
-    }
-
     pub(crate) fn caller(&self, access: &Access) -> Caller {
         Caller { access: access.clone(), sources: self.files.watch_sources() }
     }

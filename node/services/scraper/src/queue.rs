@@ -6,7 +6,6 @@
 //! | `spool`, `segments`, `segment_file` | Adding to the spool; its order and limits; its files |
 //! | `backfill`, `vacancy` | The task that writes the spool, and which slots it fills |
 //! | `turn` | Whether the node is cut off, and whether older scrapes go first |
-//! | `unwritten` | The oldest slot in any of these |
 
 mod backfill;
 mod backlog;
@@ -14,7 +13,6 @@ mod segment_file;
 mod segments;
 mod spool;
 mod turn;
-mod unwritten;
 mod vacancy;
 mod writer;
 
@@ -32,7 +30,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use turn::Interruption;
-use unwritten::{UnwrittenSlot, UnwrittenSlots};
 
 /// The limits of the pause before a retry. It is short, because it also delays the other targets of the workspace.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -46,7 +43,6 @@ const LAST_SPOOL_MAX: Duration = Duration::from_secs(1);
 pub struct WriteQueue {
     backlog: Mutex<Backlog<Write>>,
     spool: Mutex<Segments>,
-    pub(crate) unwritten: UnwrittenSlots,
     interruption: Mutex<Interruption>,
     /// Set when a stopping node no longer waits for writes.
     is_closing: AtomicBool,
@@ -58,7 +54,6 @@ impl WriteQueue {
         Self {
             backlog: Mutex::new(Backlog::new(usize::try_from(bytes_max).unwrap_or(usize::MAX))),
             spool: Mutex::default(),
-            unwritten: UnwrittenSlots::default(),
             interruption: Mutex::new(Interruption::Start(now)),
             is_closing: AtomicBool::new(false),
         }
@@ -83,7 +78,7 @@ impl WriteStatus {
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) batch: Box<dyn ScrapeBatch>,
-    pub(crate) slot: UnwrittenSlot,
+    pub(crate) slot_ms: i64,
     /// When the workspace was created. A later one with the same ID does not get the batch.
     pub(crate) created_ms: i64,
     pub(crate) status: WriteStatus,

@@ -11,10 +11,6 @@ const OUTAGE: Duration = Duration::from_secs(20);
 const TAKEOVER_MS: i64 = 4_000;
 const DROPPED: &str = r#"flotilla_scrape_dropped_samples_total{workspace="default"}"#;
 
-fn oldest_queued_ms(node: Node<'_>) -> Option<i64> {
-    node.inspect(|node| node.scraper().oldest_queued_ms("default")).unwrap()
-}
-
 fn files(node: Node<'_>) -> Vec<PathBuf> {
     let folder = node.inspect(|node| node.cluster().config().node.data.join("scrape-spool")).unwrap();
     let mut files: Vec<_> = std::fs::read_dir(folder).into_iter().flatten().map(|file| file.unwrap().path()).collect();
@@ -23,7 +19,7 @@ fn files(node: Node<'_>) -> Vec<PathBuf> {
 }
 
 async fn wait_until_written(node: Node<'_>) {
-    let is_written = async || (files(node).is_empty() && oldest_queued_ms(node).is_none()).then_some(());
+    let is_written = async || files(node).is_empty().then_some(());
     node.cluster.eventually("the queue is empty", TIMEOUT, is_written).await;
 }
 
@@ -36,7 +32,7 @@ fn i31_the_last_node_scrapes_all_targets_and_writes_them_before_any_newer_scrape
         two.kill();
         three.kill();
         cluster.sleep(OUTAGE).await;
-        let oldest_ms = oldest_queued_ms(one);
+        assert!(!files(one).is_empty());
 
         futures::future::join(two.restart(), three.restart()).await;
         let ready_ms = cluster.now_ms();
@@ -44,7 +40,6 @@ fn i31_the_last_node_scrapes_all_targets_and_writes_them_before_any_newer_scrape
         assert!(cluster.now_ms() < ready_ms + 8_000, "{} ms", cluster.now_ms() - ready_ms);
         assert_never_down(&up);
         assert_eq!(targets.gaps(&up).into_iter().find(|slot_ms| *slot_ms > began_ms + TAKEOVER_MS), None);
-        assert!(oldest_ms.unwrap() <= began_ms + 1_000);
         wait_until_written(one).await;
         assert_eq!(one.metric(DROPPED).await, Some(0.0));
     });
@@ -115,9 +110,8 @@ fn spooled_scrapes_are_removed_when_they_expire() {
         let (_targets, [one, _, _]) = Targets::start(cluster, 5_000, &flags).await;
         one.isolate();
         cluster.sleep(Duration::from_secs(70)).await;
-        assert!((50_000..61_000).contains(&(cluster.now_ms() - oldest_queued_ms(one).unwrap())));
         assert!(one.metric(DROPPED).await > Some(0.0));
-        assert!(files(one).len() <= 30);
+        assert!((10..=30).contains(&files(one).len()), "those of the last minute stay");
     });
 }
 

@@ -1,7 +1,6 @@
 //! The order and the limits of the segments in the spool. Does no I/O.
 
 use super::segment_file::{SegmentHeader, SpooledScrape};
-use super::unwritten::UnwrittenSlot;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -21,7 +20,6 @@ pub(super) struct Segment {
     pub(super) bytes: u64,
     /// The scrapes, unless they are in a file.
     pub(super) in_memory: Option<Vec<SpooledScrape>>,
-    pub(super) _oldest: UnwrittenSlot,
 }
 
 impl Segment {
@@ -99,23 +97,24 @@ impl Segments {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queue::unwritten::UnwrittenSlots;
 
     #[test]
     fn c16_a_full_spool_drops_the_oldest_segments_of_the_workspace_that_fills_it() {
         let mut segments = Segments::default();
-        let unwritten = UnwrittenSlots::default();
         for slot_ms in 0..30 {
             let workspace = if slot_ms % 10 == 0 { "modest" } else { "large" };
-            let header = SegmentHeader { workspace: workspace.to_owned(), ..SegmentHeader::default() };
+            let header = SegmentHeader { workspace: workspace.to_owned(), oldest_ms: slot_ms, ..SegmentHeader::default() };
             let number = segments.next_number();
-            segments.push(Segment { number, header, bytes: 10, in_memory: None, _oldest: unwritten.add(workspace, slot_ms) });
+            segments.push(Segment { number, header, bytes: 10, in_memory: None });
             while let Some(excess) = segments.excess(Medium::Disk, 100) {
                 assert!(segments.remove(&excess) && !segments.remove(&excess));
             }
         }
         assert!(segments.excess(Medium::Memory, 0).is_none());
         assert_eq!(["modest", "large"].map(|workspace| segments.disk_bytes_of(workspace)), [30, 70]);
-        assert_eq!(["modest", "large", "m"].map(|workspace| unwritten.oldest_ms(workspace)), [Some(0), Some(23), None]);
+        assert_eq!(
+            ["modest", "large", "m"].map(|workspace| segments.of(workspace).next().map(|first| first.header.oldest_ms)),
+            [Some(0), Some(23), None]
+        );
     }
 }

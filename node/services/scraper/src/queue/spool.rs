@@ -60,8 +60,7 @@ fn list_files(node: &ScraperHandle) -> io::Result<Vec<Segment>> {
         match segment_file::read_header(&file.path()) {
             Ok(header) => {
                 let bytes = file.metadata()?.len().next_multiple_of(BLOCK_BYTES);
-                let oldest = node.queue.unwritten.add(&header.workspace, header.oldest_ms);
-                segments.push(Segment { number, header, bytes, in_memory: None, _oldest: oldest });
+                segments.push(Segment { number, header, bytes, in_memory: None });
             }
             Err(error) => {
                 tracing::warn!(path = %file.path().display(), %error, "a file of spooled scrapes is unreadable, and is removed");
@@ -88,12 +87,12 @@ pub(super) async fn append(node: &Arc<ScraperHandle>, id: &str, mut batches: Vec
     let Some(workspace) = node.metadata.view().workspace(id) else { return };
     let created_ms = workspace.record.created_ms;
     batches.retain(|waiting| waiting.value.created_ms == created_ms);
-    batches.sort_by_key(|waiting| waiting.value.slot.time_ms());
+    batches.sort_by_key(|waiting| waiting.value.slot_ms);
     let seal = seal_of(node, &workspace).await;
     let disk_bytes_max = disk_bytes_max(node);
     let silence_ms = i64::try_from(turn::silence(node).unwrap_or_default().as_millis()).unwrap_or(0);
     let mut batches = batches.into_iter().peekable();
-    while let Some(oldest_ms) = batches.peek().map(|waiting| waiting.value.slot.time_ms()) {
+    while let Some(oldest_ms) = batches.peek().map(|waiting| waiting.value.slot_ms) {
         let mut part = Vec::new();
         let mut samples = 0;
         while let Some(waiting) = batches.next_if(|_| samples < SEGMENT_SAMPLES) {
@@ -123,14 +122,13 @@ pub(super) async fn append(node: &Arc<ScraperHandle>, id: &str, mut batches: Vec
 fn store(node: &ScraperHandle, header: SegmentHeader, batches: &[Waiting<Write>], seal: Option<&Seal>, disk_bytes_max: u64) -> Segment {
     let encode = |waiting: &Waiting<Write>| SpooledScrape {
         target: waiting.target,
-        slot_ms: waiting.value.slot.time_ms(),
+        slot_ms: waiting.value.slot_ms,
         samples: waiting.value.batch.samples(),
         report: waiting.value.batch.report_series(),
         batch: waiting.value.batch.encode().into(),
     };
     let scrapes: Vec<SpooledScrape> = batches.iter().map(encode).collect();
     let number = node.queue.spool.lock().next_number();
-    let oldest = node.queue.unwritten.add(&header.workspace, header.oldest_ms);
     let write_file = || -> io::Result<u64> {
         let file = segment_file::encode(&header, &scrapes, seal.ok_or_else(|| io::Error::other("the key is not available"))?)?;
         let bytes = (file.len() as u64).next_multiple_of(BLOCK_BYTES);
@@ -140,13 +138,13 @@ fn store(node: &ScraperHandle, header: SegmentHeader, batches: &[Waiting<Write>]
         segment_file::create(&path(node, number), &file).map(|()| bytes)
     };
     match write_file() {
-        Ok(bytes) => Segment { number, header, bytes, in_memory: None, _oldest: oldest },
+        Ok(bytes) => Segment { number, header, bytes, in_memory: None },
         Err(error) => {
             if node.queue.spool.lock().bytes_in(Medium::Memory) == 0 {
                 tracing::warn!(workspace = header.workspace, %error, "cannot spool scrapes to disk; they wait in memory");
             }
             let bytes = scrapes.iter().map(|scrape| (scrape.batch.len() + SCRAPE_OVERHEAD_BYTES) as u64).sum();
-            Segment { number, header, bytes, in_memory: Some(scrapes), _oldest: oldest }
+            Segment { number, header, bytes, in_memory: Some(scrapes) }
         }
     }
 }

@@ -249,12 +249,11 @@ impl Scraped {
     }
 
     fn push(&self, node: &Arc<ScraperHandle>, slot_ms: i64, batch: Box<dyn ScrapeBatch>) {
-        let slot = node.queue.unwritten.add(&self.workspace, slot_ms);
         queue::push(
             node,
             &self.workspace,
             self.hash,
-            Write { batch, slot, created_ms: self.created_ms, status: self.write_status.clone() },
+            Write { batch, slot_ms, created_ms: self.created_ms, status: self.write_status.clone() },
         );
     }
 }
