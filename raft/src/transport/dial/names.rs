@@ -5,7 +5,7 @@
 
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use model::backoff::Backoff;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -50,6 +50,8 @@ impl Answer {
 pub(super) struct Resolver {
     look_up: Box<LookUp>,
     lookups: Mutex<HashMap<Name, Shared<BoxFuture<'static, Answer>>>>,
+    /// The last successful answer for each name, which serves while DNS is down. The names of the peers bound it.
+    last_known: Arc<Mutex<HashMap<Name, Vec<SocketAddr>>>>,
 }
 
 impl Resolver {
@@ -59,7 +61,7 @@ impl Resolver {
     }
 
     fn new(look_up: impl Fn(Name) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync + 'static) -> Arc<Self> {
-        Arc::new(Self { look_up: Box::new(look_up), lookups: Mutex::default() })
+        Arc::new(Self { look_up: Box::new(look_up), lookups: Mutex::default(), last_known: Arc::default() })
     }
 
     /// Connects to an IP address, or to the first address of a name that accepts.
@@ -68,9 +70,25 @@ impl Resolver {
             return Ok(PeerStream { tcp: connect_any(&[(address, port).into()]).await?, moved: None });
         }
         let name = (host.to_owned(), port);
-        let tcp = connect_any(&self.resolve(&name).await?).await?;
+        let tcp = self.connect_name(&name).await?;
         let moved = Arc::clone(self).wait_for_move(name, tcp.peer_addr()?).boxed();
         Ok(PeerStream { tcp, moved: Some(moved) })
+    }
+
+    /// Tries the last known addresses if the lookup fails, and while it is slow.
+    async fn connect_name(&self, name: &Name) -> io::Result<TcpStream> {
+        let last_known = self.last_known.lock().get(name).cloned();
+        let Some(last_known) = last_known else { return connect_any(&self.resolve(name).await?).await };
+        let fallback = sleep(ATTEMPT_DELAY).then(|()| connect_any(&last_known));
+        let resolved = tokio::select! {
+            biased;
+            resolved = self.resolve(name) => resolved,
+            Ok(tcp) = fallback => return Ok(tcp),
+        };
+        match resolved {
+            Ok(addresses) => connect_any(&addresses).await,
+            Err(error) => connect_any(&last_known).await.or(Err(error)),
+        }
     }
 
     async fn resolve(&self, name: &Name) -> io::Result<Vec<SocketAddr>> {
@@ -78,7 +96,12 @@ impl Resolver {
             let mut lookups = self.lookups.lock();
             lookups.retain(|_, lookup| lookup.clone().now_or_never().is_none_or(|answer| answer.received.elapsed() < ANSWER_AGE_MAX));
             let start = || {
-                let task = tokio::spawn((self.look_up)(name.clone()).map(Answer::new));
+                let last_known = Arc::clone(&self.last_known);
+                let key = name.clone();
+                let lookup = (self.look_up)(name.clone()).inspect_ok(move |addresses| {
+                    last_known.lock().insert(key, addresses.clone());
+                });
+                let task = tokio::spawn(lookup.map(Answer::new));
                 task.map(|joined| joined.unwrap_or_else(|error| Answer::new(Err(error.into())))).boxed().shared()
             };
             lookups.entry(name.clone()).or_insert_with(start).clone()
@@ -245,5 +268,21 @@ mod tests {
         assert_eq!(connected.unwrap().peer_addr().unwrap(), live);
         assert_eq!(connect_any(&[dead]).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
         assert_eq!(connect_any(&[]).await.unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[tokio::test]
+    async fn the_last_answer_serves_while_lookups_fail_or_hang() {
+        let (_old, old) = listen("127.0.0.1").await;
+        let (_new, new) = listen("127.0.0.2").await;
+        let found = |address| std::future::ready(Ok(vec![address])).boxed();
+        let failed = || std::future::ready(Err(io::Error::other("no server"))).boxed();
+        let hung = || std::future::pending().boxed();
+        let answers = Mutex::new([found(old), failed(), hung(), found(new), hung(), failed()].into_iter());
+        let resolver = Resolver::new(move |_| answers.lock().next().unwrap());
+        for expected in [old, old, old, new, new, new] {
+            resolver.lookups.lock().clear();
+            let stream = timeout(Duration::from_secs(60), resolver.connect("peer", 1)).await.unwrap().unwrap();
+            assert_eq!(stream.tcp.peer_addr().unwrap(), expected);
+        }
     }
 }
