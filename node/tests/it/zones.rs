@@ -4,7 +4,6 @@ use crate::support::{Node, caller, ctl, eventually, free_ports, get, id_of, now_
 
 const SAME_ZONE: &str = "flotilla_remote_shard_reads_total{zone=\"same\"}";
 const OTHER_ZONE: &str = "flotilla_remote_shard_reads_total{zone=\"other\"}";
-const HEDGES: &str = "flotilla_hedged_reads_total";
 const HEDGES_WON: &str = "flotilla_hedged_reads_total{outcome=\"won\"}";
 
 /// Returns by how much `work` raises the counters that begin with `names`.
@@ -47,7 +46,7 @@ fn start(dir: &tempfile::TempDir) -> [Node; 4] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_stay_in_their_zone_and_only_recent_ones_are_hedged() {
+async fn reads_stay_in_their_zone_and_slow_ones_are_hedged() {
     let dir = tempfile::tempdir().unwrap();
     let [a, b, _c, reader] = &start(&dir);
     let (writer, first_s) = (caller(&[&a.url]), now_ms() / 1000 - 60);
@@ -66,14 +65,11 @@ async fn reads_stay_in_their_zone_and_only_recent_ones_are_hedged() {
         });
     }
 
-    let old = || expect(reader, "/api/v1/query?query=last_over_time(zoned[3d])", "\"19\"]");
-    let [hedges, other] = increase(reader, [HEDGES, OTHER_ZONE], || b.frozen(old));
-    assert!(hedges == 0 && other > 0, "{hedges} hedges, {other} reads in other zones");
-
-    let (path, part) = reads[0];
-    eventually("a hedge wins", || {
-        // The replica in the own zone is avoided for a while after it has failed.
-        let [same] = increase(reader, [SAME_ZONE], || expect(reader, path, part));
-        (same > 0 && increase(reader, [HEDGES_WON], || b.frozen(|| expect(reader, path, part))) == [1]).then_some(())
-    });
+    for (path, part) in [("/api/v1/query?query=last_over_time(zoned[3d])", "\"19\"]"), reads[0]] {
+        eventually("a hedge wins", || {
+            // The replica in the own zone is avoided for a while after it has failed.
+            let [same] = increase(reader, [SAME_ZONE], || expect(reader, path, part));
+            (same > 0 && increase(reader, [HEDGES_WON], || b.frozen(|| expect(reader, path, part))) == [1]).then_some(())
+        });
+    }
 }

@@ -11,6 +11,22 @@ const REQUESTS_PER_HEDGE: u32 = 20;
 const BURST: u32 = 20;
 /// A hedge is canceled after this time. If it is slow too, the query is expensive, and running it twice would only double its cost.
 const HEDGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A read of old data is slow on every replica, so its hedge begins so many times later and may take so many times longer.
+const OLD_DATA_FACTOR: u32 = 5;
+
+/// When a hedge begins, and how long it may take.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HedgeTiming {
+    delay: Duration,
+    timeout: Duration,
+}
+
+impl HedgeTiming {
+    pub(super) const fn new(hedge_after: Duration, is_recent: bool) -> Self {
+        let factor = if is_recent { 1 } else { OLD_DATA_FACTOR };
+        Self { delay: hedge_after.saturating_mul(factor), timeout: HEDGE_TIMEOUT.saturating_mul(factor) }
+    }
+}
 
 /// Bounds the hedges of a node.
 #[derive(Debug, Default)]
@@ -54,18 +70,18 @@ impl Outcome {
     }
 }
 
-/// Returns the result of `first`, or that of a hedge which begins after `delay` and succeeds earlier. The other one is dropped.
+/// Returns the result of `first`, or that of a hedge which begins after a delay and succeeds earlier. The other one is dropped.
 ///
 /// `hedge` returns `None` if there is no other replica. Its future must do nothing until it is polled. Its errors are ignored.
 pub(super) async fn race<T, E, F: Future<Output = Result<T, E>>>(
     budget: &Budget,
-    delay: Duration,
+    timing: HedgeTiming,
     first: impl Future<Output = Result<T, E>>,
     hedge: impl FnOnce() -> Option<F>,
 ) -> (Result<T, E>, Option<Outcome>) {
     budget.count_request();
     let mut first = pin!(first);
-    if let Ok(result) = timeout(delay, &mut first).await {
+    if let Ok(result) = timeout(timing.delay, &mut first).await {
         return (result, None);
     }
     let Some(second) = hedge().map(Box::pin) else { return (first.await, None) };
@@ -73,7 +89,7 @@ pub(super) async fn race<T, E, F: Future<Output = Result<T, E>>>(
         return (first.await, Some(Outcome::Denied));
     }
     // The block drops the request as soon as it has timed out.
-    let second = async move { timeout(HEDGE_TIMEOUT, second).await.ok()?.ok() };
+    let second = async move { timeout(timing.timeout, second).await.ok()?.ok() };
     tokio::select! {
         biased;
         result = first => (result, Some(Outcome::Lost)),
@@ -88,6 +104,7 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     const DELAY: Duration = Duration::from_millis(100);
+    const RECENT: HedgeTiming = HedgeTiming::new(DELAY, true);
 
     type Response = Result<&'static str, &'static str>;
 
@@ -99,7 +116,7 @@ mod tests {
     /// Races two requests that take so many milliseconds. Also returns the milliseconds that the race took.
     async fn raced(budget: &Budget, first: (u64, Response), second: Option<(u64, Response)>) -> (Response, Option<Outcome>, u128) {
         let began = Instant::now();
-        let (response, outcome) = race(budget, DELAY, after(first.0, first.1), || second.map(|(ms, response)| after(ms, response))).await;
+        let (response, outcome) = race(budget, RECENT, after(first.0, first.1), || second.map(|(ms, response)| after(ms, response))).await;
         (response, outcome, began.elapsed().as_millis())
     }
 
@@ -122,7 +139,7 @@ mod tests {
             after(5000, Ok("b")).await
         };
         let ended = async { dropped.await.map_err(|_| began.elapsed()) };
-        let (raced, ended) = tokio::join!(race(&budget, DELAY, after(9000, Ok("a")), || Some(second)), ended);
+        let (raced, ended) = tokio::join!(race(&budget, RECENT, after(9000, Ok("a")), || Some(second)), ended);
         assert_eq!((raced, ended), ((Ok("a"), Some(Outcome::Lost)), Err(DELAY + HEDGE_TIMEOUT)));
     }
 
@@ -136,5 +153,13 @@ mod tests {
             hedges += u32::from(outcome != Some(Outcome::Denied));
         }
         assert_eq!(hedges, BURST + 1999 / REQUESTS_PER_HEDGE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hedge_of_old_data_begins_later_and_may_take_longer() {
+        let began = Instant::now();
+        let timing = HedgeTiming::new(DELAY, false);
+        let (response, _) = race(&Budget::default(), timing, after(60_000, Ok("a")), || Some(after(3000, Ok("b")))).await;
+        assert_eq!((response, began.elapsed().as_millis()), (Ok("b"), 3500));
     }
 }

@@ -3,7 +3,7 @@
 //! Every replica answers behind the read barrier, so the choice affects only latency and the traffic between zones.
 
 use super::fragment_service::ReadError;
-use super::hedge::{self, Outcome};
+use super::hedge::{self, HedgeTiming, Outcome};
 use super::memory::Claim;
 use crate::{StorageHandle, metrics};
 use meta::MetaState;
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A read that begins longer ago is not hedged. It is slow on every replica.
-const HEDGED_AGE_MS_MAX: i64 = 2 * 86_400_000;
+/// A read that begins longer ago is hedged later.
+const RECENT_AGE_MS_MAX: i64 = 2 * 86_400_000;
 /// How long a replica that has failed, or was overtaken by a hedge, is asked last.
 const AVOID_FOR: Duration = Duration::from_secs(10);
 /// A store that has not answered pings for this long is asked last.
@@ -45,7 +45,8 @@ impl Routing {
 pub struct Route<'a> {
     node: &'a StorageHandle,
     shard: ShardId,
-    is_hedged: bool,
+    /// `None` if the read is not hedged.
+    hedging: Option<HedgeTiming>,
     /// Those that have not been asked in this round.
     waiting: VecDeque<StoreId>,
 }
@@ -54,14 +55,11 @@ impl<'a> Route<'a> {
     /// Creates the route of a read whose time range begins at `start_ms`. A read whose claim may download is not hedged.
     #[must_use]
     pub fn new(node: &'a StorageHandle, shard: ShardId, start_ms: Timestamp, claim: Option<&Claim>) -> Self {
-        let is_recent = start_ms >= node.cluster().clock().now_ms().saturating_sub(HEDGED_AGE_MS_MAX);
+        let is_recent = start_ms >= node.cluster().clock().now_ms().saturating_sub(RECENT_AGE_MS_MAX);
         let may_download = claim.is_some_and(|claim| claim.downloads().is_allowed());
-        Self {
-            node,
-            shard,
-            is_hedged: is_recent && !may_download && !node.cluster().config().query.hedge_after.is_zero(),
-            waiting: VecDeque::new(),
-        }
+        let hedge_after = node.cluster().config().query.hedge_after;
+        let hedging = (!may_download && !hedge_after.is_zero()).then(|| HedgeTiming::new(hedge_after, is_recent));
+        Self { node, shard, hedging, waiting: VecDeque::new() }
     }
 
     /// Returns the store to ask now, or `None` if no other node has a replica. Every replica gets a turn before one gets a second.
@@ -84,12 +82,12 @@ impl<'a> Route<'a> {
         hedge: impl FnOnce(StoreId) -> F,
     ) -> Result<T, ReadError> {
         let (node, mut second) = (self.node, None);
-        let (result, outcome) = if self.is_hedged {
+        let (result, outcome) = if let Some(timing) = self.hedging {
             let hedge = || {
                 second = self.peek().filter(|other| *other != store);
                 second.map(hedge)
             };
-            hedge::race(&node.routing().hedges, node.cluster().config().query.hedge_after, response, hedge).await
+            hedge::race(&node.routing().hedges, timing, response, hedge).await
         } else {
             (response.await, None)
         };

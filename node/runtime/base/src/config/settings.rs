@@ -197,7 +197,7 @@ settings! {
     QUERY_LOOKBACK_DELTA = "query.lookback_delta", "query.lookback-delta", "DURATION", "5m", "Maximum age of the sample that an instant selector returns.";
     QUERY_MAX_CONCURRENCY = "query.max_concurrency", "query.max-concurrency", "N", "20", "Maximum number of queries that this node runs at once.";
     QUERY_MAX_SAMPLES = "query.max_samples", "query.max-samples", "N", "50000000", "Maximum number of samples that one query may hold in memory.";
-    QUERY_HEDGE_AFTER = "query.hedge_after", "query.hedge-after", "DURATION", "100ms", "Time without a response after which a read of recent data is also sent to a second replica. 0 disables this.";
+    QUERY_HEDGE_AFTER = "query.hedge_after", "query.hedge-after", "DURATION", "100ms", "Time without a response after which a read is also sent to a second replica; five times as long for old data. 0 disables this.";
     QUERY_MEMORY = "query.memory", "query.memory", "BYTES", "", "Memory budget that all queries and other reads on this node share, in addition to storage.memory. Default: 2.25 times storage.memory, or less if the machine is too small for that.";
     QUERY_MAX_LENGTH = "query.max_length", "query.max-length", "BYTES", "512KiB", "Maximum length of a query or a `match[]` selector, at most 1MiB.";
     QUERY_MAX_REGEX_LENGTH = "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Maximum length of a regular expression in a query, a `match[]` selector or a relabel rule, at most 1MiB.";
