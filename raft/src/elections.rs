@@ -29,12 +29,13 @@ struct State {
 
 impl Elections {
     /// Records that a vote was stored, which `took` so long. The election that it belongs to gets the time to finish.
-    pub(crate) fn note_vote(&self, is_committed: bool, took: Duration) {
+    pub(crate) fn note_vote(&self, is_committed: bool, took: Duration, sync_allowance: Duration) {
         let mut state = self.0.lock();
         state.undecided = if is_committed { 0 } else { state.undecided.saturating_add(1) };
         let failures = state.undecided.checked_sub(FAILURES_FREE + 1);
         let backoff = failures.map_or(Duration::ZERO, |failures| BACKOFF_FIRST.saturating_mul(2u32.saturating_pow(failures)));
-        state.quiet_until = Some(Instant::now() + backoff.max(took.saturating_mul(SYNCS_PER_ELECTION)).min(BACKOFF_MAX));
+        let pause = backoff.max(took.saturating_mul(SYNCS_PER_ELECTION)).min(BACKOFF_MAX);
+        state.quiet_until = Some(Instant::now() + if is_committed { pause } else { pause.max(sync_allowance) });
     }
 
     /// Whether `own`, which is this replica, may ask for pre-votes now.
@@ -60,7 +61,7 @@ mod tests {
     async fn the_pause_after_a_vote_grows_with_the_sync_time_and_with_failed_elections() {
         let elections = Elections::default();
         let pause_ms = |is_committed, took_ms| {
-            elections.note_vote(is_committed, Duration::from_millis(took_ms));
+            elections.note_vote(is_committed, Duration::from_millis(took_ms), Duration::ZERO);
             (elections.0.lock().quiet_until.unwrap() - Instant::now()).as_millis()
         };
         assert_eq!([(); 8].map(|()| pause_ms(false, 1)), [4, 4, 250, 500, 1000, 2000, 4000, 5000]);

@@ -25,7 +25,7 @@ pub(crate) use watch::{Watcher, stand_after_start};
 use crate::config::RaftConfig;
 use crate::error::{BarrierError, HaltedReplica, Leader, WaitError};
 use crate::log_store::LogStore;
-use crate::progress::{CommitWait, Stopwatch};
+use crate::progress::{CommitWait, LeaderWait, Stopwatch};
 use crate::snapshot::Arrival;
 use crate::state_machine::{Halted, StateMachine};
 use crate::transport::Announcer;
@@ -66,6 +66,7 @@ pub(crate) struct Inner {
     /// Times the slices of apply.
     pub(crate) slices: Arc<Stopwatch>,
     pub(crate) commit_wait: CommitWait,
+    pub(crate) leader_wait: Mutex<LeaderWait>,
     /// Bytes of proposals that may still be taken in, here and on this node.
     pub(crate) room: Arc<Semaphore>,
     pub(crate) node_room: Arc<Semaphore>,
@@ -125,6 +126,19 @@ impl Group {
     #[must_use]
     pub fn leader(&self) -> Option<Leader> {
         status::leader(&self.inner.raft.metrics().borrow_watched())
+    }
+
+    /// Whether this replica knows no leader, and has not merely been waiting for one election.
+    #[must_use]
+    pub fn is_leaderless(&self) -> bool {
+        let election = self.inner.config.election_max * 2 + self.sync_allowance();
+        self.leader().is_none() && !self.inner.leader_wait.lock().had_leader_within(election)
+    }
+
+    /// See [`crate::Groups::sync_allowance`].
+    #[must_use]
+    pub fn sync_allowance(&self) -> Duration {
+        self.inner.store.log.writer.writes().allowance()
     }
 
     /// Why this replica has stopped alone, if it has.

@@ -181,6 +181,12 @@ impl Groups {
         self.writer.writes().delay()
     }
 
+    /// Returns the time to add to a timeout that includes a commit or an election: four recent syncs, and at most 10 s.
+    #[must_use]
+    pub fn sync_allowance(&self) -> Duration {
+        self.writer.writes().allowance()
+    }
+
     pub(crate) fn registry(&self) -> &Registry {
         &self.registry
     }
@@ -336,6 +342,7 @@ impl Groups {
                 probes,
                 slices,
                 commit_wait: CommitWait::default(),
+                leader_wait: Mutex::default(),
                 room: Arc::new(Semaphore::new(self.config.group_pending_bytes)),
                 node_room: Arc::clone(&self.node_room),
                 inherited_bytes: AtomicUsize::new(0),

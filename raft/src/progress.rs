@@ -1,4 +1,4 @@
-//! How long work on this store has been waiting: for a sync of the log, for a quorum, and for apply.
+//! How long work on this store has been waiting: for a sync of the log, for a quorum, for a leader, and for apply.
 
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -8,6 +8,12 @@ use tokio::time::Instant;
 const RECENT_COUNT: usize = 3;
 /// The durations of finished operations count for this long.
 const RECENT_AGE_MAX: Duration = Duration::from_secs(10);
+/// After a sync or a slice of apply has taken this long, a replica takes no requests. They would pile up in memory.
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(5);
+/// The longest wait for a disk that has not stalled: for the sync in progress, and for the next one.
+pub(crate) const SYNC_WAIT_MAX: Duration = STALL_MAX.saturating_mul(2);
+/// A write can wait for an earlier commit and for its own, and each for two syncs. An election takes about as many.
+const SYNCS_PER_REQUEST: u32 = 4;
 
 /// Times operations that run one after another.
 #[derive(Debug, Default)]
@@ -18,6 +24,13 @@ struct State {
     began: Option<Instant>,
     ended: Option<Instant>,
     recent: [Duration; RECENT_COUNT],
+}
+
+impl State {
+    fn recent(&self) -> impl Iterator<Item = Duration> + use<> {
+        let is_recent = self.ended.is_some_and(|ended| ended.elapsed() < RECENT_AGE_MAX);
+        self.recent.into_iter().filter(move |_| is_recent)
+    }
 }
 
 /// An operation that runs until this is dropped.
@@ -38,9 +51,13 @@ impl Stopwatch {
     /// Returns the age of the running operation, or the shortest of the last durations if that is longer.
     pub(crate) fn delay(&self) -> Duration {
         let state = self.0.lock();
-        let is_recent = state.ended.is_some_and(|ended| ended.elapsed() < RECENT_AGE_MAX);
-        let usual = state.recent.into_iter().min().filter(|_| is_recent);
-        usual.max(state.began.map(|began| began.elapsed())).unwrap_or_default()
+        state.recent().min().max(state.began.map(|began| began.elapsed())).unwrap_or_default()
+    }
+
+    /// Returns the time to add to a timeout that includes these operations. A stall adds none, because it does not predict the next one.
+    pub(crate) fn allowance(&self) -> Duration {
+        let longest = self.0.lock().recent().filter(|took| *took < STALL_MAX).max();
+        (longest.unwrap_or_default() * SYNCS_PER_REQUEST).min(SYNC_WAIT_MAX)
     }
 }
 
@@ -67,6 +84,33 @@ impl CommitWait {
 
     pub(crate) fn age(&self) -> Duration {
         self.0.lock().map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+}
+
+/// Times how long a replica has been without a leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum LeaderWait {
+    #[default]
+    NeverKnown,
+    Known,
+    LostAt(Instant),
+}
+
+impl LeaderWait {
+    pub(crate) fn observe(&mut self, has_leader: bool) {
+        if has_leader {
+            *self = Self::Known;
+        } else if matches!(self, Self::Known) {
+            *self = Self::LostAt(Instant::now());
+        }
+    }
+
+    pub(crate) fn had_leader_within(self, time: Duration) -> bool {
+        match self {
+            Self::NeverKnown => false,
+            Self::Known => true,
+            Self::LostAt(at) => at.elapsed() < time,
+        }
     }
 }
 
@@ -98,6 +142,27 @@ mod tests {
             wait.observe(last, Some(committed));
             advance(SECOND).await;
             assert_eq!(wait.age(), SECOND * seconds, "{last:?}, {committed}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_allowance_follows_slow_operations_up_to_a_limit_and_ignores_stalls() {
+        let watch = Stopwatch::default();
+        for (took, allowance) in [(60, 0), (1, 4), (4, 10), (0, 10), (0, 10), (0, 0)] {
+            let running = watch.start();
+            advance(SECOND * took).await;
+            drop(running);
+            assert_eq!(watch.allowance(), SECOND * allowance, "{took}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_wait_counts_from_the_loss_of_the_last_leader() {
+        let mut wait = LeaderWait::default();
+        for (has_leader, expected) in [(false, false), (true, true), (false, true), (false, false), (true, true)] {
+            wait.observe(has_leader);
+            advance(SECOND).await;
+            assert_eq!(wait.had_leader_within(SECOND * 2), expected);
         }
     }
 }

@@ -48,6 +48,7 @@ impl Watcher {
                 (GroupStatus::from_metrics(inner.shard, &seen), failure)
             };
             inner.commit_wait.observe(status.last_log_index.filter(|_| status.is_leader), status.commit_index);
+            inner.leader_wait.lock().observe(status.leader.is_some());
             let resume_at = self.group.resume_elections();
             heartbeat_at = self.group.heartbeat(&status, heartbeat_at).await;
             if *self.status.borrow() != status {

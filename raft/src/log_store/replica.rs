@@ -338,7 +338,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.log.writer.write_durably(self.log.codec.replica, vec![op]).await?;
         }
         self.log.state.lock().vote = Some(*vote);
-        self.elections.note_vote(vote.committed, began.elapsed());
+        self.elections.note_vote(vote.committed, began.elapsed(), self.log.writer.writes().allowance());
         Ok(())
     }
 

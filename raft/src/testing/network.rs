@@ -8,7 +8,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use model::StoreId;
 use parking_lot::Mutex;
-use proto::raft::{Block, Frame, Frames, HibernateAnswer, HibernateRequest, ReadBarrierAnswer, ReadBarrierRequest};
+use proto::raft::{Block, Frame, HibernateAnswer, HibernateRequest, ReadBarrierAnswer, ReadBarrierRequest};
 use proto::raft::{SnapshotAck, SnapshotHeader, SnapshotTrailer, block::Body};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -189,7 +189,7 @@ impl MemoryNetwork {
         state.inboxes.get(&to).cloned().ok_or(TransportError::UnknownPeer(to))
     }
 
-    /// Moves messages one way, in order; a cut swallows them.
+    /// Moves messages one way, in order; a cut swallows them. As with TCP, a connection that has lost one does not continue.
     fn carry(self: &Arc<Self>, from: StoreId, to: StoreId) -> (mpsc::Sender<Frame>, mpsc::Receiver<Arrived>) {
         let (sender, queue) = mpsc::channel(FRAMES_WAITING_MAX);
         let (network, plugs) = (Arc::clone(self), self.plugs(from, to));
@@ -207,7 +207,10 @@ impl MemoryNetwork {
                     return Err("unplugged");
                 }
                 if network.is_cut(from, to) {
-                    return Ok(Frames::default());
+                    while network.is_cut(from, to) && network.plugs(from, to) == plugs {
+                        tokio::time::sleep(Duration::from_millis(1)).await;
+                    }
+                    return Err("cut");
                 }
                 network.count(from, to, message.frames.len());
                 Ok(message)

@@ -2,15 +2,11 @@
 //!
 //! The leader's queue of requests has no bound of its own: how fast this pulls is the back pressure. A slow follower parks only its own
 //! replication task.
-//!
-//! openraft credits an acknowledgment to the newest request that ends at the acknowledged entry, and confirms reads by that request's
-//! time. An append without entries ends where its predecessor ends. The predecessor's acknowledgment could therefore confirm a read that
-//! began after the follower had sent it. Such an acknowledgment is dropped, and that of the append without entries replaces it.
-//! Requests are taken and answers are returned in one task, so openraft cannot record a request between this check and its own.
 
-use super::convert;
 use super::mux::{Answers, Requests, Taken, Window};
+use super::{Lane, convert};
 use crate::error::TransportError;
+use crate::progress::SYNC_WAIT_MAX;
 use crate::types::{Payload, TypeConfig};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
@@ -26,16 +22,14 @@ use tokio::time::Instant;
 const GROUP_UNACKED_BYTES_MAX: usize = 8 << 20;
 /// Unanswered appends that one group may have towards one replica; the receiver keeps as much room.
 pub(super) const UNACKED_MAX: usize = 64;
-/// Silence after which a stream that waits for an answer is given up.
-const IDLE: Duration = Duration::from_secs(2);
+/// How long a request may take to reach the follower, and how long the answer to a heartbeat may take.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) type AppendResult = Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// A request on its way, with the room it takes.
 struct Sent {
     bytes: usize,
-    /// Whether the next request has no entries.
-    is_superseded: bool,
     _peer: Taken,
 }
 
@@ -51,6 +45,7 @@ struct Pipeline<S> {
     unanswered: VecDeque<Sent>,
     /// When the oldest unanswered request times out.
     deadline: Instant,
+    answer_timeout: Duration,
     /// Why a request could not be sent. Reported after the answers to the earlier ones.
     failure: Option<TransportError>,
 }
@@ -68,12 +63,15 @@ pub(super) fn unreachable(error: &TransportError) -> RPCError<TypeConfig> {
 }
 
 /// Sends `input` over the exchange and yields the answers in order; ends at the first error. Sends only while it is polled.
-pub(super) fn run<S>(requests: Requests, answers: Answers, window: Arc<Window>, input: S) -> BoxStream<'static, AppendResult>
+pub(super) fn run<S>(requests: Requests, answers: Answers, window: Arc<Window>, lane: Lane, input: S) -> BoxStream<'static, AppendResult>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let (unanswered, deadline) = (VecDeque::new(), Instant::now());
-    let pipeline = Pipeline { input: Some(input), requests, answers, window, waiting: None, unanswered, deadline, failure: None };
+    // The follower syncs entries before it answers. The keep-alive of the connection detects a dead one.
+    let answer_timeout = if lane == Lane::Log { SYNC_WAIT_MAX } else { DELIVERY_TIMEOUT };
+    let pipeline =
+        Pipeline { input: Some(input), requests, answers, window, waiting: None, unanswered, deadline, answer_timeout, failure: None };
     stream::unfold(Some(pipeline), |pipeline| async move {
         let mut pipeline = pipeline?;
         let result = pipeline.next_result().await?;
@@ -94,12 +92,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
                 biased;
                 peer = self.window.take(bytes.unwrap_or(0)), if may_send => self.send(peer).await,
                 answer = self.answers.next(self.deadline), if !self.unanswered.is_empty() => {
-                    self.deadline = Instant::now() + IDLE;
-                    let is_superseded = self.unanswered.pop_front().is_some_and(|sent| sent.is_superseded);
-                    match result_of(answer) {
-                        Ok(Ok(_)) if is_superseded => {}
-                        result => return Some(result),
-                    }
+                    self.deadline = Instant::now() + self.answer_timeout;
+                    self.unanswered.pop_front();
+                    return Some(result_of(answer));
                 }
                 request = async { self.input.as_mut()?.next().await }, if may_take => self.take(request),
                 else => return self.failure.take().map(|error| Err(unreachable(&error))),
@@ -118,23 +113,20 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
             self.input = None;
             return;
         };
-        if let Some(previous) = self.unanswered.back_mut() {
-            previous.is_superseded = request.entries.is_empty();
-        }
         let bytes = request_bytes(&request);
         self.waiting = Some((request, bytes));
     }
 
     async fn send(&mut self, peer: Taken) {
         let Some((request, bytes)) = self.waiting.take() else { return };
-        if let Err(error) = self.requests.send(Body::Append(convert::append_to_proto(&request)), Instant::now() + IDLE).await {
+        if let Err(error) = self.requests.send(Body::Append(convert::append_to_proto(&request)), Instant::now() + DELIVERY_TIMEOUT).await {
             (self.input, self.failure) = (None, Some(error));
             return;
         }
         if self.unanswered.is_empty() {
-            self.deadline = Instant::now() + IDLE;
+            self.deadline = Instant::now() + self.answer_timeout;
         }
-        self.unanswered.push_back(Sent { bytes, is_superseded: false, _peer: peer });
+        self.unanswered.push_back(Sent { bytes, _peer: peer });
     }
 }
 

@@ -8,6 +8,7 @@ use crate::group::Group;
 use crate::groups::Registry;
 use crate::hibernate::GROUPS_MAX;
 use crate::metrics;
+use crate::progress::STALL_MAX;
 use crate::snapshot::{self, Receivers};
 use crate::types::TypeConfig;
 use futures::stream::BoxStream;
@@ -50,8 +51,7 @@ const ASLEEP: &str = "hibernating under a leader whose store is reachable";
 /// What is answered to a replica that must not lead: see [`Group::exclude_leaders`].
 const EXCLUDED: &str = "the sender is excluded from leadership";
 
-/// After a sync or a slice of apply has taken this long, the replica takes no requests. They would pile up in memory.
-const STALL_MAX: Duration = Duration::from_secs(5);
+/// The answer of a replica that has stood still for [`STALL_MAX`].
 const STALLED: &str = "the replica makes no progress";
 
 /// Appends of one exchange on their way to their group.

@@ -7,6 +7,7 @@ use super::{Announcer, Lane, convert, in_time};
 use crate::elections::Elections;
 use crate::error::TransportError;
 use crate::group::{Probes, Transfers};
+use crate::progress::SYNC_WAIT_MAX;
 use crate::snapshot::{self, Outgoing, Senders};
 use crate::state_machine::SnapshotData;
 use crate::transport::Identity;
@@ -34,8 +35,6 @@ const FEW_GROUPS: usize = 8;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a pre-vote or a transfer waits for its answer, unless the election timeout is longer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a vote, which the voter must sync first.
-const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Makes the peers of one group.
 #[derive(Clone, Debug)]
@@ -115,7 +114,7 @@ impl Peer {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let body = Body::Vote(convert::vote_request_to_proto(&request, pre_vote));
-        let timeout = if pre_vote { CALL_TIMEOUT } else { VOTE_TIMEOUT };
+        let timeout = if pre_vote { CALL_TIMEOUT } else { SYNC_WAIT_MAX };
         match self.call(body, timeout.max(option.soft_ttl())).await {
             Ok(Body::VoteAnswer(answer)) => convert::vote_answer_from_proto(&answer).map_err(malformed),
             Ok(_) => Err(malformed("unexpected response type")),
@@ -154,7 +153,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let (requests, answers) = opened.flatten().map_err(|error| unreachable(&error))?;
             let window = self.factory.mux.window(self.store);
             let requests = requests.with_patience(self.patience(&option));
-            Ok(append::run(requests, answers, window, input) as BoxStream<'s, AppendResult>)
+            Ok(append::run(requests, answers, window, self.lane, input) as BoxStream<'s, AppendResult>)
         };
         opened.boxed()
     }

@@ -61,7 +61,7 @@ pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Resu
         let bytes = command.encode();
         // What cannot be read must not get into the log: every replica would stop at it.
         MetaCommand::decode(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
-        let deadline = Instant::now() + BUDGET;
+        let deadline = Instant::now() + BUDGET + node.groups().sync_allowance();
         let mut repeated = false;
         loop {
             let reason = match propose_once(node, bytes.clone(), deadline).await {

@@ -61,11 +61,12 @@ pub async fn call(node: &StorageHandle, message: &Envelope<'_>) -> Result<Bytes,
 
 async fn call_leader(node: &StorageHandle, message: &Envelope<'_>) -> Result<Bytes, CallError> {
     let workspace = message.workspace;
-    let deadline = Instant::now() + TIMEOUT;
+    let sync_allowance = node.cluster().groups().sync_allowance();
+    let deadline = Instant::now() + TIMEOUT + sync_allowance;
     let mut attempt = 0;
     loop {
         let group = control_group(node.cluster(), workspace)?;
-        let timeout = ATTEMPT_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
+        let timeout = (ATTEMPT_TIMEOUT + sync_allowance).min(deadline.saturating_duration_since(Instant::now()));
         let leader = node.leaders().leader(node, &node.cluster().meta().get(), group, attempt);
         let result = match leader {
             Some(store) => {

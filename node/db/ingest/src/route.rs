@@ -143,6 +143,11 @@ async fn send(
     finish(outcomes, open)
 }
 
+/// Returns when a request that begins now fails. Slow syncs at most double the [`BUDGET`].
+pub(crate) fn deadline(node: &IngestHandle) -> Instant {
+    Instant::now() + BUDGET + node.cluster().groups().sync_allowance()
+}
+
 /// Returns the result of a part, or why it must be sent again.
 fn classify(shard: ShardId, outcome: Outcome) -> Result<PartOutcome, RouteError> {
     match outcome {

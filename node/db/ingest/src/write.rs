@@ -144,7 +144,7 @@ impl<'a> WriteContext<'a> {
         let cluster = node.cluster();
         let oldest_ms = cluster.meta().confirmed_ms().map_or(i64::MIN, |ms| ms.min(cluster.clock().now_ms()).saturating_sub(retention_ms));
         let admit = AdmitLimits::of(&workspace.record.quotas, oldest_ms);
-        Self { node, workspace: Arc::clone(workspace), scope, source, admit, deadline: Instant::now() + route::BUDGET }
+        Self { node, workspace: Arc::clone(workspace), scope, source, admit, deadline: route::deadline(node) }
     }
 
     /// Decodes and validates the source, and sorts its rows by shard. The rows of `known` series have no labels.

@@ -52,7 +52,7 @@ pub(crate) async fn hand_over(node: &PlacementHandle, group: &raft::Group, Heir 
     let mut status = group.watch();
     // What is watched may lag behind, and tell of a time before this replica led.
     let taken = status.wait_for(|status| status.term > term);
-    let is_taken = tokio::time::timeout(TAKE_OVER_MAX, taken).await.is_ok();
+    let is_taken = tokio::time::timeout(TAKE_OVER_MAX + group.sync_allowance(), taken).await.is_ok();
     metrics::count_leader_transfer(if is_taken { "taken" } else { "not_taken" });
     if is_taken {
         tracing::info!(shard = %group.shard(), %store, "leadership transferred");

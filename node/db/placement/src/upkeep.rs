@@ -35,7 +35,7 @@ pub fn leadership(node: Arc<PlacementHandle>) -> BoxFuture<'static, ()> {
                 hand_over_all(&node).await;
                 continue;
             }
-            // A transfer leaves its voters without a leader, and so unready, for two syncs. Balance is not worth that while syncs are slow.
+            // A transfer holds up the writes of its group for several syncs. Balance is not worth that while syncs are slow.
             if node.cluster().groups().sync_delay() >= node.cluster().config().cluster.heartbeat {
                 continue;
             }

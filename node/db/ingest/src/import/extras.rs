@@ -10,7 +10,6 @@ use model::hash::{fp128, placement_hash};
 use model::{Labels, Sample, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::time::Instant;
 use tsdb::metadata::{FamilyMetadata, Known};
 use tsdb::record::Exemplar;
 use tsdb::rows::{RowsBuilder, push_label};
@@ -31,7 +30,7 @@ pub struct Extras {
 pub async fn write_extras(node: &IngestHandle, workspace: &Arc<Workspace>, extras: Extras) -> Result<(), ImportError> {
     let target = Arc::clone(workspace);
     let parts = task::blocking(move || parts(&target, &extras)).await.map_err(ImportError::unavailable)??;
-    for outcome in route::write(node, &workspace.record.id, &parts, Instant::now() + route::BUDGET).await {
+    for outcome in route::write(node, &workspace.record.id, &parts, route::deadline(node)).await {
         match outcome {
             PartOutcome::Final(_) => {}
             PartOutcome::Unfinished(error) => return Err(ImportError::Unavailable { reason: error.to_string() }),

@@ -70,7 +70,7 @@ async fn one(node: &IngestHandle, routed: &Routed, is_restore: bool, deadline: I
         if now.service.retention_rules != then.service.retention_rules || now.generations != then.generations {
             return Ok(None);
         }
-        let reason = match route::import(node, id, batch_id, is_restore, &part, deadline.min(Instant::now() + route::BUDGET)).await {
+        let reason = match route::import(node, id, batch_id, is_restore, &part, deadline.min(route::deadline(node))).await {
             PartOutcome::Final(verdict) => return Ok(Some(verdict)),
             PartOutcome::StaleMap(_) => return Ok(None),
             PartOutcome::Unfinished(error) => error.to_string(),

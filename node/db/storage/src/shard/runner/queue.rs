@@ -25,6 +25,7 @@ struct Queue {
     parts: VecDeque<Waiting>,
     bytes: usize,
     closed: bool,
+    sync_allowance: Duration,
 }
 
 /// The queue before a shard's proposals; cheap to clone.
@@ -55,7 +56,7 @@ impl WriteQueue {
                 return Outcome::Unavailable("the replica is closing".to_owned());
             }
             // What waits so long already would only wait longer behind more.
-            if queue.parts.front().is_some_and(|first| first.since.elapsed() > WAITING_MAX) {
+            if queue.parts.front().is_some_and(|first| first.since.elapsed() > WAITING_MAX + queue.sync_allowance) {
                 return Outcome::Overloaded;
             }
             // A part larger than the bound may stand alone.
@@ -72,6 +73,11 @@ impl WriteQueue {
     /// Returns once a part has come since the last call.
     pub(super) async fn arrived(&self) {
         self.arrived.notified().await;
+    }
+
+    /// Sets how much longer parts may wait because syncs are slow. Such a wait is no sign of overload.
+    pub(super) fn allow_for_syncs(&self, allowance: Duration) {
+        self.queue.lock().sync_allowance = allowance;
     }
 
     pub(super) fn waiting_bytes(&self) -> usize {
