@@ -4,13 +4,13 @@
 //! is one synced batch that points the shard to another number. A number is *live*, *staging* (being received) or *doomed*
 //! (being removed); what a crash leaves staging or doomed is removed by the next start.
 
+mod calls;
 mod damage;
 mod forget;
 mod inner;
 mod options;
 mod registry;
 mod space;
-mod writes;
 
 pub use damage::DamagedFile;
 pub(crate) use inner::{Engine, Owner, corrupt, file_error};
@@ -105,7 +105,8 @@ impl Db {
             labels: LabelCache::new(options.memory_bytes / LABELS_SHARE),
             matchers: MatcherCache::new(options.memory_bytes / MATCHERS_SHARE),
             dead: space::DeadBytes::default(),
-            writes: writes::RunningWrites::default(),
+            writes: calls::RunningCalls::default(),
+            reads: calls::RunningCalls::default(),
             failed_commit: OnceLock::new(),
             #[cfg(test)]
             opened: AtomicU64::new(0),
@@ -184,10 +185,16 @@ impl Db {
         self.0.engine.failed_commit.get().map(String::as_str)
     }
 
-    /// Returns the number of the oldest write that is in progress. No number is used twice. Does not wait for the database.
+    /// Returns a number for the oldest write in progress. It repeats only while one write lasts. Does not wait for the database.
     #[must_use]
     pub fn oldest_write(&self) -> Option<u64> {
         self.0.engine.writes.oldest()
+    }
+
+    /// As [`Db::oldest_write`], for lookups and for the steps of the scans of queries.
+    #[must_use]
+    pub fn oldest_read(&self) -> Option<u64> {
+        self.0.engine.reads.oldest()
     }
 
     /// Makes files of what memtables hold, so that the next open has no write-ahead log to read.

@@ -82,7 +82,7 @@ fn own_fault(node: &ApiHandle, meta: &MetaState) -> Option<String> {
     if meta.removed_stores.contains_key(&store.0) {
         return Some(placement::operator::REMOVED.to_owned());
     }
-    if let Some(impairment) = node.cluster().progress().impairment(store).filter(|_| node.cluster().nodes_at_fault().contains_key(&store)) {
+    if let Some(impairment) = node.cluster().unready_impairment().filter(|_| node.cluster().nodes_at_fault().contains_key(&store)) {
         return Some(format!("the node is impaired: {}", node.cluster().describe(impairment)));
     }
     // Whoever changes one binary after the other must not go on.
@@ -118,7 +118,7 @@ pub fn missing(node: &ApiHandle) -> Option<String> {
             if can_catch_up && !local.is_recovered() {
                 return Some(format!("the replica of shard {shard} has not applied what was committed"));
             }
-            if local.group.status().leader.is_none() {
+            if local.group.is_leaderless() {
                 return Some(format!("shard {shard} has no known leader"));
             }
             if can_catch_up && (!local.shard.has_map() || local.shard.limits().version < workspace.limits.version) {

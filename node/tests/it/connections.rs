@@ -1,8 +1,9 @@
 //! Idle connections, rejected bodies and the limit of open files.
 
-use crate::support::{Shared, Single, caller, metric_at, now_ms, series};
+use crate::support::{Shared, Single, caller, eventually_async, metric_at, now_ms, series};
 use proto::node::ProbeRequest;
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
+use rustix::process::{Resource, Rlimit, prlimit};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -66,4 +67,25 @@ async fn a_connection_survives_a_request_that_is_rejected_before_its_body_arrive
         stream.write_all(b"GET /-/healthy HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").unwrap();
         assert!(std::io::read_to_string(stream).unwrap().contains("HTTP/1.1 200"), "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_node_without_descriptors_is_not_ready_and_says_why_until_it_has_some() {
+    let node = Single::start_with("ulimit -n 1024", "127.0.0.1", &["--self-metrics.interval=0"]);
+    // The requests share one connection, because the node will accept no other.
+    let client = &caller(&[&node.url]);
+    let text = |path| async move { client.request(0, Method::GET, path).send().await.unwrap().text().await.unwrap() };
+    let readiness = |part: &'static str| eventually_async(part, move || async move { text("/-/ready").await.contains(part).then_some(()) });
+    readiness("is Ready").await;
+
+    let limit = prlimit(Some(node.pid()), Resource::Nofile, Rlimit { current: Some(3), maximum: Some(1024) }).unwrap();
+    let mut waiting = idle(node.port, 1, b"GET /-/healthy HTTP/1.0\r\n\r\n");
+    readiness("out of file descriptors").await;
+    let status = text("/cluster/status").await;
+    assert!(status.contains("Node only is impaired: it is out of file descriptors."), "{status}");
+
+    prlimit(Some(node.pid()), Resource::Nofile, limit).unwrap();
+    assert!(std::io::read_to_string(waiting.remove(0)).unwrap().contains("is Healthy"));
+    readiness("is Ready").await;
+    assert_eq!(node.log().matches("raise the limit of open files").count(), 1, "{}", node.log());
 }

@@ -1,6 +1,7 @@
 //! A node that answers but makes no progress harms no other (I33).
 
 mod load;
+mod slow_syncs;
 
 use crate::hibernate::wait_hibernating;
 use crate::support::{NO_USAGE_TRACKING, THREE_SHARDS, TIMEOUT, control_leader, numbered, status, wait_level, write};
@@ -188,5 +189,23 @@ fn i33_groups_hibernate_beside_a_node_whose_syncs_hang() {
         cluster.sleep(Duration::from_secs(5)).await;
         wait_hibernating(&[one, two], 6).await;
         two.write("default", &numbered("kept", 30, cluster.now_ms(), 1.0)).await.assert_status(204);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn i33_a_node_that_is_cut_off_for_4_s_of_every_20_leads_nothing_until_that_ends() {
+    scenario::run(async |cluster| {
+        let nodes @ [_, _, three] = cluster.start(&[THREE_SHARDS, NO_USAGE_TRACKING]).await;
+        wait_level(&nodes).await;
+        let leads = async || (led_groups(three) > 0).then_some(());
+        cluster.eventually("it leads", TIMEOUT, leads).await;
+        for cut in 1..=3 {
+            three.interrupt(Duration::from_secs(4)).await;
+            cluster.sleep(Duration::from_secs(16)).await;
+            assert!(cut == 1 || led_groups(three) == 0, "it leads after cut {cut}");
+            three.get("/-/ready").await.assert_status(200);
+        }
+        cluster.eventually("it leads again", TIMEOUT * 2, leads).await;
     });
 }

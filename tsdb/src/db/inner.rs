@@ -1,9 +1,9 @@
 //! The open database as the shards' data sees it.
 
+use super::calls::RunningCalls;
 use super::damage::DamagedFiles;
 use super::options::{FamilyOptions, synced};
 use super::space::DeadBytes;
-use super::writes::RunningWrites;
 use crate::error::{StoreError, Unreadable};
 use crate::keys::Family;
 use crate::store::{FaultPlan, LabelCache, MatcherCache};
@@ -33,7 +33,8 @@ pub(crate) struct Engine {
     pub(super) labels: LabelCache,
     pub(super) matchers: MatcherCache,
     pub(super) dead: DeadBytes,
-    pub(super) writes: RunningWrites,
+    pub(super) writes: RunningCalls,
+    pub(crate) reads: RunningCalls,
     /// The error of the first write of a manifest that failed.
     pub(crate) failed_commit: OnceLock<String>,
     /// Values opened since the start.
@@ -97,7 +98,7 @@ impl Engine {
         let mut options = ReadOptions::default();
         // Pages of a checkpoint are read once, at a start: in the cache they would take the place of what queries read.
         options.fill_cache(family != Family::Head);
-        let found = self.rocks.get_pinned_cf_opt(self.handle(family), key, &options).map_err(StoreError::from);
+        let found = self.reads.run(|| self.rocks.get_pinned_cf_opt(self.handle(family), key, &options)).map_err(StoreError::from);
         found.inspect_err(|error| self.note_damage(family, error))
     }
 
@@ -110,7 +111,7 @@ impl Engine {
     ) -> Result<Vec<Option<DBPinnableSlice<'_>>>, StoreError> {
         let mut options = ReadOptions::default();
         options.fill_cache(fill_cache);
-        let found = self.rocks.batched_multi_get_cf_opt(self.handle(family), keys, false, &options);
+        let found = self.reads.run(|| self.rocks.batched_multi_get_cf_opt(self.handle(family), keys, false, &options));
         let found = found.into_iter().collect::<Result<Vec<_>, _>>().map_err(StoreError::from);
         found.inspect_err(|error| self.note_damage(family, error))
     }

@@ -155,12 +155,13 @@ impl StoreView {
         let is_of_part = |iterator: &DBRawIterator<'_>| iterator.key().is_some_and(|key| key.starts_with(prefix));
         let (few, Some(last)) = (sids.len() <= SEEK_SERIES_MAX, sids.max()) else { return Ok(()) };
         let (mut next, mut read, mut missed) = (sids.min(), None, 0);
+        let reads = &self.dataset.engine().reads;
         while let Some(sid) = next {
-            iterator.seek_for_prev(key(sid));
+            reads.run(|| iterator.seek_for_prev(key(sid)));
             if !is_of_part(iterator) {
                 // A block that cannot be read is not the lack of an earlier group.
                 iterator.status()?;
-                iterator.seek(key(sid));
+                reads.run(|| iterator.seek(key(sid)));
             }
             loop {
                 let Some((key, sealed)) = iterator.item().filter(|(key, _)| key.starts_with(prefix)) else {
@@ -176,7 +177,7 @@ impl StoreView {
                         next = sids.iter().find(|other| *other > sid);
                         break;
                     }
-                    iterator.next();
+                    reads.run(|| iterator.next());
                     continue;
                 }
                 missed += 1;
@@ -196,7 +197,7 @@ impl StoreView {
                     missed = 0;
                     break;
                 }
-                iterator.next();
+                reads.run(|| iterator.next());
             }
         }
         Ok(())

@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-/// Pause after an accept that failed because the process has no file descriptor left.
+/// Pause after an accept that failed, for example for lack of memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What connections may cost.

@@ -12,7 +12,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// A store that has left three pings unanswered hangs.
 const HUNG_AFTER: Duration = Duration::from_millis(1500);
 /// How often one that is waited for is looked after.
-const HUNG_CHECK: Duration = Duration::from_millis(200);
+pub(crate) const HUNG_CHECK: Duration = Duration::from_millis(200);
 
 /// What other nodes have reported in their ping replies.
 #[derive(Debug, Default)]

@@ -38,7 +38,8 @@ pub fn count_peer_bytes(zone: &str, exchanged: Exchanged) {
 /// Shows the delays that this node reports.
 pub(crate) fn set_delays(report: &Report) {
     let link = report.links.values().max().copied().unwrap_or_default();
-    let stages = [("disk", report.sync), ("commit", report.commit), ("apply", report.apply), ("cpu", report.schedule), ("network", link)];
+    let disk = report.sync.max(report.read);
+    let stages = [("disk", disk), ("commit", report.commit), ("apply", report.apply), ("cpu", report.schedule), ("network", link)];
     for (stage, delay) in stages {
         gauge!(PROGRESS_DELAY, "stage" => stage).set(delay.as_secs_f64());
     }

@@ -7,19 +7,23 @@
 //! |---|---|
 //! | `report` | The delays of one node |
 //! | `links` | Measuring the links to other nodes |
+//! | `resources` | Watching the chunk database and the file descriptors |
 //! | `compare` | Which nodes are much slower than a majority |
 //! | `standing` | When that takes effect, and the probation after it |
 
 mod compare;
 mod links;
 mod report;
+mod resources;
 mod standing;
 
 pub use compare::{Cause, Impairment};
 pub use links::run_probes;
 pub use report::Report;
+pub use resources::OldestCalls;
 
 use crate::availability::Overview;
+use crate::liveness::HUNG_CHECK;
 use crate::{ClusterHandle, metrics};
 use compare::{COMMIT_MAX, Comparison};
 use futures::future::BoxFuture;
@@ -27,8 +31,9 @@ use links::{DOWN_AFTER, Link};
 use model::StoreId;
 use parking_lot::{Mutex, RwLock};
 use rand::RngExt;
-use report::{DELAY_MAX, HungWrite, Window};
-use standing::{Probation, Standings};
+use report::{DELAY_MAX, Window};
+use resources::ResourceWatch;
+use standing::{CutHistory, Probation, Standings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +42,8 @@ use std::time::Duration;
 const ROUND_MS: std::ops::Range<u64> = 250..750;
 /// The lateness of a timer is the median of so many rounds.
 const ROUNDS: usize = 9;
+/// With the default timers, a leader that is cut off for this long is replaced.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
 
 /// What this node knows of the progress of all nodes.
 #[derive(Debug, Default)]
@@ -47,6 +54,7 @@ pub struct Progress {
     links: Mutex<BTreeMap<StoreId, Link>>,
     standings: RwLock<Standings>,
     probation: RwLock<Probation>,
+    cuts: Mutex<CutHistory>,
 }
 
 impl Progress {
@@ -80,7 +88,27 @@ impl ClusterHandle {
         self.progress().impairment(self.store_id()).is_some()
     }
 
-    /// Whether this node is impaired or recently was. It then takes no leadership, rules or scrapes.
+    /// Returns the impairment that makes this node unready. Without descriptors it accepts no clients, whatever the other nodes do.
+    #[must_use]
+    pub fn unready_impairment(&self) -> Option<Impairment> {
+        let descriptors = Impairment { cause: Cause::Descriptors, delay: self.progress().own.read().descriptor_delay() };
+        self.progress().impairment(self.store_id()).or(descriptors.is_standstill().then_some(descriptors))
+    }
+
+    /// Waits for `work` that reads this node's disk. Returns `None` once a read hangs and other nodes can answer instead.
+    pub async fn while_disk_reads<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            if let Ok(done) = tokio::time::timeout(HUNG_CHECK, &mut work).await {
+                return Some(done);
+            }
+            if self.is_impaired() && !self.progress().own.read().read.is_zero() {
+                return None;
+            }
+        }
+    }
+
+    /// Whether this node is impaired, recently was, or is cut off repeatedly. It then takes no leadership, rules or scrapes.
     #[must_use]
     pub fn is_on_probation(&self) -> bool {
         self.progress().probation.read().is_running(self.clock().monotonic())
@@ -111,6 +139,8 @@ impl ClusterHandle {
         match impairment.cause {
             Cause::Unreachable => "it does not answer".to_owned(),
             Cause::Disk => format!("writes to its disk take {seconds:.1} s or longer"),
+            Cause::Read => format!("a read from its disk has been waiting for {seconds:.1} s"),
+            Cause::Descriptors => "it is out of file descriptors".to_owned(),
             Cause::Apply => format!("it has been applying the same entries for {seconds:.1} s"),
             Cause::Cpu => format!("its process waits {seconds:.1} s at a time for the CPU"),
             Cause::Commit => format!("a group that it leads has committed nothing for {seconds:.1} s"),
@@ -134,11 +164,11 @@ impl ClusterHandle {
     }
 }
 
-/// Measures this node and compares it with the others. `oldest_write` returns the number of the oldest write to the chunk database that
-/// is in progress. Runs until dropped.
-pub fn run(node: Arc<ClusterHandle>, oldest_write: impl Fn() -> Option<u64> + Send + 'static) -> BoxFuture<'static, ()> {
+/// Measures this node and compares it with the others. Runs until dropped.
+pub fn run(node: Arc<ClusterHandle>, oldest_calls: impl Fn() -> OldestCalls + Send + 'static) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (mut lateness, mut chunk_write) = (Window::<ROUNDS>::default(), HungWrite::default());
+        let mut lateness = Window::<ROUNDS>::default();
+        let mut resources = ResourceWatch::default();
         loop {
             let pause = Duration::from_millis(rand::rng().random_range(ROUND_MS));
             let due = node.clock().monotonic() + pause;
@@ -146,7 +176,8 @@ pub fn run(node: Arc<ClusterHandle>, oldest_write: impl Fn() -> Option<u64> + Se
             let now = node.clock().monotonic();
             lateness.push(now.saturating_sub(due));
             let mut report = measure(&node, lateness.reached_by(ROUNDS / 2 + 1));
-            report.sync = report.sync.max(chunk_write.delay(oldest_write(), now));
+            resources.note_calls(oldest_calls(), now, &mut report);
+            report.lacks_descriptors = resources.note_descriptors(base::connections::are_descriptors_exhausted());
             metrics::set_delays(&report);
             *node.progress().own.write() = report;
             update_standings(&node, now);
@@ -169,6 +200,7 @@ fn measure(node: &ClusterHandle, schedule: Duration) -> Report {
         apply: groups.iter().map(raft::Group::apply_delay).max().unwrap_or_default(),
         schedule,
         links,
+        ..Report::default()
     }
 }
 
@@ -200,12 +232,20 @@ fn reports(node: &ClusterHandle) -> Option<BTreeMap<StoreId, Option<Report>>> {
     Some(reports).filter(|_| !voting.is_empty())
 }
 
+/// Whether this node has lost contact with so many voting nodes that they are a majority without it.
+fn is_cut_off(node: &ClusterHandle, now: Duration) -> bool {
+    let voting = node.meta().get().voting_stores();
+    let last_seen = voting.iter().filter_map(|store| node.liveness().last_seen(*store));
+    last_seen.filter(|at| now.saturating_sub(*at) > CUT_OFF_AFTER).count() * 2 > voting.len()
+}
+
 fn update_standings(node: &ClusterHandle, now: Duration) {
     let (progress, link_max) = (node.progress(), node.config().cluster.heartbeat);
     let found = reports(node).map(|reports| Comparison { reports: &reports, link_max }.impaired()).unwrap_or_default();
     let before = progress.impaired();
     progress.standings.write().update(&found, |store| !node.is_silent_for(store, DOWN_AFTER), now);
-    progress.probation.write().update(node.is_impaired(), now);
+    let is_flapping = progress.cuts.lock().is_repeated(is_cut_off(node, now), now);
+    progress.probation.write().update(node.is_impaired() || is_flapping, now);
     let after = progress.impaired();
     for (store, impairment) in after.iter().filter(|(store, found)| !before.contains_key(store) && found.cause != Cause::Unreachable) {
         tracing::warn!(%store, cause = impairment.cause.name(), "a node is impaired: {}", node.describe(*impairment));

@@ -99,7 +99,7 @@ impl Question {
             return stale.receive(node, shard, stale.open(node, shard, store, self.deadline).await?, self.deadline).await;
         };
         let execution = Execution::ready(node.storage(), local, stale.spec, &self.memory, self.deadline, stale.cancelled).await?;
-        self.compute(execution, Unfinished::new(shard, store), self.deadline, |answer| answer).await
+        self.compute(node, execution, Unfinished::new(shard, store), self.deadline, |answer| answer).await
     }
 
     async fn ask_current(&self, node: &QueryHandle, shard: ShardId, first: usize) -> Result<ShardAnswer, ReadError> {
@@ -146,11 +146,12 @@ impl Question {
                 return node.cluster().compute(move || then(answer)).await.map_err(|error| unavailable(&error.to_string()));
             }
         };
-        self.compute(execution, Unfinished::new(shard, store), deadline, then).await
+        self.compute(node, execution, Unfinished::new(shard, store), deadline, then).await
     }
 
     async fn compute<T: Send + 'static>(
         &self,
+        node: &QueryHandle,
         execution: Execution,
         answer: Unfinished,
         deadline: Instant,
@@ -161,7 +162,7 @@ impl Question {
         let budget = self.budget.clone();
         // It has the query's place; the budget ends it by the deadline.
         let work = self.threads.run(move || answer_of(execution, answer, &budget).map(then));
-        match tokio::time::timeout_at(deadline, work).await {
+        match tokio::time::timeout_at(deadline, node.cluster().while_disk_reads(Box::pin(work))).await.map(Option::flatten) {
             Ok(Some(answer)) => answer.inspect_err(|error| self.memory.note_error(error)),
             Ok(None) => Err(unavailable("the evaluation was aborted")),
             Err(_) => Err(unavailable("the evaluation did not end in time")),

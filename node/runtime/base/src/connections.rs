@@ -12,6 +12,7 @@ use crate::host::Listen;
 use crate::metrics;
 use model::descriptors::DescriptorBudget;
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::io;
@@ -26,6 +27,8 @@ use tokio::time::Instant;
 const SOFT_LIMIT_MAX: u64 = 1 << 20;
 /// How often a waiting client looks for an idle connection to replace.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a listener tries to accept while no descriptor is free.
+const EXHAUSTED_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the soft limit of open files to the hard limit, and logs a warning if the result is low.
 pub fn raise_descriptor_limit() {
@@ -47,6 +50,16 @@ pub fn raise_descriptor_limit() {
 #[must_use]
 pub fn budget() -> DescriptorBudget {
     DescriptorBudget::of(getrlimit(Resource::Nofile).current)
+}
+
+/// Whether the process or the system has no free file descriptor now. Does not wait for a disk.
+#[must_use]
+pub fn are_descriptors_exhausted() -> bool {
+    std::fs::File::open("/dev/null").is_err_and(|error| is_exhaustion(&error))
+}
+
+fn is_exhaustion(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// The connections for HTTP clients and for scrapes.
@@ -168,8 +181,12 @@ impl<L: Listen> Listen for Bounded<L> {
     /// Cancellation loses no connection.
     async fn accept(&self) -> io::Result<(Self::Stream, SocketAddr)> {
         let mut waiting = self.waiting.lock().await;
-        if waiting.is_none() {
-            *waiting = Some(self.inner.accept().await?);
+        while waiting.is_none() {
+            match self.inner.accept().await {
+                // The client stays in the backlog. The node reports the lack of descriptors once, and not for each attempt.
+                Err(error) if is_exhaustion(&error) => tokio::time::sleep(EXHAUSTED_INTERVAL).await,
+                accepted => *waiting = Some(accepted?),
+            }
         }
         let permit = self.free_slot().await?;
         let (stream, peer) = waiting.take().expect("stored above, under the same lock");

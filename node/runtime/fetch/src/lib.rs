@@ -216,7 +216,7 @@ impl Fetcher {
         };
         Box::pin(async move {
             // The time starts when the probe has a connection of the budget.
-            match self.with_connection(async { tokio::time::timeout(timeout, connect).await }).await.ok()? {
+            match Box::pin(self.with_connection(async { tokio::time::timeout(timeout, connect).await })).await.ok()? {
                 Ok(Err(FetchError::Busy)) => None,
                 result => Some(matches!(result, Ok(Ok(())))),
             }

@@ -96,7 +96,7 @@ impl Node {
         text.lines().find(|line| line.starts_with(name)).unwrap().split_whitespace().filter_map(|word| word.parse().ok()).collect()
     }
 
-    fn pid(&self) -> Pid {
+    pub(crate) fn pid(&self) -> Pid {
         Pid::from_child(&self.server)
     }
 }

@@ -172,6 +172,14 @@ impl Node<'_> {
         }
     }
 
+    /// Cuts it off from the other nodes for `duration`. The packets then arrive, as if TCP had retransmitted them.
+    pub async fn interrupt(self, duration: Duration) {
+        let others = || self.cluster.nodes().into_iter().filter(|other| *other != self);
+        others().for_each(|other| self.cluster.control.borrow().stage.sim.hold(self.name(), other.name()));
+        self.cluster.sleep(duration).await;
+        others().for_each(|other| self.cluster.control.borrow().stage.sim.release(self.name(), other.name()));
+    }
+
     /// Drops some of its packets to or from other nodes until [`Cluster::heal`].
     pub fn filter(self, filter: Filter) {
         filter::add(self.name(), filter);

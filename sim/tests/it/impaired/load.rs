@@ -167,7 +167,7 @@ impl<'c> Load<'c> {
             }
             self.cluster.sleep(ROUND).await;
         }
-        println!("recovered after {recovered:?}");
+        println!("recovered after {:.1} s", recovered.as_secs_f64());
         ready
     }
 }

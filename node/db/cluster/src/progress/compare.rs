@@ -3,6 +3,7 @@
 //! Nodes that have the same reports reach the same result, so they need no agreement.
 
 use super::report::{DELAY_MAX, Report};
+use super::resources::CHUNK_READ_MAX;
 use model::StoreId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +22,10 @@ pub enum Cause {
     Unreachable,
     /// Writes to its Raft log are slow or hang, or one to its chunk database hangs.
     Disk,
+    /// A read of its chunk database hangs.
+    Read,
+    /// It cannot open files and connections.
+    Descriptors,
     /// It does not apply committed entries.
     Apply,
     /// Its process is paused or waits for the CPU.
@@ -37,7 +42,8 @@ impl Cause {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unreachable => "unreachable",
-            Self::Disk => "disk",
+            Self::Disk | Self::Read => "disk",
+            Self::Descriptors => "descriptors",
             Self::Apply => "apply",
             Self::Cpu => "cpu",
             Self::Network(_) => "network",
@@ -108,6 +114,8 @@ impl Comparison<'_> {
         });
         let local = [
             own(Cause::Disk, |report| report.sync, SYNC_MAX),
+            own(Cause::Read, |report| report.read, CHUNK_READ_MAX),
+            own(Cause::Descriptors, Report::descriptor_delay, DELAY_MAX),
             own(Cause::Apply, |report| report.apply, APPLY_MAX),
             own(Cause::Cpu, |report| report.schedule, SCHEDULE_MAX),
         ];
@@ -139,7 +147,12 @@ impl Comparison<'_> {
 
 /// Returns a standstill of a node's own work, which is a fault whatever the other nodes do.
 pub(super) fn standstill(report: &Report) -> Option<Impairment> {
-    let own = [(Cause::Disk, report.sync), (Cause::Apply, report.apply)];
+    let own = [
+        (Cause::Disk, report.sync),
+        (Cause::Read, report.read),
+        (Cause::Descriptors, report.descriptor_delay()),
+        (Cause::Apply, report.apply),
+    ];
     own.map(|(cause, delay)| Impairment { cause, delay }).into_iter().find(Impairment::is_standstill)
 }
 

@@ -8,14 +8,15 @@ use std::time::Duration;
 /// The longest delay that is told apart from a standstill. A link that is down has this delay.
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(8);
 
-/// A write to the chunk database can wait for a flush or move large files, so it counts as hung only after this time.
-const CHUNK_WRITE_MAX: Duration = Duration::from_secs(20);
-
 /// How long the work of one node waits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// For a sync of the Raft log, or for a write to the chunk database that hangs.
     pub sync: Duration,
+    /// For a read of the chunk database that hangs.
+    pub read: Duration,
+    /// Whether the process cannot open files and connections.
+    pub lacks_descriptors: bool,
     /// For a quorum, in a group that the node leads and whose other voters are available.
     pub commit: Duration,
     /// For a slice of apply.
@@ -26,11 +27,20 @@ pub struct Report {
     pub links: BTreeMap<StoreId, Duration>,
 }
 
+impl Report {
+    /// A lack of descriptors counts as a standstill.
+    pub(super) fn descriptor_delay(&self) -> Duration {
+        if self.lacks_descriptors { DELAY_MAX } else { Duration::ZERO }
+    }
+}
+
 impl From<&Report> for Wire {
     fn from(report: &Report) -> Self {
         let ms = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
         Self {
             sync_ms: ms(report.sync),
+            read_ms: ms(report.read),
+            lacks_descriptors: report.lacks_descriptors,
             commit_ms: ms(report.commit),
             apply_ms: ms(report.apply),
             schedule_ms: ms(report.schedule),
@@ -44,6 +54,8 @@ impl From<Wire> for Report {
         let delay = |ms: u32| Duration::from_millis(ms.into());
         Self {
             sync: delay(wire.sync_ms),
+            read: delay(wire.read_ms),
+            lacks_descriptors: wire.lacks_descriptors,
             commit: delay(wire.commit_ms),
             apply: delay(wire.apply_ms),
             schedule: delay(wire.schedule_ms),
@@ -69,30 +81,5 @@ impl<const LEN: usize> Window<LEN> {
         let mut delays = Vec::from(self.0.clone());
         delays.sort_unstable();
         delays.into_iter().nth_back(count - 1).unwrap_or_default()
-    }
-}
-
-/// The oldest write to the chunk database, and when it was first seen.
-#[derive(Debug, Default)]
-pub(super) struct HungWrite(Option<(u64, Duration)>);
-
-impl HungWrite {
-    /// Returns the age of the write `oldest` if it hangs, and otherwise zero.
-    pub(super) fn delay(&mut self, oldest: Option<u64>, now: Duration) -> Duration {
-        self.0 = oldest.map(|oldest| self.0.filter(|(seen, _)| *seen == oldest).unwrap_or((oldest, now)));
-        self.0.map(|(_, since)| now.saturating_sub(since)).filter(|age| *age >= CHUNK_WRITE_MAX).unwrap_or_default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_one_write_that_lasts_counts_as_hung() {
-        let mut write = HungWrite::default();
-        for (oldest, now, delay) in [(Some(1), 0, 0), (Some(2), 15, 0), (Some(2), 30, 0), (Some(2), 40, 25), (None, 41, 0)] {
-            assert_eq!(write.delay(oldest, Duration::from_secs(now)).as_secs(), delay, "{now}");
-        }
     }
 }

@@ -13,6 +13,8 @@ const PROBATION_FIRST: Duration = Duration::from_secs(30);
 const PROBATION_MAX: Duration = Duration::from_secs(480);
 /// A later fault is no relapse.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
+/// A cut that follows another one within this time starts the probation.
+const CUTS_WITHIN: Duration = Duration::from_secs(120);
 
 /// The suspected and the impaired nodes.
 #[derive(Debug, Default)]
@@ -78,6 +80,28 @@ impl Probation {
     }
 }
 
+/// When this node was cut off. A cut can be too short to impair it, and still cost an election in each group that it leads.
+#[derive(Debug, Default)]
+pub(super) struct CutHistory {
+    was_cut_off: bool,
+    last_ended_at: Option<Duration>,
+}
+
+impl CutHistory {
+    /// Records a round. Returns whether the node is cut off soon after an earlier cut.
+    pub(super) fn is_repeated(&mut self, is_cut_off: bool, now: Duration) -> bool {
+        let is_repeated = is_cut_off && self.last_ended_at.is_some_and(|at| now < at + CUTS_WITHIN);
+        if is_repeated && !self.was_cut_off {
+            tracing::warn!("this node is cut off from the others again; it takes no leadership, rules or scrapes for a while");
+        }
+        if self.was_cut_off && !is_cut_off {
+            self.last_ended_at = Some(now);
+        }
+        self.was_cut_off = is_cut_off;
+        is_repeated
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,5 +136,22 @@ mod tests {
             (0..).find(|later| !probation.is_running(Duration::from_secs(second + later))).unwrap()
         };
         assert_eq!([0, 100, 200, 400, 800, 1400, 9000].map(&mut length_after_fault_at), [30, 60, 120, 240, 480, 480, 30]);
+    }
+
+    #[test]
+    fn periodic_cuts_keep_a_node_on_probation_and_rare_ones_never_start_it() {
+        for period in (5..=120).chain(130..200) {
+            let mut cuts = CutHistory::default();
+            let mut probation = Probation::default();
+            for second in 0..period * 10 {
+                let now = Duration::from_secs(second);
+                probation.update(cuts.is_repeated(second % period < 2, now), now);
+                if second < period || period > 120 {
+                    assert!(!probation.is_running(now), "{second} s with a period of {period} s");
+                } else if second >= period * 3 || period <= 30 {
+                    assert!(probation.is_running(now), "{second} s with a period of {period} s");
+                }
+            }
+        }
     }
 }

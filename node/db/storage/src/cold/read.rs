@@ -102,10 +102,13 @@ impl ColdRead {
     ) -> Result<T, ReadError> {
         let (shard, may_wait) = (local.id, self.0.as_ref().is_some_and(|source| source.online.is_some()));
         let work = move || work(&local, &self.view(&local)).map_err(|error| self.explain(error));
-        let done = match may_wait {
-            true => task::evaluating(work).await.map_err(|error| error.to_string()),
-            false => node.cluster().compute(work).await.map_err(|error| error.to_string()),
-        };
+        let done = Box::pin(async move {
+            match may_wait {
+                true => task::evaluating(work).await.map_err(|error| error.to_string()),
+                false => node.cluster().compute(work).await.map_err(|error| error.to_string()),
+            }
+        });
+        let done = node.cluster().while_disk_reads(done).await.unwrap_or_else(|| Err("reads of the disk hang".to_owned()));
         done.map_err(|reason| ReadError::Unavailable { shard, reason })?
     }
 }

@@ -30,7 +30,7 @@ const WEB_HANDSHAKES_MAX: usize = 1024;
 const RPC_HANDSHAKES_MAX: usize = 256;
 /// Connections between nodes that wait for the server to take them.
 const RPC_WAITING_MAX: usize = 64;
-/// Pause after an accept that failed because the process has no file descriptor left.
+/// Pause after an accept that failed, for example for lack of memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Time between two refusals that are told in the log; all are counted.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);

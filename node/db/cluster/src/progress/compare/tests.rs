@@ -66,3 +66,14 @@ fn a_leader_is_blamed_for_its_commits_only_if_its_followers_are_fast() {
     assert_eq!(impaired([leader(), syncing(10), syncing(10)]), [(1, "commit")]);
     assert_eq!(impaired([leader(), syncing(4000), syncing(4000)]), []);
 }
+
+#[test]
+fn hung_reads_and_a_lack_of_descriptors_reach_the_other_nodes_and_impair() {
+    let reading = Report { read: ms(3000), ..Report::default() };
+    let exhausted = Report { lacks_descriptors: true, ..Report::default() };
+    for (report, cause) in [(reading, "disk"), (exhausted, "descriptors")] {
+        let received = || Some(Report::from(proto::node::Progress::from(&report)));
+        assert_eq!(impaired([syncing(1), received(), syncing(1)]), [(2, cause)]);
+        assert_eq!(impaired([received(), received(), syncing(1)]), []);
+    }
+}
