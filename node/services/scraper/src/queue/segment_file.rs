@@ -130,7 +130,10 @@ mod tests {
     #[test]
     fn the_first_format_is_unchanged() {
         let file = encode(&header(), &[scrape(3)], &Seal::identity()).unwrap();
-        assert_eq!(file.escape_ascii().to_string().replace("\\\"", "'"), r"GOLDEN");
+        let header = r"H\x01{'workspace':'w','created_ms':1,'since_ms':2,'oldest_ms':3,'samples':4}\xe21\xaf%\xf0\x80\xf6G";
+        let scrape =
+            r"[\x00T{'target':5,'slot_ms':3,'samples':4,'report':{'labels':{'a':'b'},'duration_bits':7}}batch\xaf\xfb\xd2v3\xb5\x9b\x1d";
+        assert_eq!(file.escape_ascii().to_string().replace("\\\"", "'"), [header, scrape].concat());
     }
 
     #[test]

@@ -2,7 +2,8 @@ use super::*;
 use db_client::scrape::SampleSelection;
 use tsdb::error::Unreadable;
 
-const GOLDEN: &str = "00";
+const GOLDEN: &str = "0184000000f11c070400000001016207636f756e74657200000112085f5f6e616d655f5f027570036a6f62016a0000040000020045f03f02\
+                      1720008207625f746f74616c25002001024c00a50000000840040165016634003500401133002201612d00c000000400020000000000f07f";
 
 /// Checks that the decoded batch gives the same writes.
 pub(super) fn assert_round_trip(batch: &Batch) {
