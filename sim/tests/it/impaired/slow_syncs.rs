@@ -48,7 +48,9 @@ fn i33_nodes_whose_syncs_all_take_seconds_fail_no_write_and_replace_a_leader() {
         // The election takes longer than the client waits for one response.
         let series = numbered("elected", 30, cluster.now_ms(), 1.0);
         let is_written = async || (one.write("default", &series).await.status == 204).then_some(());
-        cluster.eventually("all shards have leaders", Duration::from_secs(30), is_written).await;
+        cluster.eventually("the shards of the workspace have leaders", Duration::from_secs(30), is_written).await;
+        // A shard of `system` can still be in a second election after a split vote.
+        join_all([one, two].map(Node::ready)).await;
         assert_writes_succeed(&[one, two], 10).await;
     });
 }
