@@ -12,8 +12,8 @@ const TEXT: &str = "HTTP/1.1 200 OK\r\ncontent-type: text/plain; version=0.0.4\r
 const KINDS: [(&str, usize, &[&str]); 6] = [
     ("hangs", 200, &["timed out"]),
     ("drips", 100, &["timed out"]),
-    ("streams", 10, &["body size limit exceeded", "memory for responses is full"]),
-    ("expands", 10, &["body size limit exceeded", "memory for responses is full"]),
+    ("streams", 10, &["body size limit exceeded", "memory for responses was full"]),
+    ("expands", 10, &["body size limit exceeded", "memory for responses was full"]),
     ("garbage", 1, &["without a valid response"]),
     ("fails", 1, &["HTTP status 500"]),
 ];
