@@ -23,6 +23,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The interval at which coalesced posts are committed and gauges are updated. Also the longest sleep.
 const TICK: Duration = Duration::from_secs(5);
+/// A longer time between two steps means that the process was paused, or that its group was unavailable.
+const STEP_GAP_MS_MAX: i64 = 10_000;
 /// The pause after a plan is as long as the plan took, within these bounds. Changes are then handled in batches.
 const PLAN_PAUSE_MIN: Duration = Duration::from_millis(50);
 const PLAN_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -44,6 +46,8 @@ struct Loop {
     finished: mpsc::Receiver<Finished>,
     gauges: Gauges,
     next_tick: Instant,
+    /// The time at which the state was last read.
+    stepped_ms: model::Timestamp,
     /// Whether a commit has failed, so that the dispatcher may be ahead of the state.
     is_stale: bool,
 }
@@ -116,6 +120,7 @@ impl Loop {
             finished,
             gauges: Gauges::new(leader.workspace()),
             next_tick: Instant::now(),
+            stepped_ms: now_ms,
             is_stale: false,
         })
     }
@@ -134,13 +139,23 @@ impl Loop {
             self.is_stale = false;
         }
         if self.next_tick <= Instant::now() {
-            self.tick(loaded).await?;
+            self.tick(Arc::clone(&loaded)).await?;
             self.next_tick = Instant::now() + TICK;
         }
         for (group, integration) in std::iter::from_fn(|| self.finished.try_recv().ok()).take(FINISHED_MAX) {
             self.dispatcher.lock().finish(group, &integration);
         }
         let (state, now_ms) = snapshot(&self.leader)?;
+        if now_ms - self.stepped_ms > STEP_GAP_MS_MAX {
+            // Clients could not repeat their alerts meanwhile, so they get the same time as from a new leader.
+            let timeout_ms = loaded.definition.config.resolve_timeout_ms;
+            if let Some(command) = self.leader.read(|state| prolongation(&state.alertmanager, now_ms, timeout_ms)) {
+                self.leader.propose_alertmanager(command).await?;
+            }
+            self.stepped_ms = self.leader.now()?;
+            return Ok(Duration::ZERO);
+        }
+        self.stepped_ms = now_ms;
         if let Some(hold) = self.leader.evaluator().recovery.notification_hold() {
             return Ok(hold);
         }

@@ -4,6 +4,7 @@
 
 mod edits;
 mod evaluation;
+mod pauses;
 
 use alerting::alertmanager::definition::wrap;
 use alerting::alertmanager::view::AlertView;
