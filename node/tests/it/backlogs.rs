@@ -2,7 +2,7 @@
 
 use crate::support::peers::{Prometheus, program};
 use crate::support::scrape::{Peer, flag, write};
-use crate::support::{Caller, Machines, Server, eventually_async, free_ports, now_ms, seconds, wait_level};
+use crate::support::{Caller, Machines, Node, Server, eventually, eventually_async, free_ports, now_ms, seconds, wait_level};
 use serde_json::json;
 use std::process::Command;
 
@@ -54,6 +54,7 @@ async fn the_last_node_is_readable_and_rules_then_wait_for_all_backlogs() {
     eventually_async("the senders have a backlog", has_lasted).await;
     let up_ms = now_ms();
     nodes.extend([1, 2].map(|number| machines.spawn(number, &[&config])));
+    eventually("all nodes are ready", || nodes.iter_mut().all(Node::is_ready).then_some(()));
 
     wait_for_jobs(&format!("timestamp(newest) > {}", seconds(up_ms))).await;
     assert_eq!(caller.result(0, "ALERTS[10m]", now_ms()).await, json!([]));
