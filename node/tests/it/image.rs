@@ -103,15 +103,22 @@ async fn pitfall_09_a_disk_that_was_restored_or_is_damaged_is_filled_by_the_othe
     assert!(!alone.wait().success(), "where nobody answers the disk is all there is");
 }
 
-/// The terms of the meta group and of the shards of `default` and `system`, once each has a leader that answers.
-async fn terms(asked: &Caller) -> [f64; 3] {
+/// Waits until the meta group and the shards of `default` and `system` have leaders that answer, and the node has applied their entries.
+async fn catch_up(asked: &Caller) {
     let kept = &[("query", "kept")][..];
     let reads = [("/workspaces", &[][..]), ("/api/v1/query", kept), ("/workspaces/system/api/v1/query", kept)];
     for (path, query) in reads {
         eventually_async(path, || async { (asked.get(0, path, query).await.0 == StatusCode::OK).then_some(()) }).await;
     }
-    let term = async |group: u64| metric(asked, 0, &format!("flotilla_raft_term{{group=\"{group}\"}}")).await.unwrap();
-    [term(0).await, term(1).await, term(2).await]
+}
+
+/// Returns the terms of all groups of a node, and the revision of its meta state. Needs no majority.
+async fn terms_and_revision(node: &Joined) -> Vec<String> {
+    let metrics = caller(&[&node.url]).metrics(0).await;
+    let mut facts: Vec<String> = metrics.lines().filter(|line| line.starts_with("flotilla_raft_term{")).map(str::to_owned).collect();
+    facts.sort();
+    facts.push(ctl(&node.url, &["status"]).unwrap()["revision"].as_u64().unwrap().to_string());
+    facts
 }
 
 /// Nobody is left who knows better when the image starts, so it is a disk that has lied about its syncs.
@@ -135,22 +142,25 @@ async fn c12_a_replica_that_applied_what_a_lying_disk_has_lost_is_replaced() {
     let before = replicas(&behind.url, witness_id);
     behind.kill();
 
-    // Terms tell what was lost from what comes later, so the image must have the term in which it is written, of every group.
+    // The disk must lose only writes. A lost vote gives a term two leaders, and a lost change of the meta state gives an ID two replicas.
     let asked = caller(&[&witness.url]);
     loop {
-        let known = terms(&asked).await;
+        catch_up(&asked).await;
+        let known = terms_and_revision(&witness).await;
         let _first = std::fs::remove_dir_all(dir.path().join("image"));
         liar.frozen(|| copy(&dir.path().join("liar"), &dir.path().join("image")));
         // That the first is committed goes to the disk with the second.
         for step in 0..2 {
             write(&witness, &format!("lost_{}", now_ms()), t + step).await;
-            terms(&asked).await;
+            catch_up(&asked).await;
         }
-        if terms(&asked).await == known {
+        liar.kill();
+        if terms_and_revision(&witness).await == known {
             break;
         }
+        liar = start(1, "liar");
+        wait_ready(&liar);
     }
-    liar.kill();
     witness.kill();
     restore(dir.path(), "liar");
 
