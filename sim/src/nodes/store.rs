@@ -52,6 +52,8 @@ pub(super) struct Store {
     /// What the cluster calls the store that its disk is, once its node was ready.
     known_as: Arc<Mutex<Option<StoreId>>>,
     config: Config,
+    /// The feature level that it reports from its next start on, if not that of the binary.
+    pub(super) level: Mutex<Option<u32>>,
     bucket: Option<Arc<Bucket>>,
 }
 
@@ -74,6 +76,7 @@ impl Store {
             boots: Mutex::default(),
             known_as: Arc::default(),
             config: config(directory, id, flags)?,
+            level: Mutex::default(),
             bucket,
         })
     }
@@ -109,7 +112,9 @@ impl Store {
             *running.lock() = Some(Running { node, boot, inside, stop: Arc::clone(&stop) });
             stop.notified().await;
         };
-        Box::pin(node::app::run_on(self.config.clone(), &host, exposition, serving)).await?;
+        let mut config = self.config.clone();
+        config.node.reported_level = *self.level.lock();
+        Box::pin(node::app::run_on(config, &host, exposition, serving)).await?;
         self.forget_process();
         // turmoil drops the remaining tasks, which keep the databases open, only if the host still runs when it crashes.
         std::future::pending().await

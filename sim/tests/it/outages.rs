@@ -6,9 +6,10 @@ mod reference;
 mod sources;
 
 use crate::reshard::reshard;
-use crate::support::{NO_USAGE_TRACKING, call, data, status, wait_level};
+use crate::support::{NO_USAGE_TRACKING, TIMEOUT, call, data, status};
 use check::{Notifications, Run};
 use futures::future::{join_all, select};
+use meta::{LEVEL, LEVEL_OUTAGES};
 use sim::random::Random;
 use sim::scenario::{self, Cluster, Node};
 use sources::{Sender, Signal};
@@ -65,6 +66,7 @@ impl<'c> Site<'c> {
         self.cluster.sleep(Duration::from_secs(seconds)).await;
     }
 
+    /// Nodes that restart afterwards are upgraded.
     async fn fail(&self, nodes: &[Node<'c>], fault: Fault, seconds: u64) {
         self.serving.borrow_mut().retain(|node| !nodes.contains(node));
         for node in nodes {
@@ -77,6 +79,7 @@ impl<'c> Site<'c> {
         let start_ms = self.cluster.now_ms();
         self.sleep(seconds).await;
         self.cluster.heal();
+        nodes.iter().for_each(|node| node.upgrade());
         nodes.iter().for_each(|node| node.start());
         join_all(nodes.iter().map(|node| node.ready())).await;
         self.serving.replace(self.cluster.nodes());
@@ -106,8 +109,8 @@ impl<'c> Site<'c> {
     }
 }
 
-/// Runs `faults` beside the senders, lets the cluster recover, and compares it with the reference.
-async fn compare<const N: usize>(cluster: &Cluster, faults: impl AsyncFnOnce(&Site<'_>, &mut Random)) -> Run {
+/// Starts a cluster at a feature level, runs `faults` beside the senders, lets it recover, and compares it with the reference.
+async fn compare<const N: usize>(cluster: &Cluster, level: u32, faults: impl AsyncFnOnce(&Site<'_>, &mut Random)) -> Run {
     let mut random = cluster.random(&format!("outages of {N} nodes"));
     let files = tempfile::tempdir().unwrap();
     let file = files.path().join("prometheus.yml");
@@ -121,8 +124,9 @@ async fn compare<const N: usize>(cluster: &Cluster, faults: impl AsyncFnOnce(&Si
         hooks.1.receive_from(node);
     });
     let flags = [&format!("--scrape.config-file={}", file.display()), &format!("--query.lookback-delta={LOOKBACK_MS}ms")];
+    cluster.set_initial_level(level);
     let nodes: [Node<'_>; N] = cluster.start(&[flags[0], flags[1], NO_USAGE_TRACKING, "--cluster.scale-lead=20s"]).await;
-    wait_level(&nodes).await;
+    cluster.eventually("the initial level", TIMEOUT, async || (status(nodes[0]).await["level"] == level).then_some(())).await;
     let senders = [0, 1, 2].map(|index| Sender::new(JOBS[index], Duration::from_secs([5, 60, 30][index]), cluster.now_ms(), &mut random));
     let site = Site { cluster, senders, serving: RefCell::new(nodes.to_vec()), outages: RefCell::default() };
     let script = async {
@@ -162,7 +166,7 @@ fn rules_wait_for_the_backlog_of_a_long_outage_and_say_so() {
             assert!(groups["groups"][0]["waiting"].as_str().is_some_and(|text| text.contains("job=\"vmagent\"")), "{groups}");
             assert!(problems.contains("rules_waiting") && !problems.contains("rules_failing"), "{problems}");
         };
-        let run = compare::<1>(cluster, faults).await;
+        let run = compare::<1>(cluster, LEVEL, faults).await;
         run.assert_complete("vmagent:rate", run.outages[0].end - 450_000);
         assert_eq!(status(cluster.nodes()[0]).await["verdict"], "healthy");
     });
@@ -175,7 +179,7 @@ fn a_sender_that_dies_in_an_outage_pages_and_costs_the_others_no_slot() {
             site.senders[2].die();
             site.fail(&site.cluster.nodes(), Fault::Kill, 100).await;
         };
-        let run = compare::<1>(cluster, faults).await;
+        let run = compare::<1>(cluster, LEVEL, faults).await;
         assert!(run.notifications.keys().any(|alert| alert.contains("Absent") && alert.contains("mortal")));
         run.assert_complete("prometheus:rate", run.outages[0].start);
     });
@@ -194,17 +198,33 @@ fn a_failover_does_not_wait_for_a_dead_sender() {
                 site.sleep(1).await;
             }
         };
-        let run = compare::<3>(cluster, faults).await;
+        let run = compare::<3>(cluster, LEVEL, faults).await;
         run.assert_complete("total:rate", run.end_ms - 60_000);
     });
 }
 
 #[test]
+fn the_upgrade_of_a_single_node_costs_no_slot() {
+    scenario::run(async |cluster| {
+        let faults = async |site: &Site<'_>, _: &mut Random| site.fail(&site.cluster.nodes(), Fault::Stop, 70).await;
+        let run = compare::<1>(cluster, LEVEL_OUTAGES - 1, faults).await;
+        run.assert_complete("prometheus:rate", run.outages[0].start);
+        assert_eq!(status(cluster.nodes()[0]).await["level"], LEVEL);
+    });
+}
+
+/// Half of the seeds begin before an upgrade, which their restarts carry out partly or completely.
+async fn compare_generated<const N: usize>(cluster: &Cluster) {
+    let level = if cluster.random("level").chance(50) { LEVEL_OUTAGES - 1 } else { LEVEL };
+    compare::<N>(cluster, level, async |site, random| site.fail_at_random(random).await).await;
+}
+
+#[test]
 fn generated_outages_of_one_node_cause_nothing_that_the_reference_lacks() {
-    scenario::run(async |cluster| drop(compare::<1>(cluster, async |site, random| site.fail_at_random(random).await).await));
+    scenario::run(compare_generated::<1>);
 }
 
 #[test]
 fn generated_outages_of_three_nodes_cause_nothing_that_the_reference_lacks() {
-    scenario::run(async |cluster| drop(compare::<3>(cluster, async |site, random| site.fail_at_random(random).await).await));
+    scenario::run(compare_generated::<3>);
 }

@@ -117,6 +117,8 @@ pub struct NodeConfig {
     pub name: String,
     /// Failure zone; empty when there is none.
     pub zone: String,
+    /// Not a setting: the simulation reports a lower feature level than the binary has, to stage an upgrade.
+    pub reported_level: Option<u32>,
 }
 
 /// The HTTP side.
