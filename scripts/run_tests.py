@@ -16,6 +16,8 @@ import re
 import subprocess
 import sys
 import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -28,6 +30,9 @@ ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.setdefault("CARGO_TARGET_DIR", str(Path.home() / ".cache/flotilla/target"))).resolve()
 # `make run` selects the same features. scripts/check-features checks that for each set of packages that is built here.
 BUILD = ["--locked", "--no-default-features"]
+# These tests depend on no real clock, so they run beside the rest of the slow tier, in the CPU time that it leaves.
+SIMULATION = "sim::it"
+WHEN_IDLE = ["chrt", "--idle", "0"]
 
 
 @dataclass
@@ -53,6 +58,7 @@ class Results:
     failed: list[str] = field(default_factory=list)
     # The names of tests, by the requirement that they lack.
     skipped: dict[str, list[str]] = field(default_factory=dict)
+    lock: threading.Lock = field(default_factory=threading.Lock)
 
     def can_run(self, test: Test) -> bool:
         """Returns whether the test's requirements are met, and counts it as skipped if not."""
@@ -71,13 +77,15 @@ class Results:
 
     def count(self, runner: str, status: int, outcomes: list[tuple[str, bool]]) -> None:
         """Adds the names of tests with whether they passed. A runner that fails without a failed test counts as one."""
-        self.passed += sum(has_passed for _, has_passed in outcomes)
         failed = [name for name, has_passed in outcomes if not has_passed]
-        self.failed += failed or ([f"{runner}: exit status {status}"] if status else [])
+        with self.lock:
+            self.passed += len(outcomes) - len(failed)
+            self.failed += failed or ([f"{runner}: exit status {status}"] if status else [])
 
     def write(self, text: str) -> None:
-        self.log.write(text)
-        print(text, end="", flush=True)
+        with self.lock:
+            self.log.write(text)
+            print(text, end="", flush=True)
 
     def summarize(self, may_skip: bool) -> None:
         if not self.passed and not self.failed:
@@ -158,6 +166,12 @@ def run_nextest(command: list[str], profile: str, results: Results) -> None:
     results.count("nextest", status, outcomes)
 
 
+def run_selected(command: list[str], profile: str, tests: list[Test], results: Results) -> None:
+    if tests:
+        selected = [f"--filterset=binary_id(={test.program}) & test(={test.name})" for test in tests]
+        run_nextest([*command, "--run-ignored=all", *selected], profile, results)
+
+
 def run_browser_tests(results: Results) -> None:
     report = TARGET / "test-ui.json"
     report.unlink(missing_ok=True)
@@ -184,6 +198,19 @@ def run_documentation_examples(results: Results) -> None:
     status, output = results.run(["cargo", "test", *BUILD, *(f"--package={name}" for name in names), "--doc", "--no-fail-fast"])
     outcomes = re.findall(r"^test (.+) \.\.\. (ok|FAILED)$", output, re.MULTILINE)
     results.count("documentation examples", status, [(name, outcome == "ok") for name, outcome in outcomes])
+
+
+def run_slow_tier(command: list[str], tests: list[Test], results: Results, *, is_whole: bool) -> None:
+    """Runs Rust tests with a nextest command. The whole tier also has the browser tests and the documentation examples."""
+    with ThreadPoolExecutor() as pool:
+        simulated = [test for test in tests if test.program == SIMULATION]
+        simulation = pool.submit(run_selected, [*WHEN_IDLE, *command], "simulation", simulated, results)
+        run_selected(command, "default", [test for test in tests if test.program != SIMULATION], results)
+        if is_whole:
+            if [test for test in browser_tests() if results.can_run(test)]:
+                run_browser_tests(results)
+            run_documentation_examples(results)
+        simulation.result()
 
 
 def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
@@ -217,15 +244,11 @@ def main(folder: Path) -> None:
             run_nextest([*run, product, *(["--ignore-default-filter"] if names and tier == "quick" else []), *names], "quick", results)
         if tier == "quick":
             results.write("`make test-all` also runs the slow tier\n")
-        elif runnable := [test for test in slow if (tier != "conformance" or CONFORMANCE in test.needs) and results.can_run(test)]:
-            selected = [f"--filterset=binary_id(={test.program}) & test(={test.name})" for test in runnable]
+        else:
+            runnable = [test for test in slow if (tier != "conformance" or CONFORMANCE in test.needs) and results.can_run(test)]
             # The quick tier does not get the variable, so that none of its tests comes to depend on it.
             data = ["env", f"{CONFORMANCE}={requirements.conformance}"] if requirements.conformance else []
-            run_nextest([*data, *run, workspace, "--run-ignored=all", *selected], "default", results)
-        if tier in ("slow", "all") and not names:
-            if [test for test in browser_tests() if results.can_run(test)]:
-                run_browser_tests(results)
-            run_documentation_examples(results)
+            run_slow_tier([*data, *run, workspace], runnable, results, is_whole=tier != "conformance" and not names)
         results.summarize(may_skip=not arguments.no_skips)
     sys.exit(1 if results.failed else 0)
 
