@@ -38,7 +38,7 @@ impl Recovery {
         let had_outages = !record.ended.is_empty() || record.ongoing.is_some();
         let is_ongoing = observed.last().is_some_and(|outage| outage.end_ms == Outage::ONGOING);
         if record.observed != observed || (is_ongoing && record.compared_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL)) {
-            let mut confirmed = confirm(node, leader, observed).await;
+            let mut confirmed = confirm(node, leader, observed, record.ongoing).await;
             record.ongoing = confirmed.pop_if(|outage| outage.end_ms == Outage::ONGOING);
             record.ended.extend(confirmed);
             record.observed = observed.to_vec();
@@ -65,8 +65,10 @@ impl Recovery {
 
 /// Removes the times that rules have passed, and those in which another node saw that the workspace took writes. The restart or the
 /// isolation of the leader's own node is therefore no outage.
-async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage]) -> Vec<Outage> {
-    let Some(start_ms) = leader.read(|state| state.evaluator.evaluated_until_ms()) else { return Vec::new() };
+async fn confirm(node: &Arc<RulesHandle>, leader: &Leader, observed: &[Outage], ongoing: Option<Outage>) -> Vec<Outage> {
+    let Some(evaluated_ms) = leader.read(|state| state.evaluator.evaluated_until_ms()) else { return Vec::new() };
+    // Groups with a query offset pass the start of an outage while it lasts.
+    let start_ms = ongoing.map_or(evaluated_ms, |outage| outage.start_ms.min(evaluated_ms));
     let suspected = intersection(observed, &[Outage { start_ms, end_ms: Outage::ONGOING }]);
     if suspected.is_empty() {
         return suspected;

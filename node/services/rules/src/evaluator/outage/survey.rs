@@ -114,7 +114,10 @@ impl Survey {
         let Some(step_ms) = median_step_ms(samples).filter(|_| oldest.time_ms <= end_ms) else { return };
         for pair in samples.windows(2).filter(|pair| !pair[0].is_stale && (pair[1].time_ms - pair[0].time_ms) * 2 > step_ms * 3) {
             let gap = SampleGap::between(pair[0].time_ms, pair[1].time_ms, step_ms);
-            if self.outages.iter().any(|outage| gap.next_ms > outage.start_ms && gap.first_ms <= outage.end_ms + outage.backoff_ms()) {
+            // A backlog begins with the samples that were on their way when the outage began.
+            let is_caused_by =
+                |outage: &Outage| gap.next_ms > outage.start_ms - BACKLOG_AGE_MS && gap.first_ms <= outage.end_ms + outage.backoff_ms();
+            if self.outages.iter().any(is_caused_by) {
                 gap.add_to(&mut self.gaps);
             }
         }

@@ -58,6 +58,15 @@ fn a_series_with_a_stale_marker_or_one_sample_is_not_waited_for() {
     assert_eq!(survey.arrival(minute_before(1300)), Arrival::Complete);
 }
 
+#[test]
+fn the_samples_that_were_on_their_way_before_an_outage_are_waited_for_if_newer_ones_arrive_first() {
+    let arrival = |lost_s: i64| {
+        let stored = [times(500..=lost_s - 10), times(lost_s + 10..=1600)].concat();
+        survey(OUTAGE, 1600, None, &[stored]).arrival(minute_before(lost_s + 30))
+    };
+    assert_eq!([980, 900].map(arrival), [Arrival::Expected, Arrival::Complete]);
+}
+
 fn evaluate(text: &str, series: &[Vec<i64>], time_ms: i64) -> String {
     let raw = series.iter().enumerate().map(|(index, times)| {
         let values = times.iter().map(|time_ms| (time_ms * time_ms) as f64).collect();
