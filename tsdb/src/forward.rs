@@ -3,17 +3,20 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `state` | The cursors, and how writes and entries change them |
+//! | `held` | The series that are held back, and their retries |
 //! | `codec` | Their entries and checkpoint records |
 //!
 //! [`crate::ReadView::read_unsent`] reads a round.
 
 mod codec;
+mod held;
 mod state;
 
 pub(crate) use state::{Behind, Forwarding, Stored};
 
 use crate::Shard;
 use model::Timestamp;
+use std::collections::BTreeMap;
 
 /// A destination as the workspace defines it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,16 +70,19 @@ pub enum Cause {
     Overflow = 4,
     /// They were imported into a time that had been sent already.
     Import = 5,
+    /// The destination refused a repeat of them, and has their series up to a later time, so it probably lacks nothing. Written from
+    /// feature level 11 on.
+    Repeat = 6,
 }
 
 impl Cause {
     /// All causes, by number.
-    pub const ALL: [Self; 6] = [Self::Refused, Self::Retention, Self::AgeLimit, Self::Seek, Self::Overflow, Self::Import];
+    pub const ALL: [Self; 7] = [Self::Refused, Self::Retention, Self::AgeLimit, Self::Seek, Self::Overflow, Self::Import, Self::Repeat];
 
     /// Returns its name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
-        ["refused", "retention", "sample_age_limit", "seek", "out_of_order_limit", "import"][self as usize]
+        ["refused", "retention", "sample_age_limit", "seek", "out_of_order_limit", "import", "repeat"][self as usize]
     }
 }
 
@@ -138,6 +144,40 @@ impl Totals {
     }
 }
 
+/// Series that the destination fails on while it accepts others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hold {
+    /// The first unsent timestamp of each, by series ID.
+    pub series: BTreeMap<u32, Timestamp>,
+    /// The latest response, with one of the series.
+    pub message: String,
+}
+
+impl Hold {
+    /// Adds other series.
+    pub fn add(&mut self, other: Self) {
+        if !other.series.is_empty() {
+            self.series.extend(other.series);
+            self.message = other.message;
+        }
+    }
+}
+
+/// What a shard holds back from a destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeldSummary {
+    /// The number of series.
+    pub series: u64,
+    /// None of their unsent samples is older.
+    pub first_ms: Timestamp,
+    /// Whether the open round is a [retry](ForwardEntry::Retry).
+    pub is_retrying: bool,
+    /// Whether the next retry would begin again with the oldest series.
+    pub is_pass_complete: bool,
+    /// See [`Hold::message`].
+    pub message: String,
+}
+
 /// An entry of the log. Written from feature level 10 on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForwardEntry {
@@ -165,6 +205,13 @@ pub enum ForwardEntry {
         to: Position,
         /// What became of the samples between them.
         totals: Totals,
+        /// The series between them that are held back. Must be empty before feature level 11.
+        hold: Hold,
+    },
+    /// Begins a round with up to ten minutes of held series, unless a round is open or nothing is held. Written from feature level 11 on.
+    Retry {
+        /// The round.
+        round: RoundId,
     },
 }
 
@@ -183,6 +230,8 @@ pub struct Progress {
     pub next_ms: Option<Timestamp>,
     /// The oldest unsent sample that arrived behind the cursor.
     pub late_ms: Option<Timestamp>,
+    /// The series that are held back. `next_ms` and `late_ms` cover only those in the open round.
+    pub held: Option<HeldSummary>,
     /// The newest sample of the shard.
     pub newest_ms: Option<Timestamp>,
     /// What became of the samples so far.
@@ -193,6 +242,12 @@ impl Progress {
     /// Returns a time that no unsent sample precedes, or `None` if all are sent.
     #[must_use]
     pub fn oldest_unsent_ms(&self) -> Option<Timestamp> {
+        self.oldest_due_ms().into_iter().chain(self.held.as_ref().map(|held| held.first_ms)).min()
+    }
+
+    /// As [`Self::oldest_unsent_ms`], without the series that wait for a retry.
+    #[must_use]
+    pub fn oldest_due_ms(&self) -> Option<Timestamp> {
         self.next_ms.into_iter().chain(self.late_ms).min()
     }
 }

@@ -5,7 +5,8 @@
 //! ```text
 //! batch:   day u16 | columns n, column* | series*                       (fixed-size integers are little-endian)
 //! column:  samples n | first_ms - start of the day n | last_ms - first_ms n | length n, times
-//! series:  fp128 u128 | placement u64 | length n, labels | [replica] | page+ | 0
+//! series:  fp128 u128 | placement u64 | length n, labels | [backlog] | [replica] | page+ | 0
+//! backlog: 0 | 2                                                       (from feature level 11 on)
 //! replica: 0 | 0 | replica u64, or 0 | 1 | cluster u64 | replica u64   (from feature level 9 on)
 //! page:    column number + 1 n | length n, values
 //! ```
@@ -36,6 +37,9 @@ const WEIGHT_MAX: usize = 1 << 20;
 const PAGE_HISTOGRAMS_MAX: usize = 120;
 /// Weight at which a page of histograms ends.
 const PAGE_WEIGHT_MAX: usize = 1 << 16;
+
+/// See [`BatchSeries::is_backlog`].
+const BACKLOG_MARK: [u8; 2] = [0, 2];
 
 /// Marks a series as scraped by one replica of an HA pair. Its samples do not interleave with those of other sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,6 +198,7 @@ impl OpenBatch {
 #[derive(Debug)]
 pub struct BatchWriter {
     day: Day,
+    is_backlog: bool,
     open: OpenBatch,
     finished: Vec<Bytes>,
 }
@@ -202,7 +207,13 @@ impl BatchWriter {
     /// Creates a writer without samples.
     #[must_use]
     pub fn new(day: Day) -> Self {
-        Self { day, open: OpenBatch::default(), finished: Vec::new() }
+        Self { day, is_backlog: false, open: OpenBatch::default(), finished: Vec::new() }
+    }
+
+    /// Creates a writer that marks its series with [`BatchSeries::is_backlog`]. Binaries before feature level 11 cannot read that mark.
+    #[must_use]
+    pub fn for_backlog(day: Day) -> Self {
+        Self { is_backlog: true, ..Self::new(day) }
     }
 
     /// Adds samples of a series, all within the writer's day, and returns by about how many bytes the batches grew. `labels` are encoded
@@ -232,6 +243,9 @@ impl BatchWriter {
                 open.body.extend_from_slice(&identity.fp128.to_le_bytes());
                 open.body.extend_from_slice(&identity.placement.to_le_bytes());
                 put_bytes(&mut open.body, labels);
+                if self.is_backlog {
+                    open.body.extend_from_slice(&BACKLOG_MARK);
+                }
                 if let Some(ha_replica) = ha_replica {
                     ha_replica.write(&mut open.body);
                 }

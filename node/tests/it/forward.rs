@@ -4,6 +4,7 @@ mod answers;
 mod clusters;
 mod peers;
 mod recipes;
+mod rejections;
 
 use crate::support::{Caller, Single, compress, eventually_async, http, now_ms, remote_write, seconds, send};
 use axum::http::{HeaderMap, StatusCode};

@@ -176,8 +176,9 @@ fn c18_new_leaders_repeat_the_same_requests() {
             victim.start();
             victim.ready().await;
         }
-        assert_delivered(nodes[0], &receiver).await;
+        let status = assert_delivered(nodes[0], &receiver).await;
         assert!(receiver.lock().repeated > 0, "no fault has interrupted a round");
+        assert!(status["refused"] == 0 && status["losses"][0].is_null(), "a repeat is no loss: {status}");
     });
 }
 

@@ -4,17 +4,22 @@
 //! entry:    0 | version | n, (id | seeks | from)*          Destinations
 //!           1 | round | to                                 Begin
 //!           2 | round | position | position | totals       Progress
+//!           3 | as 2 | message | n, (sid | time)*          Progress that holds series back, from feature level 11 on
+//!           4 | round                                      Retry, from feature level 11 on
 //! record:   0 | version
 //!           1 | id | seeks | number | from | cursor | 0 or 1, next | 0 or 1, (after | to | position) | totals
 //!           2 + is_in_order | sid | time                   behind the cursor of the previous destination
 //!           4 + is_in_order | sid | time                   the same, in its open round
+//!           6 | retried_to | is_retrying u8 | message      what the previous destination holds back, if anything
+//!           7 | sid | time                                 one of those series
 //! round:    destination | number
 //! position: is_in_order u8 | sid
 //! totals:   sent | refused | dropped | n, (cause u8 | first | last | at | samples | message)*
 //! ```
 
+use super::held::HeldSeries;
 use super::state::{Behind, Destination, Forwarding, Round};
-use super::{Cause, ForwardEntry, Loss, Position, RoundId, Start, Totals};
+use super::{Cause, ForwardEntry, Hold, Loss, Position, RoundId, Start, Totals};
 use crate::error::Corruption;
 use crate::view::TimeRange;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
@@ -34,12 +39,16 @@ impl ForwardEntry {
                 put_numbers(out, &[1, round.destination, round.number]);
                 put_zigzag(out, *to_ms);
             }
-            Self::Progress { round, from, to, totals } => {
-                put_numbers(out, &[2, round.destination, round.number]);
+            Self::Progress { round, from, to, totals, hold } => {
+                put_numbers(out, &[if hold.series.is_empty() { 2 } else { 3 }, round.destination, round.number]);
                 put_position(out, *from);
                 put_position(out, *to);
                 put_totals(out, totals);
+                if !hold.series.is_empty() {
+                    put_hold(out, hold);
+                }
             }
+            Self::Retry { round } => put_numbers(out, &[4, round.destination, round.number]),
         }
     }
 
@@ -52,7 +61,14 @@ impl ForwardEntry {
                 Ok(Self::Destinations { version, starts: starts.collect::<Result<_, Corruption>>()? })
             }
             1 => Ok(Self::Begin { round: read_round(r)?, to_ms: r.zigzag()? }),
-            2 => Ok(Self::Progress { round: read_round(r)?, from: read_position(r)?, to: read_position(r)?, totals: read_totals(r)? }),
+            kind @ (2 | 3) => Ok(Self::Progress {
+                round: read_round(r)?,
+                from: read_position(r)?,
+                to: read_position(r)?,
+                totals: read_totals(r)?,
+                hold: if kind == 3 { read_hold(r)? } else { Hold::default() },
+            }),
+            4 => Ok(Self::Retry { round: read_round(r)? }),
             _ => Err(Corruption::new("kind of a forwarding entry")),
         }
     }
@@ -66,7 +82,7 @@ impl Forwarding {
             put_numbers(&mut out, &[0, self.version]);
             record(&out);
         }
-        for (id, Destination { seeks, number, from_ms, cursor_ms, next_ms, behind, round, totals }) in &self.destinations {
+        for (id, Destination { seeks, number, from_ms, cursor_ms, next_ms, behind, held, round, totals }) in &self.destinations {
             out.clear();
             put_numbers(&mut out, &[1, *id, *seeks, *number]);
             put_zigzag(&mut out, *from_ms);
@@ -90,6 +106,7 @@ impl Forwarding {
                     record(&out);
                 }
             }
+            write_held(held, &mut record);
         }
     }
 
@@ -101,7 +118,8 @@ impl Forwarding {
                 let next_ms = (r.u8()? != 0).then(|| r.zigzag()).transpose()?;
                 let round = (r.u8()? != 0).then(|| read_round(r)).transpose()?;
                 let (behind, totals) = (Arc::default(), read_totals(r)?);
-                self.destinations.insert(id, Destination { seeks, number, from_ms, cursor_ms, next_ms, behind, round, totals });
+                let held = HeldSeries::default();
+                self.destinations.insert(id, Destination { seeks, number, from_ms, cursor_ms, next_ms, behind, held, round, totals });
                 self.update_watch();
             }
             kind @ 2..6 => {
@@ -110,10 +128,57 @@ impl Forwarding {
                 let behind = behind.ok_or(Corruption::new("unsent sample without a destination"))?;
                 Arc::make_mut(behind).add(r.varint_u32()?, r.zigzag()?, kind % 2 == 1);
             }
+            6 => {
+                let held = self.last_held()?;
+                held.retried_to_ms = r.zigzag()?;
+                held.is_retrying = r.u8()? != 0;
+                held.message = r.text()?.to_owned();
+            }
+            7 => self.last_held()?.add(r.varint_u32()?, r.zigzag()?),
             _ => return Err(Corruption::new("kind of a forwarding record")),
         }
         Ok(())
     }
+
+    fn last_held(&mut self) -> Result<&mut HeldSeries, Corruption> {
+        let last = self.destinations.values_mut().next_back().ok_or(Corruption::new("held series without a destination"))?;
+        Ok(&mut last.held)
+    }
+}
+
+fn write_held(held: &HeldSeries, record: &mut dyn FnMut(&[u8])) {
+    if *held == HeldSeries::default() {
+        return;
+    }
+    let HeldSeries { from_ms, retried_to_ms, is_retrying, message } = held;
+    let mut out = vec![6];
+    put_zigzag(&mut out, *retried_to_ms);
+    out.push(u8::from(*is_retrying));
+    put_bytes(&mut out, message.as_bytes());
+    record(&out);
+    for (sid, t) in from_ms.iter() {
+        out.clear();
+        put_numbers(&mut out, &[7, u64::from(*sid)]);
+        put_zigzag(&mut out, *t);
+        record(&out);
+    }
+}
+
+fn put_hold(out: &mut Vec<u8>, Hold { series, message }: &Hold) {
+    put_bytes(out, message.as_bytes());
+    put_varint(out, series.len() as u64);
+    for (sid, t) in series {
+        put_varint(out, u64::from(*sid));
+        put_zigzag(out, *t);
+    }
+}
+
+fn read_hold(r: &mut Reader<'_>) -> Result<Hold, Corruption> {
+    let mut hold = Hold { message: r.text()?.to_owned(), ..Hold::default() };
+    for _ in 0..r.count(2)? {
+        hold.series.insert(r.varint_u32()?, r.zigzag()?);
+    }
+    Ok(hold)
 }
 
 fn read_round(r: &mut Reader<'_>) -> Result<Round, Corruption> {

@@ -1,6 +1,7 @@
 //! The replicated state of forwarding. Only apply changes it.
 
-use super::{Cause, ForwardEntry, Loss, Position, Progress, RoundId, Start, Totals};
+use super::held::HeldSeries;
+use super::{Cause, ForwardEntry, Hold, Loss, Position, Progress, RoundId, Start, Totals};
 use crate::state::DayVersions;
 use crate::view::TimeRange;
 use model::Timestamp;
@@ -37,6 +38,18 @@ impl Behind {
     }
 }
 
+/// The samples at or before the cursor that the open round leaves to later ones.
+pub(crate) struct Deferred<'a> {
+    arrived: &'a Behind,
+    held: &'a HeldSeries,
+}
+
+impl Deferred<'_> {
+    pub(crate) fn covers(&self, sid: u32, t: Timestamp) -> bool {
+        self.arrived.covers(sid, t) || self.held.covers(sid, t)
+    }
+}
+
 /// The samples that are being sent: those in `range`, and those that were behind the cursor when the round began.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Round {
@@ -57,6 +70,7 @@ pub(super) struct Destination {
     pub(super) next_ms: Option<Timestamp>,
     /// Copied on the first write after a checkpoint has frozen it.
     pub(super) behind: Arc<Behind>,
+    pub(super) held: HeldSeries,
     pub(super) round: Option<Round>,
     pub(super) totals: Totals,
 }
@@ -91,6 +105,7 @@ impl Destination {
             cursor_ms: self.cursor_ms,
             next_ms: earlier(in_round, self.next_ms).map(|t| t.max(kept_from_ms)),
             late_ms: earlier(round.and_then(|round| round.behind.oldest_ms), self.behind.oldest_ms).map(|t| t.max(kept_from_ms)),
+            held: self.held.summary(round.map(|round| &round.behind.late), kept_from_ms),
             newest_ms,
             totals: self.totals.clone(),
         }
@@ -110,6 +125,7 @@ impl Destination {
         (self.seeks, self.from_ms, self.number) = (start.seeks, start.from_ms, self.number + 1);
         (self.cursor_ms, self.next_ms) = (start.from_ms.saturating_sub(1), stored.next_ms(start.from_ms));
         (self.behind, self.round) = (Arc::default(), None);
+        self.held = HeldSeries::default();
     }
 
     fn begin(&mut self, to_ms: Timestamp, stored: Stored<'_>) {
@@ -121,11 +137,33 @@ impl Destination {
         (self.cursor_ms, self.next_ms) = (to_ms, self.next_ms.and_then(|t| stored.next_ms(t.max(to_ms.saturating_add(1)))));
     }
 
+    fn retry(&mut self) {
+        let Some(slice) = self.held.take_slice(self.cursor_ms) else { return };
+        let oldest_ms = slice.from_ms.values().copied().min();
+        let behind = Arc::new(Behind { late: slice.from_ms, inserted: BTreeSet::new(), oldest_ms });
+        let range = TimeRange { after_ms: slice.to_ms, to_ms: slice.to_ms };
+        self.round = Some(Round { range, behind, position: Position::IN_ORDER });
+    }
+
+    /// Holds series back, together with their samples that have arrived since the round began.
+    fn hold(&mut self, hold: Hold) {
+        let is_held = |sid: &u32, t: Timestamp| hold.series.get(sid).is_some_and(|from_ms| *from_ms <= t);
+        let Behind { late, inserted, oldest_ms: _ } = &*self.behind;
+        let mut rest = Behind::default();
+        late.iter().filter(|(sid, t)| !is_held(sid, **t)).for_each(|(sid, t)| rest.add(*sid, *t, true));
+        inserted.iter().filter(|(sid, t)| !is_held(sid, *t)).for_each(|(sid, t)| rest.add(*sid, *t, false));
+        self.behind = Arc::new(rest);
+        self.held.hold(hold);
+    }
+
     fn note(&mut self, sid: u32, t: Timestamp, is_in_order: bool, time_ms: Timestamp) {
         if t > self.cursor_ms {
             self.next_ms = earlier(self.next_ms, Some(t));
-        } else if self.behind.covers(sid, t) {
-            // The next round reads it anyway.
+        } else if self.behind.covers(sid, t) || self.held.covers(sid, t) {
+            // A later round reads it anyway.
+        } else if is_in_order && self.held.has(sid) {
+            // A retry has passed the end of the series.
+            self.held.add(sid, t);
         } else if is_in_order || self.behind.inserted.len() < INSERTED_MAX {
             Arc::make_mut(&mut self.behind).add(sid, t, is_in_order);
         } else {
@@ -170,6 +208,17 @@ impl Forwarding {
         self.update_watch();
     }
 
+    /// Notes that a forwarded backlog has added samples to a series, all after its newest one.
+    pub(crate) fn note_appended(&mut self, sid: u32, first_ms: Timestamp, last_ms: Timestamp, time_ms: Timestamp) {
+        for destination in self.destinations.values_mut() {
+            destination.note(sid, first_ms, true, time_ms);
+            if last_ms > destination.cursor_ms {
+                destination.note(sid, first_ms.max(destination.cursor_ms + 1), true, time_ms);
+            }
+        }
+        self.update_watch();
+    }
+
     pub(super) fn update_watch(&mut self) {
         self.watched_before_ms = self.destinations.values().map(|one| one.next_ms.unwrap_or(Timestamp::MAX)).max().unwrap_or(0);
     }
@@ -191,13 +240,22 @@ impl Forwarding {
                     destination.begin(to_ms, stored);
                 }
             }
-            ForwardEntry::Progress { round, from, to, totals } => {
+            ForwardEntry::Retry { round } => {
+                if let Some(destination) = self.at(round).filter(|destination| destination.round.is_none()) {
+                    destination.retry();
+                }
+            }
+            ForwardEntry::Progress { round, from, to, totals, hold } => {
                 if let Some(destination) = self.at(round)
                     && let Some(open) = destination.round.as_mut().filter(|open| open.position == from)
                 {
                     open.position = to;
                     destination.totals.add(totals);
+                    if !hold.series.is_empty() {
+                        destination.hold(hold);
+                    }
                     if to == Position::END {
+                        destination.held.close_round();
                         (destination.round, destination.number) = (None, round.number + 1);
                     }
                 }
@@ -215,6 +273,7 @@ impl Forwarding {
         for destination in self.destinations.values_mut() {
             destination.report_skipped(Cause::Retention, stored.kept_from_ms, Stored { kept_from_ms: previous_ms, ..stored });
             destination.next_ms = destination.next_ms.and_then(|t| stored.next_ms(t));
+            destination.held.expire(stored.kept_from_ms);
         }
         self.update_watch();
     }
@@ -231,15 +290,16 @@ impl Forwarding {
         self.destinations.iter().map(|(id, destination)| destination.progress(*id, kept_from_ms, newest_ms)).collect()
     }
 
-    /// Returns a round if it is open, and the samples that have arrived behind the cursor since it began.
-    pub(crate) fn open_round(&self, round: RoundId) -> Option<(&Round, &Behind)> {
+    /// Returns a round if it is open, and the samples that are held back or have arrived behind the cursor since it began.
+    pub(crate) fn open_round(&self, round: RoundId) -> Option<(&Round, Deferred<'_>)> {
         let destination = self.destinations.get(&round.destination).filter(|destination| destination.number == round.number)?;
-        Some((destination.round.as_ref()?, &destination.behind))
+        Some((destination.round.as_ref()?, Deferred { arrived: &destination.behind, held: &destination.held }))
     }
 
     pub(crate) fn bytes(&self) -> u64 {
         let all = self.destinations.values().flat_map(|one| one.round.iter().map(|round| &round.behind).chain([&one.behind]));
-        all.map(|behind| (behind.late.len() + behind.inserted.len()) as u64 * ITEM_BYTES).sum()
+        let held = self.destinations.values().map(|one| one.held.from_ms.len());
+        all.map(|behind| behind.late.len() + behind.inserted.len()).chain(held).sum::<usize>() as u64 * ITEM_BYTES
     }
 }
 

@@ -2,7 +2,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
-use super::HaReplica;
+use super::{BACKLOG_MARK, HaReplica};
 use crate::chunk::{PAGE_SAMPLES, PageCoder, Samples};
 use crate::error::Corruption;
 use crate::rows::labels_of;
@@ -28,6 +28,8 @@ pub struct BatchSeries<'a> {
     pub placement: u64,
     /// The encoded labels; see [`labels_of`].
     pub labels: &'a [u8],
+    /// Whether these are live samples that another cluster has forwarded late. They are forwarded as live samples are.
+    pub is_backlog: bool,
     /// The HA replica that scraped it, if any.
     pub ha_replica: Option<HaReplica>,
     /// At least one page. Pages are in time order and do not overlap.
@@ -121,6 +123,10 @@ fn read_column<'a>(r: &mut Reader<'a>, day: Day) -> Result<BatchPage<'a>, Corrup
 
 fn read_series<'a>(r: &mut Reader<'a>, columns: &[BatchPage<'a>]) -> Result<BatchSeries<'a>, Corruption> {
     let (fp128, placement, labels) = (u128::from_le_bytes(r.array()?), r.u64_le()?, r.bytes()?);
+    let is_backlog = r.rest().starts_with(&BACKLOG_MARK);
+    if is_backlog {
+        r.array::<2>()?;
+    }
     let ha_replica = read_replica(r)?;
     let mut pages: Vec<BatchPage<'a>> = Vec::new();
     while let Some(number) = r.varint_u32()?.checked_sub(1) {
@@ -133,7 +139,7 @@ fn read_series<'a>(r: &mut Reader<'a>, columns: &[BatchPage<'a>]) -> Result<Batc
     if pages.is_empty() {
         return Err(Corruption::new("imported series without samples"));
     }
-    Ok(BatchSeries { fp128, placement, labels, ha_replica, pages })
+    Ok(BatchSeries { fp128, placement, labels, is_backlog, ha_replica, pages })
 }
 
 /// Reads the mark of an HA replica, if there is one. It starts with 0, which no page does.

@@ -38,7 +38,7 @@ fn entry_has_golden_bytes() {
 }
 
 #[test]
-fn marks_of_ha_replicas_have_golden_bytes() {
+fn marks_of_ha_replicas_and_backlogs_have_golden_bytes() {
     let times = vec![DAY.first_ms()];
     let plain = batches(&[(times.clone(), vec![1.0])]).remove(0);
     let labels = [1, b'a', 1, b'b'];
@@ -52,7 +52,15 @@ fn marks_of_ha_replicas_have_golden_bytes() {
         assert_eq!(Batch::read(&marked).unwrap().series[0].ha_replica, ha_replica);
     }
     assert_eq!(Batch::read(&plain).unwrap().series[0].ha_replica, None);
-    assert!(Batch::read(&[head, &[0, 2][..], pages].concat()).is_err());
+    assert!(Batch::read(&[head, &[0, 3][..], pages].concat()).is_err());
+
+    let mut writer = BatchWriter::for_backlog(DAY);
+    let ha_replica = Some(HaReplica { cluster: Some(3), replica: 4 });
+    writer.add_marked(&mut PageCoder::default(), Identity { fp128: 0, placement: 2 }, &labels, ha_replica, Run::Floats(&times, &[1.0]));
+    let marked = writer.finish().remove(0);
+    assert_eq!(marked.to_vec(), [head, &[0, 2], &named, pages].concat());
+    let series = Batch::read(&marked).unwrap().series.remove(0);
+    assert!(series.is_backlog && series.ha_replica == ha_replica && !Batch::read(&plain).unwrap().series[0].is_backlog);
 }
 
 #[test]

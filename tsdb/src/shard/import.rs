@@ -3,6 +3,7 @@
 //! The sample windows do not apply. Conflicts are resolved here against the logical content, and not at read time by log index: compaction
 //! and repair give pages new log indexes, differently on each replica (`invariants.md` C1).
 
+mod backlog;
 mod duplicates;
 mod existing;
 mod load;
@@ -25,6 +26,7 @@ use crate::rows::labels_of;
 use crate::state::{Deleted, Replicated, is_on};
 use crate::store::Day;
 use crate::verdict::{Excess, FirstError, PartVerdict, Refusal, SeriesLimit};
+use backlog::BacklogSamples;
 use duplicates::REACH_MS;
 use existing::{Existing, PinnedStore};
 use model::limits::FUTURE_MS_MAX;
@@ -119,6 +121,8 @@ struct Importer<'a> {
     ordinal: u32,
     /// The first and the last timestamp stored.
     written: Option<(Timestamp, Timestamp)>,
+    /// The same, without forwarded backlogs.
+    history: Option<(Timestamp, Timestamp)>,
     /// The series that got samples without a replica, and their times, until they are recorded together.
     unnamed: Vec<(u32, (Timestamp, Timestamp))>,
     pending: Pending,
@@ -140,6 +144,7 @@ impl<'a> Importer<'a> {
             verdict: PartVerdict::default(),
             ordinal: 0,
             written: None,
+            history: None,
             unnamed: Vec::new(),
             pending: Pending::default(),
             replay: Duration::ZERO,
@@ -179,8 +184,13 @@ impl<'a> Importer<'a> {
         let accepted = self.verdict.accepted;
         let hours = self.hours_of(state, series, sid, &pages)?;
         let range_ms = pages.first().zip(pages.last()).map(|(first, last)| (first.first_ms, last.last_ms));
+        let backlog = series.is_backlog.then(|| BacklogSamples::of(self, state, existing.slot, &pages)).transpose()?;
         self.store(state, series, existing.slot, labels, pages)?;
         if let Some(range_ms) = range_ms.filter(|_| self.verdict.accepted > accepted) {
+            match backlog {
+                Some(backlog) => backlog.note(state, sid),
+                None => self.history = Some(join(self.history, range_ms.0, range_ms.1)),
+            }
             self.note_source(state, series, sid, hours, &comparison.foreign);
             if series.ha_replica.is_none() && state.rules_version >= RulesVersion::V3 {
                 self.unnamed.push((sid, range_ms));
@@ -356,7 +366,7 @@ impl<'a> Importer<'a> {
 
     fn finish(mut self, state: &mut Replicated) -> PartVerdict {
         self.note_unnamed(state);
-        let Self { shard, log_index, day, verdict, written, pending, replay, .. } = self;
+        let Self { shard, log_index, day, verdict, written, history, pending, replay, .. } = self;
         let samples = u64::from(verdict.accepted);
         if let Some((first_ms, last_ms)) = written {
             state.samples += samples;
@@ -366,9 +376,11 @@ impl<'a> Importer<'a> {
                 *meter.stored.entry(day.0).or_default() += samples;
             }
             state.version_days(first_ms, last_ms, log_index);
-            state.forwarding.note_import(first_ms, last_ms, state.time_ms);
             shard.changes.lock().note(first_ms, last_ms, log_index);
             shard.imports.lock().note_day(day, state.time_ms, log_index);
+        }
+        if let Some((first_ms, last_ms)) = history {
+            state.forwarding.note_import(first_ms, last_ms, state.time_ms);
         }
         if let Some(meter) = &mut state.meter {
             meter.note_refused(&verdict);

@@ -134,9 +134,9 @@ impl ReadView {
         {
             // This must follow the read. Samples that arrived since the round began belong to the next one.
             let state = self.shard.replicated.lock();
-            let Some((_, arrived)) = state.forwarding.open_round(plan.round) else { return Ok(None) };
+            let Some((_, deferred)) = state.forwarding.open_round(plan.round) else { return Ok(None) };
             for Unsent { sid, samples, .. } in series.iter_mut().filter(|_| !planted::is(Bug::RoundTakesLateSamples)) {
-                samples.retain(|record| !arrived.covers(*sid, record.timestamp_ms));
+                samples.retain(|record| !deferred.covers(*sid, record.timestamp_ms));
             }
         }
         series.retain(|one| !one.samples.is_empty() && last_sid.is_none_or(|last| one.sid <= last));

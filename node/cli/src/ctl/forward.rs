@@ -114,12 +114,16 @@ fn show(Status { destinations }: &Status) -> String {
         vec![escaped(&one.name), state.to_owned(), lag, sent, refused, dropped, escaped(one.url.as_deref().unwrap_or("-"))]
     };
     let mut lines = vec![table(&["NAME", "STATE", "LAG", "SENT", "REFUSED", "DROPPED", "URL"], destinations.iter().map(row))];
-    for DestinationStatus { name, errors, losses, .. } in destinations {
+    for DestinationStatus { name, errors, losses, repeats, .. } in destinations {
         lines.extend(errors.iter().map(|error| escaped(&format!("{name} waits: {error}"))));
         for Loss { cause, first_ms, last_ms, samples, message, .. } in losses {
             let (first, last) = (format_time(*first_ms), format_time(*last_ms));
             let count = samples.map_or_else(|| "the samples".to_owned(), |count| format!("{count} sample(s)"));
             lines.push(escaped(format!("{name} missed {count} from {first} to {last} ({cause}) {message}").trim_end()));
+        }
+        for Loss { first_ms, last_ms, samples, .. } in repeats {
+            let range = format!("from {} to {}", format_time(*first_ms), format_time(*last_ms));
+            lines.push(escaped(&format!("{name} refused {} repeated sample(s) {range}; they count as sent", samples.unwrap_or(0))));
         }
     }
     lines.join("\n")

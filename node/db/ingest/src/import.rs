@@ -30,7 +30,7 @@ use encode::{Encoded, Encoder, Plan, Routed};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use lines::Lines;
-use meta::{LEVEL_IMPORT, LEVEL_IMPORT_REPLICAS};
+use meta::{LEVEL_BACKLOG_MARK, LEVEL_IMPORT, LEVEL_IMPORT_REPLICAS};
 use model::limits::REQUEST_BODY_TIMEOUT;
 use source::{Feed, Frames, Reencoded};
 use std::sync::Arc;
@@ -103,6 +103,8 @@ pub struct Importer<'a> {
     stall_max: Duration,
     /// Whether the samples come from a backup.
     is_restore: bool,
+    /// Whether they are a [`Backlog`].
+    is_backlog: bool,
     /// The name of the HA replica of the series whose labels name none.
     ha_replica: Option<Arc<str>>,
     /// Batches that are encoded and not sent yet.
@@ -137,6 +139,7 @@ impl<'a> Importer<'a> {
             scope,
             stall_max,
             is_restore: false,
+            is_backlog: false,
             ha_replica: None,
             pending: Vec::new(),
             applied: Summary::default(),
@@ -268,6 +271,7 @@ impl<'a> Importer<'a> {
             workspace,
             scope: self.scope.clone(),
             marks_replicas: self.node.cluster().meta().get().level >= LEVEL_IMPORT_REPLICAS,
+            marks_backlog: self.is_backlog && self.node.cluster().meta().get().level >= LEVEL_BACKLOG_MARK,
             ha_replica: self.ha_replica.clone(),
             now_ms,
             confirmed_ms: self.node.cluster().meta().confirmed_ms().min(Some(now_ms)),

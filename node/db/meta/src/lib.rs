@@ -214,6 +214,12 @@ pub const LEVEL_MANY_GROUPS: u32 = 8;
 /// The level from which workspaces have [remote write destinations](forwarding), and shards take `Forward` entries.
 pub const LEVEL_FORWARDING: u32 = 10;
 
+/// The level from which shards hold back the series that a destination fails on, and record the repeats that it refuses.
+pub const LEVEL_HELD_SERIES: u32 = 11;
+
+/// The level from which the import of a forwarded backlog is marked, so that shards forward its samples.
+pub const LEVEL_BACKLOG_MARK: u32 = 11;
+
 /// The level from which workspaces have OTLP settings.
 pub const LEVEL_OTLP: u32 = 8;
 

@@ -1,6 +1,7 @@
 //! Relabels the series of a round and cuts them into batches.
 //!
-//! Cuts depend only on the samples, because a strict receiver refuses a request that mixes repeated samples with new ones.
+//! Cuts depend only on the samples, because a strict receiver refuses a request that mixes repeated samples with new ones, and a
+//! [search](crate::search) is expensive.
 
 use crate::client::Client;
 use db_client::shards::{Exemplars, LedShard};
@@ -21,6 +22,7 @@ const EXEMPLAR_LOOKBACK_MS: i64 = 300_000;
 /// Whole series that are sent together. Only a batch with a single series can be too large for one request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
+    /// In the order of their IDs.
     pub(crate) series: Vec<Unsent>,
     pub(crate) exemplars: Exemplars,
     pub(crate) samples: usize,
@@ -62,6 +64,29 @@ impl Batch {
         [first, second]
     }
 
+    /// Returns the series that satisfy `is_first`, and the others.
+    pub(crate) fn partition(self, is_first: impl Fn(&Unsent) -> bool) -> [Self; 2] {
+        let Self { series: all, mut exemplars, .. } = self;
+        let mut parts = [Self::default(), Self::default()];
+        for series in all {
+            parts[usize::from(!is_first(&series))].push(series, &mut exemplars);
+        }
+        parts
+    }
+
+    /// Adds other series, or later samples of the same ones.
+    pub(crate) fn append(&mut self, other: Self) {
+        self.samples += other.samples;
+        self.exemplars.extend(other.exemplars);
+        for mut series in other.series {
+            match self.series.binary_search_by_key(&series.sid, |known| known.sid) {
+                Ok(at) => self.series[at].samples.append(&mut series.samples),
+                Err(at) => self.series.insert(at, series),
+            }
+        }
+        self.bytes += other.bytes;
+    }
+
     pub(crate) fn halves(self) -> [Self; 2] {
         let mut left = self.samples / 2;
         self.split(|series| {
@@ -70,6 +95,22 @@ impl Batch {
             count
         })
     }
+}
+
+/// Returns a batch with the last sample of each series.
+pub(crate) fn newest_of<'a>(all: impl IntoIterator<Item = &'a Unsent>) -> Batch {
+    let mut batch = Batch::default();
+    for Unsent { sid, labels, samples } in all {
+        batch.push(
+            Unsent { sid: *sid, labels: labels.clone(), samples: samples.last().cloned().into_iter().collect() },
+            &mut Exemplars::new(),
+        );
+    }
+    batch
+}
+
+pub(crate) fn has_histograms(series: &Unsent) -> bool {
+    series.samples.iter().any(|record| matches!(record.value, Value::Histogram(_)))
 }
 
 /// Cuts the out-of-order samples of a round, or its other samples.

@@ -1,7 +1,7 @@
-//! Sends batches to one destination until each sample has a final result. All shards of a node share the client and its limits.
+//! Sends requests to one destination. All shards of a node share the client and its limits.
 
-use crate::batch::Batch;
-use crate::handle::LastError;
+use crate::batch::{Batch, newest_of};
+use crate::budget::SharedBudget;
 use crate::metrics::Metrics;
 use crate::response::{Failure, Verdict, classify};
 use crate::settings::{SettingsError, unavailable};
@@ -14,21 +14,22 @@ use bytes::Bytes;
 use db_client::shards::{LedShard, Shards};
 use fetch::{FetchError, Poster, SentSecrets};
 use meta::forwarding::Origin;
+use model::Timestamp;
+use parking_lot::Mutex;
 use relabel::Relabel;
 use scrape_config::destination::Destination;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{sleep, timeout};
-use tsdb::forward::{Cause, Loss, Totals};
+use tokio::time::{Instant, sleep, timeout};
+use tsdb::forward::{Cause, Loss};
 use tsdb::metadata::Known;
 
 /// The memory of the batches that are being sent.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 /// A request with older samples has [`BACKLOG_HEADER`].
 const BACKLOG_AGE_MS: i64 = 30 * 60_000;
-/// The first and the longest pause while a setting is wrong.
-const HOLD_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const FAMILY_SUFFIXES: [&str; 7] = ["", "_total", "_bucket", "_sum", "_count", "_created", "_info"];
 
 pub(crate) struct Client {
@@ -36,18 +37,14 @@ pub(crate) struct Client {
     pub(crate) settings: Destination,
     pub(crate) relabel: Relabel,
     pub(crate) poster: Poster,
-    workspace: String,
+    pub(crate) workspace: String,
+    pub(crate) metrics: Metrics,
+    pub(crate) search_budget: SharedBudget,
     signer: Option<Signer>,
     in_flight_bytes: Semaphore,
-    metrics: Metrics,
-}
-
-/// The circumstances of a batch.
-#[derive(Clone, Copy)]
-pub(crate) struct Delivery<'a> {
-    pub(crate) error: &'a LastError,
-    /// Whether the destination may have stored it already.
-    pub(crate) may_repeat: bool,
+    /// The sample that was accepted last.
+    control: Mutex<Option<Arc<Batch>>>,
+    warned_at: Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -67,6 +64,9 @@ impl Client {
             signer: settings.sigv4.clone().map(|identity| Signer::new(node, identity)),
             in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX),
             metrics: Metrics::new(workspace, &settings.name, &settings.public_url()),
+            search_budget: SharedBudget::new(),
+            control: Mutex::default(),
+            warned_at: Mutex::default(),
             settings,
         })
     }
@@ -77,77 +77,42 @@ impl Client {
         self.in_flight_bytes.acquire_many(bytes as u32).await.ok()
     }
 
-    /// Sends a batch. One that is too large is sent in parts, one after the other.
-    pub(crate) async fn deliver(&self, batch: Batch, delivery: Delivery<'_>) -> Totals {
-        self.metrics.count_dropped("dropped_series", batch.dropped);
-        let (mut totals, mut parts) = (Totals { dropped: batch.dropped as u64, ..Totals::default() }, vec![batch]);
-        while let Some(batch) = parts.pop() {
-            let is_sendable = batch.samples <= 1 || batch.fits(self.settings.queue.samples_max);
-            let too_large = if is_sendable { self.send(Arc::new(batch), delivery, &mut totals).await } else { Some(batch) };
-            parts.extend(too_large.into_iter().flat_map(|batch| batch.halves().into_iter().rev()));
-        }
-        totals
+    /// Remembers one sample of an accepted batch.
+    pub(crate) fn keep_control(&self, accepted: &Batch) {
+        *self.control.lock() = Some(Arc::new(newest_of(accepted.series.last())));
     }
 
-    /// Repeats one request until its response is final. Returns the batch if the destination finds it too large.
-    async fn send(&self, mut batch: Arc<Batch>, mut delivery: Delivery<'_>, totals: &mut Totals) -> Option<Batch> {
-        let (queue, mut body, mut pause) = (self.settings.queue, None, Duration::ZERO);
-        loop {
-            let (now_ms, (first_ms, _)) = (self.node.metadata.time().latest(), batch.range()?);
-            if let Some(oldest_ms) = queue.age_ms_max.map(|age_ms| now_ms - age_ms).filter(|oldest_ms| first_ms < *oldest_ms) {
-                let [old, rest] = Arc::unwrap_or_clone(batch).split(|one| one.samples.partition_point(|one| one.timestamp_ms < oldest_ms));
-                self.metrics.count_dropped("too_old", old.samples);
-                totals.add_loss(self.loss(Cause::AgeLimit, &old));
-                (batch, body) = (Arc::new(rest), None);
-                continue;
-            }
-            let failure = match self.attempt(&batch, &mut body, first_ms < now_ms - BACKLOG_AGE_MS).await {
-                Ok((Verdict::TooLarge, _)) => return Some(Arc::unwrap_or_clone(batch)),
-                Ok((Verdict::Accepted { samples }, response)) => {
-                    *delivery.error.lock() = None;
-                    totals.sent += samples as u64;
-                    if let refused @ 1.. = (batch.samples - samples) as u64 {
-                        let note = if delivery.may_repeat { " (the request was repeated, so its samples may be stored)" } else { "" };
-                        self.metrics.count_refused(refused);
-                        totals.refused += refused;
-                        totals.add_loss(Loss {
-                            samples: refused,
-                            message: describe(&response) + note,
-                            ..self.loss(Cause::Refused, &batch)
-                        });
-                    }
-                    return None;
-                }
-                Err(failure) => failure,
-            };
-            if delivery.error.lock().replace(failure.to_string()).is_none() {
-                tracing::warn!(workspace = self.workspace, name = self.settings.name, error = %failure, "cannot forward samples; retrying");
-            }
-            delivery.may_repeat |= !failure.needs_action();
-            self.metrics.count_retried(batch.samples);
-            let (shortest, longest) = if failure.needs_action() { HOLD_BACKOFF } else { (queue.backoff_min, queue.backoff_max) };
-            pause = pause.saturating_mul(2).clamp(shortest, longest);
-            sleep(if let Failure::Unavailable { retry_after: Some(asked), .. } = failure { asked.max(pause) } else { pause }).await;
+    /// Repeats the sample that was accepted last, and returns whether it is accepted again. Even a strict receiver allows that repeat.
+    pub(crate) async fn accepts_control(&self) -> bool {
+        let Some(control) = self.control.lock().clone() else { return false };
+        let Some((first_ms, _)) = control.range() else { return false };
+        self.metrics.count_retried(control.samples);
+        matches!(self.attempt(&control, &mut None, first_ms).await, Ok(Verdict::Accepted))
+    }
+
+    /// Logs what happens to some samples, at most once a minute.
+    pub(crate) fn warn(&self, event: &str, response: &str) {
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(workspace = self.workspace, name = self.settings.name, response, "{event}");
         }
     }
 
-    fn loss(&self, cause: Cause, batch: &Batch) -> Loss {
+    pub(crate) fn loss(&self, cause: Cause, batch: &Batch) -> Loss {
         let (first_ms, last_ms) = batch.range().unwrap_or_default();
         Loss { cause, first_ms, last_ms, samples: batch.samples as u64, at_ms: self.node.metadata.time().latest(), message: String::new() }
     }
 
-    /// `body` keeps the encoded batch for the next attempt.
-    async fn attempt(&self, batch: &Arc<Batch>, body: &mut Option<Bytes>, is_backlog: bool) -> Result<(Verdict, Response<Bytes>), Failure> {
+    /// `body` keeps the encoded batch for the next attempt. `first_ms` is its first timestamp.
+    pub(crate) async fn attempt(&self, batch: &Arc<Batch>, body: &mut Option<Bytes>, first_ms: Timestamp) -> Result<Verdict, Failure> {
         let body = match body {
             Some(body) => body.clone(),
             None => body.insert(self.encode(Arc::clone(batch)).await?).clone(),
         };
         self.metrics.count_request(batch.samples, body.len());
-        let response = self.post(body, is_backlog).await?;
-        Ok((
-            classify(&response, batch.samples, self.settings.is_version_2, self.node.local.clock().now_ms(), || describe(&response))?,
-            response,
-        ))
+        let response = self.post(body, first_ms < self.node.metadata.time().latest() - BACKLOG_AGE_MS).await?;
+        classify(&response, batch.samples, self.settings.is_version_2, self.node.local.clock().now_ms(), || describe(&response))
     }
 
     async fn encode(&self, batch: Arc<Batch>) -> Result<Bytes, Failure> {

@@ -9,16 +9,21 @@
 //! | `pace` | How far a shard may get ahead of the others |
 //! | `batch` | Relabeling, and cutting a round into requests |
 //! | `encode` | Both versions of the protocol |
-//! | `client`, `response`, `sign` | Sending a request until it has a final result |
+//! | `delivery` | Sending a batch until each sample is accepted, refused or held back |
+//! | `search`, `budget` | Finding the samples for which a request fails |
+//! | `client`, `response`, `sign` | One request |
 //! | [`status`] | The progress of all shards |
 
 mod batch;
+mod budget;
 mod client;
+mod delivery;
 mod encode;
 mod handle;
 pub mod metrics;
 mod pace;
 mod response;
+mod search;
 mod sender;
 mod settings;
 mod sign;

@@ -69,7 +69,7 @@ impl Pace {
 ///
 /// A delayed sender can write to both generations at once, after all cursors have passed the start.
 pub(crate) async fn wait_for_predecessors(node: &ForwardHandle, local: &dyn LedShard, progress: &Progress, interval: Duration) {
-    let Some((workspace, first_ms)) = node.metadata.view().workspace(local.workspace()).zip(progress.oldest_unsent_ms()) else { return };
+    let Some((workspace, first_ms)) = node.metadata.view().workspace(local.workspace()).zip(progress.oldest_due_ms()) else { return };
     let (generations, mut starts) = (local.generations(), BTreeMap::new());
     for (old, new) in generations.iter().zip(generations.iter().skip(1)) {
         if new.shards.contains(&local.id()) && (first_ms - ROUND_MS_MAX..=progress.cursor_ms).contains(&new.from_ms) {

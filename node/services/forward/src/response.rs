@@ -2,6 +2,7 @@
 
 use axum::http::Response;
 use bytes::Bytes;
+use egress::ConnectError;
 use fetch::FetchError;
 use fetch::aws::AwsError;
 use std::time::Duration;
@@ -17,6 +18,8 @@ pub(crate) enum Failure {
     Timeout { timeout: Duration },
     #[error("{message}")]
     Unavailable { message: String, retry_after: Option<Duration> },
+    #[error("{message}")]
+    Throttled { message: String, retry_after: Option<Duration> },
     #[error("{message} (samples are kept; check the URL, the credentials and protobuf_message)")]
     Misconfigured { message: String },
     #[error("the server does not confirm the samples, so it does not support protocol 2.0 (samples are kept; remove protobuf_message)")]
@@ -30,19 +33,45 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Returns whether it lasts until someone changes a setting. Such a request has not been stored.
+    /// Returns whether it lasts until someone changes a setting.
     pub(crate) fn needs_action(&self) -> bool {
-        !matches!(self, Self::Fetch(_) | Self::Timeout { .. } | Self::Unavailable { .. })
+        !matches!(self, Self::Fetch(_) | Self::Timeout { .. } | Self::Unavailable { .. } | Self::Throttled { .. })
+    }
+
+    /// Returns whether the destination may have stored the samples.
+    pub(crate) fn may_have_arrived(&self) -> bool {
+        let is_unconnected = matches!(self, Self::Fetch(FetchError::Connection(ConnectError::Resolve | ConnectError::Connect(_))));
+        !is_unconnected && matches!(self, Self::Fetch(_) | Self::Timeout { .. } | Self::Unavailable { .. })
+    }
+
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Unavailable { retry_after, .. } | Self::Throttled { retry_after, .. } => *retry_after,
+            _ => None,
+        }
     }
 }
 
-/// A final response.
+/// A response that may be about the contents of the request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    TooLarge,
-    /// The other samples of the request are refused.
-    Accepted {
-        samples: usize,
+    Accepted,
+    /// The destination has stored what it can, and refuses the other samples.
+    Counted {
+        written: usize,
+        message: String,
+    },
+    /// It may refuse all samples because of some.
+    Refused {
+        message: String,
+    },
+    TooLarge {
+        message: String,
+    },
+    /// Prometheus answers so to samples that it does not support, and also if its storage fails.
+    ServerError {
+        message: String,
+        retry_after: Option<Duration>,
     },
 }
 
@@ -56,6 +85,7 @@ pub(crate) fn classify(
 ) -> Result<Verdict, Failure> {
     let count = |name| response.headers().get(name)?.to_str().ok()?.parse::<usize>().ok();
     let written = WRITTEN_HEADERS.into_iter().filter_map(count).reduce(usize::saturating_add).map(|written| written.min(samples));
+    let retry_after = || notify::retry_after(response.headers(), &[], now_ms);
     match response.status().as_u16() {
         // A login page or a web UI.
         200..300 if written.is_none() && response.body().trim_ascii_start().starts_with(b"<") => {
@@ -63,14 +93,21 @@ pub(crate) fn classify(
         }
         200..300 if is_version_2 && written.is_none() => Err(Failure::NotVersion2),
         // The samples of an HA replica that is not elected.
-        202 => Ok(Verdict::Accepted { samples }),
-        200..300 => Ok(Verdict::Accepted { samples: written.filter(|_| is_version_2).unwrap_or(samples) }),
+        202 => Ok(Verdict::Accepted),
+        200..300 => match written.filter(|written| is_version_2 && *written < samples) {
+            Some(written) => Ok(Verdict::Counted { written, message: describe() }),
+            None => Ok(Verdict::Accepted),
+        },
         ..200 | 300..=399 | 401 | 403..=405 | 407 | 415 => Err(Failure::Misconfigured { message: describe() }),
-        408 | 429 | 500.. => {
-            Err(Failure::Unavailable { message: describe(), retry_after: notify::retry_after(response.headers(), &[], now_ms) })
-        }
-        413 if samples > 1 => Ok(Verdict::TooLarge),
-        _ => Ok(Verdict::Accepted { samples: written.filter(|_| is_version_2).unwrap_or(0) }),
+        429 => Err(Failure::Throttled { message: describe(), retry_after: retry_after() }),
+        408 | 502..=504 => Err(Failure::Unavailable { message: describe(), retry_after: retry_after() }),
+        500.. => Ok(Verdict::ServerError { message: describe(), retry_after: retry_after() }),
+        413 if samples > 1 => Ok(Verdict::TooLarge { message: describe() }),
+        _ => match written.filter(|written| is_version_2 && *written > 0) {
+            Some(written) if written == samples => Ok(Verdict::Accepted),
+            Some(written) => Ok(Verdict::Counted { written, message: describe() }),
+            None => Ok(Verdict::Refused { message: describe() }),
+        },
     }
 }
 
@@ -89,17 +126,19 @@ mod tests {
         for status in [301, 302, 401, 403, 404, 405, 407, 415] {
             assert_eq!(result(status, None, "", false), Err(true), "{status}");
         }
-        for status in [408, 429, 500, 503] {
+        for status in [408, 429, 502, 503, 504] {
             assert_eq!(result(status, Some("10"), "", true), Err(false), "{status}");
         }
         assert_eq!(result(200, None, "\n<!doctype html>", false), Err(true));
         assert_eq!(result(204, None, "", true), Err(true));
         assert_eq!(result(204, Some("many"), "", true), Err(true));
-        assert_eq!(result(413, None, "", false), Ok(Verdict::TooLarge));
-        assert_eq!(result(200, None, "ok", false), Ok(Verdict::Accepted { samples: 10 }));
-        assert_eq!(result(204, Some("99"), "", true), Ok(Verdict::Accepted { samples: 10 }));
-        assert_eq!(result(204, Some("0"), "", true), Ok(Verdict::Accepted { samples: 0 }));
-        assert_eq!(result(400, Some("7"), "", true), Ok(Verdict::Accepted { samples: 7 }));
-        assert_eq!(result(400, None, "", false), Ok(Verdict::Accepted { samples: 0 }));
+        assert_eq!(result(413, None, "", false), Ok(Verdict::TooLarge { message: String::new() }));
+        assert_eq!(result(500, Some("10"), "", true), Ok(Verdict::ServerError { message: String::new(), retry_after: None }));
+        assert_eq!(result(200, None, "ok", false), Ok(Verdict::Accepted));
+        assert_eq!(result(204, Some("99"), "", true), Ok(Verdict::Accepted));
+        assert_eq!(result(204, Some("0"), "", true), Ok(Verdict::Counted { written: 0, message: String::new() }));
+        assert_eq!(result(400, Some("7"), "", true), Ok(Verdict::Counted { written: 7, message: String::new() }));
+        assert_eq!(result(400, None, "", false), Ok(Verdict::Refused { message: String::new() }));
+        assert_eq!(result(400, Some("0"), "", true), Ok(Verdict::Refused { message: String::new() }));
     }
 }

@@ -2,7 +2,9 @@
 //! at the position in the log, and cuts the same requests.
 
 use crate::batch::{Batch, Batcher, ExemplarMarks};
-use crate::client::{Client, Delivery};
+use crate::budget::Suspects;
+use crate::client::Client;
+use crate::delivery::{Circumstances, Delivered, Delivery};
 use crate::handle::LastError;
 use crate::pace::{Pace, wait_for_predecessors};
 use db_client::shards::{LedShard, ShardError};
@@ -12,7 +14,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-use tsdb::forward::{Cause, ForwardEntry, Loss, Position, Progress, RoundId, Totals};
+use tsdb::forward::{Cause, ForwardEntry, Loss, Position, Progress, RoundId};
 
 /// A round ends this long ago, so that most samples arrive ahead of the cursor.
 const SETTLE_MS: i64 = 2000;
@@ -20,6 +22,8 @@ const SETTLE_MS: i64 = 2000;
 pub(crate) const ROUND_MS_MAX: i64 = 600_000;
 /// A new leader repeats the requests of about this long.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a pass over the held series begins.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 /// How often a sender checks whether its shard has applied the destination.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -49,6 +53,32 @@ struct Memory {
     /// The round that this sender has begun and not tried yet.
     begun: Option<RoundId>,
     next_round: Option<Instant>,
+    suspects: Suspects,
+    /// When the latest pass over the held series began.
+    pass_began_at: Option<Instant>,
+    /// Whether new samples have their turn before the next retry.
+    has_just_retried: bool,
+}
+
+impl Memory {
+    /// Returns whether the next round is a retry of held series. Retries take turns with the rounds that are due.
+    fn begins_retry(&mut self, progress: &Progress) -> bool {
+        let Some(held) = &progress.held else { return false };
+        let is_due = !held.is_pass_complete || self.pass_began_at.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL);
+        let has_turn = !self.has_just_retried || self.next_round.is_some_and(|next_round| Instant::now() < next_round);
+        if !is_due || !has_turn {
+            return false;
+        }
+        if held.is_pass_complete || self.pass_began_at.is_none() {
+            self.pass_began_at = Some(Instant::now());
+        }
+        self.has_just_retried = true;
+        true
+    }
+}
+
+fn is_retry(progress: &Progress) -> bool {
+    progress.held.as_ref().is_some_and(|held| held.is_retrying)
 }
 
 impl Sender {
@@ -77,13 +107,21 @@ impl Sender {
             return Ok(());
         };
         if let Some(position) = progress.position {
-            wait_for_predecessors(node, &*self.local, &progress, interval).await;
+            if !is_retry(&progress) {
+                wait_for_predecessors(node, &*self.local, &progress, interval).await;
+            }
             return self.send_round(&progress, position, memory).await;
+        }
+        if memory.begins_retry(&progress) {
+            self.local.commit(&ForwardEntry::Retry { round: progress.round }).await?;
+            memory.begun = Some(progress.round);
+            return Ok(());
         }
         if let Some(next_round) = memory.next_round.take() {
             sleep_until(next_round).await;
             return Ok(());
         }
+        memory.has_just_retried = false;
         let settled_ms = node.metadata.time().now().map_err(ShardError::unavailable)? - SETTLE_MS;
         let to_ms = match progress.next_ms.filter(|next_ms| *next_ms <= settled_ms) {
             Some(next_ms) => {
@@ -108,13 +146,15 @@ impl Sender {
         let (client, round) = (&self.client, progress.round);
         let is_resumed = memory.begun.take() != Some(round);
         let mut batcher = Batcher::new(Arc::clone(client), from);
-        if client.settings.sends_exemplars && from.is_in_order {
+        if client.settings.sends_exemplars && from.is_in_order && !is_retry(progress) {
             batcher = batcher.with_exemplars(memory.exemplars.unsent(&*self.local, progress).await);
         }
+        let circumstances =
+            Circumstances { error: &self.error, suspects: &memory.suspects, may_repeat: is_resumed, is_retry: is_retry(progress) };
         let deliver = |batch: Result<_, RoundError>| {
             async move {
                 let (batch, _permit): (Batch, _) = batch?;
-                Ok((batch.end, client.deliver(batch, Delivery { error: &self.error, may_repeat: is_resumed }).await))
+                Ok((batch.end, Delivery::new(client, circumstances).run(batch).await))
             }
             .boxed()
         };
@@ -122,17 +162,19 @@ impl Sender {
             memory.exemplars.mark(&batch);
             client.reserve(batch.bytes).map(move |permit| Ok((batch, permit))).boxed()
         };
-        let mut answers: BoxStream<'_, Result<(Position, Totals), RoundError>> =
+        let mut answers: BoxStream<'_, Result<(Position, Delivered), RoundError>> =
             self.batches(round, batcher).and_then(admit).map(deliver).buffered(client.settings.queue.requests_max).boxed();
         loop {
-            let (deadline, mut to, mut totals, mut outcome) = (Instant::now() + COMMIT_INTERVAL, from, Totals::default(), None);
+            let (deadline, mut to, mut outcome) = (Instant::now() + COMMIT_INTERVAL, from, None);
+            let Delivered { mut totals, mut hold } = Delivered::default();
             while outcome.is_none()
                 && let Ok(answer) = timeout_at(deadline, answers.next()).await
             {
                 match answer {
                     Some(Ok((end, added))) => {
                         to = end;
-                        totals.add(added);
+                        totals.add(added.totals);
+                        hold.add(added.hold);
                     }
                     Some(Err(error)) => outcome = Some(Err(error)),
                     None => outcome = Some(Ok(())),
@@ -140,7 +182,7 @@ impl Sender {
             }
             if to != from {
                 self.expired_by_rule(progress).into_iter().for_each(|loss| totals.add_loss(loss));
-                self.local.commit(&ForwardEntry::Progress { round, from, to, totals }).await?;
+                self.local.commit(&ForwardEntry::Progress { round, from, to, totals, hold }).await?;
                 from = to;
             }
             if let Some(outcome) = outcome {
@@ -155,7 +197,7 @@ impl Sender {
         let node = &self.client.node;
         let workspace = node.metadata.view().workspace(self.local.workspace())?;
         let record = workspace.record.service.retention_rules.iter().max_by_key(|record| record.deleted_before_ms)?;
-        let (first_ms, last_ms) = (progress.oldest_unsent_ms()?, progress.cursor_ms.min(record.deleted_before_ms? - 1));
+        let (first_ms, last_ms) = (progress.oldest_due_ms()?, progress.cursor_ms.min(record.deleted_before_ms? - 1));
         let message = "only the series that retention rules have deleted".to_owned();
         (first_ms <= last_ms).then(|| Loss {
             cause: Cause::Retention,

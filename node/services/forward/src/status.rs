@@ -8,6 +8,7 @@ use db_client::{CallError, Envelope, Serve, Service};
 use futures::future::{BoxFuture, join_all};
 use meta::forwarding::{Destination, Origin};
 use meta::state::WorkspaceRecord;
+use model::time::format_time;
 use model::{StoreId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,13 +55,42 @@ pub struct DestinationStatus {
     pub errors: Vec<String>,
     /// The latest ranges in which it lacks samples, oldest first.
     pub losses: Vec<Loss>,
+    /// The series that wait because it fails on them while it accepts others.
+    #[serde(default)]
+    pub held: Option<Held>,
+    /// The latest ranges of samples that it refused when they were repeated. They count as sent.
+    #[serde(default)]
+    pub repeats: Vec<Loss>,
+}
+
+/// The series that are held back from a destination.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Held {
+    /// Their number.
+    pub series: u64,
+    /// None of their unsent samples is older.
+    pub first_ms: Timestamp,
+    /// The latest response, with one of the series.
+    pub message: String,
+}
+
+impl Held {
+    fn merge(self, other: Self) -> Self {
+        Self { series: self.series + other.series, first_ms: self.first_ms.min(other.first_ms), message: self.message }
+    }
+
+    fn describe(&self) -> String {
+        let Self { series, first_ms, message } = self;
+        format!("{series} series held back since {} and retried every minute, while the others are sent: {message}", format_time(*first_ms))
+    }
 }
 
 /// A time range in which a destination lacks samples.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Loss {
-    /// `refused`, `retention`, `sample_age_limit`, `seek`, `import` or `out_of_order_limit`.
+    /// `refused`, `retention`, `sample_age_limit`, `seek`, `import` or `out_of_order_limit`. Among the repeats, `repeat`.
     pub cause: String,
     /// The first timestamp.
     pub first_ms: Timestamp,
@@ -98,7 +128,10 @@ pub(crate) struct Report {
     /// See [`Progress::next_ms`].
     pub(crate) next_ms: Option<Timestamp>,
     waiting_since_ms: Option<Timestamp>,
+    /// See [`Progress::oldest_due_ms`].
     pub(crate) oldest_unsent_ms: Option<Timestamp>,
+    #[serde(default)]
+    held: Option<Held>,
     sent: u64,
     refused: u64,
     dropped: u64,
@@ -109,7 +142,8 @@ pub(crate) struct Report {
 
 /// Returns the time from which the lag counts. A late sample has waited since the cursor last moved, whatever its timestamp.
 pub(crate) fn waiting_since_ms(progress: &Progress) -> Option<Timestamp> {
-    progress.next_ms.into_iter().chain(progress.late_ms.map(|_| progress.cursor_ms)).min()
+    let held_ms = progress.held.as_ref().map(|held| held.first_ms);
+    progress.next_ms.into_iter().chain(progress.late_ms.map(|_| progress.cursor_ms)).chain(held_ms).min()
 }
 
 /// Gathers the status. It covers every write that was acknowledged before the call, or has an error that names the missing shards.
@@ -136,6 +170,10 @@ fn assemble((name, of): (&String, &Destination), all: &[Report], mut missing: BT
     losses.into_iter().for_each(|loss| merged.add_loss(loss));
     let mut errors: BTreeSet<String> = all.iter().filter_map(|report| report.error.clone()).collect();
     errors.extend(missing.iter().map(|shard| format!("shard {shard} has not reported its progress")));
+    let held = all.iter().filter_map(|report| report.held.clone()).reduce(Held::merge);
+    errors.extend(held.as_ref().map(Held::describe));
+    let unsent_ms = all.iter().filter_map(|report| report.oldest_unsent_ms).chain(held.as_ref().map(|held| held.first_ms));
+    let (repeats, losses): (Vec<_>, Vec<_>) = merged.losses.into_iter().partition(|loss| loss.cause == Cause::Repeat);
     let lag_ms = all.iter().filter_map(|report| report.waiting_since_ms).map(|since_ms| now_ms - since_ms).fold(0, i64::max);
     DestinationStatus {
         name: name.clone(),
@@ -143,12 +181,14 @@ fn assemble((name, of): (&String, &Destination), all: &[Report], mut missing: BT
         origin: of.origin,
         is_paused: of.is_paused,
         lag_seconds: missing.is_empty().then_some(lag_ms as f64 / 1000.0),
-        oldest_unsent_ms: all.iter().filter_map(|report| report.oldest_unsent_ms).chain(missing.first().map(|_| of.from_ms)).min(),
+        oldest_unsent_ms: unsent_ms.chain(missing.first().map(|_| of.from_ms)).min(),
         sent: all.iter().map(|report| report.sent).sum(),
         refused: all.iter().map(|report| report.refused).sum(),
         dropped: all.iter().map(|report| report.dropped).sum(),
         errors: errors.into_iter().collect(),
-        losses: merged.losses.into_iter().map(Into::into).collect(),
+        losses: losses.into_iter().map(Into::into).collect(),
+        held,
+        repeats: repeats.into_iter().map(Into::into).collect(),
     }
 }
 
@@ -190,7 +230,8 @@ async fn reports_of(node: &ForwardHandle, local: &dyn LedShard) -> Option<Vec<Re
             rounds: (progress.round.number + u64::from(progress.position.is_some()), progress.round.number),
             next_ms: progress.next_ms,
             waiting_since_ms: waiting_since_ms(&progress),
-            oldest_unsent_ms: progress.oldest_unsent_ms(),
+            oldest_unsent_ms: progress.oldest_due_ms(),
+            held: progress.held.map(|held| Held { series: held.series, first_ms: held.first_ms, message: held.message }),
             sent: progress.totals.sent,
             refused: progress.totals.refused,
             dropped: progress.totals.dropped,

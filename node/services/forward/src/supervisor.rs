@@ -148,11 +148,12 @@ impl Task {
         let now_ms = node.metadata.time().latest();
         let since_ms = all.iter().filter_map(waiting_since_ms).min().map(|since_ms| since_ms.min(now_ms));
         let losses = all.iter().flat_map(|progress| &progress.totals.losses);
-        let loss_ms = losses.filter(|loss| loss.cause != Cause::Seek).map(|loss| loss.at_ms).max();
+        let loss_ms = losses.filter(|loss| !matches!(loss.cause, Cause::Seek | Cause::Repeat)).map(|loss| loss.at_ms).max();
         metrics.set_state(now_ms, since_ms, all.iter().filter_map(|progress| progress.newest_ms).max(), loss_ms);
 
         let senders: BTreeMap<_, _> = self.senders.iter().map(|(shard, running)| (*shard, Arc::clone(&running.error))).collect();
-        let is_failing = error.is_some() || senders.values().any(|error| error.lock().is_some());
+        let is_held = all.iter().any(|progress| progress.held.is_some());
+        let is_failing = is_held || error.is_some() || senders.values().any(|error| error.lock().is_some());
         let lag_ms_max = if is_failing { BEHIND_WITH_ERRORS_MS } else { BEHIND_MS };
         let is_behind = since_ms.is_some_and(|since_ms| now_ms - since_ms > lag_ms_max);
         let has_loss = loss_ms.is_some_and(|loss_ms| now_ms - loss_ms < RECENT_LOSS_MS);

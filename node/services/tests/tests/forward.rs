@@ -6,6 +6,9 @@
 #[path = "../../../db/ingest/src/tests/wire.rs"]
 mod wire;
 
+#[path = "forward/rejections.rs"]
+mod rejections;
+
 use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
 use db_client::keys::WorkspaceKeys;
@@ -108,11 +111,16 @@ impl Sender {
     }
 
     async fn status(&self, name: &str, is_reached: impl Fn(&DestinationStatus) -> bool) -> DestinationStatus {
-        eventually(name, async || {
-            let status = gather(&self.node.services.forward, &self.node.workspace().record).await;
-            status.destinations.into_iter().find(|one| one.name == name && is_reached(one))
-        })
-        .await
+        let deadline = Instant::now() + Duration::from_secs(900);
+        loop {
+            let all = gather(&self.node.services.forward, &self.node.workspace().record).await;
+            let status = all.destinations.into_iter().find(|one| one.name == name);
+            match status {
+                Some(status) if is_reached(&status) => return status,
+                other => assert!(Instant::now() < deadline, "{other:?}"),
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 }
 

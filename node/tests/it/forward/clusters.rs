@@ -57,3 +57,20 @@ async fn two_clusters_that_forward_to_each_other_send_each_sample_once() {
     }
     assert_eq!(await_copy(&east.root, &west.root, now_ms()).await.len(), 26);
 }
+
+#[tokio::test]
+async fn the_backlog_of_an_edge_site_passes_through_a_cluster_to_a_second_region() {
+    let [central_node, second_node] = [(); 2].map(|()| Single::start(&[LOOPBACK, "--self-metrics.interval=0"]));
+    let (_node, edge) = Sender::single().await;
+    let central = Sender::at(Caller::unpooled(&central_node.url)).await;
+    central.set(&[destination("standby", &second_node.url, json!({}))]).await;
+    central.status("standby", |_| true).await;
+    let times = past(100, 3 * MINUTE_MS);
+    edge.write_all([floats("f", 7, &times), histograms(&times)].concat()).await;
+    edge.set_from(times[0] - 1, &[destination("central", &central_node.url, json!({}))]).await;
+
+    edge.status("central", |status| status["sent"] == 1000).await;
+    let status = central.status("standby", |status| status["oldestUnsentMs"].is_null()).await;
+    assert_eq!(json!([status["sent"], status["losses"]]), json!([1000, []]), "{status}");
+    assert_eq!(await_copy(&edge, &Caller::unpooled(&second_node.url), now_ms()).await.len(), 1000);
+}

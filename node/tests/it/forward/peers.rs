@@ -44,8 +44,10 @@ async fn three_shards_deliver_six_hours_to_a_strict_prometheus_through_kills() {
         assert!((1..30 * 360).contains(&stored), "the kills must interrupt the backlog: {stored}");
         answers.add_permits(1 << 20);
     }
-    for (_, prometheus, _) in &receivers {
+    for (name, prometheus, _) in &receivers {
         assert_eq!(await_copy(&sender, &Caller::unpooled(&prometheus.url), now_ms()).await.len(), 30 * 360);
+        let status = sender.status(name, |status| status["oldestUnsentMs"].is_null()).await;
+        assert_eq!(json!([status["sent"], status["refused"], status["losses"]]), json!([30 * 360, 0, []]), "{status}");
     }
 }
 

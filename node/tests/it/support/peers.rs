@@ -51,12 +51,22 @@ impl Prometheus {
 
     /// Starts a program of `scripts/clients`: `prometheus`, or `prometheus-2` for version 2.34.
     pub(crate) fn start_program(name: &str, config: &str) -> Self {
+        Self::spawn(name, config, &["--enable-feature=native-histograms"])
+    }
+
+    /// Starts one that takes no native histograms.
+    pub(crate) fn without_features(config: &str) -> Self {
+        Self::spawn("prometheus", config, &[])
+    }
+
+    fn spawn(name: &str, config: &str, flags: &[&str]) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1));
         fs::write(dir.path().join("prometheus.yml"), config).unwrap();
         let _server = Server::spawn(
             Command::new(program(name))
                 .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", &format!("--web.listen-address=127.0.0.1:{port}")])
-                .args(["--web.enable-remote-write-receiver", "--enable-feature=native-histograms", "--log.level=warn"])
+                .args(["--web.enable-remote-write-receiver", "--log.level=warn"])
+                .args(flags)
                 .current_dir(dir.path())
                 .env_clear(),
         );

@@ -20,6 +20,17 @@ pub(super) fn imports(time_ms: i64, batch_id: u128, runs: &[(Labels, Vec<Record>
 
 /// As [`imports`], of series that may be of an HA replica.
 pub(super) fn marked_imports(time_ms: i64, batch_id: u128, mark: Option<HaReplica>, runs: &[(Labels, Vec<Record>)]) -> Vec<Bytes> {
+    imports_by(BatchWriter::new, time_ms, batch_id, mark, runs)
+}
+
+/// As [`marked_imports`], with the writers of `create`.
+pub(super) fn imports_by(
+    create: fn(Day) -> BatchWriter,
+    time_ms: i64,
+    batch_id: u128,
+    mark: Option<HaReplica>,
+    runs: &[(Labels, Vec<Record>)],
+) -> Vec<Bytes> {
     let (mut writers, mut coder) = (BTreeMap::new(), PageCoder::default());
     for (labels, records) in runs {
         let mut encoded = Vec::new();
@@ -27,13 +38,7 @@ pub(super) fn marked_imports(time_ms: i64, batch_id: u128, mark: Option<HaReplic
         let identity = hash::Identity { fp128: hash::fp128(labels, KEY), placement: hash::placement_hash(labels, KEY) };
         for of_day in records.chunk_by(|a, b| Day::of(a.timestamp_ms) == Day::of(b.timestamp_ms)) {
             let day = Day::of(of_day[0].timestamp_ms).unwrap();
-            writers.entry(day).or_insert_with(|| BatchWriter::new(day)).add_marked(
-                &mut coder,
-                identity,
-                &encoded,
-                mark,
-                Run::Records(of_day),
-            );
+            writers.entry(day).or_insert_with(|| create(day)).add_marked(&mut coder, identity, &encoded, mark, Run::Records(of_day));
         }
     }
     // An entry without a quota is a restore, which has no marks.

@@ -71,6 +71,7 @@ impl Backlog {
                     return Ok(Summary::default());
                 }
                 let mut importer = Importer::begin(node, workspace, scope, 2 * claimed_bytes(&self.body), STALL_MAX).await?;
+                importer.is_backlog = true;
                 importer.add(Box::new(Pass { request: self.clone(), of_histograms, done: 0 })).await?;
                 importer.finish().await
             };

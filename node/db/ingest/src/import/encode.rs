@@ -44,6 +44,8 @@ pub(super) struct Plan {
     pub(super) scope: Scope,
     /// Whether all shards can read the mark of an HA replica.
     pub(super) marks_replicas: bool,
+    /// Whether the samples are a forwarded backlog, and all shards can read that mark.
+    pub(super) marks_backlog: bool,
     /// The name of the HA replica that all series come from.
     pub(super) ha_replica: Option<Arc<str>>,
     pub(super) now_ms: Timestamp,
@@ -247,7 +249,8 @@ impl<'a> Encoder<'a> {
             let next_generation_ms = self.generations.as_slice().get(place.index + 1).map_or(Timestamp::MAX, |next| next.from_ms);
             let (piece, rest) = run.split(next_generation_ms.min(day.last_ms() + 1));
             run = rest;
-            let writer = self.writers.entry((day, place.generation, place.shard)).or_insert_with(|| BatchWriter::new(day));
+            let create = if self.plan.marks_backlog { BatchWriter::for_backlog } else { BatchWriter::new };
+            let writer = self.writers.entry((day, place.generation, place.shard)).or_insert_with(|| create(day));
             self.bytes += writer.add_marked(&mut self.coder, identity, &encoded, replica, piece);
         }
     }

@@ -25,7 +25,15 @@ fn plan(change: impl FnOnce(&mut WorkspaceRecord)) -> Plan {
     change(&mut record);
     let relabel = Arc::new(LazyRelabel::new(record.service.ingest.write_relabel_configs.clone()));
     let workspace = Arc::new(Workspace { generations: record.generation_list(), record, relabel });
-    Plan { workspace, scope: Scope::default(), marks_replicas: true, ha_replica: None, now_ms: NOW_MS, confirmed_ms: Some(NOW_MS) }
+    Plan {
+        workspace,
+        scope: Scope::default(),
+        marks_replicas: true,
+        marks_backlog: false,
+        ha_replica: None,
+        now_ms: NOW_MS,
+        confirmed_ms: Some(NOW_MS),
+    }
 }
 
 #[derive(Debug, Default)]
