@@ -253,7 +253,7 @@ fn c18_out_of_order_samples_beyond_the_limit_are_reported() {
 #[test]
 fn c18_a_series_that_keeps_failing_does_not_delay_other_held_series() {
     let mut replica = Replica::forwarding_from(T0);
-    for (n, t) in [(0, T0), (1, T0 + HOUR), (1, T0 + 2 * HOUR)] {
+    for (n, t) in [(0, T0), (1, T0 + HOUR / 2), (1, T0 + HOUR)] {
         replica.put(t, &[(n, t)]);
         replica.begin_round(t);
         assert_eq!(replica.finish_round_without(n), []);
@@ -265,7 +265,7 @@ fn c18_a_series_that_keeps_failing_does_not_delay_other_held_series() {
         assert!(samples.len() <= 1, "a retry covers ten minutes");
         sent.extend(samples);
     }
-    assert_eq!(sent, [T0 + HOUR, T0 + 2 * HOUR].map(|t| (series(1).to_string(), t)));
+    assert_eq!(sent, [T0 + HOUR / 2, T0 + HOUR].map(|t| (series(1).to_string(), t)));
     assert_eq!(replica.progress().held.map(|held| (held.series, held.first_ms)), Some((1, T0)));
 
     let midnight = T0 / DAY * DAY + DAY;
