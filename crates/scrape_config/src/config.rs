@@ -107,6 +107,7 @@ impl Config {
     /// See [`Config::parse`].
     pub fn parse_with(bytes: &[u8], author: Author<'_>, global: Global) -> Result<Self, ConfigError> {
         let mut reader = Reader::new(author);
+        reader.skips_invalid_discovery = global.skips_invalid_discovery;
         let root = reader.document(bytes)?;
         let file = Section::with_keys(&root, "the configuration", &[KEYS])?;
         if reader.is_tenant() {
@@ -141,6 +142,7 @@ impl Config {
     /// Prometheus would refuse the file. The configuration is then unchanged.
     pub fn add_scrape_file(&mut self, bytes: &[u8], directory: &Path) -> Result<(), ConfigError> {
         let mut reader = Reader::new(Author::Operator { directory });
+        reader.skips_invalid_discovery = self.global.skips_invalid_discovery;
         let root = reader.document(bytes)?;
         let jobs = self.read_jobs(&Section::with_keys(&root, "a scrape config file", &["scrape_configs"])?, &mut reader)?;
         self.jobs.extend(jobs);

@@ -1,5 +1,9 @@
 //! Hides the credentials in what is shown of targets: the user information of URLs, and values that have the name of a credential.
 
+mod flow;
+
+pub use flow::SecretFlow;
+
 use crate::LabelSet;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeSet;
@@ -14,7 +18,7 @@ const SECRET_LAST_WORDS: [&str; 8] = ["key", "auth", "pass", "pwd", "sig", "jwt"
 /// A shorter credential is found in other labels only as their whole value.
 const CONTAINED_BYTES_MIN: usize = 6;
 
-pub(crate) fn is_secret(name: &str) -> bool {
+fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or("");
     SECRET_PARTS.iter().any(|part| name.contains(part)) || SECRET_LAST_WORDS.contains(&last_word)
@@ -27,20 +31,17 @@ pub fn is_secret_label(name: &str) -> bool {
 }
 
 /// Discovery reports the presence of a label or an annotation as `true`.
+fn can_be_secret(value: &str) -> bool {
+    !["", "true", "false"].contains(&value)
+}
+
 fn holds_secret(name: &str, value: &str) -> bool {
-    !["", "true", "false"].contains(&value) && is_secret_label(name)
+    can_be_secret(value) && is_secret_label(name)
 }
 
 /// Redacts the value of a label.
-#[must_use]
-pub fn value(name: &str, value: &str) -> String {
+fn value(name: &str, value: &str) -> String {
     if holds_secret(name, value) { MASK.to_owned() } else { text(value) }
-}
-
-/// Redacts the values of all labels.
-#[must_use]
-pub fn labels(labels: &LabelSet) -> LabelSet {
-    labels.iter().map(|(name, text)| (name.clone(), value(name, text))).collect()
 }
 
 /// Redacts each URL or address in `text`.

@@ -2,7 +2,7 @@
 
 mod services;
 
-use super::reader::{Purpose, Reader, duration, is_pattern, parsed, sections, texts, variant};
+use super::reader::{Purpose, Reader, duration, is_pattern, parsed, sections, sections_of, texts, variant};
 use super::{Cause, ConfigError, client, kubernetes};
 use crate::discovery::{Discovery, Dns, RecordType, groups};
 use crate::job::tenant;
@@ -35,6 +35,11 @@ const OPERATOR_MECHANISMS: [(&str, &str, Parse); 3] = [
     ("docker_sd_configs", services::DOCKER_KEYS, services::docker),
 ];
 
+/// Whether invalid entries of the list `key` can be skipped.
+pub(super) fn can_be_skipped(key: &str) -> bool {
+    OPERATOR_MECHANISMS.iter().any(|(list, ..)| *list == key)
+}
+
 /// Reads all discovery of a job. If the job `has_rules`, they may still make addresses of static targets that are not.
 pub(super) fn parse(job: &Section<'_>, has_rules: bool, reader: &mut Reader<'_>) -> Result<Vec<Discovery>, ConfigError> {
     let mut all = Vec::from_iter(static_groups(job, has_rules, reader.purpose)?);
@@ -51,10 +56,17 @@ pub(super) fn parse(job: &Section<'_>, has_rules: bool, reader: &mut Reader<'_>)
         if !job.list(key)?.is_empty() {
             reader.restrict(job.line_of(key), || Err(tenant::refused(key, tenant::OPERATOR_ONLY)))?;
         }
-        for section in sections(job, key, &[keys, http_config::KEYS, http_config::PROXY_KEYS])? {
-            let (discovery, missing) = reader.isolated(|reader| parse(&section, reader));
-            let discovery = discovery?;
-            all.push(missing.map_or(discovery, |setting| Discovery::Unsupported { key: format!("{setting} in {key}") }));
+        for item in job.list(key)? {
+            let section = sections_of(std::slice::from_ref(item), key, &[keys, http_config::KEYS, http_config::PROXY_KEYS]);
+            let (discovery, missing) = reader.isolated(|reader| parse(&section?[0], reader));
+            all.push(match discovery {
+                Ok(discovery) => missing.map_or(discovery, |setting| Discovery::Unsupported { key: format!("{setting} in {key}") }),
+                Err(error) if reader.skips_invalid_discovery => {
+                    reader.warn(error.line, &format!("this entry of {key} is invalid, so it finds nothing: {}", error.cause));
+                    Discovery::Unsupported { key: format!("the invalid entry of {key} in line {}", item.line) }
+                }
+                Err(error) => return Err(error),
+            });
         }
     }
     for key in UNSUPPORTED_KEYS.split_whitespace() {

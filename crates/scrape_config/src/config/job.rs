@@ -31,6 +31,8 @@ pub struct Global {
     pub(super) external_labels_line: u64,
     /// Whether `remote_write` is read.
     pub(super) forwards: bool,
+    /// Whether an invalid entry of the operator's Consul, EC2 or Docker discovery is only a warning.
+    pub(super) skips_invalid_discovery: bool,
 }
 
 impl Global {
@@ -42,10 +44,17 @@ impl Global {
         global
     }
 
+    /// Returns the defaults without `--prometheus-compat`. An invalid entry of Consul, EC2 or Docker discovery then finds nothing, because
+    /// version 0.2.0 accepted files with such entries.
+    #[must_use]
+    pub fn lenient() -> Self {
+        Self { skips_invalid_discovery: true, ..Self::default() }
+    }
+
     pub(super) fn overridden_by(&self, section: &Section<'_>, reader: &mut Reader<'_>) -> Result<Self, ConfigError> {
         let mut job = Job::clone(&self.job);
         let has_protocols = read_shared(section, &mut job, reader)?;
-        Ok(Self { job: Box::new(job), has_protocols, external_labels_line: section.line_of("external_labels"), forwards: self.forwards })
+        Ok(Self { job: Box::new(job), has_protocols, external_labels_line: section.line_of("external_labels"), ..*self })
     }
 
     pub(super) fn has_legacy_names(&self) -> bool {

@@ -28,13 +28,23 @@ pub(super) struct Reader<'a> {
     /// A setting without which the current job cannot run.
     pub(super) missing_feature: Option<String>,
     pub(super) purpose: Purpose,
+    /// See [`Global::lenient`](super::Global::lenient).
+    pub(super) skips_invalid_discovery: bool,
     /// Whether a missing feature stops only the current entry of discovery.
     is_isolated: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(author: Author<'a>) -> Self {
-        Self { author, warnings: Vec::new(), rule_count: 0, missing_feature: None, purpose: Purpose::Scraping, is_isolated: false }
+        Self {
+            author,
+            warnings: Vec::new(),
+            rule_count: 0,
+            missing_feature: None,
+            purpose: Purpose::Scraping,
+            skips_invalid_discovery: false,
+            is_isolated: false,
+        }
     }
 
     pub(super) fn is_tenant(&self) -> bool {

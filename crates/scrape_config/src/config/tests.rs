@@ -156,3 +156,72 @@ fn target_groups_are_read_from_json_and_yaml() {
         }
     }
 }
+
+/// The model is relabeling itself: whatever reaches the parameter `password` must not be shown.
+#[test]
+fn a_value_that_relabeling_turns_into_a_password_is_hidden_wherever_it_starts() {
+    let origins = [
+        ("labels: {a_password: S3CRET}", "", "", "a_password"),
+        ("", "params: {p: [S3CRET]}", "", "__param_p"),
+        ("", "", "{target_label: __tmp, replacement: S3CRET},", "__tmp"),
+        ("", "", "{source_labels: [x, y], separator: S3CRET, target_label: __tmp},", "__tmp"),
+    ];
+    let copies = [
+        "{source_labels: [FROM], target_label: TO},",
+        "{source_labels: [FROM], regex: '(S3CRET)', replacement: '${1}!', target_label: TO},",
+        "{source_labels: [FROM], action: uppercase, target_label: TO},",
+        "{regex: FROM, action: labelmap, replacement: TO},",
+    ];
+    let mut carried = 0;
+    for (labels, settings, first, origin) in origins {
+        for (one, two) in copies.into_iter().flat_map(|one| copies.map(|two| (one, two))) {
+            let copy = |rule: &str, from: &str, to: &str| rule.replace("FROM", from).replace("TO", to);
+            let rules = [first, &copy(one, origin, "__between"), &copy(two, "__between", "__param_password")].concat();
+            let settings = format!(
+                "static_configs: [{{targets: ['shown1:1'], {labels}}}]\n\
+                 relabel_configs: [{rules} {{source_labels: [__address__], regex: shown2, target_label: z, replacement: shown3}}]\n{settings}"
+            );
+            let job = job("", &settings);
+            let Discovery::Static(groups) = &job.discovery[0] else { panic!("{settings}") };
+            let target = crate::target::targets(&job, groups.iter()).active.remove(0);
+            if target.url.contains("password=S3CRET") {
+                carried += 1;
+                let text = redact(with_job(&settings).as_bytes());
+                assert!(!text.contains("S3CRET") && (1..=3).all(|n| text.contains(&format!("shown{n}"))), "{text}");
+                let discovered = crate::redact::SecretFlow::of(&job.relabel).discovered(&target.discovered);
+                assert!(discovered.values().all(|value| !value.contains("S3CRET")), "{discovered:?}");
+            }
+        }
+    }
+    assert!(carried > 48, "{carried}");
+}
+
+#[test]
+fn a_rule_that_sets_or_matches_a_password_hides_it() {
+    for rules in [
+        "{target_label: __param_password, replacement: S3}",
+        "{source_labels: [name], target_label: '__param_$1', replacement: S3}",
+        "{source_labels: [__param_token], regex: S3, action: keep}",
+        "{source_labels: [__param_token], target_label: __tmp}, {source_labels: [__tmp], regex: S3, action: drop}",
+    ] {
+        let text = redact(with_job(&format!("relabel_configs: [{rules}]")).as_bytes());
+        assert!(!text.contains("S3") && parse(&text).is_ok_and(|config| config.jobs.len() == 1), "{text}");
+    }
+}
+
+#[test]
+fn an_invalid_entry_of_consul_ec2_or_docker_is_skipped_only_by_the_lenient_reader() {
+    for key in ["consul_sd_configs", "ec2_sd_configs", "docker_sd_configs"] {
+        for entry in ["{tokn: S3}", "{refresh_interval: soon}", "null"] {
+            let text = with_job(&format!("static_configs: [{{targets: ['a:1']}}]\n{key}: [{entry}]"));
+            let read = |author, global| Config::parse_with(text.as_bytes(), author, global);
+            let operator = Author::Operator { directory: Path::new("/") };
+            assert!(read(operator, Global::with_features(false, false)).is_err() && read(Author::Tenant, Global::lenient()).is_err());
+            let config = read(operator, Global::lenient()).unwrap();
+            assert!(matches!(config.jobs[0].discovery[..], [Discovery::Static(_), Discovery::Unsupported { .. }]), "{text}");
+            assert!(config.warnings[0].starts_with(&format!("line 4: this entry of {key} is invalid")), "{:?}", config.warnings);
+            let shown = redact(text.as_bytes());
+            assert!(shown.contains("a:1") && !shown.contains("S3"), "{shown}");
+        }
+    }
+}

@@ -87,7 +87,7 @@ impl Report {
             return Some(format!("{} sources found", sources.sources.len()));
         }
         let author = if args.tenant { Author::Tenant } else { Author::Operator { directory } };
-        let global = if args.prometheus_compat { Global::with_features(false, false) } else { Global::default() };
+        let global = if args.prometheus_compat { Global::with_features(false, false) } else { Global::lenient() };
         let mut config = self.note_in(path.display(), Config::parse_with(&bytes, author, global))?;
         if !args.tenant {
             config.expand_environment(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));

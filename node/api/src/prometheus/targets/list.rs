@@ -130,7 +130,9 @@ fn active<'a>(seen: &'a Visible, pool: &'a PoolStatus, request: &Request, counts
         matching.sort_by_key(|target| (health_of(target), !has_write_error(target)));
         matching.truncate(limit);
     }
-    let complete = |one: &'a TargetStatus| Active { discovered_labels: redact::labels(&one.target.discovered), ..summary(seen, pool, one) };
+    let flow = redact::SecretFlow::of(&pool.job.relabel);
+    let complete =
+        |one: &'a TargetStatus| Active { discovered_labels: flow.discovered(&one.target.discovered), ..summary(seen, pool, one) };
     matching.into_iter().map(complete).collect()
 }
 
@@ -157,10 +159,11 @@ fn summary<'a>(seen: &'a Visible, pool: &'a PoolStatus, status: &'a TargetStatus
 }
 
 fn dropped<'a>(pool: &'a PoolStatus, request: &Request, counts: &mut Counts<'a>) -> Vec<Dropped<'a>> {
+    let flow = redact::SecretFlow::of(&pool.job.relabel);
     let mut matching: Vec<_> = pool.dropped.iter().filter(|_| request.health.is_none()).collect();
-    matching.retain(|labels| request.words.is_empty() || request.finds(&[&pool.name], &redact::labels(labels)));
+    matching.retain(|labels| request.words.is_empty() || request.finds(&[&pool.name], &flow.discovered(labels)));
     (counts.dropped, counts.matching_dropped) = (pool.dropped_count, matching.len());
     matching.truncate(request.limit_per_pool.unwrap_or(usize::MAX));
     let workspace = counts.workspace;
-    matching.into_iter().map(|labels| Dropped { discovered_labels: redact::labels(labels), scrape_pool: &pool.name, workspace }).collect()
+    matching.into_iter().map(|labels| Dropped { discovered_labels: flow.discovered(labels), scrape_pool: &pool.name, workspace }).collect()
 }

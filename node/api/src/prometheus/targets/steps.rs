@@ -31,12 +31,16 @@ pub(super) async fn answer(node: &ApiHandle, workspaces: &Federation, params: &P
 }
 
 fn body(pool: &PoolStatus, given: &LabelSet) -> Vec<u8> {
+    let flow = redact::SecretFlow::of(&pool.job.relabel);
+    let rule = |rule: &RelabelRule| shown_rule(rule, &flow);
     let mut known = pool.active.iter().map(|active| &active.target.discovered).chain(&pool.dropped);
-    let discovered = known.find(|labels| labels.len() == given.len() && redact::labels(labels) == *given).unwrap_or(given);
+    let discovered = known.find(|labels| labels.len() == given.len() && flow.discovered(labels) == *given).unwrap_or(given);
     let (rules, steps) = (&pool.job.relabel, relabel_steps(&pool.job, discovered));
     let secrets = redact::Secrets::of(steps.iter().map(|step| &step.output).chain([discovered]));
-    let mut shown: Vec<_> =
-        steps.iter().map(|step| Step { rule: rule(&step.rule), output: secrets.hide(&step.output), keep: step.is_kept }).collect();
+    let mut shown: Vec<_> = steps
+        .iter()
+        .map(|step| Step { rule: rule(&step.rule), output: flow.discovered(&secrets.hide(&step.output)), keep: step.is_kept })
+        .collect();
     let mut warnings = Vec::new();
     if steps.last().is_some_and(|step| !step.is_kept) {
         shown.extend(rules.iter().skip(steps.len()).map(|unused| Step { rule: rule(unused), output: LabelSet::new(), keep: false }));
@@ -47,18 +51,15 @@ fn body(pool: &PoolStatus, given: &LabelSet) -> Vec<u8> {
 }
 
 /// A rule with its defaults, and without the empty fields that Prometheus omits.
-fn rule(rule: &RelabelRule) -> Value {
-    let reads_secret = rule.source_labels.iter().any(|name| redact::is_secret_label(name));
-    let regex = if reads_secret && rule.regex != RelabelRule::default().regex { redact::MASK } else { &rule.regex };
-    let is_reference = rule.replacement.strip_prefix('$').is_some_and(|group| group.trim_matches(['{', '}']).parse::<u8>().is_ok());
-    let replacement = if is_reference { rule.replacement.clone() } else { redact::value(&rule.target_label, &rule.replacement) };
+fn shown_rule(rule: &RelabelRule, flow: &redact::SecretFlow) -> Value {
+    let shown = |field: &str, text: &str| json!(if flow.hides_field(rule, field) { redact::MASK.to_owned() } else { redact::text(text) });
     let fields = [
         ("source_labels", json!(rule.source_labels)),
-        ("separator", json!(rule.separator)),
-        ("regex", json!(regex)),
+        ("separator", shown("separator", &rule.separator)),
+        ("regex", shown("regex", &rule.regex)),
         ("modulus", json!(rule.modulus)),
         ("target_label", json!(rule.target_label)),
-        ("replacement", json!(replacement)),
+        ("replacement", shown("replacement", &rule.replacement)),
         ("action", json!(rule.action)),
     ];
     let empty = [json!([]), json!(""), json!(0)];
