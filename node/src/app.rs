@@ -12,17 +12,18 @@ use api::server::router::{self, Shared};
 use api::server::serve::{Drained, ServeLimits, serve};
 use api::{ApiHandle, ApiParts};
 use base::config::{Config, Replacement};
-use base::connections;
 use base::host::{Host, Listen, System};
 use base::signals::{StopOn, StopSignals};
 use base::task::essential;
 use base::tls::{Tls, TlsError};
+use base::{connections, data_directory};
 use cluster::copies::Copies;
 use cluster::exposition::Exposition;
 use cluster::identity::{Identity, IdentityError};
 use cluster::peers::Peers;
 use cluster::{bootstrap, duplicates, watch};
 use control_groups::Machines;
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use limits::ledger;
 use model::StoreId;
@@ -31,6 +32,7 @@ use query::log as query_log;
 use raft::transport::Dialer;
 use rpc_serve::RpcServer;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::keys::{KeysError, NodeKeys};
@@ -47,7 +49,7 @@ const TASK_DRAIN: Duration = Duration::from_secs(5);
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum AppError {
-    /// The data directory or a socket.
+    /// A socket or a signal handler.
     #[error("{what}: {source}")]
     Io {
         /// What was tried.
@@ -55,6 +57,17 @@ pub enum AppError {
         /// Why not.
         source: io::Error,
     },
+    /// The data directory cannot be written.
+    #[error("cannot write to the data directory {}: {source}; choose another with --data", path.display())]
+    DataDirectory {
+        /// The directory.
+        path: PathBuf,
+        /// Why not.
+        source: io::Error,
+    },
+    /// The data directory, or something in it, belongs to another user.
+    #[error(transparent)]
+    Denied(#[from] data_directory::AccessDenied),
     /// The identity file.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -80,18 +93,28 @@ pub enum AppError {
 /// # Errors
 /// See [`AppError`].
 pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), AppError>> {
+    let data = config.node.data.clone();
+    // RocksDB reports its errors only as text.
+    let explain = move |error: AppError| {
+        let denial = error.to_string().contains("Permission denied").then(|| data_directory::find_denial(&data));
+        denial.flatten().map_or(error, AppError::Denied)
+    };
+    Box::pin(run_until_signal(config, stop_on).map_err(explain))
+}
+
+fn run_until_signal(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), AppError>> {
     Box::pin(async move {
         let io_error = |what| move |source| AppError::Io { what, source };
         let mut signals = StopSignals::listen(stop_on).map_err(io_error("signal handlers"))?;
-        let hangups = config.scrape.has_files().then(|| signals.reload_on_hangup()).transpose().map_err(io_error("signal handlers"))?;
+        let hangups = signals.reload_on_hangup().map_err(io_error("signal handlers"))?;
         let exposition = metrics::install();
         connections::raise_descriptor_limit();
         conditions::log_at_start(&config);
         // Before anything is written: a wrong key leaves the directory as it is.
         NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
         let tls = Tls::open(&config)?;
-        pid_file::write(&config.node.data).map_err(io_error("pid file"))?;
-        let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch())));
+        pid_file::write(&config.node.data).map_err(|source| AppError::DataDirectory { path: config.node.data.clone(), source })?;
+        let _certificates = AbortOnDropHandle::new(tokio::spawn(essential("certificates", tls.clone().watch(hangups.clone()))));
         let Door { shared, http, http_stop } = open_door(&config, &System, &tls).await?;
         let started = tokio::select! {
             started = start(config, &System, tls, &shared, exposition) => started?,
@@ -100,13 +123,7 @@ pub fn run(config: Config, stop_on: StopOn) -> BoxFuture<'static, Result<(), App
                 return Ok(());
             }
         };
-        if let Some(hangups) = hangups {
-            started
-                .node
-                .cluster()
-                .tasks()
-                .spawn("reloads on SIGHUP", scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups));
-        }
+        started.node.cluster().tasks().spawn("reloads on SIGHUP", scraper::file::reload_on(Arc::clone(started.node.scraper()), hangups));
         if let Some(replacement) = started.node.cluster().config().replacement.clone() {
             started.node.cluster().tasks().spawn("history of Prometheus", replacement::run(Arc::clone(&started.node), shared, replacement));
         }
@@ -133,7 +150,7 @@ pub async fn run_on<H: Host>(
     exposition: Option<Exposition>,
     serving: impl AsyncFnOnce(Arc<ApiHandle>),
 ) -> Result<(), AppError> {
-    std::fs::create_dir_all(&config.node.data).map_err(|source| AppError::Io { what: "data directory", source })?;
+    std::fs::create_dir_all(&config.node.data).map_err(|source| AppError::DataDirectory { path: config.node.data.clone(), source })?;
     let tls = Tls::open(&config)?;
     let Door { shared, http, http_stop } = open_door(&config, host, &tls).await?;
     let started = start(config, host, tls, &shared, exposition).await?;
@@ -191,8 +208,9 @@ async fn start<H: Host>(
     if identity.membership.is_none() {
         let rpc = bound.insert(bind_rpc(&config, host, &tls, &dialer).await?);
         let callers = Arc::default();
-        let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity), callers: Arc::clone(&callers) });
-        let membership = bootstrap::find_place(&config, &identity, &peers, &callers, |reason| shared.waiting(reason)).await;
+        let key_id = NodeKeys::check(&config.node.data, config.storage.encryption_key_file.as_deref())?;
+        let probes = rpc.serve_probes(ProbeOnly { reply: probe_reply(&config, &identity, key_id.clone()), callers: Arc::clone(&callers) });
+        let membership = bootstrap::find_place(&config, &identity, &key_id, &peers, &callers, |reason| shared.waiting(reason)).await;
         tracing::info!(store = membership.store_id, founding = !membership.founders.is_empty(), "cluster membership established");
         Copies::begin(&config, &membership)?;
         identity.membership = Some(membership);
@@ -252,6 +270,7 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
     let tasks = node.cluster().tasks();
     tasks.spawn("recovery", recover::at_start(Arc::clone(node)));
     tasks.spawn("health monitor", api::admin::health::run(Arc::clone(node)));
+    tasks.spawn("agreement", api::admin::health::compare_with_cluster(Arc::clone(node)));
     tasks.spawn("audit log", access::recorder::run(Arc::clone(node)));
     tasks.spawn("identity sync", access::freshness::run(Arc::clone(node)));
     tasks.spawn("issuers", access::issuers::run(Arc::clone(node)));
@@ -260,6 +279,12 @@ fn spawn_tasks(node: &Arc<ApiHandle>) {
 /// Stops a node so that its next start has nothing to replay: leadership away, requests done, checkpoints written, log purged.
 async fn stop<L: Listen>(started: Started<L>, http_stop: CancellationToken, http: tokio::task::JoinHandle<Drained>) {
     let Started { node, services, rpc } = started;
+    node.cluster().announce_stop();
+    let delay = node.cluster().config().web.shutdown_delay;
+    if !delay.is_zero() {
+        tracing::info!(seconds = delay.as_secs_f64(), "not ready, but serving until --web.shutdown-delay has passed");
+        tokio::time::sleep(delay).await;
+    }
     // First, because the last scrapes need shards that still have leaders, also when all nodes stop together.
     tokio::join!(scraper::stop(node.scraper()), services.usage_sender().flush());
     node.cluster().begin_shutdown();

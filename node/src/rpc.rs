@@ -1,7 +1,7 @@
 //! Answers requests of other nodes.
 
 use api::ApiHandle;
-use cluster::{contents, meta_client, meta_sync};
+use cluster::{bootstrap, contents, meta_client, meta_sync};
 use db_client::Serve;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -18,7 +18,7 @@ use proto::node::{
 };
 use proto::node::{CompleteUntilReply, CompleteUntilRequest};
 use proto::node::{FetchContentReply, FetchContentRequest, MetaPiece};
-use proto::node::{ScrapeFilesReply, ScrapeFilesRequest};
+use proto::node::{ScrapeFilesReply, ScrapeFilesRequest, SettingsReply, SettingsRequest};
 use query::CancelOnDrop;
 use query::ask::{spec_of, to_wire};
 use raft::ProposeError;
@@ -98,6 +98,17 @@ impl NodeService {
         })
     }
 
+    /// Refuses a joining node whose key is not the cluster's. A node before feature level 11 names none.
+    #[allow(clippy::result_large_err)]
+    fn check_key(&self, key_id: Option<&str>) -> Result<(), Status> {
+        let keys = self.node.storage().keys();
+        if keys.differs_from_cluster(&self.node.cluster().meta().get()) {
+            return Err(Status::unavailable("this member does not have the cluster's key; join through another"));
+        }
+        let difference = key_id.and_then(|key_id| bootstrap::key_difference(key_id, "the cluster", &keys.id()));
+        difference.map_or(Ok(()), |reason| Err(Status::failed_precondition(reason)))
+    }
+
     /// This node's replica of a shard of `workspace`.
     #[allow(clippy::result_large_err)]
     fn replica(&self, shard: u64, workspace: &str) -> Result<Arc<LocalShard>, Status> {
@@ -122,7 +133,12 @@ impl NodeRpc for NodeService {
     type StreamMetaStream = BoxStream<'static, Result<MetaPiece, Status>>;
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(Response::new(probe_reply(self.node.cluster().config(), &self.node.cluster().identity())))
+        Ok(Response::new(probe_reply(self.node.cluster().config(), &self.node.cluster().identity(), self.node.storage().keys().id())))
+    }
+
+    async fn settings(&self, request: Request<SettingsRequest>) -> Result<Response<SettingsReply>, Status> {
+        self.admit(&request, |request| request.header.as_ref())?;
+        Ok(Response::new(self.node.cluster().setting_hashes().reply()))
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
@@ -140,6 +156,7 @@ impl NodeRpc for NodeService {
             if self.node.cluster().meta().get().stores.is_empty() {
                 return Err(Status::unavailable("the initial members of the cluster have not registered yet"));
             }
+            self.check_key(request.key_id.as_deref())?;
             let answer = meta_client::propose(self.node.cluster(), command).await.map_err(|e| Status::unavailable(e.to_string()))?;
             return Ok(Response::new(ProposeMetaReply { response: answer.encode(), store_id: self.node.cluster().store_id().0 }));
         }
@@ -301,12 +318,13 @@ impl NodeRpc for NodeService {
 
 /// What this node tells one that founds or joins.
 #[must_use]
-pub fn probe_reply(config: &base::config::Config, identity: &cluster::identity::Identity) -> ProbeReply {
+pub fn probe_reply(config: &base::config::Config, identity: &cluster::identity::Identity, key_id: String) -> ProbeReply {
     let membership = identity.membership.as_ref();
     ProbeReply {
         address: config.rpc.advertise_address.to_string(),
         cluster_name: config.cluster.name.clone(),
-        initial_nodes: cluster::bootstrap::initial_nodes(config),
+        key_id: Some(key_id),
+        initial_nodes: bootstrap::initial_nodes(config),
         incarnation: identity.incarnation.clone(),
         initialised: membership.is_some(),
         cluster_id: membership.and_then(|m| m.cluster_id.clone()).unwrap_or_default(),
@@ -320,7 +338,7 @@ pub struct ProbeOnly {
     /// What it answers.
     pub reply: ProbeReply,
     /// Receives the addresses of the nodes that ping it.
-    pub callers: Arc<cluster::bootstrap::Callers>,
+    pub callers: Arc<bootstrap::Callers>,
 }
 
 const NOT_JOINED: &str = "this node has not joined a cluster";
@@ -337,6 +355,10 @@ impl NodeRpc for ProbeOnly {
 
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingReply>, Status> {
         self.callers.note(request.into_inner().address);
+        Err(Status::unavailable(NOT_JOINED))
+    }
+
+    async fn settings(&self, _: Request<SettingsRequest>) -> Result<Response<SettingsReply>, Status> {
         Err(Status::unavailable(NOT_JOINED))
     }
 

@@ -8,6 +8,15 @@ use std::path::PathBuf;
 /// The leader as far as a replica knows.
 pub type Leader = (ReplicaId, StoreId);
 
+fn describe_leader(leader: Option<Leader>) -> String {
+    leader.map_or_else(|| "no leader is known".to_owned(), |(_, store)| format!("the leader is on node {store}"))
+}
+
+/// Describes the last entry that a checkpoint covers.
+fn describe_checkpoint(point: Option<LogPoint>) -> String {
+    point.map_or_else(|| "no checkpoint".to_owned(), |point| format!("a checkpoint at {point}"))
+}
+
 /// Why the log store did not open.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -104,7 +113,7 @@ pub struct LostReplica {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LossCause {
     /// The checkpoint is older than the purged log: entries between the two are nowhere.
-    #[error("its log is purged to {purged}, its checkpoint is at {durable:?}")]
+    #[error("its log is purged to {purged}, and it has {}", describe_checkpoint(*durable))]
     CheckpointBehindLog {
         /// Last purged entry.
         purged: LogPoint,
@@ -197,7 +206,7 @@ pub enum GroupError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Not appended: this replica does not lead, or not in the expected term, or its lease ran out.
-    #[error("not the leader, which is {leader:?}")]
+    #[error("not the leader; {}", describe_leader(*leader))]
     NotLeader {
         /// Whom to ask instead.
         leader: Option<Leader>,
@@ -225,7 +234,7 @@ pub enum ProposeError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BarrierError {
     /// The replica asked does not lead.
-    #[error("not the leader, which is {leader:?}")]
+    #[error("not the leader; {}", describe_leader(*leader))]
     NotLeader {
         /// Whom to ask instead.
         leader: Option<Leader>,
@@ -270,7 +279,7 @@ pub enum WaitError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// This replica does not lead.
-    #[error("not the leader, which is {leader:?}")]
+    #[error("not the leader; {}", describe_leader(*leader))]
     NotLeader {
         /// Whom to ask instead.
         leader: Option<Leader>,

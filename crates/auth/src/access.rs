@@ -117,11 +117,25 @@ impl View<'_> {
     /// # Errors
     /// The error that [`View::authenticate`] returns for the same fault.
     pub fn check_head(&self, verifier: &Verifier, signed: &Signed, service: Service, now_ms: Timestamp) -> Result<(), AuthError> {
+        self.claimed_principal(verifier, signed, service, now_ms).map(drop)
+    }
+
+    /// As [`View::check_head`], and returns the owner of the key. The signature is not verified, so nothing may be granted to it.
+    ///
+    /// # Errors
+    /// See [`View::check_head`].
+    pub fn claimed_principal(
+        &self,
+        verifier: &Verifier,
+        signed: &Signed,
+        service: Service,
+        now_ms: Timestamp,
+    ) -> Result<Principal, AuthError> {
         signed.check_scope(service, verifier.settings())?;
         signed.check_time(verifier.settings(), now_ms)?;
         let session = signed.session_token.as_ref().map(|token| self.sessions.open(token));
         let candidate = self.candidate(&signed.access_key_id, session.as_ref().map(Option::as_ref));
-        candidate.principal.map(drop).ok_or(AuthError::Unrecognized)
+        candidate.principal.ok_or(AuthError::Unrecognized)
     }
 
     fn token(&self, token: &ApiToken) -> Result<Principal, AuthError> {

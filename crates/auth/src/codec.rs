@@ -8,7 +8,7 @@ const VERSION: u8 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// Written by a binary that knows more.
-    #[error("unknown format version {0:?} of an access record")]
+    #[error("unknown format version {} of an access record", .0.unwrap_or_default())]
     Version(Option<u8>),
     /// Not the JSON it should be, or of an unknown kind.
     #[error("malformed access record: {0}")]

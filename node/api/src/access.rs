@@ -3,6 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | [`gate`] | reads credentials, asks the directory, decides |
+//! | `dry_run` | counts what would be denied while access control is off |
 //! | [`freshness`] | how old the node's copy of the directory may be |
 //! | `body` | bodies that are read before the decision |
 //! | [`subject`] | what a request does to what |
@@ -27,6 +28,7 @@ pub mod change;
 mod classify;
 pub(crate) mod condition;
 pub(crate) mod decide;
+mod dry_run;
 pub(crate) mod first_write;
 pub mod freshness;
 pub mod gate;

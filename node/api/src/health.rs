@@ -41,7 +41,7 @@ pub fn ready(node: &ApiHandle, query: &str) -> Response {
 /// The answer of everything that needs a ready node.
 #[must_use]
 pub fn not_ready(node: &ApiHandle, reason: &str) -> Response {
-    service_unavailable(node.cluster().is_shutting_down(), reason)
+    service_unavailable(node.cluster().is_stopping(), reason)
 }
 
 /// 503 as Prometheus answers before it is ready.
@@ -72,7 +72,7 @@ fn unreadable(node: &ApiHandle) -> Option<String> {
 
 /// What keeps the node from serving, even if all other nodes work.
 fn own_fault(node: &ApiHandle, meta: &MetaState) -> Option<String> {
-    if node.cluster().is_shutting_down() {
+    if node.cluster().is_stopping() {
         return Some("shutting down".to_owned());
     }
     let store = node.cluster().store_id();
@@ -81,6 +81,9 @@ fn own_fault(node: &ApiHandle, meta: &MetaState) -> Option<String> {
     }
     if meta.removed_stores.contains_key(&store.0) {
         return Some(placement::operator::REMOVED.to_owned());
+    }
+    if node.cluster().conditions().has_wrong_key() {
+        return Some(crate::admin::health::WRONG_KEY.to_owned());
     }
     if let Some(impairment) = node.cluster().unready_impairment().filter(|_| node.cluster().nodes_at_fault().contains_key(&store)) {
         return Some(format!("the node is impaired: {}", node.cluster().describe(impairment)));

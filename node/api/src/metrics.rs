@@ -5,6 +5,7 @@ use std::time::Duration;
 
 const FOLDED_AUDIT_RECORDS: &str = "flotilla_audit_folded_requests_total";
 const DROPPED_AUDIT_CHANGES: &str = "flotilla_audit_dropped_changes_total";
+const WOULD_DENY: &str = "flotilla_access_would_deny_total";
 const REFUSED_WRITES: &str = "flotilla_refused_writes_total";
 const VERDICT: &str = "flotilla_cluster_verdict";
 const HTTP_REQUESTS: &str = "prometheus_http_requests_total";
@@ -22,6 +23,11 @@ pub fn describe() {
         "Write requests that were not stored completely, by reason. `no_room` (memory), `unavailable` (no result from a shard) and \
          `credentials` return 503. The client errors are `samples`, `too_large`, `malformed`, `media_type`, `forbidden`, `rate`, \
          `slow_body` and `cut_off`."
+    );
+    describe_counter!(
+        WOULD_DENY,
+        "Requests that access control would deny if it were on, by `client` address, user `agent`, `action` and `reason`: `no_credentials`, \
+         `bad_credentials` or `not_allowed`. Beyond 256 series, the client is `other`."
     );
     describe_gauge!(
         VERDICT,
@@ -44,6 +50,11 @@ pub fn count_dropped_audit_changes(count: u64) {
 /// Counts a write request that was refused, or stored in part.
 pub fn count_refused_write(reason: &'static str) {
     counter!(REFUSED_WRITES, "reason" => reason).increment(1);
+}
+
+/// Counts a request that was served only because access control is off.
+pub fn count_would_deny(client: String, agent: String, action: &'static str, reason: &'static str) {
+    counter!(WOULD_DENY, "action" => action, "agent" => agent, "client" => client, "reason" => reason).increment(1);
 }
 
 /// Sets whether the cluster has this verdict.

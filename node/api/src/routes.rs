@@ -208,7 +208,7 @@ const fn cluster(methods: MethodFilter, path: &'static str, action: Action, endp
     row(methods, path, action, WorkspaceSource::None, Endpoint::Cluster(endpoint))
 }
 
-static OTHERS: [Route; 30] = [
+static OTHERS: [Route; 32] = [
     row(MethodFilter::GET, "/admin/queries", Action::ListAllQueries, WorkspaceSource::None, Endpoint::AllQueries),
     row(MethodFilter::POST, "/admin/queries/{id}/cancel", Action::CancelAnyQuery, WorkspaceSource::None, Endpoint::CancelAnyQuery),
     cluster(MethodFilter::GET, "/cluster/status", Action::ReadCluster, ClusterEndpoint::ClusterStatus),
@@ -237,6 +237,8 @@ static OTHERS: [Route; 30] = [
     cluster(MethodFilter::POST, "/cluster/workspaces/{id}/key/rotate", Action::ChangeCluster, ClusterEndpoint::RotateKey),
     cluster(MethodFilter::POST, "/cluster/workspaces/{id}/key/rewrap", Action::ChangeCluster, ClusterEndpoint::RewrapKey),
     cluster(MethodFilter::POST, "/cluster/time/confirm", Action::ChangeCluster, ClusterEndpoint::ConfirmTime),
+    cluster(MethodFilter::POST, "/cluster/stop/lease", Action::ChangeCluster, ClusterEndpoint::TakeStopLease),
+    cluster(MethodFilter::POST, "/cluster/stop/waiting", Action::ChangeCluster, ClusterEndpoint::WaitToStop),
     cluster(MethodFilter::POST, "/cluster/nodes/{node}/drain", Action::ChangeCluster, ClusterEndpoint::DrainNode),
     cluster(MethodFilter::DELETE, "/cluster/nodes/{node}", Action::ChangeCluster, ClusterEndpoint::RemoveNode),
     cluster(MethodFilter::POST, "/cluster/shards/{shard}/move", Action::ChangeCluster, ClusterEndpoint::MoveShard),

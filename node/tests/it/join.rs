@@ -8,16 +8,22 @@ use meta::{MetaCommand, MetaResponse};
 use proto::node::{ProbeRequest, ProposeMetaRequest};
 use std::time::Duration;
 
-/// Asks for a store ID as a joining node does.
-async fn join(address: &str) -> Option<u64> {
+/// Proposes a command as a joining node of version 0.3.0 does, which names no key.
+pub(crate) async fn propose_as_joiner(address: &str, command: &MetaCommand) -> Option<MetaResponse> {
     let timeout = Duration::from_secs(5);
     let mut client = Peers::default().client(address).ok()?;
     let cluster_id = client.probe(request(ProbeRequest::default(), timeout)).await.ok()?.into_inner().cluster_id;
     if cluster_id.is_empty() {
         return None;
     }
+    let message = ProposeMetaRequest { header: Some(header(&cluster_id, 0, timeout)), command: encode(command), key_id: None };
+    Some(decode(&client.propose_meta(request(message, timeout)).await.ok()?.into_inner().response).unwrap())
+}
+
+/// Asks for a store ID for the disk `incarnation`.
+pub(crate) async fn join(address: &str, incarnation: &str) -> Option<u64> {
     let report = StoreReport {
-        incarnation: "joiner".to_owned(),
+        incarnation: incarnation.to_owned(),
         name: "joiner".to_owned(),
         zone: String::new(),
         rpc_address: "127.0.0.1:1".to_owned(),
@@ -25,9 +31,7 @@ async fn join(address: &str) -> Option<u64> {
         level: meta::LEVEL,
         groups_max: 64,
     };
-    let command = encode(&MetaCommand::RegisterStore { store_id: None, report });
-    let message = ProposeMetaRequest { header: Some(header(&cluster_id, 0, timeout)), command };
-    match decode(&client.propose_meta(request(message, timeout)).await.ok()?.into_inner().response).unwrap() {
+    match propose_as_joiner(address, &MetaCommand::RegisterStore { store_id: None, report }).await? {
         MetaResponse::Store { store } => Some(store.store_id),
         other => panic!("{other:?}"),
     }
@@ -40,7 +44,7 @@ async fn c12_a_node_that_joins_at_once_does_not_get_the_id_of_an_initial_member(
     let address = format!("127.0.0.1:{}", up.port + 1);
     let joined = async {
         loop {
-            if let Some(id) = join(&address).await {
+            if let Some(id) = join(&address, "joiner").await {
                 return id;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;

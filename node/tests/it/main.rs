@@ -4,6 +4,7 @@
 
 mod access;
 mod access_audit;
+mod access_dry_run;
 mod access_grants;
 mod access_policies;
 mod access_series;
@@ -87,6 +88,7 @@ mod shipped;
 mod sign_in;
 mod signed_bodies;
 mod status;
+mod stops;
 mod support;
 mod tls;
 mod transfer;
@@ -97,4 +99,5 @@ mod user_files;
 #[path = "../../db/ingest/src/tests/wire.rs"]
 mod wire;
 mod write_settings;
+mod wrong_keys;
 mod zones;

@@ -10,7 +10,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
 
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -220,10 +219,11 @@ fn a_leader_without_the_setting_keeps_the_rules_and_says_so() {
     assert_eq!(request(port, "POST", "/-/reload", "").unwrap().0, 404);
     assert!(!is_reverted(port, &["rules", "delete", "a.rules"]));
 
-    // Without a file to reload, the signal has its default effect.
+    // Without a file to reload, the signal does not end the node either.
     let pid = fs::read_to_string(data.join("pid")).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::HUP).unwrap();
-    assert_eq!(node.wait().signal(), Some(Signal::HUP.as_raw()));
+    eventually("the signal is handled", || node.log().contains("SIGHUP: reloading").then_some(()));
+    node.stop();
 }
 
 #[tokio::test]

@@ -59,5 +59,12 @@ fn replicas_of_a_wiped_disk_are_replaced_without_waiting_for_the_timeout() {
         wait_placed_on(&nodes).await;
         assert_eq!(wait_unreachable(one, 0, old_id).await["groupsAtTarget"], GROUPS);
         assert_eq!(value(three, "default", "sum(count_over_time(kept[1h]))", cluster.now_ms()).await, 600.0);
+
+        for node in nodes {
+            cluster.eventually("it is healthy", TIMEOUT, async || (status(node).await["verdict"] == "healthy").then_some(())).await;
+        }
+        call(one, "DELETE", &format!("/cluster/nodes/{}", three.name()), "").await.assert_status(200);
+        cluster.eventually("the lost disk is removed", TIMEOUT, async || (status(one).await["nodes"] == 3).then_some(())).await;
+        assert!(listed(one, three).await.is_some());
     });
 }

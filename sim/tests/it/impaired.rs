@@ -164,6 +164,21 @@ fn i33_nodes_that_are_all_300_ms_apart_keep_serving() {
 }
 
 #[test]
+fn i33_a_node_that_has_always_been_far_away_is_not_impaired() {
+    scenario::run(async |cluster| {
+        let nodes @ [one, two, far] = cluster.start(&[NO_USAGE_TRACKING]).await;
+        far.kill();
+        [one, two].into_iter().for_each(|near| far.set_latency(near, Duration::from_millis(150)));
+        far.restart().await;
+        cluster.sleep(Duration::from_secs(20)).await;
+        for node in nodes {
+            let status = status(node).await;
+            assert_eq!(status["verdict"], "healthy", "{status}");
+        }
+    });
+}
+
+#[test]
 fn i33_a_single_node_whose_syncs_hang_stays_ready_and_says_so() {
     scenario::run(async |cluster| {
         let [node] = cluster.start(&[]).await;

@@ -1,6 +1,7 @@
 //! Seeds, run as `sim many` runs them, and scenarios.
 #![allow(clippy::unwrap_used, reason = "clippy knows test functions, but not the helpers of a test binary")]
 
+mod agreement;
 mod alertmanager;
 mod availability;
 mod cold;
@@ -23,6 +24,7 @@ mod scrapes;
 mod seeds;
 mod series_memory;
 mod steps;
+mod stops;
 mod succession;
 mod support;
 mod workspaces;

@@ -117,7 +117,7 @@ pub async fn change(node: &ApiHandle, kind: &str, granted: &Granted, request: Re
             Ok(respond::json(body.to_string().into_bytes()))
         }
         MetaResponse::AccessRefused { fact } => Err(refused(&fact)),
-        other => Err(unavailable(format!("unexpected response {other:?}"))),
+        other => Err(unavailable(format!("unexpected response: {other}"))),
     }
 }
 

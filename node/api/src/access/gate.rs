@@ -1,6 +1,7 @@
 //! Decides on every request: who sends it, and may they.
 
 use super::decide::{Decider, Verdict};
+use super::dry_run::{DryRun, Outcome};
 use super::freshness::Freshness;
 use super::retry::Refusals;
 use super::sign_in::Provider;
@@ -116,6 +117,7 @@ pub struct Gate {
     verifier: Verifier,
     sessions: Mutex<Sessions>,
     refusals: Refusals,
+    dry_run: DryRun,
     pub(super) freshness: Freshness,
     policies: Mutex<HashMap<String, Read>>,
     /// Held while a write creates its workspace.
@@ -141,6 +143,7 @@ impl Gate {
             verifier: Verifier::new(Settings::default()),
             sessions: Mutex::default(),
             refusals: Refusals::default(),
+            dry_run: DryRun::default(),
             freshness: Freshness::default(),
             policies: Mutex::default(),
             creating: tokio::sync::Mutex::default(),
@@ -192,6 +195,9 @@ impl Gate {
         let concerned =
             |trail: &mut Trail| asked.subjects(b"", &self.home).first().into_iter().for_each(|first| trail.concerns(&first.resource));
         if !self.is_on {
+            if let Some(outcome) = self.would_refuse(node, &asked, !body.is_end_stream()) {
+                self.dry_run.count(&head, action, outcome);
+            }
             if trail.is_kept {
                 concerned(trail);
             }
@@ -208,6 +214,24 @@ impl Gate {
                 Err(refusal)
             }
         }
+    }
+
+    /// Returns why access control would refuse a request. The body is not read, so a signature that covers one is taken as valid.
+    fn would_refuse(&self, node: &ApiHandle, asked: &Asked<'_>, has_body: bool) -> Option<Outcome> {
+        let meta = node.cluster().meta().get();
+        let principal = match credentials_of(asked.head) {
+            Err(AuthError::NoCredentials) => return Some(Outcome::NoCredentials),
+            Ok(Credentials::Signed(signed)) if has_body => {
+                let now_ms = node.cluster().clock().now_ms();
+                self.with_view(node, &meta, |view| view.claimed_principal(&self.verifier, &signed, Service::Aps, now_ms)).ok()
+            }
+            _ => self.identify(node, &meta, asked.head, b"", Service::Aps).ok(),
+        };
+        let Some(principal) = principal else { return Some(Outcome::BadCredentials) };
+        let subjects = asked.subjects(b"", &self.home);
+        let verdicts = self
+            .with_decider(node, &principal, environment(node, asked.head), |decider| decide_all(decider, asked.route.endpoint, &subjects));
+        (!verdicts.iter().all(Verdict::is_allowed)).then_some(Outcome::NotAllowed)
     }
 
     /// Authenticates a request. Returns its body as bytes too if a signature or a policy depends on it. Whatever can be checked

@@ -65,7 +65,7 @@ async fn end(node: &ApiHandle, head: &Parts) -> Result<Response, SignInError> {
     match propose(node.cluster(), MetaCommand::Access { command }).await.map_err(|error| not_ended(error.to_string()))? {
         MetaResponse::Access { .. } => Ok(success(&Value::Null)),
         MetaResponse::AccessRefused { fact } => Err(not_ended(fact.to_string())),
-        other => Err(not_ended(format!("unexpected response {other:?}"))),
+        other => Err(not_ended(format!("unexpected response: {other}"))),
     }
 }
 

@@ -86,7 +86,7 @@ async fn read(node: &ApiHandle, filter: Filter) -> Result<Vec<Entry>, ApiError> 
     let unavailable = |reason: String| ApiError::new(ErrorType::Unavailable, reason);
     match propose(node.cluster(), command).await.map_err(|error| unavailable(error.to_string()))? {
         MetaResponse::AuditRecords { entries } => Ok(entries),
-        other => Err(unavailable(format!("unexpected response {other:?}"))),
+        other => Err(unavailable(format!("unexpected response: {other}"))),
     }
 }
 

@@ -187,7 +187,7 @@ async fn resume_rules(node: &ApiHandle, id: &str) -> Result<Value, ApiError> {
     match propose(node.cluster(), command).await.map_err(unavailable)? {
         MetaResponse::Workspace { .. } => Ok(json!({"workspace": id})),
         MetaResponse::NotFound { .. } => Err(BackupError::NotFound { what: format!("workspace {id}") }.into()),
-        other => Err(unavailable(format!("unexpected response {other:?}"))),
+        other => Err(unavailable(format!("unexpected response: {other}"))),
     }
 }
 

@@ -54,7 +54,7 @@ pub async fn put(node: &ApiHandle, id: &str, request: Request<Body>) -> Result<R
     match response.map_err(|error| ApiError::new(ErrorType::Unavailable, error))? {
         MetaResponse::Workspace { workspace } => Ok(shown(&workspace)),
         MetaResponse::NotFound { id } => Ok(ControlError::no_workspace(&id).into_response()),
-        other => Err(ApiError::new(ErrorType::Internal, format_args!("unexpected response {other:?}"))),
+        other => Err(ApiError::new(ErrorType::Internal, format_args!("unexpected response: {other}"))),
     }
 }
 

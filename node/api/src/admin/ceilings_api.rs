@@ -30,7 +30,7 @@ pub(crate) async fn answer(node: &ApiHandle, id: Option<&str>, request: Request<
         match propose(node.cluster(), MetaCommand::SetCeilings { id: id.map(str::to_owned), ceilings }).await.map_err(unavailable)? {
             MetaResponse::Done => propagation::wait(node.cluster()).await,
             MetaResponse::NotFound { id } => return Err(no_workspace(&id)),
-            other => return Err(unavailable(format_args!("unexpected response {other:?}"))),
+            other => return Err(unavailable(format_args!("unexpected response: {other}"))),
         }
     }
     let meta = newest(node.cluster()).await.map_err(unavailable)?;

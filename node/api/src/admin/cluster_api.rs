@@ -3,6 +3,7 @@
 mod show;
 
 use crate::ApiHandle;
+use crate::admin::health::is_former;
 use crate::http::error::{ApiError, ErrorType};
 use crate::http::params::Params;
 use crate::http::respond;
@@ -10,8 +11,9 @@ use crate::routes::ClusterEndpoint;
 use api_types::cluster::ConfirmedTime;
 use axum::response::Response;
 use cluster::meta_client::propose;
-use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason};
-use meta::{LEVEL_ROOM, MetaCommand, MetaResponse};
+use cluster::stopping;
+use meta::state::{ChangeReason, MetaState, ReplicaRole, ScaleReason, StoreRecord};
+use meta::{LEVEL_ROOM, LEVEL_STOP_LEASE, MetaCommand, MetaResponse};
 use model::ShardId;
 use placement::clock::{self, ConfirmError};
 use placement::keys::change::{self, KeyChangeError};
@@ -64,21 +66,28 @@ pub async fn answer(
             ask(node, MetaCommand::AbortScale { id, rev }).await?
         }
         ClusterEndpoint::RotateKey => {
-            json!(show::workspace(&change::rotate(node.placement(), path_text(path, "id")).await.map_err(key_error)?))
+            json!(show::workspace(&change::rotate_or_repair(node.placement(), path_text(path, "id")).await.map_err(key_error)?))
         }
         ClusterEndpoint::RewrapKey => {
             let arn = Some(params.get("kmsKeyArn")).filter(|arn| !arn.is_empty()).map(str::to_owned);
             json!(show::workspace(&change::rewrap(node.storage(), path_text(path, "id"), arn).await.map_err(key_error)?))
         }
         ClusterEndpoint::ConfirmTime => confirm_time(node).await?,
+        ClusterEndpoint::TakeStopLease => take_stop_lease(node, &meta).await?,
+        ClusterEndpoint::WaitToStop => {
+            node.cluster().note_waiting_to_stop();
+            Value::Null
+        }
         ClusterEndpoint::DrainNode => {
             let is_draining = params.get("cancel") != "true";
-            ask(node, MetaCommand::SetDraining { store_id: store_of(&meta, path_text(path, "node"))?, is_draining }).await?
+            ask(node, MetaCommand::SetDraining { store_id: store_of(node, &meta, path_text(path, "node"))?, is_draining }).await?
         }
-        ClusterEndpoint::RemoveNode => ask(node, MetaCommand::RemoveStore { store_id: store_of(&meta, path_text(path, "node"))? }).await?,
+        ClusterEndpoint::RemoveNode => {
+            ask(node, MetaCommand::RemoveStore { store_id: store_to_remove(node, &meta, path_text(path, "node"))? }).await?
+        }
         ClusterEndpoint::MoveShard => ask(node, moved(node, &meta, path, params)?).await?,
         ClusterEndpoint::LeadShard => {
-            let store = store_of(&meta, required(params, "to")?)?;
+            let store = store_of(node, &meta, required(params, "to")?)?;
             if let Some(reason) = show::impairment(node, store) {
                 return Err(ApiError::bad_data(format_args!("node {store} cannot lead, because it is impaired: {reason}")));
             }
@@ -112,11 +121,25 @@ fn number(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::new(ErrorType::BadData, format!("{text:?} is not a number")))
 }
 
-/// A store by its id or by the name of its node.
-fn store_of(meta: &MetaState, text: &str) -> Result<u64, ApiError> {
+fn is_lost_disk(node: &ApiHandle, meta: &MetaState, store: &StoreRecord) -> bool {
+    node.cluster().is_silent(store.store_id) && is_former(meta, store)
+}
+
+/// As [`store_of`], but a name means the lost disk of that node while one is listed.
+fn store_to_remove(node: &ApiHandle, meta: &MetaState, text: &str) -> Result<u64, ApiError> {
+    let is_id = text.parse::<u64>().is_ok_and(|id| meta.stores.contains_key(&id));
+    let lost = meta.stores.values().find(|store| !is_id && store.report.name == text && is_lost_disk(node, meta, store));
+    lost.map_or_else(|| store_of(node, meta, text), |store| Ok(store.store_id))
+}
+
+/// A store by its id or by the name of its node. Of several with one name, the lost disks do not count.
+fn store_of(node: &ApiHandle, meta: &MetaState, text: &str) -> Result<u64, ApiError> {
     let by_id = text.parse().ok().filter(|id| meta.stores.contains_key(id));
-    let mut named = meta.stores.values().filter(|store| store.report.name == text);
-    let by_name = named.next().filter(|_| named.next().is_none()).map(|store| store.store_id);
+    let mut named: Vec<&StoreRecord> = meta.stores.values().filter(|store| store.report.name == text).collect();
+    if named.len() > 1 {
+        named.retain(|store| !is_lost_disk(node, meta, store));
+    }
+    let by_name = named.first().filter(|_| named.len() == 1).map(|store| store.store_id);
     by_id.or(by_name).ok_or_else(|| {
         let cause = if meta.stores.values().any(|store| store.report.name == text) {
             "several have this name, so use an ID"
@@ -130,7 +153,7 @@ fn store_of(meta: &MetaState, text: &str) -> Result<u64, ApiError> {
 fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, params: &Params) -> Result<MetaCommand, ApiError> {
     let shard = number(path_text(path, "shard"))?;
     let record = meta.record(ShardId(shard)).ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("no shard {shard}")))?;
-    let (from, to) = (store_of(meta, required(params, "from")?)?, store_of(meta, required(params, "to")?)?);
+    let (from, to) = (store_of(node, meta, required(params, "from")?)?, store_of(node, meta, required(params, "to")?)?);
     let replica = record.replicas.iter().find(|r| r.store == from && r.role == ReplicaRole::Voter);
     let replica = replica.ok_or_else(|| ApiError::new(ErrorType::NotFound, format!("node {from} holds no voting replica of {shard}")))?;
     let now_ms = node.cluster().time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?;
@@ -153,6 +176,14 @@ fn moved(node: &ApiHandle, meta: &MetaState, path: &HashMap<String, String>, par
 
 async fn ask(node: &ApiHandle, command: MetaCommand) -> Result<Value, ApiError> {
     told(propose(node.cluster(), command).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
+}
+
+async fn take_stop_lease(node: &ApiHandle, meta: &MetaState) -> Result<Value, ApiError> {
+    if meta.level < LEVEL_STOP_LEASE {
+        return Err(ApiError::bad_data("this operation is available once every node is upgraded"));
+    }
+    let now_ms = node.cluster().time().now().map_err(|e| ApiError::new(ErrorType::Unavailable, e))?;
+    told(stopping::take_lease(node.cluster(), now_ms).await.map_err(|e| ApiError::new(ErrorType::Unavailable, e))?)
 }
 
 async fn confirm_time(node: &ApiHandle) -> Result<Value, ApiError> {

@@ -5,18 +5,24 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `monitor` | What this node checks periodically and reports to the others |
+//! | `agreement` | Comparing this node's key file and settings with the cluster's |
+//! | `layout` | The zones whose failure takes a majority |
 //! | `observe` | The inputs of the verdict, including the warnings |
 //! | `assess` | The verdict, as a pure function of these inputs |
 //! | `problem` | The kinds of problems, their runbooks, and their JSON form |
 
+mod agreement;
 mod assess;
+mod layout;
 mod monitor;
 mod observe;
 mod problem;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use assess::assess;
+pub use agreement::compare_with_cluster;
+pub(crate) use agreement::{WRONG_KEY, shown_difference};
+pub(crate) use assess::{assess, is_former};
 pub(crate) use monitor::Monitor;
 pub use monitor::{report_certificates, report_import, run};
 pub(crate) use observe::{Observations, current_leader, notes};

@@ -53,7 +53,7 @@ pub async fn put(node: &ApiHandle, id: &str, granted: &Granted, request: Request
         MetaResponse::Workspace { workspace } => Ok(shown(&workspace)),
         MetaResponse::NotFound { id } => Ok(ControlError::no_workspace(&id).into_response()),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
-        other => Err(ApiError::new(ErrorType::Internal, format_args!("unexpected response {other:?}"))),
+        other => Err(ApiError::new(ErrorType::Internal, format_args!("unexpected response: {other}"))),
     }
 }
 

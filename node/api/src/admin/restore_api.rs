@@ -71,7 +71,7 @@ pub(super) async fn accept_gaps(node: &ApiHandle, id: &str) -> Result<Value, Api
     match propose(node.cluster(), command).await.map_err(|error| unavailable(error.to_string()))? {
         MetaResponse::Workspace { .. } => propagation::wait(node.cluster()).await,
         MetaResponse::NotFound { .. } => return Err(not_found()),
-        other => return Err(unavailable(format!("unexpected response {other:?}"))),
+        other => return Err(unavailable(format!("unexpected response: {other}"))),
     }
     Ok(json!(answers::AcceptedGaps { workspace: id.to_owned(), gaps }))
 }

@@ -30,7 +30,7 @@ pub(super) async fn replace(
         MetaResponse::NotFound { .. } => Err(ApiError::new(ErrorType::NotFound, format!("there is no workspace {id}"))),
         MetaResponse::PreconditionFailed { reason } => Err(ApiError::new(ErrorType::PreconditionFailed, reason)),
         MetaResponse::Full { reason, .. } | MetaResponse::Conflict { reason, .. } => Err(ApiError::bad_data(reason)),
-        other => Err(ApiError::new(ErrorType::Unavailable, format!("unexpected response {other:?}"))),
+        other => Err(ApiError::new(ErrorType::Unavailable, format!("unexpected response: {other}"))),
     }
 }
 

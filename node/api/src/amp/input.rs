@@ -144,7 +144,7 @@ pub(super) async fn change_if(
         MetaResponse::Missing { .. } => Err(ControlError::NotFound { id: name.to_owned(), kind }),
         MetaResponse::Conflict { reason, .. } => Err(ControlError::Conflict { id: name.to_owned(), kind, message: reason }),
         MetaResponse::Full { reason, .. } => Err(ControlError::Quota { id: name.to_owned(), kind, message: reason }),
-        other => Err(ControlError::Unavailable(format!("unexpected response {other:?}"))),
+        other => Err(ControlError::Unavailable(format!("unexpected response: {other}"))),
     }
 }
 

@@ -194,7 +194,7 @@ async fn change(node: &ApiHandle, id: &str, command: ScraperCommand, token: (Str
         MetaResponse::Missing { id, .. } => Err(no_scraper(&id)),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind: KIND, message: reason }),
         MetaResponse::Full { id, reason } => Err(ControlError::Quota { id, kind: KIND, message: reason }),
-        other => Err(unavailable(format_args!("unexpected response {other:?}"))),
+        other => Err(unavailable(format_args!("unexpected response: {other}"))),
     }
 }
 

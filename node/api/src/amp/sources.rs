@@ -116,7 +116,7 @@ pub(crate) async fn admit(node: &ApiHandle, granted: &Granted, id: &str, groups:
         Ok(MetaResponse::Done) => Ok(()),
         Ok(MetaResponse::NotFound { id: gone }) if gone == id => Err(Rejection::Failed(ControlError::no_workspace(id))),
         Ok(MetaResponse::NotFound { id }) => Err(missing(&id)),
-        Ok(other) => Err(Rejection::Failed(ControlError::Unavailable(format!("unexpected response {other:?}")))),
+        Ok(other) => Err(Rejection::Failed(ControlError::Unavailable(format!("unexpected response: {other}")))),
         Err(error) => Err(Rejection::Failed(error.into())),
     }
 }

@@ -94,7 +94,7 @@ async fn create_as(node: &ApiHandle, id: String, body: CreateBody) -> Result<ser
         MetaResponse::Workspace { workspace } => Ok(json!(created_workspace(node, &workspace))),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind, message: reason }),
         MetaResponse::Full { id, reason } => Err(ControlError::Quota { id, kind, message: reason }),
-        other => Err(ControlError::Unavailable(format!("unexpected response {other:?}"))),
+        other => Err(ControlError::Unavailable(format!("unexpected response: {other}"))),
     }
 }
 
@@ -153,7 +153,7 @@ pub(super) async fn delete(node: &ApiHandle, input: &Input) -> Result<Response, 
         MetaResponse::Done => Ok(respond::json_with(StatusCode::ACCEPTED, Vec::new())),
         MetaResponse::NotFound { id } => Err(ControlError::no_workspace(&id)),
         MetaResponse::Conflict { id, reason } => Err(ControlError::Conflict { id, kind: ResourceType::Workspace, message: reason }),
-        other => Err(ControlError::Unavailable(format!("unexpected response {other:?}"))),
+        other => Err(ControlError::Unavailable(format!("unexpected response: {other}"))),
     }
 }
 

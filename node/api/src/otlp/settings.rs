@@ -53,7 +53,7 @@ pub async fn settings(node: &ApiHandle, id: &str, request: Request<Body>) -> Res
         }
         MetaResponse::NotFound { .. } => Err(missing()),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
-        other => Err(unavailable(format!("unexpected answer {other:?}"))),
+        other => Err(unavailable(format!("unexpected response: {other}"))),
     }
 }
 

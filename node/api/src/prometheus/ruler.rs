@@ -116,7 +116,7 @@ async fn change(node: &ApiHandle, id: &str, command: ServiceCommand, expectation
         MetaResponse::Conflict { .. } => Ok(false),
         MetaResponse::NotFound { .. } => Err(no_workspace(id)),
         MetaResponse::Full { reason, .. } => Err(ApiError::bad_data(reason)),
-        other => Err(unavailable(format_args!("unexpected answer {other:?}"))),
+        other => Err(unavailable(format_args!("unexpected response: {other}"))),
     }
 }
 

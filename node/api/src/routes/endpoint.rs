@@ -94,6 +94,8 @@ pub enum ClusterEndpoint {
     RotateKey,
     RewrapKey,
     ConfirmTime,
+    TakeStopLease,
+    WaitToStop,
     DrainNode,
     RemoveNode,
     MoveShard,

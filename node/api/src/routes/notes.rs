@@ -40,6 +40,8 @@ impl Endpoint {
             ) => "Not supported.",
             Self::AllQueries | Self::CancelAnyQuery => "Covers all workspaces.",
             Self::Cluster(C::DrainNode) => "Takes `cancel`.",
+            Self::Cluster(C::TakeStopLease) => "Takes the lease to stop the responding node. 400 while another node holds it.",
+            Self::Cluster(C::WaitToStop) => "Tells the other nodes for 20 s that the responding node waits to stop.",
             Self::Cluster(C::MoveShard) => "Takes `from` and `to`.",
             Self::Cluster(C::LeadShard) => "Takes `to`.",
             Self::Cluster(C::ScaleWorkspace) => "Takes `shards`.",

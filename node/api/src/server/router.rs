@@ -12,8 +12,8 @@ use crate::{ApiHandle, health, metrics, otlp};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::header::ORIGIN;
-use axum::http::{Method, Request, StatusCode};
+use axum::http::header::{CONNECTION, ORIGIN};
+use axum::http::{HeaderValue, Method, Request, StatusCode, Version};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, on, options};
 use base::config::{Changes, CorsOrigin, TlsMode};
@@ -141,6 +141,7 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     let route = if is_check { &routes::ROOT_BASE } else { route };
     let began = Instant::now();
     let headers = request.headers().clone();
+    let is_http1 = request.version() < Version::HTTP_2;
     let is_write = matches!(route.endpoint, Endpoint::RemoteWrite | Endpoint::Otlp(_));
     let pause = request.extensions().get::<Pause>().copied().filter(|_| is_write);
     if let (Some(Pause(pause)), Some(node)) = (pause, shared.node.get())
@@ -156,6 +157,10 @@ async fn answer(shared: Shared, route: &'static Route, Path(path): PathValues, r
     };
     if !is_write {
         response = encoding::compress(&headers, response);
+    }
+    // Behind a balancer of connections, a client would otherwise stay with this node until it stops.
+    if is_http1 && shared.node.get().is_some_and(|node| node.cluster().is_stopping()) {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     cors::apply(&shared.origins, cors::is_read_api(route.endpoint), headers.get(ORIGIN), response.headers_mut());
     metrics::observe_http(route.path, response.status().as_u16(), began.elapsed());

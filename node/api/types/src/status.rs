@@ -57,6 +57,18 @@ pub struct Status {
     /// Sentences for operators that do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The settings that must or should agree, and do not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub setting_differences: Vec<SettingDifference>,
+    /// The other nodes that have been told to stop, and still answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopping_nodes: Vec<u64>,
+    /// The node that `ctl wait safe-to-stop` has just allowed to stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_lease_holder: Option<u64>,
+    /// Whether every other node that answers is stopping or waits to.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_others_stop: bool,
     /// Whether the answering node is ready.
     pub ready: Readiness,
 }
@@ -109,6 +121,20 @@ pub struct Problem {
     pub workspace_count: usize,
     /// The page and section of the runbook.
     pub runbook: String,
+}
+
+/// A setting that has several values in the cluster. The values are never shown.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SettingDifference {
+    /// Its key, such as `backup.url`.
+    pub setting: String,
+    /// `must` or `should`.
+    pub agreement: String,
+    /// The names of the nodes that have each value, the most common value first.
+    pub groups: Vec<Vec<String>>,
+    /// How many nodes have the value of the node that has started or reloaded last.
+    pub changed_nodes: usize,
 }
 
 /// A replica that cannot serve.

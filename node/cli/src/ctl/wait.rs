@@ -17,6 +17,8 @@ use tokio::time::Instant;
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node of version 0.2.0 or earlier may count a dead node as available.
 const UNREPORTED_SILENCE: Duration = Duration::from_secs(5);
+/// How often the node is told that it waits to stop. It remembers that twice as long.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Arguments of `flotilla ctl wait`.
 #[derive(Debug, Args)]
@@ -26,6 +28,9 @@ pub struct WaitArgs {
     /// Fail after this time.
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = duration)]
     pub timeout: Duration,
+    /// With safe-to-stop, also succeed if all other nodes that answer are stopping or wait with this flag.
+    #[arg(long)]
+    pub or_all_stopping: bool,
 }
 
 /// The conditions of `flotilla ctl wait`.
@@ -37,7 +42,7 @@ pub enum Condition {
     Redundant,
     /// No replica is missing except on the node at --url, or that node holds none, or for 15 s it has refused connections or
     /// said that it is not ready. Other errors, such as a timeout or an unknown certificate, never count. A cluster of two nodes does
-    /// not wait for a third replica.
+    /// not wait for a third replica. The node gets a lease of 30 s, during which no other is safe to stop.
     SafeToStop,
 }
 
@@ -55,6 +60,8 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
     let caller = Caller::new(args)?;
     let (began, mut progress) = (Instant::now(), Progress::default());
     let (mut not_serving_since, mut met_since) = (None, None);
+    let mut announced: Option<Instant> = None;
+    let joins_shutdown = wait.or_all_stopping && wait.condition == Condition::SafeToStop;
     loop {
         let asked = Instant::now();
         let response = caller.client.ask(Method::GET, &format!("{}/cluster/status", caller.url), &[], &caller.credentials).await;
@@ -64,16 +71,29 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
             return Ok("The node is not serving, so it can be stopped.".into());
         }
         let obstacle = match seen {
-            Seen::Serving(status) => match missing_redundancy(&status, wait.condition) {
-                Some(obstacle) => obstacle,
+            Seen::Serving(status) => match missing_redundancy(&status, wait.condition).or_else(|| other_stop(&status, wait.condition)) {
+                Some(obstacle) => {
+                    if joins_shutdown && announced.is_none_or(|at| at.elapsed() >= ANNOUNCE_INTERVAL) {
+                        announced = Some(Instant::now());
+                        // A failure only keeps the other nodes waiting, and the next announcement repairs it.
+                        let _ = caller.ask(Method::POST, "cluster/stop/waiting", &[]).await;
+                    }
+                    if joins_shutdown && status.all_others_stop {
+                        return Ok("All nodes are stopping.".into());
+                    }
+                    obstacle
+                }
                 None => {
                     // A node that has just died still counts as available, so each must answer once more. This takes at most 5 s.
                     let silence = status.longest_silence_ms.map_or(UNREPORTED_SILENCE, Duration::from_millis);
-                    if silence <= asked - *met_since.get_or_insert(asked) {
-                        return Ok(message(&status, wait.condition).into());
+                    if silence > asked - *met_since.get_or_insert(asked) {
+                        tokio::time::sleep(PAUSE).await;
+                        continue;
                     }
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
+                    match take_lease(&caller, &status, wait.condition, &mut progress).await {
+                        Ok(()) => return Ok(message(&status, wait.condition).into()),
+                        Err(error) => error.to_string(),
+                    }
                 }
             },
             Seen::NotServing(obstacle) | Seen::Unknown(obstacle) => obstacle,
@@ -85,6 +105,30 @@ pub(super) async fn run(args: &CtlArgs, wait: &WaitArgs) -> Result<Value, CtlErr
         progress.report(format_args!("waiting: {obstacle}"));
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// Keeps other nodes from being safe to stop, if this one is to stop and has replicas.
+async fn take_lease(caller: &Caller, status: &Status, condition: Condition, progress: &mut Progress) -> Result<(), CtlError> {
+    if condition != Condition::SafeToStop || status.groups_here == 0 || status.level < meta::LEVEL_STOP_LEASE {
+        return Ok(());
+    }
+    let response = caller.client.ask(Method::POST, &format!("{}/cluster/stop/lease", caller.url), &[], &caller.credentials).await?;
+    // A user who may only read the status can still wait.
+    if response.status() == StatusCode::FORBIDDEN {
+        progress.report("warning: without flotilla:ChangeCluster, no lease keeps another node from stopping at the same time");
+        return Ok(());
+    }
+    read(&response).map(drop)
+}
+
+/// Returns why the stop of another node keeps the condition from holding.
+fn other_stop(status: &Status, condition: Condition) -> Option<String> {
+    let holder = match condition {
+        Condition::SafeToStop if status.groups_here == 0 => return None,
+        Condition::SafeToStop => status.stop_lease_holder.filter(|holder| *holder != status.node),
+        Condition::Available | Condition::Redundant => None,
+    };
+    status.stopping_nodes.first().copied().or(holder).map(|node| format!("node {node} is about to stop"))
 }
 
 /// A client error or an answer that cannot be read ends the command.
@@ -188,5 +232,16 @@ mod tests {
         assert_eq!(met(2, &[1, 2], 4), [false, false]);
         assert_eq!(met(3, &[], 4), [false, false], "a replica is still a learner");
         assert_eq!(met(3, &[2], 0), [false, true], "the node is drained");
+    }
+
+    #[test]
+    fn a_stopping_node_holds_up_every_wait_and_a_lease_only_the_stop_of_another() {
+        let waits = |stopping_nodes: Vec<u64>, stop_lease_holder: Option<u64>| {
+            let status = Status { node: 1, groups_here: 4, stopping_nodes, stop_lease_holder, ..Status::default() };
+            [Condition::Redundant, Condition::SafeToStop].map(|condition| other_stop(&status, condition).is_some())
+        };
+        assert_eq!(waits(vec![], Some(1)), [false, false]);
+        assert_eq!(waits(vec![], Some(2)), [false, true]);
+        assert_eq!(waits(vec![2], None), [true, true]);
     }
 }

@@ -63,7 +63,7 @@ pub fn change<'a>(node: &'a ClusterHandle, job: &'a str, command: BackupCommand)
             }
             MetaResponse::Conflict { reason, .. } => Err(BackupError::Refused { reason }),
             MetaResponse::NotFound { .. } => Err(BackupError::Ended),
-            other => Err(BackupError::unavailable(format_args!("unexpected response {other:?}"))),
+            other => Err(BackupError::unavailable(format_args!("unexpected response: {other}"))),
         }
     })
 }

@@ -62,7 +62,7 @@ pub struct Entry<C> {
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The version is unknown.
-    #[error("a record of a control group has format version {found:?}, but this binary reads version {VERSION}")]
+    #[error("a record of a control group has format version {}, but this binary reads version {VERSION}", found.unwrap_or_default())]
     Version {
         /// The first byte, if there is one.
         found: Option<u8>,

@@ -182,7 +182,9 @@ fn stopped_here(node: &ClusterHandle, meta: &MetaState) -> BTreeMap<ReplicaId, C
             None if lost.iter().any(|lost| lost.replica == replica) => Cause::Lost,
             None => node.availability().failures.lock().get(&replica).map_or(Cause::Opening, |failure| failure.cause),
         };
-        Some((replica, cause))
+        // Data under another key looks like a format of another version.
+        let is_locked = cause == Cause::UnknownFormat && node.conditions().has_wrong_key();
+        Some((replica, if is_locked { Cause::MissingKey } else { cause }))
     };
     meta.records().filter_map(stopped).collect()
 }

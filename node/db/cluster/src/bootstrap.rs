@@ -44,6 +44,8 @@ pub struct Answer {
     pub address: String,
     /// Its `--cluster.name`. Empty if its version does not report it.
     pub cluster_name: String,
+    /// The ID of its key, which is empty without a key file. `None` if its version does not report it.
+    pub key_id: Option<String>,
     /// Its own `--initial-nodes`, sorted.
     pub initial_nodes: Vec<String>,
     /// Names its disk.
@@ -87,10 +89,14 @@ pub fn decide(own_address: &str, own_incarnation: &str, initial_nodes: &[String]
     if !missing.is_empty() {
         return Decision::Wait { reason: format!("waiting for {}", missing.join(", ")) };
     }
+    let own_key = answers.get(own_address).and_then(|own| own.as_ref()?.key_id.as_deref());
     for (address, answer) in answers.iter().filter_map(|(address, answer)| Some((address, answer.as_ref()?))) {
         // An outdated DNS record can lead to another initial member, whose disk must not be recorded under this address.
         if !answer.address.is_empty() && answer.address != *address {
             return Decision::Wait { reason: format!("{address} is answered by the node that advertises {}", answer.address) };
+        }
+        if let Some(reason) = own_key.zip(answer.key_id.as_deref()).and_then(|(own, theirs)| key_difference(own, address, theirs)) {
+            return Decision::Wait { reason: format!("refusing to bootstrap: {reason}") };
         }
         if answer.initial_nodes != initial_nodes {
             let reason =
@@ -100,6 +106,14 @@ pub fn decide(own_address: &str, own_incarnation: &str, initial_nodes: &[String]
     }
     let founders = answers.iter().filter_map(|(address, answer)| Some((address.clone(), answer.as_ref()?.incarnation.clone()))).collect();
     Decision::Found { store_id: place as u64 + 1, founders }
+}
+
+/// Explains to the node with the key `own` that `other` has the key `theirs`, if these differ. An ID is empty without a key file.
+#[must_use]
+pub fn key_difference(own: &str, other: &str, theirs: &str) -> Option<String> {
+    let describe = |id: &str| if id.is_empty() { "no key file".to_owned() } else { format!("the key {id}") };
+    let remedy = "give all nodes the same --storage.encryption-key-file, or none";
+    (own != theirs).then(|| format!("{other} has {}, and this node has {}; {remedy}", describe(theirs), describe(own)))
 }
 
 fn is_other_cluster(own_name: &str, their_name: &str) -> bool {
@@ -149,32 +163,41 @@ pub fn known_nodes(config: &Config, identity: &Identity) -> BTreeSet<String> {
     remembered.cloned().chain(initial_nodes(config)).filter(|address| *address != own).collect()
 }
 
-/// Asks around until this node may found or has joined; `tell` hears what it waits for.
-pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, callers: &Callers, tell: impl Fn(&str)) -> Membership {
+/// Asks around until this node may found or has joined; `tell` hears what it waits for. `key_id` is empty without a key file.
+pub async fn find_place(
+    config: &Config,
+    identity: &Identity,
+    key_id: &str,
+    peers: &Peers,
+    callers: &Callers,
+    tell: impl Fn(&str),
+) -> Membership {
     let own = config.rpc.advertise_address.to_string();
-    let (nodes, mut logged) = (initial_nodes(config), None::<String>);
+    let nodes = initial_nodes(config);
+    let mut logged = None::<String>;
     let began = Instant::now();
     loop {
         let has_listened = began.elapsed() >= LISTEN_FOR;
-        let mut answers = probe_all(&own, &nodes, identity, peers).await;
+        let mut answers = probe_all(&own, &nodes, identity, key_id, peers).await;
         // Every initial node may have lost its disk, while nodes that joined later still hold data.
         if !answers.values().flatten().any(|answer| answer.initialised) {
             let heard: Vec<String> = callers.0.lock().iter().filter(|address| !nodes.contains(address)).cloned().collect();
             let is_survivor = |answer: &Answer| answer.initialised && answer.initial_nodes == nodes;
-            let found = probe_all(&own, &heard, identity, peers).await;
+            let found = probe_all(&own, &heard, identity, key_id, peers).await;
             answers.extend(found.into_iter().filter(|(_, answer)| answer.as_ref().is_some_and(is_survivor)));
         }
         let foreign = ignore_other_clusters(&config.cluster.name, &own, &identity.incarnation, &mut answers);
-        if let Some(reason) = foreign.as_ref().filter(|reason| logged.as_ref() != Some(reason)) {
-            tracing::error!("{reason}");
-            logged = Some(reason.clone());
-        }
+        foreign.iter().for_each(|reason| log_refusal(&mut logged, reason));
         match decide(&own, &identity.incarnation, &nodes, &answers) {
             Decision::Found { .. } if !has_listened => {}
             Decision::Found { store_id, founders } => return Membership { store_id, cluster_id: None, founders, peers: BTreeSet::new() },
-            Decision::Join => match join(config, identity, &answers, peers).await {
+            Decision::Join => match join(config, identity, key_id, &answers, peers).await {
                 Ok(membership) => return membership,
-                Err(reason) => tell(&format!("joining: {reason}")),
+                Err(JoinError::Refused(reason)) => {
+                    log_refusal(&mut logged, &reason);
+                    tell(&reason);
+                }
+                Err(JoinError::Failed(reason)) => tell(&format!("joining: {reason}")),
             },
             Decision::Wait { reason } if nodes.is_empty() => tell(&format!("no --initial-nodes and no --bootstrap: {reason}")),
             Decision::Wait { reason } => tell(&foreign.unwrap_or(reason)),
@@ -183,12 +206,20 @@ pub async fn find_place(config: &Config, identity: &Identity, peers: &Peers, cal
     }
 }
 
-async fn probe_all(own: &str, nodes: &[String], identity: &Identity, peers: &Peers) -> BTreeMap<String, Option<Answer>> {
+/// Logs a reason unless it is the last one again.
+fn log_refusal(logged: &mut Option<String>, reason: &str) {
+    if logged.replace(reason.to_owned()).is_none_or(|last| last != reason) {
+        tracing::error!("{reason}");
+    }
+}
+
+async fn probe_all(own: &str, nodes: &[String], identity: &Identity, key_id: &str, peers: &Peers) -> BTreeMap<String, Option<Answer>> {
     let asked = nodes.iter().map(|address| async move {
         if address == own {
             let own = Answer {
                 address: address.clone(),
                 cluster_name: String::new(),
+                key_id: Some(key_id.to_owned()),
                 initial_nodes: nodes.to_vec(),
                 incarnation: identity.incarnation.clone(),
                 initialised: false,
@@ -213,6 +244,7 @@ impl From<ProbeReply> for Answer {
         Self {
             address: reply.address,
             cluster_name: reply.cluster_name,
+            key_id: reply.key_id,
             initial_nodes: reply.initial_nodes,
             incarnation: reply.incarnation,
             initialised: reply.initialised,
@@ -221,23 +253,37 @@ impl From<ProbeReply> for Answer {
     }
 }
 
+/// Why a node has not joined.
+enum JoinError {
+    /// The operator must change its settings.
+    Refused(String),
+    /// Another attempt may succeed.
+    Failed(String),
+}
+
 /// Asks the nodes that are part of a cluster for a new store id.
 async fn join(
     config: &Config,
     identity: &Identity,
+    key_id: &str,
     answers: &BTreeMap<String, Option<Answer>>,
     peers: &Peers,
-) -> Result<Membership, String> {
+) -> Result<Membership, JoinError> {
     let command = MetaCommand::RegisterStore { store_id: None, report: store_report(config, &identity.incarnation) };
     let mut last = "no member responds".to_owned();
     for (address, _) in answers.iter().filter(|(_, a)| a.as_ref().is_some_and(|a| a.initialised)) {
-        let mut client = peers.client(address).map_err(|e| e.to_string())?;
-        let probe = client.probe(request(ProbeRequest::default(), PROBE_TIMEOUT)).await.map_err(|e| e.to_string())?.into_inner();
+        let mut client = peers.client(address).map_err(|e| JoinError::Failed(e.to_string()))?;
+        let probe =
+            client.probe(request(ProbeRequest::default(), PROBE_TIMEOUT)).await.map_err(|e| JoinError::Failed(e.to_string()))?.into_inner();
         // The address may lead to another node by now.
         if probe.cluster_id.is_empty() || is_other_cluster(&config.cluster.name, &probe.cluster_name) {
             continue;
         }
-        let message = ProposeMetaRequest { header: Some(header(&probe.cluster_id, 0, JOIN_TIMEOUT)), command: command.encode() };
+        let message = ProposeMetaRequest {
+            header: Some(header(&probe.cluster_id, 0, JOIN_TIMEOUT)),
+            command: command.encode(),
+            key_id: Some(key_id.to_owned()),
+        };
         match client.propose_meta(request(message, JOIN_TIMEOUT)).await {
             Ok(reply) => match MetaResponse::decode(&reply.into_inner().response) {
                 Ok(MetaResponse::Store { store }) => {
@@ -245,12 +291,16 @@ async fn join(
                     let (cluster_id, founders, peers) = (Some(probe.cluster_id), BTreeMap::new(), BTreeSet::from([address.clone()]));
                     return Ok(Membership { store_id: store.store_id, cluster_id, founders, peers });
                 }
-                other => last = format!("{address}: {other:?}"),
+                Ok(other) => last = format!("{address}: {other}"),
+                Err(error) => last = format!("{address}: {error}"),
             },
+            Err(status) if status.code() == tonic::Code::FailedPrecondition => {
+                return Err(JoinError::Refused(format!("refused by {address}: {}", status.message())));
+            }
             Err(status) => last = format!("{address}: {}", status.message()),
         }
     }
-    Err(last)
+    Err(JoinError::Failed(last))
 }
 
 #[cfg(test)]
@@ -268,6 +318,7 @@ mod tests {
         Some(Answer {
             address,
             cluster_name: String::new(),
+            key_id: None,
             initial_nodes: nodes(),
             incarnation,
             initialised: false,
@@ -304,6 +355,21 @@ mod tests {
         assert_eq!(decide("c", "ic", &nodes(), &swapped), Decision::Wait { reason });
         let right = round([at("a", "ia"), at("b", "ib"), at("c", "ic")]);
         assert!(matches!(decide("c", "ic", &nodes(), &right), Decision::Found { store_id: 3, .. }));
+    }
+
+    #[test]
+    fn c11_initial_members_bootstrap_only_if_all_that_report_a_key_have_the_same() {
+        let keys = [Some(""), Some("k1"), Some("k2"), None];
+        let with = |key: Option<&str>| Some(Answer { key_id: key.map(str::to_owned), ..empty("i").unwrap() });
+        for own in &keys[..3] {
+            for (b, c) in keys.into_iter().flat_map(|b| keys.map(|c| (b, c))) {
+                let agree = [b, c].iter().all(|other| other.is_none() || other == own);
+                match decide("a", "i", &nodes(), &round([with(*own), with(b), with(c)])) {
+                    Decision::Wait { reason } => assert!(!agree && reason.contains("--storage.encryption-key-file"), "{reason}"),
+                    decision => assert!(agree && matches!(decision, Decision::Found { .. }), "{own:?} {b:?} {c:?}"),
+                }
+            }
+        }
     }
 
     #[test]

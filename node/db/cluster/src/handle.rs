@@ -1,5 +1,6 @@
 //! The handle that the functions of this crate take.
 
+use crate::agreement::{self, SettingHashes};
 use crate::availability::{self, Availability};
 use crate::copies::Copies;
 use crate::disk::DiskState;
@@ -11,6 +12,7 @@ use crate::peer_conditions::PeerConditions;
 use crate::peers::Peers;
 use crate::progress::Progress;
 use crate::second_look::SecondLook;
+use crate::stopping::StopIntent;
 use crate::time::ClusterTime;
 use crate::view::MetaView;
 use base::compute::{ComputeError, Lane};
@@ -75,6 +77,8 @@ pub struct ClusterHandle {
     exposition: Option<Exposition>,
     is_shutting_down: Arc<AtomicBool>,
     conditions: PeerConditions,
+    setting_hashes: SettingHashes,
+    stop_intent: StopIntent,
     availability: Availability,
     liveness: Liveness,
     progress: Progress,
@@ -102,6 +106,8 @@ impl ClusterHandle {
             queries: Lane::for_queries(),
             is_shutting_down: Arc::default(),
             conditions: PeerConditions::default(),
+            setting_hashes: SettingHashes::default(),
+            stop_intent: StopIntent::default(),
             availability: Availability::default(),
             liveness: Liveness::default(),
             progress: Progress::default(),
@@ -247,12 +253,12 @@ impl ClusterHandle {
         self.exposition.as_ref()
     }
 
-    /// Notes that the node has been told to stop.
+    /// Notes that the node ends its work, after it has been [told to stop](Self::announce_stop).
     pub fn begin_shutdown(&self) {
         self.is_shutting_down.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the node has been told to stop.
+    /// Whether the node is ending its work.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {
         self.is_shutting_down.load(Ordering::Relaxed)
@@ -274,6 +280,16 @@ impl ClusterHandle {
     #[must_use]
     pub fn conditions(&self) -> &PeerConditions {
         &self.conditions
+    }
+
+    /// The hashes of the settings of this node and of those that differ.
+    #[must_use]
+    pub fn setting_hashes(&self) -> &SettingHashes {
+        &self.setting_hashes
+    }
+
+    pub(crate) fn stop_intent(&self) -> &StopIntent {
+        &self.stop_intent
     }
 
     /// Which replicas do not run, here and on other nodes.
@@ -308,7 +324,7 @@ impl ClusterHandle {
         availability::publish_metrics(self);
         self.publish_traffic();
         let groups: Vec<_> = self.groups.list().iter().map(raft::Group::status).collect();
-        self.exposition.as_ref().map(|of_process| of_process.render() + &raft::metrics::exposition(&groups))
+        self.exposition.as_ref().map(|of_process| of_process.render() + &raft::metrics::exposition(&groups) + &agreement::exposition(self))
     }
 
     /// This store's id.
@@ -317,11 +333,11 @@ impl ClusterHandle {
         self.raft_identity.store()
     }
 
-    /// Whether this node may lead: it has room for what is written, knows the time, is not being drained, and has not been
-    /// impaired recently.
+    /// Whether this node may lead: it has room for what is written, knows the time, has the cluster's key, is not being drained, and has
+    /// not been impaired recently.
     #[must_use]
     pub fn is_fit(&self) -> bool {
-        let is_staying = !self.is_shutting_down() && !self.disk_state.is_full();
+        let is_staying = !self.is_shutting_down() && !self.disk_state.is_full() && !self.conditions.has_wrong_key();
         is_staying && !self.is_on_probation() && self.time.now().is_ok() && !self.meta.get().is_draining(self.store_id())
     }
 

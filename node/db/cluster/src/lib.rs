@@ -1,5 +1,6 @@
 //! A node's view of its cluster: its identity, bootstrap, cluster time, the liveness of other nodes, and the client of the meta group.
 
+pub mod agreement;
 pub mod availability;
 pub mod bootstrap;
 pub mod contents;
@@ -23,6 +24,7 @@ mod pinger;
 pub mod progress;
 pub mod propagation;
 pub mod second_look;
+pub mod stopping;
 pub mod time;
 pub mod view;
 pub mod watch;

@@ -5,6 +5,7 @@ use crate::peers::{header, request};
 use base::config::Config;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use meta::keys::KeyCommand;
 use meta::state::StoreReport;
 use meta::{MetaCommand, MetaResponse, MetaState};
 use model::ShardId;
@@ -28,6 +29,9 @@ pub enum MetaError {
         /// What the last attempt met.
         reason: String,
     },
+    /// This node would store keys or secrets that the others cannot read.
+    #[error("this node does not have the cluster's key file, so it makes no such change; use another node")]
+    WrongKey,
     /// The command cannot be read back, or the answer is of a binary that knows more.
     #[error("a record of the meta group cannot be read: {reason}")]
     Malformed {
@@ -58,6 +62,9 @@ pub fn store_report(config: &Config, incarnation: &str) -> StoreReport {
 /// See [`MetaError`].
 pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Result<MetaResponse, MetaError>> {
     Box::pin(async move {
+        if node.conditions().has_wrong_key() && needs_cluster_key(&command) {
+            return Err(MetaError::WrongKey);
+        }
         let bytes = command.encode();
         // What cannot be read must not get into the log: every replica would stop at it.
         MetaCommand::decode(&bytes).map_err(|e| MetaError::Malformed { reason: e.to_string() })?;
@@ -80,6 +87,20 @@ pub fn propose(node: &ClusterHandle, command: MetaCommand) -> BoxFuture<'_, Resu
             tokio::time::sleep(PAUSE).await;
         }
     })
+}
+
+/// Whether a command can carry something that its proposer has encrypted, or should have.
+fn needs_cluster_key(command: &MetaCommand) -> bool {
+    matches!(
+        command,
+        MetaCommand::CreateWorkspace { .. }
+            | MetaCommand::Serve { .. }
+            | MetaCommand::Conditional { .. }
+            | MetaCommand::Scraper { .. }
+            | MetaCommand::Access { .. }
+            | MetaCommand::Backup { .. }
+            | MetaCommand::Keys { command: KeyCommand::Replace { .. } }
+    )
 }
 
 /// The meta state with everything that was decided before the call, wherever it was decided.
@@ -142,7 +163,11 @@ async fn forward(node: &ClusterHandle, addresses: &[String], command: Bytes, dea
     let mut last = ("no member of the meta group is known".to_owned(), false);
     for address in addresses {
         let left = deadline.saturating_duration_since(Instant::now()).min(Duration::from_secs(3));
-        let message = ProposeMetaRequest { header: Some(header(&node.cluster_id(), node.store_id().0, left)), command: command.clone() };
+        let message = ProposeMetaRequest {
+            header: Some(header(&node.cluster_id(), node.store_id().0, left)),
+            command: command.clone(),
+            key_id: None,
+        };
         let Ok(mut client) = node.peers().client(address) else { continue };
         match client.propose_meta(request(message, left)).await {
             Ok(reply) if crate::fence::rejects_reply(node, reply.get_ref().store_id) => last.0 = format!("{address} was declared lost"),

@@ -8,6 +8,9 @@ const HALTED_REPLICAS: &str = "flotilla_halted_replicas";
 const PEER_RECEIVED_BYTES: &str = "flotilla_peer_received_bytes_total";
 const PEER_SENT_BYTES: &str = "flotilla_peer_sent_bytes_total";
 const PROGRESS_DELAY: &str = "flotilla_progress_delay_seconds";
+pub(crate) const SETTING_DIFFERS: &str = "flotilla_cluster_setting_differs";
+pub(crate) const SETTING_DIFFERS_HELP: &str =
+    "1 for each `setting` in which the node `node_name` differs from most nodes, as seen by this node. `agreement` is `must` or `should`.";
 const STAMPING: &str = "flotilla_clock_stamping";
 const UNAVAILABLE_REPLICAS: &str = "flotilla_cluster_unavailable_replicas";
 
@@ -17,6 +20,7 @@ pub fn describe() {
     describe_counter!(PEER_RECEIVED_BYTES, "Bytes received from other nodes, by `peer_zone`.");
     describe_counter!(PEER_SENT_BYTES, "Bytes sent to other nodes, by `peer_zone`.");
     describe_gauge!(PROGRESS_DELAY, "How long the work of this node waits, by `stage`: `disk`, `apply`, `cpu`, `network` or `commit`.");
+    describe_gauge!(SETTING_DIFFERS, SETTING_DIFFERS_HELP);
     describe_gauge!(STAMPING, "1 if this node's clock agrees with a majority, so that it may timestamp log entries.");
     describe_gauge!(
         UNAVAILABLE_REPLICAS,

@@ -10,6 +10,7 @@ use model::{StoreId, WorkspaceId};
 use parking_lot::RwLock;
 use proto::node::{Conditions, Health};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// What other nodes reported last, and what higher layers have found on this one.
@@ -17,6 +18,7 @@ use std::time::Duration;
 pub struct PeerConditions {
     reported: RwLock<BTreeMap<StoreId, Conditions>>,
     findings: RwLock<Health>,
+    has_wrong_key: AtomicBool,
     /// The monotonic time until which each fault of this node counts.
     pub(crate) egress_faults: RwLock<BTreeMap<EgressFault, Duration>>,
 }
@@ -30,6 +32,7 @@ impl ClusterHandle {
             is_disk_full: self.disk_state().is_full(),
             is_reserve_spent: self.disk_state().is_reserve_spent(),
             lacks_time: time.is_err(),
+            has_wrong_key: self.conditions().has_wrong_key(),
             is_clock_off: matches!(time, Err(NoTime::ClockOff { .. } | NoTime::Split { .. })),
             ..self.conditions().findings.read().clone()
         }
@@ -60,6 +63,22 @@ impl PeerConditions {
     /// Replaces the findings that this node reports.
     pub fn set_findings(&self, findings: Health) {
         *self.findings.write() = findings;
+    }
+
+    /// Records whether this node's key file differs from the cluster's. Returns whether that has changed.
+    pub fn set_wrong_key(&self, is_wrong: bool) -> bool {
+        self.has_wrong_key.swap(is_wrong, Ordering::Relaxed) != is_wrong
+    }
+
+    /// Whether this node's key file, or its lack of one, does not match the cluster.
+    #[must_use]
+    pub fn has_wrong_key(&self) -> bool {
+        self.has_wrong_key.load(Ordering::Relaxed)
+    }
+
+    /// Reads one value of a node's last report.
+    pub fn read<T>(&self, store: StoreId, read: impl FnOnce(&Conditions) -> T) -> Option<T> {
+        self.reported.read().get(&store).map(read)
     }
 
     /// Records a ping reply. Nodes of older versions report nothing.

@@ -76,6 +76,11 @@ impl Progress {
         self.standings.read().all()
     }
 
+    /// Notes that a store answers from a new process.
+    pub(crate) fn note_restart(&self, store: StoreId) {
+        self.links.lock().entry(store).or_default().forget_distance();
+    }
+
     pub(crate) fn note_report(&self, store: StoreId, report: Option<Report>) {
         self.reported.write().insert(store, report);
     }

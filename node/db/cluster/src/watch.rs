@@ -91,12 +91,15 @@ fn note_reply(node: &ClusterHandle, address: &str, sent: Duration, reply: PingRe
         node.liveness().unfit.write().remove(&store);
     }
     let trip = node.clock().monotonic().saturating_sub(sent);
+    let earlier_start = node.liveness().heard_starts.write().insert(store, reply.started);
+    if earlier_start != Some(reply.started) {
+        node.progress().note_restart(store);
+    }
     node.note_ping(store, Some(trip));
     node.progress().note_report(store, reply.progress.map(Into::into));
     node.conditions().record(store, reply.conditions);
     node.availability().note_report(store, &reply.stopped);
     node.liveness().heard_at.write().insert(store, node.clock().monotonic());
-    node.liveness().heard_starts.write().insert(store, reply.started);
     let mut synced = node.liveness().heard_synced.write();
     let known = synced.entry(store).or_default();
     *known = reply.synced.max(*known);

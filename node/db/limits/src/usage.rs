@@ -33,7 +33,7 @@ pub enum UsageError {
     #[error(transparent)]
     Meta(#[from] MetaError),
     /// Shards did not answer in time.
-    #[error("shards {0:?} are unavailable")]
+    #[error("shards {} are unavailable", .0.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))]
     Shards(Vec<u64>),
 }
 
@@ -131,7 +131,7 @@ pub async fn of_retiring(
 pub async fn told(node: &LimitsHandle) -> Result<BTreeMap<String, Taken>, MetaError> {
     match propose(node.cluster(), MetaCommand::Usage { command: UsageCommand::Read }).await? {
         MetaResponse::Usage { taken } => Ok(taken),
-        other => Err(MetaError::Malformed { reason: format!("unexpected response {other:?}") }),
+        other => Err(MetaError::Malformed { reason: format!("unexpected response: {other}") }),
     }
 }
 

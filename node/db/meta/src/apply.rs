@@ -46,6 +46,8 @@ impl MetaState {
             MetaCommand::MarkLost { shard, replica } => self.mark_lost(shard, replica),
             MetaCommand::PreferLeader { shard, store } => self.prefer_leader(shard, store),
             MetaCommand::SetDraining { store_id, is_draining } => self.set_draining(store_id, is_draining),
+            MetaCommand::TakeStopLease { lease } => self.take_stop_lease(lease),
+            MetaCommand::ReleaseStopLease { lease } => self.release_stop_lease(lease),
             MetaCommand::RemoveStore { store_id } => self.remove_store(store_id),
             MetaCommand::RegisterStore { store_id, report } => self.register_store(report.record(store_id.unwrap_or(0))),
             MetaCommand::AcceptLoss { survivor, cluster_id, now_ms, without_log, kept } => {

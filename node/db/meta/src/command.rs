@@ -108,6 +108,16 @@ pub enum MetaCommand {
         /// Whether it is to be emptied.
         is_draining: bool,
     },
+    /// Takes or renews the lease to stop a node. Requires [`LEVEL_STOP_LEASE`](super::LEVEL_STOP_LEASE).
+    TakeStopLease {
+        /// The new lease.
+        lease: super::stop_lease::StopLease,
+    },
+    /// Ends that lease, if it is still the current one.
+    ReleaseStopLease {
+        /// The lease of a process that has ended.
+        lease: super::stop_lease::StopLease,
+    },
     /// Forgets a store that holds no replica any more.
     RemoveStore {
         /// Which.

@@ -55,7 +55,8 @@ pub enum KeyCommand {
     Replace {
         /// Which workspace.
         id: String,
-        /// The wrapped newest key that this was made from: nothing changes if there is another one.
+        /// The wrapped newest key that this was made from: nothing changes if there is another one. From the level
+        /// [`LEVEL_KEY_REPAIR`](super::LEVEL_KEY_REPAIR) on, it is empty for a workspace that has none.
         replaces: String,
         /// The wrapped newest key.
         wrapped_key: String,

@@ -18,6 +18,7 @@
 //! | [`retention`] | retention rules and their progress |
 //! | [`cost_plan`] | the marks of the drop and retention rules that cost plans generate |
 //! | [`clock`] | jumps of cluster time, and the safe time by which data expires |
+//! | [`stop_lease`] | the one node that may stop next |
 //! | [`recovery`] | the plan of a recovery from the loss of stores |
 //! | [`backup`] | backup and restore jobs |
 //! | [`cold`] | the ID and the owner of the cold store |
@@ -55,6 +56,7 @@ pub mod retention;
 pub mod scraper;
 pub mod service;
 pub mod state;
+pub mod stop_lease;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
 pub mod usage;
@@ -253,6 +255,12 @@ pub const LEVEL_IMPORT: u32 = 8;
 
 /// The level from which imported series are marked with their HA replica, and shards deduplicate them.
 pub const LEVEL_IMPORT_REPLICAS: u32 = 9;
+
+/// The level from which a node takes a [lease](stop_lease) before it stops.
+pub const LEVEL_STOP_LEASE: u32 = 11;
+
+/// The level from which nodes report a wrong key file, and a workspace that such a node has created can get a key.
+pub const LEVEL_KEY_REPAIR: u32 = 11;
 
 /// The level from which the meta group records since when each store has been unreachable.
 pub const LEVEL_SILENT_SINCE: u32 = 8;

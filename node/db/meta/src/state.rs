@@ -48,6 +48,10 @@ pub struct MetaState {
     /// [`LEVEL_SILENT_SINCE`](super::LEVEL_SILENT_SINCE).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silent_since_ms: BTreeMap<u64, i64>,
+    /// The last lease to stop a node, which may have expired. `None` before the cluster's level is
+    /// [`LEVEL_STOP_LEASE`](super::LEVEL_STOP_LEASE).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_lease: Option<super::stop_lease::StopLease>,
     /// The last reading of cluster time. `None` before the cluster's level is [`LEVEL_CLOCK`](super::LEVEL_CLOCK).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockState>,

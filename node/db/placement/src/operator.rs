@@ -127,6 +127,9 @@ async fn round(
         register(node, Some(store.0)).await?;
         return Ok(());
     }
+    if let Some(command) = cluster::stopping::lease_release(node.cluster(), &meta) {
+        propose(node.cluster(), command).await?;
+    }
     clock.round(node, led_since.is_some()).await?;
     let tells_synced = meta.level >= meta::LEVEL_SYNCED;
     let is_untold = tells_synced && meta.stores.get(&store.0).is_some_and(|record| record.synced == 0);

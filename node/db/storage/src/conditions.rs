@@ -20,6 +20,10 @@ pub fn own(node: &StorageHandle) -> Option<Conditions> {
         lacks_route_to_receivers: node.cluster().has_egress_fault(EgressFault::Receivers),
         missing_keys: node.keys().missing(),
         failed_key_probes: u32::try_from(node.keys().failed_probes()).unwrap_or(u32::MAX),
+        settings_digest: node.cluster().setting_hashes().digest(),
+        settings_changed_ms: node.cluster().setting_hashes().changed_ms(),
+        is_stopping: node.cluster().is_stopping(),
+        is_waiting_to_stop: node.cluster().is_waiting_to_stop(),
     };
     Some(conditions).filter(|conditions| *conditions != Conditions::default())
 }

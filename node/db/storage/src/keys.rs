@@ -11,6 +11,7 @@
 //! | [`external`], `kms`, `vault` | asks who keeps the keys that workspaces name |
 //! | [`fetch`] | gets such keys for replicas here, for as long as it takes |
 //! | `early` | finds the keys that a restarted node has opened with a replaced wrapping |
+//! | `ownership` | tells whether the key file is that of the cluster, and of a workspace |
 //! | [`probe`] | checks that external keys could be fetched again |
 //! | [`restart`] | keeps a restarted node unready while it lacks a key that others hold |
 
@@ -19,6 +20,7 @@ pub mod external;
 pub mod fetch;
 mod file;
 mod kms;
+mod ownership;
 pub mod probe;
 pub mod restart;
 pub mod secrets;
@@ -71,11 +73,22 @@ pub enum KeysError {
     #[error("the data directory is encrypted: name its key file with --storage.encryption-key-file")]
     KeyFileMissing,
     /// The directory holds data that were written without a key.
-    #[error("the data directory was written without encryption: a key file can only be named for an empty one")]
+    #[error(
+        "the data directory was written without encryption: a key file can only be named for an empty one; remove --storage.encryption-key-file, or empty the directory to join an encrypted cluster again"
+    )]
     NotEncrypted,
     /// The directory belongs to another key.
-    #[error("the data directory is encrypted with key {expected}, the key file holds {found}")]
+    #[error(
+        "the data directory {} is encrypted with key {expected}, but {} holds key {found}; set --storage.encryption-key-file to the cluster's \
+         key file",
+        data.display(),
+        key_file.display()
+    )]
     WrongKey {
+        /// The data directory.
+        data: PathBuf,
+        /// The key file.
+        key_file: PathBuf,
         /// The key that the directory names.
         expected: String,
         /// The key in the file.
@@ -160,11 +173,12 @@ impl NodeKeys {
     }
 
     /// Checks that the key file and the data directory belong together. Touches nothing; call it before anything else does.
+    /// Returns the ID of the key, which is empty without a key file.
     ///
     /// # Errors
     /// See [`KeysError`].
-    pub fn check(data: &Path, key_file: Option<&Path>) -> Result<(), KeysError> {
-        open_provider(data, key_file).map(drop)
+    pub fn check(data: &Path, key_file: Option<&Path>) -> Result<String, KeysError> {
+        Ok(open_provider(data, key_file)?.map(|(provider, _)| provider.id()).unwrap_or_default())
     }
 
     /// Opens the keys of a data directory and mints this boot's, which is durable when this returns.

@@ -26,6 +26,7 @@ mod resolve;
 mod rules;
 mod scrape;
 pub mod settings;
+mod shared;
 mod store;
 mod tls;
 mod value;
@@ -52,7 +53,8 @@ pub use replacement::{Changes, Replacement};
 pub use resolve::Effective;
 pub use rules::RulesConfig;
 pub use scrape::{ScrapeConfig, ScrapeEnvironment};
-pub use settings::{Flags, Setting};
+pub use settings::{Agreement, Flags, Setting};
+pub use shared::{Fingerprints, SharedSettings};
 pub use store::{AzureConfig, AzureCredentials, BackupLocation, BucketService, S3Config, StoreConfig};
 pub use tls::{ClientAuth, RpcTls, TlsMode, WebTls};
 pub use value::{CorsOrigin, ValueError, cluster_name, read_text};
@@ -106,6 +108,8 @@ pub struct Config {
     pub legacy: Legacy,
     /// Log lines.
     pub log: LogConfig,
+    /// The values that this node compares with the others.
+    pub shared: SharedSettings,
 }
 
 /// Who this node is and where it keeps its data.
@@ -134,6 +138,8 @@ pub struct WebConfig {
     pub tls: WebTls,
     /// Where users reach the cluster, without a slash at the end; none if that is where this node listens.
     pub external_url: Option<String>,
+    /// How long a node that is told to stop is not ready, but goes on serving.
+    pub shutdown_delay: Duration,
 }
 
 /// Who may do what.

@@ -5,6 +5,7 @@ pub mod client;
 pub mod compute;
 pub mod config;
 pub mod connections;
+pub mod data_directory;
 pub mod host;
 pub mod memory;
 pub mod metrics;

@@ -38,6 +38,7 @@ impl Hangups {
     async fn until_terminal_closes(hangups: Option<&mut Self>) {
         let Some(hangups) = hangups else { return std::future::pending().await };
         while hangups.signal.recv().await.is_some() && (!hangups.stops_with_terminal || has_terminal()) {
+            tracing::info!("SIGHUP: reloading files; other settings need a restart");
             hangups.reloads.send_replace(());
         }
     }

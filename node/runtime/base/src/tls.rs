@@ -127,12 +127,15 @@ impl Tls {
         all
     }
 
-    /// Looks at the files until dropped and takes up what has changed.
-    pub async fn watch(self) {
+    /// Looks at the files until dropped, regularly and whenever `reloads` changes, and takes up what has changed.
+    pub async fn watch(self, mut reloads: tokio::sync::watch::Receiver<()>) {
         let mut rounds = tokio::time::interval(LOOK_INTERVAL);
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.watched.is_empty() {
-            rounds.tick().await;
+            tokio::select! {
+                _ = rounds.tick() => {}
+                Ok(()) = reloads.changed() => {}
+            }
             for files in &self.watched {
                 let files = Arc::clone(files);
                 if crate::task::blocking(move || files.look()).await.is_err() {

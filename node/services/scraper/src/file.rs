@@ -135,6 +135,12 @@ pub fn status(node: &ScraperHandle, workspace: &str) -> Option<FileStatus> {
     Some(FileStatus { redacted: config.has_content().then(|| Arc::clone(&config.redacted)), is_current, loaded_ms: state.loaded_ms })
 }
 
+/// Returns a hash of the `prometheus.yml` in use and of the files that it names.
+#[must_use]
+pub fn digest(node: &ScraperHandle) -> Option<u64> {
+    node.files().state.borrow().config.as_ref().map(|config| config.digest)
+}
+
 /// Returns the URLs of the Alertmanagers that `relabel_configs` in this node's file drops, if the file is that of `workspace`.
 #[must_use]
 pub fn dropped_alertmanagers(node: &ScraperHandle, workspace: &str) -> BTreeSet<String> {

@@ -211,7 +211,7 @@ pub(crate) async fn propose(node: &ScraperHandle, command: impl FnOnce(i64) -> M
         MetaResponse::Workspace { .. } => Ok(()),
         MetaResponse::NotFound { id } => Err(ChangeError::NoWorkspace { id }),
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(ChangeError::Refused { reason }),
-        other => Err(ChangeError::Refused { reason: format!("unexpected response {other:?}") }),
+        other => Err(ChangeError::Refused { reason: format!("unexpected response: {other}") }),
     }
 }
 

@@ -66,16 +66,20 @@ fn the_settings_are_those_of_the_code() {
     let mut rows = Vec::new();
     for setting in SETTINGS {
         let (section, name) = setting.key.split_once('.').unwrap();
-        let has_twin = |store| by_key(&format!("{store}.{name}")).is_some_and(|twin| twin.help == setting.help);
+        let has_twin =
+            |store| by_key(&format!("{store}.{name}")).is_some_and(|twin| twin.help == setting.help && twin.agreement == setting.agreement);
         let shown = match section {
             "cold" if has_twin("backup") => continue,
             "backup" if has_twin("cold") => "STORE",
             other => other,
         };
         let [key, flag] = [setting.key, setting.flag].map(|text| text.replacen(section, shown, 1));
-        rows.push((key.clone(), vec![code(&key), format!("`--{flag}`"), code(setting.default), setting.help.to_owned()]));
+        rows.push((
+            key.clone(),
+            vec![code(&key), format!("`--{flag}`"), code(setting.default), setting.agreement.name().to_owned(), setting.help.to_owned()],
+        ));
     }
-    check("configuration.md", &["Setting", "Flag", "Default", "Description"], &rows);
+    check("configuration.md", &["Setting", "Flag", "Default", "Agreement", "Description"], &rows);
 }
 
 /// The key of a command is its group in the help of `ctl`, or `tool`.

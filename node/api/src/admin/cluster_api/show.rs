@@ -1,7 +1,7 @@
 //! What `/cluster` reports.
 
 use crate::ApiHandle;
-use crate::admin::health::{Observations, assess, current_leader};
+use crate::admin::health::{Observations, assess, current_leader, shown_difference};
 use api_types::Open;
 use api_types::cluster::{Change, Generation, Node, NodeState, Operator, Replica, Scale, Shard, Workspace, WorkspaceDetails};
 use api_types::status::{Readiness, Status, UnavailableReplica};
@@ -77,6 +77,7 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
     let leader = node.cluster().groups().group(ShardId::META).as_ref().and_then(leader_of);
     let seen = Observations::of(node, meta, &overview);
     let assessment = assess(meta, &seen);
+    let notes = crate::admin::health::notes(node, meta, &seen);
     Status {
         verdict: Some(assessment.verdict.name().to_owned()),
         redundancy: Some(assessment.redundancy.to_owned()),
@@ -100,7 +101,11 @@ pub(super) fn status(node: &ApiHandle, meta: &MetaState) -> Status {
         groups_without_leader_here: leaderless,
         changes: meta.changes.len(),
         warnings: seen.warnings,
-        notes: crate::admin::health::notes(node, meta, seen.now_ms),
+        notes,
+        setting_differences: seen.differences.iter().map(|difference| shown_difference(meta, difference)).collect(),
+        stopping_nodes: node.cluster().stopping_stores(meta),
+        stop_lease_holder: meta.stop_lease_holder(seen.now_ms).filter(|store| meta.stores.contains_key(store)),
+        all_others_stop: node.cluster().are_all_others_stopping(meta),
         ready: seen.not_ready.map_or(Readiness::Ready(true), Readiness::Missing),
     }
 }

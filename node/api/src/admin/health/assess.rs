@@ -1,15 +1,17 @@
 //! Derives the verdict and its problems from the meta state and the observations. Reads no clock and does no I/O.
 
+use super::agreement;
 use super::observe::Observations;
 use super::problem::{Activity, Kind, Problem, Verdict, counted, named};
 use Activity::{ChangeSettings, EvaluateRules, Notify, Query, Write};
 use api_types::status;
+use base::config::Agreement;
 use cluster::availability::Cause;
 use meta::MetaState;
 use meta::backup::{Job, JobState, Task};
 use meta::gap::Gap;
-use meta::placement::{kept_stores, target_of};
-use meta::state::{ShardRecord, WorkspaceRecord};
+use meta::placement::{held, is_replaced, kept_stores, target_of};
+use meta::state::{ShardRecord, StoreRecord, WorkspaceRecord};
 use model::time::format_time;
 use model::{ShardId, WorkspaceId};
 use proto::node::Health;
@@ -38,6 +40,8 @@ pub(crate) fn assess(meta: &MetaState, seen: &Observations) -> Assessment {
     problems.extend(replication_problems(meta, seen));
     problems.extend(node_problems(meta, seen));
     problems.extend(impairments(meta, seen));
+    let required = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Must);
+    problems.extend(required.map(|difference| Problem::new(Kind::SettingsDiffer, agreement::describe(meta, difference))));
     problems.extend(certificate_problems(meta, seen));
     problems.extend(stuck_changes(meta, seen));
     problems.extend(backup_problem(meta, seen).map(|summary| Problem::new(Kind::BackupsFailing, summary)));
@@ -265,16 +269,26 @@ fn replication_problems(meta: &MetaState, seen: &Observations) -> Vec<Problem> {
     problems
 }
 
+/// Whether an unreachable store is the lost disk of a node that has returned: at the same address, or under the same name after all its
+/// replicas were rebuilt.
+pub(crate) fn is_former(meta: &MetaState, store: &StoreRecord) -> bool {
+    let has_namesake = meta.stores.values().any(|new| new.store_id > store.store_id && new.report.name == store.report.name);
+    is_replaced(meta, store) || (has_namesake && held(meta, store.store_id) == 0)
+}
+
 fn node_problems(meta: &MetaState, seen: &Observations) -> impl Iterator<Item = Problem> {
     let has_outage = |shard: &u64| {
         let kind = meta.record(ShardId(*shard)).and_then(|record| outage(seen, record, purpose(meta, record)));
         matches!(kind, Some(Kind::NoQuorum | Kind::NoLeader))
     };
     let leaderless = nodes_reporting(meta, seen, |health| !health.leaderless_groups.iter().all(has_outage));
+    let missing = seen.unreachable.iter().filter(|store| meta.stores.get(store).is_some_and(|store| !is_former(meta, store)));
+    let keys = nodes_reporting(meta, seen, |health| health.has_wrong_key);
     let clocks = nodes_reporting(meta, seen, |health| health.is_clock_off);
     let disks = nodes_reporting(meta, seen, |health| health.is_disk_full);
     let found = [
-        (Kind::NodeUnreachable, nodes(meta, &seen.unreachable).map(|nodes| format!("This node cannot reach {nodes}."))),
+        (Kind::WrongKey, keys.map(|nodes| format!("The key file does not match the cluster on {nodes}. Data there may be unencrypted."))),
+        (Kind::NodeUnreachable, nodes(meta, missing).map(|nodes| format!("This node cannot reach {nodes}."))),
         (Kind::ReplicaWithoutLeader, leaderless.map(|nodes| format!("Replicas on {nodes} know no leader."))),
         (Kind::DiskFull, disks.map(|nodes| format!("The disk is full on {nodes}."))),
         (Kind::ClockSkew, clocks.map(|nodes| format!("The clock disagrees with the cluster on {nodes}."))),

@@ -1,6 +1,9 @@
 //! The inputs of the verdict.
 
+use super::{agreement, layout};
 use crate::ApiHandle;
+use base::config::Agreement;
+use cluster::agreement::SettingDifference;
 use cluster::availability::{Cause, Overview};
 use meta::MetaState;
 use meta::state::{ReplicaRecord, ReplicaRole, ShardRecord};
@@ -21,6 +24,8 @@ pub(crate) struct Observations {
     pub(crate) unavailable: BTreeMap<u64, Cause>,
     /// The reports of the reachable stores, including this one. A store without findings may be absent.
     pub(crate) reports: BTreeMap<u64, Health>,
+    /// The settings in which the reachable nodes differ.
+    pub(crate) differences: Vec<SettingDifference>,
     /// Draining stores whose replicas do not move.
     pub(crate) stalled_drains: Vec<u64>,
     /// The interval of scheduled backups.
@@ -47,9 +52,12 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
 }
 
 /// Returns the `notes` of the status, which do not affect the verdict.
-pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, now_ms: Timestamp) -> Vec<String> {
-    let mut notes = backup::health::notes(meta, now_ms);
+pub(crate) fn notes(node: &ApiHandle, meta: &MetaState, seen: &Observations) -> Vec<String> {
+    let mut notes = backup::health::notes(meta, seen.now_ms);
     notes.extend(rules::emergency::missing_webhook_note(node.cluster().config(), meta));
+    notes.extend(layout::notes(meta));
+    let advised = seen.differences.iter().filter(|difference| difference.setting.agreement == Agreement::Should);
+    notes.extend(advised.map(|difference| agreement::describe(meta, difference)));
     notes
 }
 
@@ -77,6 +85,7 @@ impl Observations {
                 .collect(),
             unavailable: overview.unavailable(meta).map(|(_, replica, cause)| (replica.replica, cause)).collect(),
             reports,
+            differences: cluster::agreement::differences(node.cluster(), meta),
             stalled_drains: node.monitor().stalled_drains(node.cluster().clock().monotonic()),
             backup_interval: backup.interval.filter(|_| backup.store.location.is_some()),
             not_ready: crate::health::missing(node),

@@ -112,6 +112,8 @@ kinds! {
     ForwardingLosses = "forwarding_losses", "flotillaforwardinglosses", "A remote write destination has refused or missed samples.";
     NodeUnreachable = "node_unreachable", "flotillanodedown", "A node is unreachable.";
     NodeImpaired = "node_impaired", "flotillanodeimpaired", "A node makes little or no progress.";
+    WrongKey = "wrong_key", "a-node-has-the-wrong-key", "A node does not have the cluster's key.";
+    SettingsDiffer = "settings_differ", "flotillasettingsdiffer", "The nodes differ in a setting.";
     ReplicasUnavailable = "replicas_unavailable", "replicas-are-unavailable", "Replicas are unavailable.";
     UnderReplicated = "under_replicated", "flotillaunderreplicated", "Replicas are missing.";
     RedundancyReduced = "redundancy_reduced", "redundancy-is-reduced", "Redundancy is reduced.";
@@ -177,7 +179,7 @@ impl Problem {
     }
 }
 
-fn join(words: &[String], conjunction: &str) -> String {
+pub(super) fn join(words: &[String], conjunction: &str) -> String {
     match words {
         [first @ .., last] if !first.is_empty() => format!("{} {conjunction} {last}", first.join(", ")),
         _ => words.concat(),

@@ -2,6 +2,8 @@ use super::assess::{Assessment, assess};
 use super::monitor::{Monitor, is_overdue};
 use super::observe::Observations;
 use super::problem::{Kind, Verdict, WORKSPACES_LISTED_MAX};
+use base::config::settings;
+use cluster::agreement::SettingDifference;
 use cluster::availability::Cause;
 use meta::backup::{Job, JobState, Progress, Task};
 use meta::gap::{Gap, GapCause};
@@ -271,4 +273,32 @@ fn backups_fail_until_the_next_good_one_and_when_the_schedule_is_behind() {
     meta.backup.jobs.push(job(JobState::Succeeded, None));
     meta.backup.last_good = Some((10 * HOUR_MS, 1));
     assert_eq!([fails(&meta, 13, Some(1)), fails(&meta, 14, Some(1))], [false, true]);
+}
+
+#[test]
+fn a_setting_degrades_the_cluster_only_if_it_must_agree() {
+    let meta = cluster(3);
+    let differing = |setting| Observations {
+        differences: vec![SettingDifference { setting, groups: vec![vec![1, 3], vec![2]], changed_count: 1 }],
+        ..Observations::default()
+    };
+    let expected = "--auth must be the same on all nodes, but has one value on nodes disk-1 and disk-3 and another on node disk-2. The value of \
+        the node that changed last is on 1 of 3 nodes.";
+    assert_eq!(texts(&assess(&meta, &differing(&settings::AUTH_ENABLED))), [expected]);
+    assert_eq!(outcome(&meta, &differing(&settings::STORAGE_RETENTION)), (Verdict::Healthy, Vec::new()));
+}
+
+#[test]
+fn the_lost_disk_of_a_node_that_has_returned_is_no_unreachable_node() {
+    let mut meta = cluster(3);
+    testing::register(&mut meta, 4, "");
+    testing::register(&mut meta, 5, "");
+    let is_missed = |meta: &MetaState, store| outcome(meta, &without(meta, &[store])).1.contains(&Kind::NodeUnreachable);
+    assert!(is_missed(&meta, 1) && is_missed(&meta, 4));
+    for (store, is_empty) in [(1, false), (4, true)] {
+        meta.stores.get_mut(&5).unwrap().report.name = format!("disk-{store}");
+        assert_eq!(is_missed(&meta, store), !is_empty);
+    }
+    meta.stores.get_mut(&5).unwrap().report.rpc_address = "disk-1:1".to_owned();
+    assert!(!is_missed(&meta, 1));
 }

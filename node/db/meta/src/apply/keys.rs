@@ -1,7 +1,7 @@
 //! Wrapped data keys: replaced, and gone.
 
 use crate::keys::{KEYS_MAX, KeyCommand};
-use crate::{LEVEL_KEYS, MetaResponse, MetaState};
+use crate::{LEVEL_KEY_REPAIR, LEVEL_KEYS, MetaResponse, MetaState};
 
 impl MetaState {
     pub(super) fn change_keys(&mut self, command: KeyCommand) -> MetaResponse {
@@ -15,7 +15,8 @@ impl MetaState {
                 if workspace.wrapped_key.as_ref() == Some(&wrapped_key) {
                     return MetaResponse::Workspace { workspace: Box::new(workspace.clone()) };
                 }
-                if workspace.wrapped_key.as_ref() != Some(&replaces) {
+                let is_first = workspace.wrapped_key.is_none() && replaces.is_empty() && self.level >= LEVEL_KEY_REPAIR;
+                if workspace.wrapped_key.as_ref() != Some(&replaces) && !is_first {
                     self.refuse_wrapped_key();
                     return MetaResponse::Conflict { id, reason: "its key was changed concurrently".to_owned() };
                 }
@@ -170,6 +171,16 @@ mod tests {
             state.stores.values_mut().for_each(|store| store.report.level = crate::LEVEL_ENCRYPTED_STATE);
             state.apply(MetaCommand::RaiseLevel { level: crate::LEVEL_ENCRYPTED_STATE });
             assert_eq!(state.may_hold_old_keys(1), has_old);
+        }
+    }
+
+    #[test]
+    fn a_workspace_without_a_key_gets_one_only_from_the_level_on() {
+        for level in [LEVEL_KEY_REPAIR - 1, LEVEL_KEY_REPAIR] {
+            let mut state = state(level);
+            assert!(matches!(replace(&mut state, "", "k1", 0), MetaResponse::Conflict { .. }), "it has a key");
+            state.workspaces.get_mut(W).unwrap().wrapped_key = None;
+            assert_eq!(matches!(replace(&mut state, "", "k1", 0), MetaResponse::Workspace { .. }), level == LEVEL_KEY_REPAIR);
         }
     }
 

@@ -5,6 +5,7 @@ use crate::state::{ReplicaChange, StoreRecord, WorkspaceRecord};
 use crate::usage::Taken;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// What the meta group answers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -97,4 +98,27 @@ pub enum MetaResponse {
         /// Why.
         reason: String,
     },
+}
+
+/// Shows the reason of a refusal, and otherwise only the kind: the records in a response are not for every user.
+impl fmt::Display for MetaResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Conflict { reason, .. } | Self::Full { reason, .. } | Self::PreconditionFailed { reason } => f.write_str(reason),
+            Self::NotFound { id } => write!(f, "there is no {id}"),
+            Self::AccessRefused { fact } => write!(f, "{fact}"),
+            other => f.write_str(serde_json::to_value(other).unwrap_or_default()["kind"].as_str().unwrap_or_default()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_is_shown_as_its_reason_or_its_kind() {
+        assert_eq!(MetaResponse::Conflict { id: "1".to_owned(), reason: "it is busy".to_owned() }.to_string(), "it is busy");
+        assert_eq!(MetaResponse::AuditStored { dropped_changes: 1 }.to_string(), "audit_stored");
+    }
 }

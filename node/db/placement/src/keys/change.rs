@@ -5,7 +5,8 @@ use cluster::meta_client::{MetaError, newest, propose};
 use futures::future::BoxFuture;
 use meta::keys::{KEYS_MAX, KeyCommand, KeyHistory};
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
+use meta::{LEVEL_KEY_REPAIR, LEVEL_KEYS, MetaCommand, MetaResponse, MetaState};
+use model::StoreId;
 use model::seal::DataKey;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +59,44 @@ pub fn rotate<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture<'a, Resul
     })
 }
 
+/// As [`rotate`]. A workspace that a node without the cluster's key file has created gets its first usable key instead.
+///
+/// The nodes with the cluster's key have written no checkpoint of such a workspace, so their logs hold all its samples.
+///
+/// # Errors
+/// See [`KeyChangeError`].
+pub fn rotate_or_repair<'a>(node: &'a PlacementHandle, id: &'a str) -> BoxFuture<'a, Result<WorkspaceRecord, KeyChangeError>> {
+    Box::pin(async move {
+        let meta = newest(node.cluster()).await?;
+        let keys = node.storage().keys();
+        if keys.differs_from_cluster(&meta) {
+            return Err(MetaError::WrongKey.into());
+        }
+        let is_foreign = |record: &&WorkspaceRecord| keys.seal.encrypts() && keys.fits_workspace(record) == Some(false);
+        let Some(record) = meta.workspaces.get(id).filter(is_foreign) else { return rotate(node, id).await };
+        if meta.level < LEVEL_KEY_REPAIR {
+            return Err(KeyChangeError::Level);
+        }
+        let replicas = meta.shards.values().filter(|shard| shard.workspace == id).flat_map(|shard| &shard.replicas);
+        if let Some(store) = replicas.map(|replica| replica.store).find(|store| !has_cluster_key(node, StoreId(*store))) {
+            let reason =
+                format!("node {store} has a replica of the workspace, and is unreachable or lacks the cluster's key; replace it first");
+            return Err(KeyChangeError::Refused(reason));
+        }
+        let made_ms = node.cluster().time().now().map_err(|e| KeyChangeError::Time(e.to_string()))?;
+        replace(node.storage(), record, &[random_key()], None, made_ms).await
+    })
+}
+
+/// Whether a store is known to have the cluster's key. A node sends the digest of its settings only after it has checked that.
+fn has_cluster_key(node: &PlacementHandle, store: StoreId) -> bool {
+    let reported = node
+        .cluster()
+        .conditions()
+        .read(store, |conditions| conditions.settings_digest != 0 && conditions.health.as_ref().is_none_or(|health| !health.has_wrong_key));
+    store == node.cluster().store_id() || (reported == Some(true) && !node.cluster().is_silent(store.0))
+}
+
 /// Has a workspace's newest data key wrapped anew, by the key that `arn` names or by that of the key file. Under the same ARN as before its keeper
 /// takes the newest version of that key.
 ///
@@ -88,7 +127,8 @@ async fn replace(
     kms_key_arn: Option<String>,
     made_ms: i64,
 ) -> Result<WorkspaceRecord, KeyChangeError> {
-    let (Some(newest), Some(replaces)) = (keys.last(), record.wrapped_key.clone()) else { return Err(ProviderError::NotEncrypted.into()) };
+    let newest = keys.last().ok_or(ProviderError::NotEncrypted)?;
+    let replaces = record.wrapped_key.clone().unwrap_or_default();
     let id = record.id.clone();
     let wrapped_key = node.keys().wrap(&id, kms_key_arn.as_deref(), newest).await?;
     let history = KeyHistory { older: wrap_older(&id, keys), made_ms };
@@ -97,7 +137,7 @@ async fn replace(
         MetaResponse::Workspace { workspace } => Ok(*workspace),
         MetaResponse::NotFound { id } => Err(KeyChangeError::NoWorkspace(id)),
         MetaResponse::Conflict { reason, .. } | MetaResponse::Full { reason, .. } => Err(KeyChangeError::Refused(reason)),
-        other => Err(KeyChangeError::Refused(format!("unexpected response {other:?}"))),
+        other => Err(KeyChangeError::Refused(format!("unexpected response: {other}"))),
     }
 }
 

@@ -234,7 +234,7 @@ pub(super) async fn propose(node: &StorageHandle, command: ColdCommand) -> Resul
         }
         MetaResponse::NotFound { id } => Err(ColdError::NoWorkspace { id }),
         MetaResponse::Conflict { reason, .. } => Err(ColdError::Unavailable { reason }),
-        other => Err(ColdError::unavailable(format_args!("unexpected response {other:?}"))),
+        other => Err(ColdError::unavailable(format_args!("unexpected response: {other}"))),
     }
 }
 

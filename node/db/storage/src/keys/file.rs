@@ -47,7 +47,12 @@ pub(super) fn open_provider(data: &Path, key_file: Option<&Path>) -> Result<Opti
         None => Stored { version: VERSION, key_id: provider.id(), boots: Vec::new() },
     };
     if stored.key_id != provider.id() {
-        return Err(KeysError::WrongKey { expected: stored.key_id, found: provider.id() });
+        return Err(KeysError::WrongKey {
+            data: data.to_owned(),
+            key_file: path.to_owned(),
+            expected: stored.key_id,
+            found: provider.id(),
+        });
     }
     Ok(Some((provider, stored)))
 }

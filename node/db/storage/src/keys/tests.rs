@@ -93,6 +93,28 @@ fn c11_nodes_with_the_same_key_file_share_a_workspaces_key() {
 }
 
 #[test]
+fn c11_a_node_differs_from_every_cluster_that_a_node_with_another_key_file_has_bootstrapped() {
+    let outside = tempfile::tempdir().unwrap();
+    let nodes = [None, Some("0f"), Some("f0")].map(|byte| {
+        let file = byte.map(|byte| key_file(outside.path(), byte, byte));
+        NodeKeys::open(tempfile::tempdir().unwrap().path(), file.as_deref(), STORE).unwrap()
+    });
+    for founder in &nodes {
+        let mut meta = testing::founded(&[""]);
+        assert!(nodes.iter().all(|node| !node.differs_from_cluster(&meta)), "nothing is known yet");
+        for id in [WorkspaceId::DEFAULT, WorkspaceId::SYSTEM] {
+            meta.workspaces.insert(id.to_owned(), record(id, founder.new_workspace_key(id).as_deref()));
+        }
+        for external in [None, founder.provider.as_ref().map(|_| "arn".to_owned())] {
+            meta.workspaces.get_mut(WorkspaceId::DEFAULT).unwrap().service.kms_key_arn = external;
+            for node in &nodes {
+                assert_eq!(node.differs_from_cluster(&meta), node.id() != founder.id());
+            }
+        }
+    }
+}
+
+#[test]
 fn c11_a_workspace_whose_key_cannot_be_had_is_locked() {
     let (folder, plain, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = key_file(outside.path(), "key", "0f");

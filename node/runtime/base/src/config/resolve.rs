@@ -9,8 +9,8 @@ use super::tls::{read_rpc as read_rpc_tls, read_web as read_web_tls};
 use super::value::{self, CorsOrigin, ValueError};
 use super::{
     Address, AddressError, AuditConfig, AuthConfig, ClusterConfig, Config, ConfigError, Fact, LimitsConfig, LogConfig, LogFormat, LogLevel,
-    Machine, NodeConfig, Origin, QueryConfig, QueryFeatures, RootKey, RpcConfig, SelfMetricsConfig, Setting, StorageConfig, WebConfig,
-    keys,
+    Machine, NodeConfig, Origin, QueryConfig, QueryFeatures, RootKey, RpcConfig, SelfMetricsConfig, Setting, SharedSettings, StorageConfig,
+    WebConfig, keys,
 };
 
 /// What each setting came to: what `--config.check` prints.
@@ -125,6 +125,9 @@ pub(super) fn resolve(mut layers: Layers, machine: &Machine) -> Result<(Config, 
     check_fit(&mut reader, &config);
     super::cold::check_location(&mut reader, &config);
     let mut choices = reader.choices;
+    config.shared = SharedSettings::new(config.auth.root.as_ref(), |setting| {
+        choices.iter().find(|choice| choice.setting.key == setting.key).map_or(setting.default, |choice| choice.text.as_str()).to_owned()
+    });
     choices.sort_by_key(|choice| s::SETTINGS.iter().position(|setting| *setting == choice.setting));
     if layers.problems.is_empty() {
         return Ok((config, Effective { choices, warnings: layers.warnings }));
@@ -154,6 +157,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
             enable_admin_api: reader.read(&s::WEB_ENABLE_ADMIN_API, value::boolean),
             tls: read_web_tls(reader),
             external_url: reader.read(&s::WEB_EXTERNAL_URL, value::optional_url),
+            shutdown_delay: reader.read(&s::WEB_SHUTDOWN_DELAY, value::duration),
         },
         rpc: read_rpc(reader),
         auth: read_auth(reader),
@@ -203,6 +207,7 @@ fn read(reader: &mut Reader<'_>) -> Config {
         replacement: None,
         legacy: reader.read(&s::COMPAT_LEGACY, super::Legacy::parse),
         log: LogConfig { level: reader.read(&s::LOG_LEVEL, LogLevel::parse), format: reader.read(&s::LOG_FORMAT, LogFormat::parse) },
+        shared: SharedSettings::default(),
     }
 }
 

@@ -2,6 +2,29 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
+/// Whether the nodes of a cluster need the same value of a setting. A difference never keeps a node from starting, so that every setting can
+/// be changed node by node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Agreement {
+    /// A difference opens a hole in access control, or makes data depend on which node acts. It degrades the cluster.
+    Must,
+    /// A difference makes the behavior depend on which node acts. The status has a note.
+    Should,
+    /// The setting describes one node.
+    May,
+}
+
+impl Agreement {
+    /// The name in the status, in metrics and in the manual.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Must => "must",
+            Self::Should => "should",
+            Self::May => "may",
+        }
+    }
+}
+
 /// One setting: where it can be given and what it is by default.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Setting {
@@ -15,6 +38,8 @@ pub struct Setting {
     pub default: &'static str,
     /// What the setting does, with its unit.
     pub help: &'static str,
+    /// Whether all nodes of a cluster need the same value.
+    pub agreement: Agreement,
 }
 
 impl Setting {
@@ -40,27 +65,28 @@ impl Setting {
 /// What every environment variable of ours begins with.
 pub const ENV_PREFIX: &str = "FLOTILLA_";
 
-/// Declares the settings. A row after `@both_stores` declares one in the section `backup` and one in `cold`.
+/// Declares the settings, each with its [`Agreement`] first. A row after `@both_stores` declares one in the section `backup` and one in `cold`.
 macro_rules! settings {
     (
-        $($before:ident = $($of_before:literal),+;)*
-        @both_stores $($backup:ident, $cold:ident = $key:literal, $flag:literal, $($shared:literal),+;)*
+        $($before:ident = $agreement:ident, $($of_before:literal),+;)*
+        @both_stores $($backup:ident, $cold:ident = $of_both:ident, $key:literal, $flag:literal, $($shared:literal),+;)*
         @end $($after:tt)*
     ) => {
         declare! {
-            $($before = $($of_before),+;)*
-            $($backup = concat!("backup.", $key), concat!("backup.", $flag), $($shared),+;)*
-            $($cold = concat!("cold.", $key), concat!("cold.", $flag), $($shared),+;)*
+            $($before = $agreement, $($of_before),+;)*
+            $($backup = $of_both, concat!("backup.", $key), concat!("backup.", $flag), $($shared),+;)*
+            $($cold = $of_both, concat!("cold.", $key), concat!("cold.", $flag), $($shared),+;)*
             $($after)*
         }
     };
 }
 
 macro_rules! declare {
-    ($($name:ident = $key:expr, $flag:expr, $value:literal, $default:literal, $help:literal;)*) => {
+    ($($name:ident = $agreement:ident, $key:expr, $flag:expr, $value:literal, $default:literal, $help:literal;)*) => {
         $(
             #[doc = concat!("The setting `", $key, "`.")]
-            pub static $name: Setting = Setting { key: $key, flag: $flag, value_name: $value, default: $default, help: $help };
+            pub static $name: Setting =
+                Setting { key: $key, flag: $flag, value_name: $value, default: $default, help: $help, agreement: Agreement::$agreement };
         )*
 
         /// Every setting, in the order of help and of `--config.check`.
@@ -69,167 +95,168 @@ macro_rules! declare {
 }
 
 settings! {
-    NODE_DATA = "node.data", "data", "DIR", "data", "Data directory of this node.";
-    NODE_NAME = "node.name", "node-name", "NAME", "", "Name of this node in metrics, logs and cluster status. Default: the host name.";
-    NODE_ZONE = "node.zone", "zone", "ZONE", "", "Failure zone of this node. The replicas of a shard are spread over zones.";
-    WEB_LISTEN_ADDRESS = "web.listen_address", "web.listen-address", "HOST:PORT", ":9480", "Address of the HTTP listener, which serves the API, health checks and /metrics. Without a host, it listens on all IPv4 and IPv6 interfaces.";
-    WEB_CORS_ORIGIN = "web.cors_origin", "web.cors.origin", "REGEX", "read-only", "Regular expression for the origins that may call all routes from a browser. It must match the whole origin. The value `read-only` allows any origin to call the read API only.";
-    WEB_ALLOWED_HOSTS = "web.allowed_hosts", "web.allowed-hosts", "A,B,C", "", "Further host names under which browsers may reach a node without access control, or `*` for any. A node on a loopback address always checks the name; other nodes do if this is set.";
-    WEB_EXTERNAL_URL = "web.external_url", "web.external-url", "URL", "", "Base URL of the cluster in API responses and in the links of alerts. Default: the host of each request; in links, the listen address, with the advertised host in place of a wildcard.";
-    WEB_TLS = "web.tls", "web.tls", "MODE", "off", "HTTPS mode: off, optional (HTTP and HTTPS on the same port) or required.";
-    WEB_TLS_CERT_FILE = "web.tls_cert_file", "web.tls-cert-file", "PATH", "", "PEM file with the HTTPS certificate and its intermediates. TLS files are reloaded when they change.";
-    WEB_TLS_KEY_FILE = "web.tls_key_file", "web.tls-key-file", "PATH", "", "PEM file with the private key of the HTTPS certificate.";
-    WEB_TLS_CLIENT_AUTH = "web.tls_client_auth", "web.tls-client-auth", "MODE", "off", "Client certificate mode: off, optional (verified if presented) or required.";
-    WEB_TLS_CLIENT_CA_FILE = "web.tls_client_ca_file", "web.tls-client-ca-file", "PATH", "", "PEM file with the CAs that verify client certificates.";
-    WEB_ENABLE_ADMIN_API = "web.enable_admin_api", "web.enable-admin-api", "BOOL", "false", "Enable delete_series and clean_tombstones under /api/v1/admin/tsdb.";
-    RPC_LISTEN_ADDRESS = "rpc.listen_address", "rpc.listen-address", "HOST:PORT", "127.0.0.1:9481", "Address of the listener for connections from other nodes.";
-    RPC_ADVERTISE_ADDRESS = "rpc.advertise_address", "rpc.advertise-address", "HOST:PORT", "", "Address at which other nodes reach this one. Default: --rpc.listen-address, unless that is a wildcard.";
-    RPC_TLS = "rpc.tls", "rpc.tls", "MODE", "off", "Mutual TLS between nodes: off, optional (accepts both and prefers TLS; for migration only) or required.";
-    RPC_TLS_CERT_FILE = "rpc.tls_cert_file", "rpc.tls-cert-file", "PATH", "", "PEM file with the node certificate, created by `flotilla ctl certs node`.";
-    RPC_TLS_KEY_FILE = "rpc.tls_key_file", "rpc.tls-key-file", "PATH", "", "PEM file with the private key of the node certificate.";
-    RPC_TLS_CA_FILE = "rpc.tls_ca_file", "rpc.tls-ca-file", "PATH", "", "PEM file with the CAs that verify other nodes.";
-    AUTH_ENABLED = "auth.enabled", "auth", "BOOL", "", "Access control: on or off. Default: on with a root key, otherwise off on a loopback address. On other addresses, this or a root key is required.";
-    AUTH_ROOT_ACCESS_KEY = "auth.root_access_key", "root-access-key", "KEY", "", "Access key ID of the root user. Must be the same on all nodes.";
-    AUTH_ROOT_ACCESS_KEY_FILE = "auth.root_access_key_file", "root-access-key-file", "PATH", "", "File with the root user's access key ID.";
-    AUTH_ROOT_SECRET_KEY = "auth.root_secret_key", "root-secret-key", "SECRET", "", "Secret of the root user. Prefer a file or the environment, because other processes can read flags.";
-    AUTH_ROOT_SECRET_KEY_FILE = "auth.root_secret_key_file", "root-secret-key-file", "PATH", "", "File with the root user's secret.";
-    AUTH_ROOT_MAY_WRITE = "auth.root_may_write", "root-may-write", "BOOL", "false", "Allow the root user to write samples.";
-    AUDIT_RETENTION = "audit.retention", "audit.retention", "DURATION", "90d", "How long the audit log keeps records. The longest value among the nodes applies.";
-    AUTH_OIDC_ISSUER = "auth.oidc_issuer", "auth.oidc-issuer", "A,B,C", "", "Comma-separated URLs of trusted OpenID Connect issuers, exactly as they appear in tokens.";
-    AUTH_OIDC_AUDIENCE = "auth.oidc_audience", "auth.oidc-audience", "A,B,C", "sts.amazonaws.com", "Comma-separated accepted audiences. A token must have at least one of them.";
-    AUTH_OIDC_JWKS_FILE = "auth.oidc_jwks_file", "auth.oidc-jwks-file", "A,B,C", "", "JSON Web Key Set of an issuer, as PATH or ISSUER=PATH. Reloaded when it changes.";
-    AUTH_OIDC_FETCH = "auth.oidc_fetch", "auth.oidc-fetch", "BOOL", "false", "Fetch the public keys of issuers that have no key file.";
-    AUTH_OIDC_CA_FILE = "auth.oidc_ca_file", "auth.oidc-ca-file", "A,B,C", "", "PEM file with the CAs that verify an issuer, as PATH or ISSUER=PATH. Default: the system's CAs.";
-    AUTH_OIDC_TOKEN_FILE = "auth.oidc_token_file", "auth.oidc-token-file", "A,B,C", "", "File with a bearer token for fetching an issuer's keys, as PATH or ISSUER=PATH.";
-    AUTH_OIDC_GROUPS_CLAIM = "auth.oidc_groups_claim", "auth.oidc-groups-claim", "NAME", "groups", "Token claim that the condition key ISSUER:groups tests. Dots select a nested claim.";
-    AUTH_SSO_ISSUER = "auth.sso_issuer", "auth.sso-issuer", "URL", "", "OpenID Connect issuer for single sign-on to the web UI, exactly as it appears in tokens.";
-    AUTH_SSO_CLIENT_ID = "auth.sso_client_id", "auth.sso-client-id", "ID", "", "Client ID for single sign-on.";
-    AUTH_SSO_CLIENT_SECRET = "auth.sso_client_secret", "auth.sso-client-secret", "SECRET", "", "Client secret for single sign-on, if the provider requires one. Prefer a file or the environment, because other processes can read flags.";
-    AUTH_SSO_CLIENT_SECRET_FILE = "auth.sso_client_secret_file", "auth.sso-client-secret-file", "PATH", "", "File with the client secret for single sign-on.";
-    AUTH_SSO_CLIENT_AUTH = "auth.sso_client_auth", "auth.sso-client-auth", "METHOD", "auto", "How the client secret is sent: client_secret_basic, client_secret_post, or auto for the first of these that the provider offers.";
-    AUTH_SSO_SCOPES = "auth.sso_scopes", "auth.sso-scopes", "A,B,C", "email,profile", "Comma-separated scopes that single sign-on requests in addition to openid.";
-    AUTH_SESSION_DURATION = "auth.session_duration", "auth.session-duration", "DURATION", "12h", "How long a session of the web UI lasts. The maximum session duration of a role also applies.";
-    AUTH_MAX_STALENESS = "auth.max_staleness", "auth.max-staleness", "DURATION", "1m", "How long a node that cannot learn of revocations still serves users other than root. 0 removes the limit.";
-    AUTH_READ_GRACE = "auth.read_grace", "auth.read-grace", "DURATION", "0s", "Time after --auth.max-staleness during which the credentials that the node knows may still read. This includes credentials that were revoked meanwhile.";
-    AWS_REGION = "aws.region", "aws.region", "REGION", "us-east-1", "Region in ARNs. Must be the same on all nodes.";
-    AWS_ACCOUNT_ID = "aws.account_id", "aws.account-id", "DIGITS", "000000000000", "Twelve-digit account ID in ARNs. Must be the same on all nodes.";
-    AWS_CREDENTIALS = "aws.credentials", "aws.credentials", "SOURCE", "", "Source of the node's own credentials for S3, KMS, SNS and EC2 discovery: keys, profile, web-identity, pod-identity or instance-role. No other source is tried. Default: none.";
-    AWS_ACCESS_KEY = "aws.access_key", "aws.access-key", "KEY", "", "Access key ID for the source `keys`.";
-    AWS_SECRET_KEY = "aws.secret_key", "aws.secret-key", "SECRET", "", "Secret key for the source `keys`. Prefer the environment, because other processes can read flags.";
-    AWS_CREDENTIALS_FILE = "aws.credentials_file", "aws.credentials-file", "PATH", "", "AWS credentials file for the source `profile`. Read for every request.";
-    AWS_PROFILE = "aws.profile", "aws.profile", "NAME", "default", "Profile in the credentials file.";
-    AWS_WEB_IDENTITY_TOKEN_FILE = "aws.web_identity_token_file", "aws.web-identity-token-file", "PATH", "", "File with the token for the source `web-identity`. Read for every refresh.";
-    AWS_ROLE_ARN = "aws.role_arn", "aws.role-arn", "ARN", "", "Role to assume with the web identity token.";
-    AWS_STS_ENDPOINT = "aws.sts_endpoint", "aws.sts-endpoint", "URL", "", "URL of STS for the source `web-identity` and for EC2 discovery. Default: the AWS endpoint of --aws.region, or of the region to discover.";
-    AWS_POD_IDENTITY_ENDPOINT = "aws.pod_identity_endpoint", "aws.pod-identity-endpoint", "URL", "http://169.254.170.23/v1/credentials", "URL of the EKS Pod Identity agent for the source `pod-identity`.";
-    AWS_POD_IDENTITY_TOKEN_FILE = "aws.pod_identity_token_file", "aws.pod-identity-token-file", "PATH", "/var/run/secrets/pods.eks.amazonaws.com/serviceaccount/eks-pod-identity-token", "File with the token for the source `pod-identity`. Read for every refresh.";
-    SNS_ALLOW = "sns.allow", "sns.allow", "A,B,C", "", "SNS topics to which workspaces may publish with the node's credentials, as WORKSPACE_ID=TOPIC_ARN. The ID may be `*`, and the ARN may end in `*`. Should be the same on all nodes. Default: none.";
-    SNS_ENDPOINT = "sns.endpoint", "sns.endpoint", "URL", "", "URL of SNS for requests with the node's credentials. Default: the AWS endpoint of the topic's region.";
-    CLUSTER_NAME = "cluster.name", "cluster.name", "NAME", "flotilla", "Cluster name: lowercase letters, digits and .-_ only. An empty node joins only nodes with the same name, and node certificates contain it.";
-    CLUSTER_INITIAL_NODES = "cluster.initial_nodes", "initial-nodes", "A,B,C", "", "Comma-separated RPC addresses of the initial members, the same on each of them. To join a cluster, list any of its nodes.";
-    CLUSTER_BOOTSTRAP = "cluster.bootstrap", "bootstrap", "BOOL", "false", "Create a single-node cluster if the data directory is empty.";
-    CLUSTER_REPLACE_AFTER = "cluster.replace_after", "cluster.replace-after", "DURATION", "10m", "Time after which the replicas of an unreachable node are rebuilt on other nodes. 0 disables replacement.";
-    CLUSTER_TRANSFER_RATE = "cluster.transfer_rate", "cluster.transfer-rate", "BYTES", "32MiB", "Bytes per second at which this node sends each copy of a shard, at least 1MiB. A node sends two copies at a time.";
-    CLUSTER_HEARTBEAT = "cluster.heartbeat", "cluster.heartbeat", "DURATION", "250ms", "Raft heartbeat interval, the same on all nodes. An election starts after six to eight missed heartbeats. Groups with an ID above 64 triple it, up to 750ms.";
-    CLUSTER_HIBERNATE_AFTER = "cluster.hibernate_after", "cluster.hibernate-after", "DURATION", "5s", "Idle time after which a shard suspends its heartbeats. 0 disables hibernation.";
-    CLUSTER_INITIAL_SHARDS = "cluster.initial_shards", "cluster.initial-shards", "N", "1", "Number of shards of a new workspace, including default and system in a new cluster.";
-    CLUSTER_CREATE_ON_WRITE_MAX = "cluster.create_on_write_max", "cluster.create-on-write-max", "N", "0", "Let a write create its missing workspace while the cluster has fewer than N workspaces besides default and system. 0 disables this.";
-    CLUSTER_SCALE_SERIES_IDS = "cluster.scale_series_ids", "cluster.scale-series-ids", "N", "3500000000", "Series that a shard may create in its lifetime before a new shard replaces it. A shard has 4,294,967,295 IDs.";
-    CLUSTER_SCALE_LEAD = "cluster.scale_lead", "cluster.scale-lead", "DURATION", "15m", "Delay before a new number of shards takes effect. Changes are at least eight times this far apart.";
-    CLUSTER_SCALE_SAMPLES = "cluster.scale_samples", "cluster.scale-samples", "N", "200000", "Average samples per second and shard above which a workspace gets more shards. 0 disables this threshold.";
-    CLUSTER_SCALE_SERIES = "cluster.scale_series", "cluster.scale-series", "N", "1000000", "Series in memory per shard above which a workspace gets more shards. 0 disables this threshold.";
-    STORAGE_RETENTION = "storage.retention", "storage.retention", "DURATION", "150d", "Retention period of new workspaces.";
-    STORAGE_MEMORY = "storage.memory", "storage.memory", "BYTES", "", "Memory budget for heads, caches, memtables and writes in progress. Default: a quarter of the machine's memory or of the cgroup's memory limit, whichever is lower.";
-    STORAGE_MIN_FREE = "storage.min_free", "storage.min-free", "BYTES", "1GiB", "Free disk space below which the node rejects writes. It still serves queries.";
-    STORAGE_ENCRYPTION_KEY_FILE = "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File with the key for encryption at rest, as 64 hexadecimal digits. Must be the same on all nodes and set before the first start. Default: no encryption.";
-    STORAGE_KEY_PROBE_INTERVAL = "storage.key_probe_interval", "storage.key-probe-interval", "DURATION", "1m", "Interval at which this node checks that AWS KMS or Vault can still unwrap data keys with each external key. 0 disables the check.";
-    STORAGE_KEY_ROTATION = "storage.key_rotation", "storage.key-rotation", "DURATION", "30d", "Age at which a workspace gets a new data key. 0 disables rotation.";
-    STORAGE_SCRUB_PERIOD = "storage.scrub_period", "storage.scrub-period", "DURATION", "14d", "Period in which all stored data is read once to detect corruption. 0 disables scrubbing.";
-    STORAGE_MAX_EXEMPLARS = "storage.max_exemplars", "storage.max-exemplars", "N", "20000", "Exemplars kept by each shard of a new workspace, at most 1000000. 0 disables exemplars.";
-    KMS_ENDPOINT = "kms.endpoint", "kms.endpoint", "URL", "", "URL of AWS KMS. Default: the endpoint of the key's region.";
-    KMS_ACCESS_KEY = "kms.access_key", "kms.access-key", "KEY", "", "Access key ID for AWS KMS.";
-    KMS_SECRET_KEY = "kms.secret_key", "kms.secret-key", "SECRET", "", "Secret key for AWS KMS. Prefer the environment, because other processes can read flags.";
-    KMS_CREDENTIALS_FILE = "kms.credentials_file", "kms.credentials-file", "PATH", "", "AWS credentials file with the profile `default`, which may include a session token. Read for every request.";
-    VAULT_ADDRESS = "vault.address", "vault.address", "URL", "", "URL of HashiCorp Vault. Its transit engine serves key ARNs in the cluster's own account.";
-    VAULT_MOUNT = "vault.mount", "vault.mount", "NAME", "transit", "Mount path of the transit engine.";
-    VAULT_TOKEN = "vault.token", "vault.token", "SECRET", "", "Vault token. Prefer a file or the environment, because other processes can read flags.";
-    VAULT_TOKEN_FILE = "vault.token_file", "vault.token-file", "PATH", "", "File with the Vault token. Read for every request.";
-    VAULT_CA_FILE = "vault.ca_file", "vault.ca-file", "PATH", "", "PEM file with the CAs that verify Vault. Default: the system's CAs.";
-    BACKUP_URL = "backup.url", "backup.url", "URL", "", "Backup store: file:///folder for an existing folder that all nodes share, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Must be the same on all nodes. Default: no backups.";
-    BACKUP_INTERVAL = "backup.interval", "backup.interval", "DURATION", "0", "Interval between scheduled backups of the whole cluster. 0 disables the schedule.";
-    BACKUP_KEEP = "backup.keep", "backup.keep", "N", "7", "Number of scheduled backups to keep. Other backups stay until they are forgotten.";
-    BACKUP_KEEP_DELETED = "backup.keep_deleted", "backup.keep-deleted", "DURATION", "0s", "How long the last scheduled backup before the deletion of a workspace, or of more than half of its samples, is kept in addition. 0 disables this.";
-    BACKUP_RATE = "backup.rate", "backup.rate", "BYTES", "32MiB", "Bytes per second that this node uploads or verifies. 0 disables the limit.";
+    NODE_DATA = May, "node.data", "data", "DIR", "data", "Data directory of this node.";
+    NODE_NAME = May, "node.name", "node-name", "NAME", "", "Name of this node in metrics, logs and cluster status. Default: the host name.";
+    NODE_ZONE = May, "node.zone", "zone", "ZONE", "", "Failure zone of this node. The replicas of a shard are spread over zones.";
+    WEB_LISTEN_ADDRESS = May, "web.listen_address", "web.listen-address", "HOST:PORT", ":9480", "Address of the HTTP listener, which serves the API, health checks and /metrics. Without a host, it listens on all IPv4 and IPv6 interfaces.";
+    WEB_CORS_ORIGIN = Should, "web.cors_origin", "web.cors.origin", "REGEX", "read-only", "Regular expression for the origins that may call all routes from a browser. It must match the whole origin. The value `read-only` allows any origin to call the read API only.";
+    WEB_ALLOWED_HOSTS = May, "web.allowed_hosts", "web.allowed-hosts", "A,B,C", "", "Further host names under which browsers may reach a node without access control, or `*` for any. A node on a loopback address always checks the name; other nodes do if this is set.";
+    WEB_EXTERNAL_URL = May, "web.external_url", "web.external-url", "URL", "", "Base URL of the cluster in API responses and in the links of alerts. Default: the host of each request; in links, the listen address, with the advertised host in place of a wildcard.";
+    WEB_SHUTDOWN_DELAY = May, "web.shutdown_delay", "web.shutdown-delay", "DURATION", "0s", "How long a node that is told to stop reports that it is not ready, but goes on serving. Set it above the time that the load balancer needs to notice.";
+    WEB_TLS = Should, "web.tls", "web.tls", "MODE", "off", "HTTPS mode: off, optional (HTTP and HTTPS on the same port) or required.";
+    WEB_TLS_CERT_FILE = May, "web.tls_cert_file", "web.tls-cert-file", "PATH", "", "PEM file with the HTTPS certificate and its intermediates. TLS files are reloaded when they change.";
+    WEB_TLS_KEY_FILE = May, "web.tls_key_file", "web.tls-key-file", "PATH", "", "PEM file with the private key of the HTTPS certificate.";
+    WEB_TLS_CLIENT_AUTH = Should, "web.tls_client_auth", "web.tls-client-auth", "MODE", "off", "Client certificate mode: off, optional (verified if presented) or required.";
+    WEB_TLS_CLIENT_CA_FILE = May, "web.tls_client_ca_file", "web.tls-client-ca-file", "PATH", "", "PEM file with the CAs that verify client certificates.";
+    WEB_ENABLE_ADMIN_API = Should, "web.enable_admin_api", "web.enable-admin-api", "BOOL", "false", "Enable delete_series and clean_tombstones under /api/v1/admin/tsdb.";
+    RPC_LISTEN_ADDRESS = May, "rpc.listen_address", "rpc.listen-address", "HOST:PORT", "127.0.0.1:9481", "Address of the listener for connections from other nodes.";
+    RPC_ADVERTISE_ADDRESS = May, "rpc.advertise_address", "rpc.advertise-address", "HOST:PORT", "", "Address at which other nodes reach this one. Default: --rpc.listen-address, unless that is a wildcard.";
+    RPC_TLS = Should, "rpc.tls", "rpc.tls", "MODE", "off", "Mutual TLS between nodes: off, optional (accepts both and prefers TLS; for migration only) or required.";
+    RPC_TLS_CERT_FILE = May, "rpc.tls_cert_file", "rpc.tls-cert-file", "PATH", "", "PEM file with the node certificate, created by `flotilla ctl certs node`.";
+    RPC_TLS_KEY_FILE = May, "rpc.tls_key_file", "rpc.tls-key-file", "PATH", "", "PEM file with the private key of the node certificate.";
+    RPC_TLS_CA_FILE = May, "rpc.tls_ca_file", "rpc.tls-ca-file", "PATH", "", "PEM file with the CAs that verify other nodes.";
+    AUTH_ENABLED = Must, "auth.enabled", "auth", "BOOL", "", "Access control: on or off. Default: on with a root key, otherwise off on a loopback address. On other addresses, this or a root key is required.";
+    AUTH_ROOT_ACCESS_KEY = Must, "auth.root_access_key", "root-access-key", "KEY", "", "Access key ID of the root user. Must be the same on all nodes.";
+    AUTH_ROOT_ACCESS_KEY_FILE = May, "auth.root_access_key_file", "root-access-key-file", "PATH", "", "File with the root user's access key ID.";
+    AUTH_ROOT_SECRET_KEY = Must, "auth.root_secret_key", "root-secret-key", "SECRET", "", "Secret of the root user. Prefer a file or the environment, because other processes can read flags.";
+    AUTH_ROOT_SECRET_KEY_FILE = May, "auth.root_secret_key_file", "root-secret-key-file", "PATH", "", "File with the root user's secret.";
+    AUTH_ROOT_MAY_WRITE = Should, "auth.root_may_write", "root-may-write", "BOOL", "false", "Allow the root user to write samples.";
+    AUDIT_RETENTION = Should, "audit.retention", "audit.retention", "DURATION", "90d", "How long the audit log keeps records. The longest value among the nodes applies.";
+    AUTH_OIDC_ISSUER = Should, "auth.oidc_issuer", "auth.oidc-issuer", "A,B,C", "", "Comma-separated URLs of trusted OpenID Connect issuers, exactly as they appear in tokens.";
+    AUTH_OIDC_AUDIENCE = Should, "auth.oidc_audience", "auth.oidc-audience", "A,B,C", "sts.amazonaws.com", "Comma-separated accepted audiences. A token must have at least one of them.";
+    AUTH_OIDC_JWKS_FILE = May, "auth.oidc_jwks_file", "auth.oidc-jwks-file", "A,B,C", "", "JSON Web Key Set of an issuer, as PATH or ISSUER=PATH. Reloaded when it changes.";
+    AUTH_OIDC_FETCH = May, "auth.oidc_fetch", "auth.oidc-fetch", "BOOL", "false", "Fetch the public keys of issuers that have no key file.";
+    AUTH_OIDC_CA_FILE = May, "auth.oidc_ca_file", "auth.oidc-ca-file", "A,B,C", "", "PEM file with the CAs that verify an issuer, as PATH or ISSUER=PATH. Default: the system's CAs.";
+    AUTH_OIDC_TOKEN_FILE = May, "auth.oidc_token_file", "auth.oidc-token-file", "A,B,C", "", "File with a bearer token for fetching an issuer's keys, as PATH or ISSUER=PATH.";
+    AUTH_OIDC_GROUPS_CLAIM = Should, "auth.oidc_groups_claim", "auth.oidc-groups-claim", "NAME", "groups", "Token claim that the condition key ISSUER:groups tests. Dots select a nested claim.";
+    AUTH_SSO_ISSUER = Should, "auth.sso_issuer", "auth.sso-issuer", "URL", "", "OpenID Connect issuer for single sign-on to the web UI, exactly as it appears in tokens.";
+    AUTH_SSO_CLIENT_ID = Should, "auth.sso_client_id", "auth.sso-client-id", "ID", "", "Client ID for single sign-on.";
+    AUTH_SSO_CLIENT_SECRET = May, "auth.sso_client_secret", "auth.sso-client-secret", "SECRET", "", "Client secret for single sign-on, if the provider requires one. Prefer a file or the environment, because other processes can read flags.";
+    AUTH_SSO_CLIENT_SECRET_FILE = May, "auth.sso_client_secret_file", "auth.sso-client-secret-file", "PATH", "", "File with the client secret for single sign-on.";
+    AUTH_SSO_CLIENT_AUTH = May, "auth.sso_client_auth", "auth.sso-client-auth", "METHOD", "auto", "How the client secret is sent: client_secret_basic, client_secret_post, or auto for the first of these that the provider offers.";
+    AUTH_SSO_SCOPES = Should, "auth.sso_scopes", "auth.sso-scopes", "A,B,C", "email,profile", "Comma-separated scopes that single sign-on requests in addition to openid.";
+    AUTH_SESSION_DURATION = Should, "auth.session_duration", "auth.session-duration", "DURATION", "12h", "How long a session of the web UI lasts. The maximum session duration of a role also applies.";
+    AUTH_MAX_STALENESS = Should, "auth.max_staleness", "auth.max-staleness", "DURATION", "1m", "How long a node that cannot learn of revocations still serves users other than root. 0 removes the limit.";
+    AUTH_READ_GRACE = Should, "auth.read_grace", "auth.read-grace", "DURATION", "0s", "Time after --auth.max-staleness during which the credentials that the node knows may still read. This includes credentials that were revoked meanwhile.";
+    AWS_REGION = Must, "aws.region", "aws.region", "REGION", "us-east-1", "Region in ARNs. Must be the same on all nodes.";
+    AWS_ACCOUNT_ID = Must, "aws.account_id", "aws.account-id", "DIGITS", "000000000000", "Twelve-digit account ID in ARNs. Must be the same on all nodes.";
+    AWS_CREDENTIALS = May, "aws.credentials", "aws.credentials", "SOURCE", "", "Source of the node's own credentials for S3, KMS, SNS and EC2 discovery: keys, profile, web-identity, pod-identity or instance-role. No other source is tried. Default: none.";
+    AWS_ACCESS_KEY = May, "aws.access_key", "aws.access-key", "KEY", "", "Access key ID for the source `keys`.";
+    AWS_SECRET_KEY = May, "aws.secret_key", "aws.secret-key", "SECRET", "", "Secret key for the source `keys`. Prefer the environment, because other processes can read flags.";
+    AWS_CREDENTIALS_FILE = May, "aws.credentials_file", "aws.credentials-file", "PATH", "", "AWS credentials file for the source `profile`. Read for every request.";
+    AWS_PROFILE = May, "aws.profile", "aws.profile", "NAME", "default", "Profile in the credentials file.";
+    AWS_WEB_IDENTITY_TOKEN_FILE = May, "aws.web_identity_token_file", "aws.web-identity-token-file", "PATH", "", "File with the token for the source `web-identity`. Read for every refresh.";
+    AWS_ROLE_ARN = May, "aws.role_arn", "aws.role-arn", "ARN", "", "Role to assume with the web identity token.";
+    AWS_STS_ENDPOINT = May, "aws.sts_endpoint", "aws.sts-endpoint", "URL", "", "URL of STS for the source `web-identity` and for EC2 discovery. Default: the AWS endpoint of --aws.region, or of the region to discover.";
+    AWS_POD_IDENTITY_ENDPOINT = May, "aws.pod_identity_endpoint", "aws.pod-identity-endpoint", "URL", "http://169.254.170.23/v1/credentials", "URL of the EKS Pod Identity agent for the source `pod-identity`.";
+    AWS_POD_IDENTITY_TOKEN_FILE = May, "aws.pod_identity_token_file", "aws.pod-identity-token-file", "PATH", "/var/run/secrets/pods.eks.amazonaws.com/serviceaccount/eks-pod-identity-token", "File with the token for the source `pod-identity`. Read for every refresh.";
+    SNS_ALLOW = Should, "sns.allow", "sns.allow", "A,B,C", "", "SNS topics to which workspaces may publish with the node's credentials, as WORKSPACE_ID=TOPIC_ARN. The ID may be `*`, and the ARN may end in `*`. Should be the same on all nodes. Default: none.";
+    SNS_ENDPOINT = May, "sns.endpoint", "sns.endpoint", "URL", "", "URL of SNS for requests with the node's credentials. Default: the AWS endpoint of the topic's region.";
+    CLUSTER_NAME = Should, "cluster.name", "cluster.name", "NAME", "flotilla", "Cluster name: lowercase letters, digits and .-_ only. An empty node joins only nodes with the same name, and node certificates contain it.";
+    CLUSTER_INITIAL_NODES = May, "cluster.initial_nodes", "initial-nodes", "A,B,C", "", "Comma-separated RPC addresses of the initial members, the same on each of them. To join a cluster, list any of its nodes.";
+    CLUSTER_BOOTSTRAP = May, "cluster.bootstrap", "bootstrap", "BOOL", "false", "Create a single-node cluster if the data directory is empty.";
+    CLUSTER_REPLACE_AFTER = Should, "cluster.replace_after", "cluster.replace-after", "DURATION", "10m", "Time after which the replicas of an unreachable node are rebuilt on other nodes. 0 disables replacement.";
+    CLUSTER_TRANSFER_RATE = May, "cluster.transfer_rate", "cluster.transfer-rate", "BYTES", "32MiB", "Bytes per second at which this node sends each copy of a shard, at least 1MiB. A node sends two copies at a time.";
+    CLUSTER_HEARTBEAT = Must, "cluster.heartbeat", "cluster.heartbeat", "DURATION", "250ms", "Raft heartbeat interval, the same on all nodes. An election starts after six to eight missed heartbeats. Groups with an ID above 64 triple it, up to 750ms.";
+    CLUSTER_HIBERNATE_AFTER = Should, "cluster.hibernate_after", "cluster.hibernate-after", "DURATION", "5s", "Idle time after which a shard suspends its heartbeats. 0 disables hibernation.";
+    CLUSTER_INITIAL_SHARDS = Should, "cluster.initial_shards", "cluster.initial-shards", "N", "1", "Number of shards of a new workspace, including default and system in a new cluster.";
+    CLUSTER_CREATE_ON_WRITE_MAX = Should, "cluster.create_on_write_max", "cluster.create-on-write-max", "N", "0", "Let a write create its missing workspace while the cluster has fewer than N workspaces besides default and system. 0 disables this.";
+    CLUSTER_SCALE_SERIES_IDS = Should, "cluster.scale_series_ids", "cluster.scale-series-ids", "N", "3500000000", "Series that a shard may create in its lifetime before a new shard replaces it. A shard has 4,294,967,295 IDs.";
+    CLUSTER_SCALE_LEAD = Should, "cluster.scale_lead", "cluster.scale-lead", "DURATION", "15m", "Delay before a new number of shards takes effect. Changes are at least eight times this far apart.";
+    CLUSTER_SCALE_SAMPLES = Should, "cluster.scale_samples", "cluster.scale-samples", "N", "200000", "Average samples per second and shard above which a workspace gets more shards. 0 disables this threshold.";
+    CLUSTER_SCALE_SERIES = Should, "cluster.scale_series", "cluster.scale-series", "N", "1000000", "Series in memory per shard above which a workspace gets more shards. 0 disables this threshold.";
+    STORAGE_RETENTION = Should, "storage.retention", "storage.retention", "DURATION", "150d", "Retention period of new workspaces.";
+    STORAGE_MEMORY = May, "storage.memory", "storage.memory", "BYTES", "", "Memory budget for heads, caches, memtables and writes in progress. Default: a quarter of the machine's memory or of the cgroup's memory limit, whichever is lower.";
+    STORAGE_MIN_FREE = May, "storage.min_free", "storage.min-free", "BYTES", "1GiB", "Free disk space below which the node rejects writes. It still serves queries.";
+    STORAGE_ENCRYPTION_KEY_FILE = Must, "storage.encryption_key_file", "storage.encryption-key-file", "PATH", "", "File with the key for encryption at rest, as 64 hexadecimal digits. Must be the same on all nodes and set before the first start. Default: no encryption.";
+    STORAGE_KEY_PROBE_INTERVAL = May, "storage.key_probe_interval", "storage.key-probe-interval", "DURATION", "1m", "Interval at which this node checks that AWS KMS or Vault can still unwrap data keys with each external key. 0 disables the check.";
+    STORAGE_KEY_ROTATION = Should, "storage.key_rotation", "storage.key-rotation", "DURATION", "30d", "Age at which a workspace gets a new data key. 0 disables rotation.";
+    STORAGE_SCRUB_PERIOD = May, "storage.scrub_period", "storage.scrub-period", "DURATION", "14d", "Period in which all stored data is read once to detect corruption. 0 disables scrubbing.";
+    STORAGE_MAX_EXEMPLARS = Should, "storage.max_exemplars", "storage.max-exemplars", "N", "20000", "Exemplars kept by each shard of a new workspace, at most 1000000. 0 disables exemplars.";
+    KMS_ENDPOINT = May, "kms.endpoint", "kms.endpoint", "URL", "", "URL of AWS KMS. Default: the endpoint of the key's region.";
+    KMS_ACCESS_KEY = May, "kms.access_key", "kms.access-key", "KEY", "", "Access key ID for AWS KMS.";
+    KMS_SECRET_KEY = May, "kms.secret_key", "kms.secret-key", "SECRET", "", "Secret key for AWS KMS. Prefer the environment, because other processes can read flags.";
+    KMS_CREDENTIALS_FILE = May, "kms.credentials_file", "kms.credentials-file", "PATH", "", "AWS credentials file with the profile `default`, which may include a session token. Read for every request.";
+    VAULT_ADDRESS = May, "vault.address", "vault.address", "URL", "", "URL of HashiCorp Vault. Its transit engine serves key ARNs in the cluster's own account.";
+    VAULT_MOUNT = Should, "vault.mount", "vault.mount", "NAME", "transit", "Mount path of the transit engine.";
+    VAULT_TOKEN = May, "vault.token", "vault.token", "SECRET", "", "Vault token. Prefer a file or the environment, because other processes can read flags.";
+    VAULT_TOKEN_FILE = May, "vault.token_file", "vault.token-file", "PATH", "", "File with the Vault token. Read for every request.";
+    VAULT_CA_FILE = May, "vault.ca_file", "vault.ca-file", "PATH", "", "PEM file with the CAs that verify Vault. Default: the system's CAs.";
+    BACKUP_URL = Must, "backup.url", "backup.url", "URL", "", "Backup store: file:///folder for an existing folder that all nodes share, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Must be the same on all nodes. Default: no backups.";
+    BACKUP_INTERVAL = Should, "backup.interval", "backup.interval", "DURATION", "0", "Interval between scheduled backups of the whole cluster. 0 disables the schedule.";
+    BACKUP_KEEP = Should, "backup.keep", "backup.keep", "N", "7", "Number of scheduled backups to keep. Other backups stay until they are forgotten.";
+    BACKUP_KEEP_DELETED = Should, "backup.keep_deleted", "backup.keep-deleted", "DURATION", "0s", "How long the last scheduled backup before the deletion of a workspace, or of more than half of its samples, is kept in addition. 0 disables this.";
+    BACKUP_RATE = May, "backup.rate", "backup.rate", "BYTES", "32MiB", "Bytes per second that this node uploads or verifies. 0 disables the limit.";
     @both_stores
-    BACKUP_ENDPOINT, COLD_ENDPOINT = "endpoint", "endpoint", "URL", "", "URL of the object store's server. Default: the endpoint of AWS, Google or Azure.";
-    BACKUP_REGION, COLD_REGION = "region", "region", "REGION", "us-east-1", "Region of the S3 bucket.";
-    BACKUP_CA_FILE, COLD_CA_FILE = "ca_file", "ca-file", "PATH", "", "PEM file with the CAs that verify the object store's server. Default: the system's CAs.";
-    BACKUP_ACCESS_KEY, COLD_ACCESS_KEY = "access_key", "access-key", "KEY", "", "Access key ID for the bucket.";
-    BACKUP_SECRET_KEY, COLD_SECRET_KEY = "secret_key", "secret-key", "SECRET", "", "Secret key for the bucket. Prefer the environment, because other processes can read flags.";
-    BACKUP_CREDENTIALS_FILE, COLD_CREDENTIALS_FILE = "credentials_file", "credentials-file", "PATH", "", "AWS credentials file whose profile `default` is used if there is no access key. Read for every request.";
-    BACKUP_WEB_IDENTITY_TOKEN_FILE, COLD_WEB_IDENTITY_TOKEN_FILE = "web_identity_token_file", "web-identity-token-file", "PATH", "", "File with a web identity token, which STS exchanges for credentials if there are no others.";
-    BACKUP_ROLE_ARN, COLD_ROLE_ARN = "role_arn", "role-arn", "ARN", "", "Role to assume with the web identity token.";
-    BACKUP_STS_ENDPOINT, COLD_STS_ENDPOINT = "sts_endpoint", "sts-endpoint", "URL", "", "URL of STS. Default: the AWS endpoint of the region.";
-    BACKUP_VIRTUAL_HOSTED, COLD_VIRTUAL_HOSTED = "virtual_hosted", "virtual-hosted", "BOOL", "false", "Name the S3 bucket in the host name instead of the path.";
-    BACKUP_SSE_KMS_KEY, COLD_SSE_KMS_KEY = "sse_kms_key", "sse-kms-key", "KEY", "", "ID, alias or ARN of the KMS key with which S3 encrypts new objects. Default: the bucket's own encryption.";
-    BACKUP_GCS_KEY_FILE, COLD_GCS_KEY_FILE = "gcs_key_file", "gcs-key-file", "PATH", "", "JSON key of a Google service account, for a gs:// store. Backups read it for every job.";
-    BACKUP_AZURE_ACCOUNT, COLD_AZURE_ACCOUNT = "azure_account", "azure-account", "NAME", "", "Storage account of an az:// store.";
-    BACKUP_AZURE_KEY, COLD_AZURE_KEY = "azure_key", "azure-key", "SECRET", "", "Access key of the storage account. Prefer the environment, because other processes can read flags.";
-    BACKUP_AZURE_TOKEN_FILE, COLD_AZURE_TOKEN_FILE = "azure_token_file", "azure-token-file", "PATH", "", "File with the token of an Azure workload identity, instead of an access key. Read for every refresh.";
-    BACKUP_AZURE_CLIENT_ID, COLD_AZURE_CLIENT_ID = "azure_client_id", "azure-client-id", "ID", "", "Client ID of the workload identity.";
-    BACKUP_AZURE_TENANT_ID, COLD_AZURE_TENANT_ID = "azure_tenant_id", "azure-tenant-id", "ID", "", "Tenant ID of the workload identity.";
-    BACKUP_AZURE_AUTHORITY, COLD_AZURE_AUTHORITY = "azure_authority", "azure-authority", "URL", "https://login.microsoftonline.com", "URL of Microsoft Entra ID, which exchanges the token.";
-    BACKUP_TIMEOUT, COLD_TIMEOUT = "timeout", "timeout", "DURATION", "2m", "Maximum duration of one operation on the store, including retries.";
+    BACKUP_ENDPOINT, COLD_ENDPOINT = May, "endpoint", "endpoint", "URL", "", "URL of the object store's server. Default: the endpoint of AWS, Google or Azure.";
+    BACKUP_REGION, COLD_REGION = May, "region", "region", "REGION", "us-east-1", "Region of the S3 bucket.";
+    BACKUP_CA_FILE, COLD_CA_FILE = May, "ca_file", "ca-file", "PATH", "", "PEM file with the CAs that verify the object store's server. Default: the system's CAs.";
+    BACKUP_ACCESS_KEY, COLD_ACCESS_KEY = May, "access_key", "access-key", "KEY", "", "Access key ID for the bucket.";
+    BACKUP_SECRET_KEY, COLD_SECRET_KEY = May, "secret_key", "secret-key", "SECRET", "", "Secret key for the bucket. Prefer the environment, because other processes can read flags.";
+    BACKUP_CREDENTIALS_FILE, COLD_CREDENTIALS_FILE = May, "credentials_file", "credentials-file", "PATH", "", "AWS credentials file whose profile `default` is used if there is no access key. Read for every request.";
+    BACKUP_WEB_IDENTITY_TOKEN_FILE, COLD_WEB_IDENTITY_TOKEN_FILE = May, "web_identity_token_file", "web-identity-token-file", "PATH", "", "File with a web identity token, which STS exchanges for credentials if there are no others.";
+    BACKUP_ROLE_ARN, COLD_ROLE_ARN = May, "role_arn", "role-arn", "ARN", "", "Role to assume with the web identity token.";
+    BACKUP_STS_ENDPOINT, COLD_STS_ENDPOINT = May, "sts_endpoint", "sts-endpoint", "URL", "", "URL of STS. Default: the AWS endpoint of the region.";
+    BACKUP_VIRTUAL_HOSTED, COLD_VIRTUAL_HOSTED = May, "virtual_hosted", "virtual-hosted", "BOOL", "false", "Name the S3 bucket in the host name instead of the path.";
+    BACKUP_SSE_KMS_KEY, COLD_SSE_KMS_KEY = Should, "sse_kms_key", "sse-kms-key", "KEY", "", "ID, alias or ARN of the KMS key with which S3 encrypts new objects. Default: the bucket's own encryption.";
+    BACKUP_GCS_KEY_FILE, COLD_GCS_KEY_FILE = May, "gcs_key_file", "gcs-key-file", "PATH", "", "JSON key of a Google service account, for a gs:// store. Backups read it for every job.";
+    BACKUP_AZURE_ACCOUNT, COLD_AZURE_ACCOUNT = Should, "azure_account", "azure-account", "NAME", "", "Storage account of an az:// store.";
+    BACKUP_AZURE_KEY, COLD_AZURE_KEY = May, "azure_key", "azure-key", "SECRET", "", "Access key of the storage account. Prefer the environment, because other processes can read flags.";
+    BACKUP_AZURE_TOKEN_FILE, COLD_AZURE_TOKEN_FILE = May, "azure_token_file", "azure-token-file", "PATH", "", "File with the token of an Azure workload identity, instead of an access key. Read for every refresh.";
+    BACKUP_AZURE_CLIENT_ID, COLD_AZURE_CLIENT_ID = May, "azure_client_id", "azure-client-id", "ID", "", "Client ID of the workload identity.";
+    BACKUP_AZURE_TENANT_ID, COLD_AZURE_TENANT_ID = May, "azure_tenant_id", "azure-tenant-id", "ID", "", "Tenant ID of the workload identity.";
+    BACKUP_AZURE_AUTHORITY, COLD_AZURE_AUTHORITY = May, "azure_authority", "azure-authority", "URL", "https://login.microsoftonline.com", "URL of Microsoft Entra ID, which exchanges the token.";
+    BACKUP_TIMEOUT, COLD_TIMEOUT = May, "timeout", "timeout", "DURATION", "2m", "Maximum duration of one operation on the store, including retries.";
     @end
-    COLD_URL = "cold.url", "cold.url", "URL", "", "Cold store, which holds old days instead of the disks: file:///folder for an existing folder that all nodes share, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Must be the same on all nodes. Default: no cold tier.";
-    COLD_AFTER = "cold.after", "cold.after", "DURATION", "7d", "Default for workspaces: time from the end of a day until it moves to the cold store. With off or 0, their cold days return to the disks. Must be the same on all nodes.";
-    COLD_SETTLE = "cold.settle", "cold.settle", "DURATION", "10m", "How long a day must be unchanged before it moves to the cold store.";
-    COLD_DELETE_AFTER = "cold.delete_after", "cold.delete-after", "DURATION", "7d", "How long an object stays in the cold store after it was replaced or its day was removed.";
-    COLD_READ_ONLY = "cold.read_only", "cold.read-only", "BOOL", "false", "Never write to the cold store or delete from it, and remove no backups.";
-    COLD_RATE = "cold.rate", "cold.rate", "BYTES", "32MiB", "Bytes per second that this node transfers to and from the cold store in the background. 0 disables the limit.";
-    COLD_CACHE = "cold.cache", "cold.cache", "BYTES", "1GiB", "Size of the disk cache for cold data, in the data directory.";
-    COLD_QUERY_MAX_BYTES = "cold.query_max_bytes", "cold.query-max-bytes", "BYTES", "16GiB", "Maximum bytes that one query may read from the cold store. Cached data does not count.";
-    COLD_QUERY_MAX_REQUESTS = "cold.query_max_requests", "cold.query-max-requests", "N", "50000", "Maximum number of requests that one query may send to the cold store.";
-    COLD_QUERY_CONCURRENCY = "cold.query_concurrency", "cold.query-concurrency", "N", "4", "Maximum number of queries that read from the cold store at once on this node.";
-    LIMITS_LATE_WINDOW = "limits.late_window", "limits.late-window", "DURATION", "3h", "Default for new workspaces: maximum age of a sample that is the newest of its series. A longer out-of-order window takes precedence.";
-    LIMITS_OUT_OF_ORDER_WINDOW = "limits.out_of_order_window", "limits.out-of-order-window", "DURATION", "1h", "Default for new workspaces: maximum age of a sample that is not the newest of its series.";
-    QUERY_TIMEOUT = "query.timeout", "query.timeout", "DURATION", "2m", "Maximum duration of a query, including its time in the queue.";
-    QUERY_LOOKBACK_DELTA = "query.lookback_delta", "query.lookback-delta", "DURATION", "5m", "Maximum age of the sample that an instant selector returns.";
-    QUERY_MAX_CONCURRENCY = "query.max_concurrency", "query.max-concurrency", "N", "20", "Maximum number of queries that this node runs at once.";
-    QUERY_MAX_SAMPLES = "query.max_samples", "query.max-samples", "N", "50000000", "Maximum number of samples that one query may hold in memory.";
-    QUERY_HEDGE_AFTER = "query.hedge_after", "query.hedge-after", "DURATION", "100ms", "Time without a response after which a read is also sent to a second replica; five times as long for old data. 0 disables this.";
-    QUERY_MEMORY = "query.memory", "query.memory", "BYTES", "", "Memory budget that all queries and other reads on this node share, in addition to storage.memory. Default: 2.25 times storage.memory, or less if the machine is too small for that.";
-    QUERY_MAX_LENGTH = "query.max_length", "query.max-length", "BYTES", "512KiB", "Maximum length of a query or a `match[]` selector, at most 1MiB.";
-    QUERY_MAX_REGEX_LENGTH = "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Maximum length of a regular expression in a query, a `match[]` selector or a relabel rule, at most 1MiB.";
-    QUERY_CACHE = "query.cache", "query.cache", "BYTES", "128MiB", "Size of the result cache. It is part of storage.memory and at most 1/16 of it. 0 disables the cache.";
-    QUERY_CACHE_MIN_TIME = "query.cache_min_time", "query.cache-min-time", "DURATION", "1ms", "Minimum evaluation time for a range query's result to be cached.";
-    QUERY_STALE_READS = "query.stale_reads", "query.stale-reads", "BOOL", "false", "While a shard has no majority, answer queries from its remaining replicas, with a warning. A request can refuse this with partial_response=false. Rules never read this way.";
-    QUERY_USAGE_TRACKING = "query.usage_tracking", "query.usage-tracking", "BOOL", "true", "Record which metrics are queried. While this is off on any node, no metric is reported as unused.";
-    QUERY_USAGE_OBSERVATION = "query.usage_observation", "query.usage-observation", "DURATION", "30d", "How long queries must be recorded before a metric without readers counts as unused. Should be the same on all nodes.";
-    QUERY_ENABLE_FEATURE = "query.enable_feature", "enable-feature", "A,B,C", "", "Comma-separated experimental PromQL features: promql-experimental-functions, promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal, promql-per-step-stats, use-start-timestamps, type-and-unit-labels.";
-    RULES_EVALUATION_INTERVAL = "rules.evaluation_interval", "rules.evaluation-interval", "DURATION", "1m", "Evaluation interval of rule groups that set none. Should be the same on all nodes.";
-    RULES_RESEND_DELAY = "rules.resend_delay", "rules.alert.resend-delay", "DURATION", "1m", "Interval at which an unchanged alert is sent to external Alertmanagers again.";
-    SCRAPE_CONFIG_FILE = "scrape.config_file", "scrape.config-file", "PATH", "", "A `prometheus.yml` whose jobs are scraped and whose rules are evaluated. Should be the same on all nodes. It is reloaded when it changes.";
-    SCRAPE_WORKSPACE = "scrape.workspace", "scrape.workspace", "ID", "default", "Workspace that --scrape.config-file applies to.";
-    SCRAPE_BODY_SIZE_LIMIT = "scrape.body_size_limit", "scrape.body-size-limit", "BYTES", "50MiB", "Largest response of a scrape target after decompression, for jobs without `body_size_limit` and for all jobs of tenants. No response may exceed half of --storage.memory, which is the only limit with 0.";
-    SCRAPE_ADD_EXTERNAL_LABELS = "scrape.add_external_labels", "scrape.add-external-labels", "BOOL", "false", "Store the `external_labels` of --scrape.config-file with the scraped samples.";
-    SCRAPE_SOURCES_FILE = "scrape.sources_file", "scrape.sources-file", "PATH", "", "File that defines the networks and Kubernetes clusters that tenants may scrape. Should be the same on all nodes. It is reloaded when it changes.";
-    SCRAPE_SCRAPERS_MAX = "scrape.max_scrapers", "scrape.max-scrapers", "N", "10", "Most scrapers of the AMP API that write to one workspace. Should be the same on all nodes.";
-    DASHBOARDS_DIRECTORY = "dashboards.directory", "dashboards.directory", "PATH", "", "Directory of Grafana dashboards (`*.json`) that the web UI shows. Should be the same on all nodes. It is reloaded when it changes.";
-    DASHBOARDS_WORKSPACE = "dashboards.workspace", "dashboards.workspace", "ID", "default", "Workspace that --dashboards.directory applies to.";
-    EGRESS_ALLOW = "egress.allow", "egress.allow", "A,B,C", "", "Networks (CIDR) that receivers may connect to although they are denied by default or by --egress.deny. The longest matching prefix decides. RPC ports are always denied.";
-    EGRESS_DENY = "egress.deny", "egress.deny", "A,B,C", "", "Networks (CIDR) that receivers must not connect to, in addition to loopback, link-local, unspecified, multicast and cloud metadata addresses.";
-    EGRESS_PROXY = "egress.proxy", "egress.proxy", "URL", "", "HTTP proxy through which this node sends HTTP notifications with CONNECT, as http://[USER:PASSWORD@]HOST:PORT. Mail does not use it.";
-    EGRESS_PROXY_HOSTS = "egress.proxy_hosts", "egress.proxy-hosts", "A,B,C", "slack.com,hooks.slack.com,events.pagerduty.com,events.eu.pagerduty.com,api.opsgenie.com,api.eu.opsgenie.com,api.telegram.org,discord.com", "Host names that the proxy may resolve, as NAME, *.DOMAIN or *. For other hosts, the node gives the proxy an address that it has checked.";
-    EGRESS_NO_PROXY = "egress.no_proxy", "egress.no-proxy", "A,B,C", "", "Hosts that are reached without the proxy, as NAME, *.DOMAIN or a network (CIDR) for hosts that are written as addresses.";
-    EMERGENCY_WEBHOOK_URL = "emergency.webhook_url", "emergency.webhook-url", "URL", "", "Webhook that this node calls, in Alertmanager's format, when the meta group or a control group has no leader, and again when it has one.";
-    EMERGENCY_AFTER = "emergency.after", "emergency.after", "DURATION", "2m", "Time for which a group must have had no leader before this node calls --emergency.webhook-url.";
-    SELF_METRICS_INTERVAL = "self_metrics.interval", "self-metrics.interval", "DURATION", "15s", "Interval at which this node writes its own metrics to the workspace `system`. 0 disables this.";
-    SELF_METRICS_ALERTS = "self_metrics.alerts", "self-metrics.alerts", "BOOL", "true", "Keep the built-in alert rules in the workspace `system`, unless --self-metrics.interval is 0. Should be the same on all nodes.";
-    COMPAT_PROMETHEUS = "compat.prometheus", "prometheus-compat", "BOOL", "false", "Behave as Prometheus does where Flotilla's default differs: remote_write in prometheus.yml sends samples, subqueries step by the evaluation interval, rules do not replay the time before a start, /federate and remote read add the external labels, status/buildinfo has the version of Prometheus, and the features native-histograms and extra-scrape-metrics take effect. Should be the same on all nodes.";
-    COMPAT_LEGACY = "compat.legacy", "compat.legacy", "A,B,C", "", "Comma-separated behavior of feature level 8 to keep: alerts-without-external-labels, credentials-403, empty-rules-404, redirects-as-delivered, series-memory-503. Should be the same on all nodes.";
-    LOG_LEVEL = "log.level", "log.level", "LEVEL", "info", "Minimum log level: debug, info, warn or error.";
-    LOG_FORMAT = "log.format", "log.format", "FORMAT", "logfmt", "Log format: logfmt or json.";
+    COLD_URL = Must, "cold.url", "cold.url", "URL", "", "Cold store, which holds old days instead of the disks: file:///folder for an existing folder that all nodes share, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Must be the same on all nodes. Default: no cold tier.";
+    COLD_AFTER = Must, "cold.after", "cold.after", "DURATION", "7d", "Default for workspaces: time from the end of a day until it moves to the cold store. With off or 0, their cold days return to the disks. Must be the same on all nodes.";
+    COLD_SETTLE = Should, "cold.settle", "cold.settle", "DURATION", "10m", "How long a day must be unchanged before it moves to the cold store.";
+    COLD_DELETE_AFTER = Should, "cold.delete_after", "cold.delete-after", "DURATION", "7d", "How long an object stays in the cold store after it was replaced or its day was removed.";
+    COLD_READ_ONLY = Should, "cold.read_only", "cold.read-only", "BOOL", "false", "Never write to the cold store or delete from it, and remove no backups.";
+    COLD_RATE = May, "cold.rate", "cold.rate", "BYTES", "32MiB", "Bytes per second that this node transfers to and from the cold store in the background. 0 disables the limit.";
+    COLD_CACHE = May, "cold.cache", "cold.cache", "BYTES", "1GiB", "Size of the disk cache for cold data, in the data directory.";
+    COLD_QUERY_MAX_BYTES = May, "cold.query_max_bytes", "cold.query-max-bytes", "BYTES", "16GiB", "Maximum bytes that one query may read from the cold store. Cached data does not count.";
+    COLD_QUERY_MAX_REQUESTS = May, "cold.query_max_requests", "cold.query-max-requests", "N", "50000", "Maximum number of requests that one query may send to the cold store.";
+    COLD_QUERY_CONCURRENCY = May, "cold.query_concurrency", "cold.query-concurrency", "N", "4", "Maximum number of queries that read from the cold store at once on this node.";
+    LIMITS_LATE_WINDOW = Should, "limits.late_window", "limits.late-window", "DURATION", "3h", "Default for new workspaces: maximum age of a sample that is the newest of its series. A longer out-of-order window takes precedence.";
+    LIMITS_OUT_OF_ORDER_WINDOW = Should, "limits.out_of_order_window", "limits.out-of-order-window", "DURATION", "1h", "Default for new workspaces: maximum age of a sample that is not the newest of its series.";
+    QUERY_TIMEOUT = May, "query.timeout", "query.timeout", "DURATION", "2m", "Maximum duration of a query, including its time in the queue.";
+    QUERY_LOOKBACK_DELTA = Should, "query.lookback_delta", "query.lookback-delta", "DURATION", "5m", "Maximum age of the sample that an instant selector returns.";
+    QUERY_MAX_CONCURRENCY = May, "query.max_concurrency", "query.max-concurrency", "N", "20", "Maximum number of queries that this node runs at once.";
+    QUERY_MAX_SAMPLES = May, "query.max_samples", "query.max-samples", "N", "50000000", "Maximum number of samples that one query may hold in memory.";
+    QUERY_HEDGE_AFTER = May, "query.hedge_after", "query.hedge-after", "DURATION", "100ms", "Time without a response after which a read is also sent to a second replica; five times as long for old data. 0 disables this.";
+    QUERY_MEMORY = May, "query.memory", "query.memory", "BYTES", "", "Memory budget that all queries and other reads on this node share, in addition to storage.memory. Default: 2.25 times storage.memory, or less if the machine is too small for that.";
+    QUERY_MAX_LENGTH = Should, "query.max_length", "query.max-length", "BYTES", "512KiB", "Maximum length of a query or a `match[]` selector, at most 1MiB.";
+    QUERY_MAX_REGEX_LENGTH = Should, "query.max_regex_length", "query.max-regex-length", "BYTES", "256KiB", "Maximum length of a regular expression in a query, a `match[]` selector or a relabel rule, at most 1MiB.";
+    QUERY_CACHE = May, "query.cache", "query.cache", "BYTES", "128MiB", "Size of the result cache. It is part of storage.memory and at most 1/16 of it. 0 disables the cache.";
+    QUERY_CACHE_MIN_TIME = May, "query.cache_min_time", "query.cache-min-time", "DURATION", "1ms", "Minimum evaluation time for a range query's result to be cached.";
+    QUERY_STALE_READS = May, "query.stale_reads", "query.stale-reads", "BOOL", "false", "While a shard has no majority, answer queries from its remaining replicas, with a warning. A request can refuse this with partial_response=false. Rules never read this way.";
+    QUERY_USAGE_TRACKING = Should, "query.usage_tracking", "query.usage-tracking", "BOOL", "true", "Record which metrics are queried. While this is off on any node, no metric is reported as unused.";
+    QUERY_USAGE_OBSERVATION = Should, "query.usage_observation", "query.usage-observation", "DURATION", "30d", "How long queries must be recorded before a metric without readers counts as unused. Should be the same on all nodes.";
+    QUERY_ENABLE_FEATURE = Should, "query.enable_feature", "enable-feature", "A,B,C", "", "Comma-separated experimental PromQL features: promql-experimental-functions, promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal, promql-per-step-stats, use-start-timestamps, type-and-unit-labels.";
+    RULES_EVALUATION_INTERVAL = Should, "rules.evaluation_interval", "rules.evaluation-interval", "DURATION", "1m", "Evaluation interval of rule groups that set none. Should be the same on all nodes.";
+    RULES_RESEND_DELAY = Should, "rules.resend_delay", "rules.alert.resend-delay", "DURATION", "1m", "Interval at which an unchanged alert is sent to external Alertmanagers again.";
+    SCRAPE_CONFIG_FILE = Must, "scrape.config_file", "scrape.config-file", "PATH", "", "A `prometheus.yml` whose jobs are scraped and whose rules are evaluated. Must be the same on all nodes. It is reloaded when it changes.";
+    SCRAPE_WORKSPACE = Must, "scrape.workspace", "scrape.workspace", "ID", "default", "Workspace that --scrape.config-file applies to.";
+    SCRAPE_BODY_SIZE_LIMIT = Should, "scrape.body_size_limit", "scrape.body-size-limit", "BYTES", "50MiB", "Largest response of a scrape target after decompression, for jobs without `body_size_limit` and for all jobs of tenants. No response may exceed half of --storage.memory, which is the only limit with 0.";
+    SCRAPE_ADD_EXTERNAL_LABELS = Should, "scrape.add_external_labels", "scrape.add-external-labels", "BOOL", "false", "Store the `external_labels` of --scrape.config-file with the scraped samples.";
+    SCRAPE_SOURCES_FILE = Should, "scrape.sources_file", "scrape.sources-file", "PATH", "", "File that defines the networks and Kubernetes clusters that tenants may scrape. Should be the same on all nodes. It is reloaded when it changes.";
+    SCRAPE_SCRAPERS_MAX = Should, "scrape.max_scrapers", "scrape.max-scrapers", "N", "10", "Most scrapers of the AMP API that write to one workspace. Should be the same on all nodes.";
+    DASHBOARDS_DIRECTORY = Should, "dashboards.directory", "dashboards.directory", "PATH", "", "Directory of Grafana dashboards (`*.json`) that the web UI shows. Should be the same on all nodes. It is reloaded when it changes.";
+    DASHBOARDS_WORKSPACE = Should, "dashboards.workspace", "dashboards.workspace", "ID", "default", "Workspace that --dashboards.directory applies to.";
+    EGRESS_ALLOW = Should, "egress.allow", "egress.allow", "A,B,C", "", "Networks (CIDR) that receivers may connect to although they are denied by default or by --egress.deny. The longest matching prefix decides. RPC ports are always denied.";
+    EGRESS_DENY = Should, "egress.deny", "egress.deny", "A,B,C", "", "Networks (CIDR) that receivers must not connect to, in addition to loopback, link-local, unspecified, multicast and cloud metadata addresses.";
+    EGRESS_PROXY = May, "egress.proxy", "egress.proxy", "URL", "", "HTTP proxy through which this node sends HTTP notifications with CONNECT, as http://[USER:PASSWORD@]HOST:PORT. Mail does not use it.";
+    EGRESS_PROXY_HOSTS = May, "egress.proxy_hosts", "egress.proxy-hosts", "A,B,C", "slack.com,hooks.slack.com,events.pagerduty.com,events.eu.pagerduty.com,api.opsgenie.com,api.eu.opsgenie.com,api.telegram.org,discord.com", "Host names that the proxy may resolve, as NAME, *.DOMAIN or *. For other hosts, the node gives the proxy an address that it has checked.";
+    EGRESS_NO_PROXY = May, "egress.no_proxy", "egress.no-proxy", "A,B,C", "", "Hosts that are reached without the proxy, as NAME, *.DOMAIN or a network (CIDR) for hosts that are written as addresses.";
+    EMERGENCY_WEBHOOK_URL = May, "emergency.webhook_url", "emergency.webhook-url", "URL", "", "Webhook that this node calls, in Alertmanager's format, when the meta group or a control group has no leader, and again when it has one.";
+    EMERGENCY_AFTER = May, "emergency.after", "emergency.after", "DURATION", "2m", "Time for which a group must have had no leader before this node calls --emergency.webhook-url.";
+    SELF_METRICS_INTERVAL = Should, "self_metrics.interval", "self-metrics.interval", "DURATION", "15s", "Interval at which this node writes its own metrics to the workspace `system`. 0 disables this.";
+    SELF_METRICS_ALERTS = Should, "self_metrics.alerts", "self-metrics.alerts", "BOOL", "true", "Keep the built-in alert rules in the workspace `system`, unless --self-metrics.interval is 0. Should be the same on all nodes.";
+    COMPAT_PROMETHEUS = Should, "compat.prometheus", "prometheus-compat", "BOOL", "false", "Behave as Prometheus does where Flotilla's default differs: remote_write in prometheus.yml sends samples, subqueries step by the evaluation interval, rules do not replay the time before a start, /federate and remote read add the external labels, status/buildinfo has the version of Prometheus, and the features native-histograms and extra-scrape-metrics take effect. Should be the same on all nodes.";
+    COMPAT_LEGACY = Should, "compat.legacy", "compat.legacy", "A,B,C", "", "Comma-separated behavior of feature level 8 to keep: alerts-without-external-labels, credentials-403, empty-rules-404, redirects-as-delivered, series-memory-503. Should be the same on all nodes.";
+    LOG_LEVEL = May, "log.level", "log.level", "LEVEL", "info", "Minimum log level: debug, info, warn or error.";
+    LOG_FORMAT = May, "log.format", "log.format", "FORMAT", "logfmt", "Log format: logfmt or json.";
 }
 
 /// Finds a setting by its path in the file.

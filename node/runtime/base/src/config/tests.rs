@@ -9,6 +9,7 @@ mod aws;
 mod cold;
 mod file;
 mod given;
+mod shared;
 
 use given::GIVEN;
 

@@ -7,6 +7,7 @@ pub(super) const GIVEN: &[(&str, &str)] = &[
     ("web.listen_address", "1.2.3.4:80"),
     ("web.cors_origin", "https://.*"),
     ("web.enable_admin_api", "true"),
+    ("web.shutdown_delay", "5s"),
     ("web.allowed_hosts", "metrics.example"),
     ("web.external_url", "https://metrics.example"),
     ("web.tls_cert_file", "/etc/flotilla/web.crt"),
