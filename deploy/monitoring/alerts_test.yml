@@ -209,6 +209,21 @@ tests:
         summary: The rpc certificate of a is valid for less than 14 more days.
         runbook: docs/operate/runbooks.md#flotillacertificateexpiring
 
+- name: one difference lasts and one ends with its rolling change
+  input_series:
+  - {series: 'flotilla_cluster_setting_differs{instance="a", node_name="c", setting="auth.enabled", agreement="must"}', values: '1x31'}
+  - {series: 'flotilla_cluster_setting_differs{instance="b", node_name="c", setting="auth.enabled", agreement="must"}', values: '1x31'}
+  - {series: 'flotilla_cluster_setting_differs{instance="a", node_name="b", setting="backup.url", agreement="must"}', values: '1x10'}
+  alert_rule_test:
+  - {alertname: FlotillaSettingsDiffer, eval_time: 29m}
+  - alertname: FlotillaSettingsDiffer
+    eval_time: 30m
+    exp_alerts:
+    - exp_labels: {severity: warning, node_name: c, setting: auth.enabled, agreement: must}
+      exp_annotations:
+        summary: Node c differs from the others in auth.enabled, which must be the same on all nodes.
+        runbook: docs/operate/runbooks.md#flotillasettingsdiffer
+
 - name: one renewal is refused
   input_series:
   - {series: 'flotilla_tls_certificate_faults{instance="a", door="rpc"}', values: '1x6'}

@@ -27,6 +27,14 @@ groups:
     annotations:
       summary: Node {{ $labels.node_name }} does not answer the other nodes.
       runbook: docs/operate/runbooks.md#flotillanodedown
+  - alert: FlotillaSettingsDiffer
+    # A rolling change passes from node to node, and has time to end.
+    expr: max by (cluster, namespace, job, node_name, setting, agreement) (flotilla_cluster_setting_differs) > 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: Node {{ $labels.node_name }} differs from the others in {{ $labels.setting }}, which {{ $labels.agreement }} be the same on all nodes.
+      runbook: docs/operate/runbooks.md#flotillasettingsdiffer
   - alert: FlotillaNodeImpaired
     # A node that restarts writes no stale markers, so only its newest report counts.
     expr: |

@@ -197,7 +197,7 @@ subjects:
 {{- $account := printf "%s=/var/run/secrets/kubernetes.io/serviceaccount" $issuer -}}
 {{- $auth = merge $auth (dict "oidc_ca_file" (printf "%s/ca.crt" $account) "oidc_token_file" (printf "%s/token" $account)) -}}
 {{- end -}}
-{{- $settings := dict "auth" $auth -}}
+{{- $settings := dict "auth" $auth "web" (dict "shutdown_delay" "10s") -}}
 {{- if and .Values.backup.existingClaim (eq .Values.backup.existingClaim ((.Values.cold).existingClaim | default "")) -}}
 {{- fail "cold.existingClaim and backup.existingClaim must be different claims" -}}
 {{- end -}}
@@ -217,7 +217,7 @@ subjects:
 {{- $settings = merge $settings (include "flotilla.cloud" . | fromJson).settings -}}
 {{- if .Values.ingress.enabled -}}
 {{- $url := printf "%s://%s" (ternary "http" "https" (empty .Values.ingress.tlsSecret)) .Values.ingress.host -}}
-{{- $_ := set $settings "web" (dict "external_url" $url) -}}
+{{- $_ := set $settings.web "external_url" $url -}}
 {{- end -}}
 {{- if include "flotilla.scrapes" . -}}
 {{- $_ := set $settings "scrape" (include "flotilla.scrapeSettings" . | fromYaml) -}}

@@ -152,7 +152,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [flotilla, ctl, wait, safe-to-stop, --timeout={{ sub .Values.terminationGracePeriodSeconds 60 }}s]
+                command: [flotilla, ctl, wait, safe-to-stop, --or-all-stopping, --timeout={{ sub .Values.terminationGracePeriodSeconds 60 }}s]
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: tls, mountPath: /etc/flotilla/tls, readOnly: true}
