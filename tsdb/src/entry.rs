@@ -19,6 +19,7 @@
 //! SetBudgets:    see `budgets`
 //! EnableVersion: version u8
 //! SetHaFailoverTimeout: timeout_ms + 1 as n, or 0 for the default
+//! InheritElections, SetHaKeepUnmatched: see `ha`
 //! Import:        time i64 | batch_id u128 | hash u64 | generation u64 | batch (see `import`)
 //! LimitedImport: time i64 | batch_id u128 | hash u64 | generation u64 | limit u64 | share u64 | batch
 //! StepBack:      time i64
@@ -42,6 +43,7 @@ mod compressed;
 mod continuing;
 mod delete;
 mod forget;
+mod ha;
 mod origin;
 mod rejected;
 #[cfg(test)]
@@ -59,6 +61,8 @@ pub use continuing::Continuing;
 pub use delete::{DayDigest, Delete, DeleteError, MATCHERS_BYTES_MAX, day_digest, delete};
 pub(crate) use delete::{put_matchers, read_matchers};
 pub(crate) use forget::{ForgetSeries, encode_id_range, id_ranges, read_id_range};
+pub(crate) use ha::InheritElections;
+pub use ha::{inherit_elections, set_ha_keep_unmatched};
 pub(crate) use origin::LeftOut;
 pub use origin::{Origin, Twin};
 pub(crate) use rejected::RejectedRows;
@@ -102,6 +106,8 @@ enum Kind {
     CompressedWrite = 19,
     ForgetSeries = 20,
     Forward = 21,
+    InheritElections = 26,
+    SetHaKeepUnmatched = 27,
     ColdBegin = 30,
     ColdAbandon = 31,
     DayCold = 32,
@@ -154,7 +160,7 @@ pub struct PartKey {
 pub(crate) struct EntryPart<'a> {
     pub(crate) key: PartKey,
     pub(crate) origin: Origin<'a>,
-    /// What came with the part and is not in it; then it has no rows.
+    /// What came with the part and is not in it; then its only rows are the unmatched ones of a standby HA replica.
     pub(crate) left_out: Option<LeftOut>,
     /// The rows of new series that the leader removed for lack of memory.
     pub(crate) rejected: Option<RejectedRows>,
@@ -223,6 +229,8 @@ pub(crate) enum Entry<'a> {
     SetBudgets(Budgets),
     EnableVersion(RulesVersion),
     SetHaFailoverTimeout { timeout_ms: Option<u32> },
+    SetHaKeepUnmatched { is_enabled: bool },
+    InheritElections(InheritElections<'a>),
     Import { time_ms: Timestamp, key: PartKey, quota: Option<Budget>, batch: Batch<'a> },
 }
 
@@ -305,6 +313,8 @@ impl<'a> Entry<'a> {
             k if k == Kind::SetBudgets as u8 => Self::SetBudgets(read_budgets(&mut r)?),
             k if k == Kind::EnableVersion as u8 => Self::EnableVersion(RulesVersion::read(&mut r)?),
             k if k == Kind::SetHaFailoverTimeout as u8 => Self::SetHaFailoverTimeout { timeout_ms: read_optional_ms(&mut r)? },
+            k if k == Kind::SetHaKeepUnmatched as u8 => Self::SetHaKeepUnmatched { is_enabled: ha::read_keep_unmatched(&mut r)? },
+            k if k == Kind::InheritElections as u8 => Self::InheritElections(InheritElections::read(&mut r)?),
             kind => {
                 let (time_ms, entry) = ColdEntry::read(kind, &mut r)?.ok_or(EntryError::UnknownKind { kind })?;
                 Self::Cold { time_ms, entry }
@@ -376,6 +386,8 @@ pub(crate) fn begin_write(time_ms: Timestamp, resolver_term: u64) -> Vec<u8> {
 /// What a part says.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartContent<'a> {
+    /// What came with the part besides.
+    pub(crate) left_out: Option<LeftOut>,
     pub(crate) created: &'a [Created<'a>],
     pub(crate) columns: &'a ColumnsBuilder,
     pub(crate) metadata: &'a [FamilyMetadata<'a>],
@@ -396,15 +408,14 @@ pub(crate) fn put_part(
         rejected.write(out);
     }
     continuing.write(out);
-    origin.write(None, out);
+    origin.write(content.left_out, out);
     put_content(out, content)
 }
 
 /// Appends a part of which only the metadata is in the entry.
 pub(crate) fn put_left_out(out: &mut Vec<u8>, key: &PartKey, origin: Origin<'_>, left_out: LeftOut, metadata: &[FamilyMetadata<'_>]) {
-    put_key(out, key);
-    origin.write(Some(left_out), out);
-    put_content(out, PartContent { created: &[], columns: &ColumnsBuilder::default(), metadata });
+    let content = PartContent { left_out: Some(left_out), created: &[], columns: &ColumnsBuilder::default(), metadata };
+    put_part(out, key, None, &Continuing::default(), origin, content);
 }
 
 fn put_key(out: &mut Vec<u8>, PartKey { batch_id, hash, generation }: &PartKey) {
@@ -413,7 +424,7 @@ fn put_key(out: &mut Vec<u8>, PartKey { batch_id, hash, generation }: &PartKey) 
     out.extend_from_slice(&generation.to_le_bytes());
 }
 
-fn put_content(out: &mut Vec<u8>, PartContent { created, columns, metadata }: PartContent<'_>) -> Range<usize> {
+fn put_content(out: &mut Vec<u8>, PartContent { left_out: _, created, columns, metadata }: PartContent<'_>) -> Range<usize> {
     put_varint(out, created.len() as u64);
     for Created { fp128, placement, labels } in created {
         out.extend_from_slice(&fp128.to_le_bytes());

@@ -1,12 +1,13 @@
 //! The leader's side of a `Write`: turns rows with full labels into columns that name known series by id.
 
 mod admission;
+mod standby;
 #[cfg(test)]
 mod tests;
 
 pub use admission::{Admission, NewSeries};
 
-use crate::entry::{self, ColumnsBuilder, Continuing, Created, LeftOut, Origin, PartContent, PartKey, RulesVersion, SeriesRef};
+use crate::entry::{self, ColumnsBuilder, Continuing, Created, Origin, PartContent, PartKey, RulesVersion, SeriesRef};
 use crate::head::Head;
 use crate::metadata::FamilyMetadata;
 use crate::metrics;
@@ -16,7 +17,8 @@ use crate::shard::Shard;
 use admission::Rejector;
 use bytes::Bytes;
 use model::{Sample, Timestamp};
-use std::collections::HashMap;
+use standby::StandbyPart;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
 /// One request's rows for this shard, as the router sent them.
@@ -104,11 +106,18 @@ impl EntryBuilder {
     ) -> Result<(), PartError> {
         let PartInput { batch_id, generation, origin, rows } = input;
         self.may_compress = shard.rules_version() >= RulesVersion::V3;
-        if self.leave_out(shard, input)? {
+        let standby = StandbyPart::of(shard, self.time_ms, input)?;
+        if let Some(standby) = standby.as_ref().filter(|standby| standby.kept.is_empty()) {
+            let key = PartKey { batch_id, hash: standby.hash, generation };
+            entry::put_left_out(&mut self.entry, &key, origin, standby.left_out, &standby.metadata);
+            self.parts += 1;
             return Ok(());
         }
         self.columns.clear();
-        let mut resolver = Resolver { predicted: self.predicted, continuing: Some(continuing), ..Resolver::default() };
+        let only = standby.as_ref().map(|standby| &standby.kept);
+        let predicted = self.predicted;
+        let new_resolver = |rejector| Resolver { predicted, continuing: Some(continuing), only, rejector, ..Resolver::default() };
+        let mut resolver = new_resolver(None);
         let resolved = shard.with_head(|head| resolver.resolve(head, rows, &mut self.columns));
         resolver.ways.count();
         let mut metadata = resolved?;
@@ -117,8 +126,7 @@ impl EntryBuilder {
             Admission::Defer => return Err(PartError::NewSeries),
             Admission::Reject { growth } => {
                 self.columns.clear();
-                let rejector = Some(Rejector::new(shard, growth));
-                resolver = Resolver { predicted: self.predicted, continuing: Some(continuing), rejector, ..Resolver::default() };
+                resolver = new_resolver(Some(Rejector::new(shard, growth)));
                 metadata = shard.with_head(|head| resolver.resolve(head, rows, &mut self.columns))?;
             }
         }
@@ -126,55 +134,14 @@ impl EntryBuilder {
         metadata.iter().for_each(|family| resolver.hash.metadata(family));
         // What the shard knows already is not said again.
         shard.retain_new_metadata(&mut metadata);
-        let key = PartKey { batch_id, hash: resolver.hash.finish(), generation };
-        let content = PartContent { created: &resolver.created, columns: &self.columns, metadata: &metadata };
+        let key = PartKey { batch_id, hash: standby.as_ref().map_or(resolver.hash.finish(), |standby| standby.hash), generation };
+        let left_out = standby.as_ref().map(|standby| standby.left_out);
+        let content = PartContent { left_out, created: &resolver.created, columns: &self.columns, metadata: &metadata };
         let rejected = resolver.rejector.and_then(Rejector::finish);
         self.values.push(entry::put_part(&mut self.entry, &key, rejected.as_ref(), continuing, origin, content));
         self.parts += 1;
         self.samples += resolver.samples;
         Ok(())
-    }
-
-    /// Adds a part without its rows, if that is all the shard needs to pass it over; tells whether it did.
-    ///
-    /// Entries that this leader has proposed and not applied yet can only have heard more of the sender that is followed. Where it is wrong
-    /// all the same, apply takes nothing and the rows come again.
-    fn leave_out(&mut self, shard: &Shard, input: PartInput<'_>) -> Result<bool, PartError> {
-        let Origin::Twin(twin) = input.origin else { return Ok(false) };
-        if !shard.would_pass_over(self.time_ms, twin) {
-            return Ok(false);
-        }
-        let map = shard.map_state();
-        let mut left_out = LeftOut { seen_rev: map.seen_rev, ..LeftOut::default() };
-        let mut rows = Rows::new(input.rows);
-        for row in rows.by_ref() {
-            let row = row?;
-            let is_own = |t| map.places(shard.id(), row.placement, t);
-            let mut is_all_own = row.samples().all(|sample| is_own(sample.timestamp_ms));
-            let (samples_before, mut are_exemplars_own) = (left_out.samples, true);
-            left_out.samples += row.samples().len() as u32;
-            row.records(|item, _| match item {
-                Item::Sample(record) => {
-                    is_all_own &= is_own(record.timestamp_ms);
-                    left_out.samples += 1;
-                    left_out.histograms += u32::from(record.value.content().is_histogram());
-                }
-                Item::Exemplar(exemplar) => {
-                    are_exemplars_own &= is_own(exemplar.timestamp_ms);
-                    left_out.exemplars += 1;
-                }
-            })?;
-            let has_samples = left_out.samples > samples_before;
-            if !is_all_own || !(has_samples || are_exemplars_own) {
-                return Ok(false);
-            }
-        }
-        let mut metadata = rows.into_metadata();
-        shard.retain_new_metadata(&mut metadata);
-        let key = PartKey { batch_id: input.batch_id, hash: xxhash_rust::xxh3::xxh3_64(input.rows), generation: input.generation };
-        entry::put_left_out(&mut self.entry, &key, input.origin, left_out, &metadata);
-        self.parts += 1;
-        Ok(true)
     }
 
     /// Bytes of the entry so far, before compression.
@@ -215,6 +182,8 @@ struct Resolver<'a> {
     /// Describes `created`.
     new: NewSeries,
     continuing: Option<&'a Continuing>,
+    /// The ordinals of the rows to add, if the others are left out.
+    only: Option<&'a BTreeSet<u32>>,
     /// Set if the rows of new series are to be removed.
     rejector: Option<Rejector>,
 }
@@ -240,6 +209,9 @@ impl<'a> Resolver<'a> {
         let mut rows = Rows::new(rows);
         for row in rows.by_ref() {
             let row = row?;
+            if self.only.is_some_and(|only| !only.contains(&row.ordinal)) {
+                continue;
+            }
             let samples = row.samples();
             self.hash.series(row.fp128);
             let series = match self.known(head, row.fp128) {

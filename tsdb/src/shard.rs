@@ -23,6 +23,7 @@ mod fence;
 mod flush;
 mod forget;
 mod import;
+mod inherit;
 mod integrity;
 pub(crate) mod judge;
 mod memory;
@@ -34,6 +35,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 mod told;
+mod unmatched;
 mod volume;
 mod write;
 
@@ -49,9 +51,11 @@ pub use digest::DigestCheck;
 pub use fence::{FenceState, MapState};
 pub(crate) use forget::IdLimit;
 pub use import::ImportMemory;
+pub use inherit::ElectionSources;
 pub use integrity::{ScrubPlace, Scrubbed};
 pub use memory::SeriesMemory;
 pub use repair::{DayRepair, RepairSeries};
+pub use unmatched::{UnmatchedExample, UnmatchedReport};
 
 use crate::config::ShardConfig;
 use crate::entry::{RulesVersion, Twin};
@@ -101,6 +105,8 @@ pub struct Shard {
     digests: Mutex<digest::Digests>,
     /// Work that imports have left. No other lock is taken while it is held.
     imports: Mutex<import::ImportLoad>,
+    /// What the leader has seen of standby HA replicas. Taken before `head`, and never with `replicated`.
+    suspects: Mutex<unmatched::Suspects>,
     /// How far series without samples are freed. Taken after `replicated`.
     cleanup: Mutex<forget::Cleanup>,
     /// The cold days as the checkpoint in force has them. No other lock is taken while it is held.
@@ -190,6 +196,7 @@ impl Shard {
             slots_pinned: RwLock::default(),
             digests: Mutex::default(),
             imports: Mutex::default(),
+            suspects: Mutex::default(),
             cleanup: Mutex::default(),
             durable_cold: Mutex::default(),
             cleaned_until: AtomicU64::new(0),
@@ -339,6 +346,12 @@ impl Shard {
     #[must_use]
     pub fn ha_failover_timeout_ms(&self) -> Option<u32> {
         self.told.ha_failover_timeout_ms()
+    }
+
+    /// Whether series are stored that only a standby HA replica sends.
+    #[must_use]
+    pub fn ha_keeps_unmatched(&self) -> bool {
+        self.told.kept().is_enabled()
     }
 
     /// Whether a part of one of several senders would be passed over unread at an entry time, as far as entries were applied.

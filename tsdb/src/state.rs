@@ -7,6 +7,7 @@ mod exemplars;
 mod import_elections;
 mod import_sources;
 mod import_unknown;
+mod kept;
 mod lines;
 mod map;
 mod meter;
@@ -19,10 +20,11 @@ mod tombstones;
 pub(crate) use cold::Cold;
 pub use day_versions::DayVersion;
 pub(crate) use day_versions::DayVersions;
-pub(crate) use elections::{Elections, Heard, Probe};
+pub(crate) use elections::{ElectionTimes, Elections, Heard, InheritedElection, Probe};
 pub(crate) use exemplars::{Exemplars, Stored, StoredExemplar};
 pub(crate) use import_elections::ImportElections;
 pub(crate) use import_sources::{ImportSources, Minutes, Source as ImportSource, hour_of, minute_of};
+pub(crate) use kept::{KeptSeries, SeriesOwner};
 pub(crate) use lines::LineReader;
 pub(crate) use map::{ShardMap, covering, is_newer_than, is_on, places, shard_of};
 pub(crate) use meter::{Active, Meter};
@@ -98,6 +100,8 @@ pub(crate) struct Replicated {
     pub(crate) ring: BatchRing,
     /// Of several senders of the same series, those that are followed.
     pub(crate) elections: Elections,
+    /// The series that follow another HA replica than the elected one. Copied on the first change in a part.
+    pub(crate) kept: Arc<KeptSeries>,
     /// The HA replicas that imports stored last.
     pub(crate) import_elections: ImportElections,
     /// The HA replicas that stored samples are from. Copied on the first write after a checkpoint froze it.
@@ -202,6 +206,9 @@ impl Replicated {
         let begins_v3 = self.rules_version < RulesVersion::V3 && version >= RulesVersion::V3;
         if let Some((bounds, last_sid)) = self.bounds.zip(self.next_sid.checked_sub(1)).filter(|_| begins_v3 && self.imported_samples > 0) {
             Arc::make_mut(&mut self.import_sources).unknown.add(None, 0..=last_sid, bounds);
+        }
+        if self.rules_version < RulesVersion::V5 && version >= RulesVersion::V5 {
+            self.elections.begin_coverage();
         }
         self.set_rules(version, self.ha_failover_timeout_ms);
         if let Some((first_ms, last_ms)) = unversioned {

@@ -28,7 +28,7 @@ fn write_entry() -> Vec<u8> {
         None,
         &Continuing::default(),
         Origin::RemoteWrite,
-        PartContent { created: &created, columns: &columns, metadata: &[] },
+        PartContent { left_out: None, created: &created, columns: &columns, metadata: &[] },
     );
     out
 }
@@ -103,7 +103,7 @@ fn encoding_of_parts_of_one_of_several_senders_is_frozen() {
         None,
         &Continuing::default(),
         origin,
-        PartContent { created: &[], columns: &ColumnsBuilder::default(), metadata: &[] },
+        PartContent { left_out: None, created: &[], columns: &ColumnsBuilder::default(), metadata: &[] },
     );
     let left_out = LeftOut { samples: 300, histograms: 2, exemplars: 1, seen_rev: 9 };
     put_left_out(&mut out, &key, origin, left_out, &[]);
@@ -140,7 +140,7 @@ fn rows_of_one_sample_take_no_count() {
 #[test]
 fn unknown_formats_and_kinds_are_refused_never_skipped() {
     assert_eq!(Entry::decode(&[1, 1]).unwrap_err(), EntryError::UnknownFormat { format: 1 });
-    assert_eq!(Entry::decode(&[2, 10, 5]).unwrap_err(), EntryError::UnknownRules { version: 5 });
+    assert_eq!(Entry::decode(&[2, 10, 6]).unwrap_err(), EntryError::UnknownRules { version: 6 });
     for kind in [0, 255] {
         assert_eq!(Entry::decode(&[2, kind]).unwrap_err(), EntryError::UnknownKind { kind });
     }
@@ -194,7 +194,7 @@ proptest! {
                     columns.records(records.len() as u32, &encoded(records));
                 }
             }
-            let content = PartContent { created: &created, columns: &columns, metadata: &metadata };
+            let content = PartContent { left_out: None, created: &created, columns: &columns, metadata: &metadata };
             put_part(&mut out, &PartKey { batch_id: n as u128, hash: 1, generation: 2 }, None, &Continuing::default(), Origin::Rule, content);
         }
         let Entry::Write { time_ms: -5, resolver_term: 9, parts: mut decoded } = Entry::decode(&out).unwrap() else { panic!("kind") };

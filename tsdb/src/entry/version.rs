@@ -35,14 +35,20 @@ pub enum RulesVersion {
     /// Written from feature level 10 on. It differs from [`Self::V3`] in that the stale marker of a scrape is ignored if its series has a
     /// later sample.
     V4 = 4,
+    /// Written from feature level 11 on. It differs from [`Self::V4`] as follows:
+    ///
+    /// - After an HA failover, a series takes no sample that conflicts with those of the previous replica.
+    /// - A part of a standby HA replica can have rows that the shard stores.
+    /// - A delete removes exemplars.
+    V5 = 5,
 }
 
 impl RulesVersion {
     /// The newest version that this binary knows.
-    pub const NEWEST: Self = Self::V4;
+    pub const NEWEST: Self = Self::V5;
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        [Self::V1, Self::V2, Self::V3, Self::V4].into_iter().find(|version| *version as u8 == number)
+        [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5].into_iter().find(|version| *version as u8 == number)
     }
 
     pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, EntryError> {

@@ -1,18 +1,19 @@
 //! Applying entries.
 
-use super::write::{Writer, Written};
+use super::write::{HaRole, Writer, Written};
 use super::{Shard, SinceCheckpoint};
-use crate::entry::{Entry, EntryError, EntryPart, Origin, Parts, RulesVersion, Twin, expand};
+use crate::entry::{Entry, EntryError, EntryPart, InheritElections, Origin, Parts, RulesVersion, Twin, expand};
 use crate::error::{Corruption, StoreError};
 use crate::head::{Head, Series};
 use crate::metrics;
 use crate::rows::RowError;
-use crate::state::{Heard, Replicated};
+use crate::state::{Heard, KeptSeries, Replicated};
 use crate::store::StoreView;
 use crate::verdict::{ApplyResponse, PartVerdict, Refusal};
 use bytes::Bytes;
 use model::planted::{self, Bug};
 use model::{Labels, LogPoint, Timestamp};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Why an entry was not applied. The shard stops there: no later entry and no checkpoint is taken.
@@ -208,6 +209,17 @@ impl Shard {
                 replicated.set_rules(replicated.rules_version, timeout_ms);
                 self.told.all(replicated);
             }
+            Entry::SetHaKeepUnmatched { is_enabled } => {
+                if is_enabled != replicated.kept.is_enabled() {
+                    replicated.kept = Arc::new(KeptSeries::new(is_enabled));
+                    self.told.all(replicated);
+                }
+            }
+            Entry::InheritElections(InheritElections { time_ms, cluster, elections }) => {
+                let now_ms = time_ms.max(replicated.time_ms);
+                elections.into_iter().for_each(|election| replicated.elections.inherit(now_ms, cluster, election));
+                self.told.elections(replicated, cluster);
+            }
             Entry::Open { placement_key, generations } => {
                 replicated.map.open(placement_key, generations);
                 self.told.all(replicated);
@@ -246,7 +258,10 @@ impl Shard {
             Entry::Forward(entry) => replicated.change_forwarding(|forwarding, stored| forwarding.apply(entry, stored)),
             Entry::DayDigest(digest) => self.expect_digest(digest),
             Entry::SetBudgets(budgets) => self.set_budgets(replicated, budgets),
-            Entry::Delete(delete) => response.parts.extend(self.delete(replicated, delete, point.index)),
+            Entry::Delete(delete) => {
+                self.delete_exemplars(replicated, &delete)?;
+                response.parts.extend(self.delete(replicated, delete, point.index));
+            }
         }
         Ok((response, accepted))
     }
@@ -290,14 +305,22 @@ impl Shard {
             return Ok(PartVerdict { unresolved: true, ..PartVerdict::default() });
         }
         let writer = Writer::new(self, log_index, &created, is_taken, replicated.routed_by(&key));
-        let writer = writer.with_origin(origin, replicated.map.placement_key);
-        let Written { mut verdict, shortest_distance_ms } =
+        let role = match left_out {
+            _ if is_taken => HaRole::Elected,
+            Some(_) if rows.len() > 0 => HaRole::Claiming,
+            _ => HaRole::Standby,
+        };
+        let writer = writer.with_origin(replicated, origin, role);
+        let Written { mut verdict, shortest_distance_ms, newest_ms } =
             writer.with_admission(rejected, continuing).write(replicated, rows, &metadata)?;
-        if let (Origin::Twin(twin), Some(distance_ms)) = (origin, shortest_distance_ms)
-            && replicated.rules_version >= RulesVersion::V2
-        {
-            replicated.elections.measure(replicated.time_ms, twin.cluster, distance_ms);
-            self.told.elections(replicated, twin);
+        if let Origin::Twin(Twin { cluster, .. }) = origin {
+            if let Some(distance_ms) = shortest_distance_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V2) {
+                replicated.elections.measure(replicated.time_ms, cluster, distance_ms);
+            }
+            if let Some(newest_ms) = newest_ms.filter(|_| is_taken && replicated.rules_version >= RulesVersion::V5) {
+                replicated.elections.cover(cluster, newest_ms);
+            }
+            self.told.elections(replicated, cluster);
         }
         if let Some(left_out) = left_out {
             verdict.deduplicated += left_out.samples;
@@ -319,7 +342,7 @@ impl Shard {
     /// Whether a part of one of several senders of the same series is taken.
     fn hear(&self, replicated: &mut Replicated, twin: Twin<'_>) -> bool {
         let heard = replicated.elections.hear(replicated.time_ms, twin);
-        self.told.elections(replicated, twin);
+        self.told.elections(replicated, twin.cluster);
         if heard == Heard::Elected {
             metrics::count_election(self.store().identity().workspace.as_str());
         }

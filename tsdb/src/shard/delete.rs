@@ -1,13 +1,17 @@
 //! Deletes (`invariants.md` C14) and the end of days that are older than retention (C5).
 
 use super::Shard;
-use crate::entry::Delete;
+use crate::entry::{Delete, RulesVersion};
+use crate::error::StoreError;
 use crate::select::select;
-use crate::state::{Replicated, Tombstone};
+use crate::state::{Replicated, StoredExemplar, Tombstone};
 use crate::store::Day;
+use crate::store::rewrite::RECORDS_AT_ONCE;
 use crate::verdict::PartVerdict;
-use model::{Matcher, Timestamp};
+use model::{Labels, Matcher, Timestamp};
 use parking_lot::RwLockWriteGuard;
+use roaring::RoaringBitmap;
+use std::sync::Arc;
 
 /// Series whose chunks one section of the head's lock cuts.
 const SECTION_SERIES: usize = 1024;
@@ -45,6 +49,37 @@ impl Shard {
         None
     }
 
+    /// Removes the exemplars that a delete covers, which may lie outside the time of all samples. O(exemplars), and reads the labels of
+    /// their series that have left the head.
+    pub(super) fn delete_exemplars(&self, state: &mut Replicated, delete: &Delete) -> Result<(), StoreError> {
+        if state.rules_version < RulesVersion::V5 || state.map.is_newer_than(delete.known_revision, delete.first_ms, delete.last_ms) {
+            return Ok(());
+        }
+        let is_in_range = |exemplar: &StoredExemplar| (delete.first_ms..=delete.last_ms).contains(&exemplar.timestamp_ms);
+        let is_selected = |labels: &Labels| delete.matcher_sets.iter().any(|set| set.iter().all(|matcher| matcher.matches_labels(labels)));
+        let candidates: RoaringBitmap =
+            state.exemplars.iter().filter(|exemplar| is_in_range(exemplar)).map(|exemplar| exemplar.sid).collect();
+        let mut selected = RoaringBitmap::new();
+        let mut evicted = Vec::new();
+        for sid in &candidates {
+            let head = self.head.read();
+            match head.slot_of_sid(sid) {
+                Some(slot) => selected.extend(is_selected(&self.labels_in_head(&head, slot)).then_some(sid)),
+                None => evicted.push(sid),
+            }
+        }
+        let view = self.store().view();
+        evicted.retain(|sid| view.lists_series(*sid));
+        for sids in evicted.chunks(RECORDS_AT_ONCE) {
+            selected.extend(sids.iter().zip(view.records(sids)?).filter(|(_, record)| is_selected(&record.labels)).map(|(sid, _)| *sid));
+        }
+        if !selected.is_empty() {
+            state.exemplars = Arc::new(state.exemplars.without(|exemplar| is_in_range(exemplar) && selected.contains(exemplar.sid)));
+            self.note_change();
+        }
+        Ok(())
+    }
+
     fn cut_chunks(&self, matchers: &[Matcher], first_ms: Timestamp, last_ms: Timestamp) {
         let Ok(matching) = select(&*self.index.read(), matchers);
         let mut head = self.head.write();
@@ -70,7 +105,7 @@ impl Shard {
         let from_ms = state.bounds.map_or(before_ms, |(first, _)| first).max(state.dropped_before_ms);
         state.dropped_before_ms = before_ms;
         state.day_versions.drop_before(day);
-        std::sync::Arc::make_mut(&mut state.import_sources).drop_before(before_ms);
+        Arc::make_mut(&mut state.import_sources).drop_before(before_ms);
         state.cold.drop_before(day, state.time_ms);
         self.imports.lock().drop_days_before(day);
         state.tombstones.retain(|tombstone| tombstone.last_ms >= before_ms);

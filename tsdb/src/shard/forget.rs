@@ -171,7 +171,10 @@ impl Shard {
         }
         self.head.write().forget_ended_series(&sids);
         if state.exemplars.iter().any(|exemplar| sids.contains(exemplar.sid)) {
-            state.exemplars = Arc::new(state.exemplars.without(&sids));
+            state.exemplars = Arc::new(state.exemplars.without(|exemplar| sids.contains(exemplar.sid)));
+        }
+        if let Some(rest) = state.kept.without(&sids) {
+            state.kept = Arc::new(rest);
         }
         *Arc::make_mut(&mut state.forgotten) |= &sids;
         self.count_active(state);

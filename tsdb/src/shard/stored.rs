@@ -97,6 +97,10 @@ impl Restored for State<'_, '_> {
         &mut self.replicated.elections
     }
 
+    fn kept(&mut self) -> &mut crate::state::KeptSeries {
+        Arc::make_mut(&mut self.replicated.kept)
+    }
+
     fn import_elections(&mut self) -> &mut ImportElections {
         &mut self.replicated.import_elections
     }

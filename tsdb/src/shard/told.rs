@@ -4,7 +4,7 @@ use super::fence::MapState;
 use crate::cold::ColdState;
 use crate::entry::{Limits, RulesVersion, Twin};
 use crate::metadata::Families;
-use crate::state::{Elections, Replicated, Tombstones, covering};
+use crate::state::{ElectionTimes, Elections, KeptSeries, Replicated, Tombstones, covering};
 use crate::store::Day;
 use model::Timestamp;
 use parking_lot::RwLock;
@@ -39,6 +39,8 @@ pub(super) struct Told {
     families: RwLock<Arc<Families>>,
     /// Held for a look-up or a change of one cluster; for a copy of all only after an election.
     elections: RwLock<Elections>,
+    /// Held for a copy of the pointer at most.
+    kept: RwLock<Arc<KeptSeries>>,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +49,7 @@ struct Rules {
     version: RulesVersion,
     ha_failover_timeout_ms: Option<u32>,
     map: MapState,
+    placement_key: u64,
     tombstones: Tombstones,
     dropped_before_ms: Timestamp,
     cold: Arc<ColdState>,
@@ -86,11 +89,13 @@ impl Told {
         self.counted(state.meter.as_ref().map_or(0, |meter| meter.map_rev));
         self.families(state);
         self.elections.write().clone_from(&state.elections);
+        *self.kept.write() = Arc::clone(&state.kept);
         *self.rules.write() = Rules {
             limits: state.limits,
             version: state.rules_version,
             ha_failover_timeout_ms: state.ha_failover_timeout_ms,
             map: MapState { generations: state.map.generations.as_slice().into(), seen_rev: state.map.seen_rev },
+            placement_key: state.map.placement_key,
             tombstones: state.tombstones.clone(),
             dropped_before_ms: state.dropped_before_ms,
             cold: Arc::clone(&state.cold.state),
@@ -104,8 +109,33 @@ impl Told {
     }
 
     /// Takes over what became of a part of one of several senders.
-    pub(super) fn elections(&self, state: &Replicated, twin: Twin<'_>) {
-        self.elections.write().catch_up(&state.elections, twin.cluster);
+    pub(super) fn elections(&self, state: &Replicated, cluster: &str) {
+        self.elections.write().catch_up(&state.elections, cluster);
+        *self.kept.write() = Arc::clone(&state.kept);
+    }
+
+    pub(super) fn election_times(&self, cluster: &str) -> Option<ElectionTimes> {
+        self.elections.read().times(cluster)
+    }
+
+    pub(super) fn elected_replica(&self, cluster: &str) -> Option<String> {
+        self.elections.read().elected_replica(cluster).map(str::to_owned)
+    }
+
+    pub(super) fn is_election_vacant(&self, now_ms: Timestamp, cluster: &str) -> bool {
+        self.elections.read().is_vacant(now_ms, cluster)
+    }
+
+    pub(super) fn export_election(&self, cluster: &str) -> Option<Vec<u8>> {
+        self.elections.read().export(cluster)
+    }
+
+    pub(super) fn kept(&self) -> Arc<KeptSeries> {
+        Arc::clone(&self.kept.read())
+    }
+
+    pub(super) fn placement_key(&self) -> u64 {
+        self.rules.read().placement_key
     }
 
     /// Whether a part of a sender would be passed over at an entry time, without a look at its rows.

@@ -1,6 +1,9 @@
 //! Writing one part of an entry into the head, sample by sample.
 
+mod ha;
 mod newcomers;
+
+pub(super) use ha::HaRole;
 
 use super::Shard;
 use super::apply::Fault;
@@ -15,6 +18,7 @@ use crate::record::{Content, Exemplar, Item, Record, Value};
 use crate::state::{Replicated, Stored, hour_of, minute_of};
 use crate::store::Day;
 use crate::verdict::{FirstError, PartVerdict, Refusal};
+use ha::{HaSender, OfferedSample};
 use model::hash::fp128;
 use model::labels::METRIC_NAME;
 use model::planted::{self, Bug};
@@ -39,11 +43,13 @@ struct Targets {
 }
 
 /// The result of writing one part.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Written {
     pub(super) verdict: PartVerdict,
     /// The shortest distance between an appended sample and the one before it in its series.
     pub(super) shortest_distance_ms: Option<i64>,
+    /// The newest sample written.
+    pub(super) newest_ms: Option<Timestamp>,
 }
 
 /// Judges and writes the rows of one part.
@@ -61,6 +67,8 @@ pub(super) struct Writer<'a> {
     is_taken: bool,
     /// The hash of the sender's HA replica, as imports name it.
     replica: Option<u64>,
+    /// Set if some samples may be an exception to `is_taken`.
+    ha: Option<HaSender>,
     is_scrape: bool,
     /// Whether a sample has changed [`Replicated::import_sources`].
     has_changed_sources: bool,
@@ -88,6 +96,7 @@ impl<'a> Writer<'a> {
             routed_by,
             is_taken,
             replica: None,
+            ha: None,
             is_scrape: false,
             has_changed_sources: false,
             verdict: PartVerdict::default(),
@@ -101,13 +110,14 @@ impl<'a> Writer<'a> {
 
     /// Starts the result with the rows that the leader removed from the part, and exempts its continuing rows from the series limits.
     pub(super) fn with_admission(self, rejected: Option<RejectedRows>, continuing: Continuing) -> Self {
-        Self { verdict: rejected.map(|rows| rows.into_verdict(self.is_taken)).unwrap_or_default(), continuing, ..self }
+        Self { verdict: rejected.map(|rows| rows.into_verdict(self.takes_rows())).unwrap_or_default(), continuing, ..self }
     }
 
-    /// Names the sender of the part.
-    pub(super) fn with_origin(self, origin: Origin<'_>, placement_key: u64) -> Self {
+    /// Names the sender of the part. `role` matters only for an HA replica.
+    pub(super) fn with_origin(self, state: &Replicated, origin: Origin<'_>, role: HaRole) -> Self {
         let Origin::Twin(twin) = origin else { return Self { is_scrape: origin == Origin::Scrape, ..self } };
-        Self { replica: Some(HaReplica::id(twin.replica, placement_key)), ..self }
+        let replica = HaReplica::id(twin.replica, state.map.placement_key);
+        Self { replica: Some(replica), ha: HaSender::of(state, twin, replica, role), ..self }
     }
 
     /// Applies a part; nothing of it if it names a series that the shard never had, or needs a cold day.
@@ -117,13 +127,13 @@ impl<'a> Writer<'a> {
         mut rows: WriteRows<'a>,
         metadata: &[FamilyMetadata<'_>],
     ) -> Result<Written, Fault> {
-        if self.is_taken
+        if (self.is_taken || self.ha.is_some())
             && let Some(day) = admitting_cold_day(state, &rows).map_err(EntryError::from)?
         {
-            return Ok(Written { verdict: PartVerdict::cold(day), shortest_distance_ms: None });
+            return Ok(Written { verdict: PartVerdict::cold(day), ..Written::default() });
         }
         if !self.resolve(state, &rows)? {
-            return Ok(Written { verdict: PartVerdict { unresolved: true, ..PartVerdict::default() }, shortest_distance_ms: None });
+            return Ok(Written { verdict: PartVerdict { unresolved: true, ..PartVerdict::default() }, ..Written::default() });
         }
         self.checks_known = !state.map.keeps_accepted_series();
         self.metadata(state, metadata);
@@ -147,7 +157,7 @@ impl<'a> Writer<'a> {
                 rows.skip(row).map_err(EntryError::from)?;
                 continue;
             }
-            if !self.is_taken {
+            if !self.examines_row(state, &head, slot) {
                 self.pass_over(&mut rows, row)?;
                 continue;
             }
@@ -167,7 +177,8 @@ impl<'a> Writer<'a> {
             self.shard.changes.lock().note(first_ms, last_ms, self.log_index);
         }
         self.verdict.exemplars_dropped += self.early_exemplars.values().map(|exemplars| exemplars.len() as u32).sum::<u32>();
-        Ok(Written { verdict: self.verdict, shortest_distance_ms: Some(self.shortest_distance_ms).filter(|ms| *ms < i64::MAX) })
+        let shortest_distance_ms = Some(self.shortest_distance_ms).filter(|ms| *ms < i64::MAX);
+        Ok(Written { verdict: self.verdict, shortest_distance_ms, newest_ms: self.written.map(|(_, last_ms)| last_ms) })
     }
 
     /// Whether the map puts a sample of the row on another shard. Then nothing of the row is applied: the router sends it again whole, by
@@ -241,6 +252,7 @@ impl<'a> Writer<'a> {
         {
             state.forwarding.note(series.sid, timestamp_ms, decision == Decision::Append, state.time_ms);
         }
+        self.note_owner(state, head, slot);
         self.verdict.accepted += 1;
         self.written = Some(join(self.written, timestamp_ms, timestamp_ms));
         match &mut self.in_day {
@@ -278,7 +290,9 @@ impl<'a> Writer<'a> {
     fn appended(&mut self, state: &mut Replicated, head: &mut Head, slot: u32, before_ms: Option<Timestamp>, now_ms: Timestamp) {
         head.note_appended(slot, now_ms);
         // Replicas need not agree on a sample of a day that retention has dropped.
-        if let Some(before_ms) = before_ms.filter(|before_ms| *before_ms >= state.dropped_before_ms) {
+        if let Some(before_ms) = before_ms.filter(|before_ms| *before_ms >= state.dropped_before_ms)
+            && !self.changes_replica(state, head, slot, before_ms)
+        {
             self.shortest_distance_ms = self.shortest_distance_ms.min(now_ms - before_ms);
         }
         if state.wakes(before_ms, now_ms) {
@@ -336,8 +350,11 @@ impl<'a> Writer<'a> {
                     continue;
                 }
             }
-            let find = || self.shard.find(state, head, slot, sample.timestamp_ms, &mut self.scratch);
             let content = Content::Float(sample.value.to_bits());
+            if self.deduplicates(state, head, slot, OfferedSample { timestamp_ms: sample.timestamp_ms, content }) {
+                continue;
+            }
+            let find = || self.shard.find(state, head, slot, sample.timestamp_ms, &mut self.scratch);
             let decision = judge(state.rules(), known_newest(state, line), sample.timestamp_ms, content, find)?;
             match decision {
                 Decision::Append => {
@@ -377,6 +394,9 @@ impl<'a> Writer<'a> {
         let timestamp_ms = record.timestamp_ms;
         let record = as_stored(record, newest_content(state, line));
         let content = record.value.content();
+        if self.deduplicates(state, head, slot, OfferedSample { timestamp_ms, content }) {
+            return Ok(());
+        }
         let find = || self.shard.find(state, head, slot, timestamp_ms, &mut self.scratch);
         let decision = judge(state.rules(), known_newest(state, line), timestamp_ms, content, find)?;
         let before_ms = line.latest_ms();

@@ -1,12 +1,16 @@
 //! Which of several senders of the same series a shard follows (`invariants.md` C10): the first that comes, until it has been silent for a while.
 
+mod coverage;
+mod inherit;
 mod interval;
 
+pub(crate) use inherit::InheritedElection;
 pub(crate) use interval::Probe;
 
 use crate::entry::{RulesVersion, Twin};
 use crate::error::Corruption;
 use crate::wire::{Reader, put_bytes};
+use coverage::Coverage;
 use interval::ScrapeInterval;
 use model::Timestamp;
 use std::collections::BTreeMap;
@@ -41,7 +45,7 @@ impl Failover {
         match (timeout_ms, version) {
             (Some(timeout_ms), _) => Self::Fixed(i64::from(timeout_ms)),
             (None, RulesVersion::V1) => Self::Fixed(SILENT_MS),
-            (None, RulesVersion::V2 | RulesVersion::V3 | RulesVersion::V4) => Self::ByScrapeInterval,
+            (None, RulesVersion::V2 | RulesVersion::V3 | RulesVersion::V4 | RulesVersion::V5) => Self::ByScrapeInterval,
         }
     }
 }
@@ -59,23 +63,48 @@ struct Followed {
     heard_ms: Timestamp,
     /// Belongs to the cluster, so it outlasts a failover.
     interval: ScrapeInterval,
+    coverage: Coverage,
+}
+
+/// The times by which the samples of one cluster are deduplicated.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ElectionTimes {
+    /// The failover timeout.
+    pub(crate) timeout_ms: i64,
+    /// How long a scrape may take.
+    pub(crate) scrape_ms: i64,
+    /// The newest sample of the replicas that were elected before the current one.
+    pub(crate) failover_ms: Option<Timestamp>,
+    /// The sample time that the elected replica has reached. `None` before version 5 of the write rules.
+    pub(crate) progress_ms: Option<Timestamp>,
+}
+
+impl ElectionTimes {
+    /// Returns [`Self::failover_ms`] if a scrape of an earlier replica may have ended after `t`.
+    #[inline]
+    pub(crate) fn failover_near(&self, t: Timestamp) -> Option<Timestamp> {
+        self.failover_ms.filter(|failover_ms| t < failover_ms.saturating_add(self.scrape_ms))
+    }
 }
 
 impl Followed {
     fn new(replica: &str, heard_ms: Timestamp) -> Self {
-        Self { replica: replica.into(), heard_ms, interval: ScrapeInterval::default() }
+        Self { replica: replica.into(), heard_ms, interval: ScrapeInterval::default(), coverage: Coverage::default() }
     }
 
     fn is_silent(&self, now_ms: Timestamp, failover: Failover) -> bool {
-        let timeout_ms = match failover {
+        now_ms.saturating_sub(self.heard_ms) >= self.timeout_ms(failover)
+    }
+
+    fn timeout_ms(&self, failover: Failover) -> i64 {
+        match failover {
             Failover::Fixed(timeout_ms) => timeout_ms,
             Failover::ByScrapeInterval => {
                 // Whole seconds, so that jitter in the timestamps of a 15 s job does not lengthen its timeout.
                 let interval_ms = self.interval.estimate_ms().unwrap_or(ASSUMED_INTERVAL_MS) / 1000 * 1000;
                 SILENT_MS.max(i64::from(interval_ms) + SCRAPE_DELAY_MS)
             }
-        };
-        now_ms.saturating_sub(self.heard_ms) >= timeout_ms
+        }
     }
 }
 
@@ -105,17 +134,50 @@ impl Elections {
                 return Heard::Followed;
             }
             followed.replica = replica.into();
+            followed.coverage.fail_over();
             return Heard::Elected;
         }
-        if self.clusters.len() >= CLUSTERS_MAX {
-            // Whoever comes next is followed in their clusters, as where nobody ever was.
-            self.clusters.retain(|_, followed| !followed.is_silent(now_ms, self.failover));
-        }
-        if self.clusters.len() >= CLUSTERS_MAX {
+        if !self.make_room(now_ms) {
             return Heard::NoRoom;
         }
         self.clusters.insert(cluster.into(), Followed::new(replica, now_ms));
         Heard::Elected
+    }
+
+    /// Returns whether another cluster fits, if necessary after removing those whose replica is silent.
+    fn make_room(&mut self, now_ms: Timestamp) -> bool {
+        if self.clusters.len() >= CLUSTERS_MAX {
+            self.clusters.retain(|_, followed| !followed.is_silent(now_ms, self.failover));
+        }
+        self.clusters.len() < CLUSTERS_MAX
+    }
+
+    pub(crate) fn elected_replica(&self, cluster: &str) -> Option<&str> {
+        self.clusters.get(cluster).map(|followed| &*followed.replica)
+    }
+
+    pub(crate) fn times(&self, cluster: &str) -> Option<ElectionTimes> {
+        let followed = self.clusters.get(cluster)?;
+        let timeout_ms = followed.timeout_ms(self.failover);
+        Some(ElectionTimes {
+            timeout_ms,
+            scrape_ms: timeout_ms.min(followed.interval.estimate_ms().unwrap_or(ASSUMED_INTERVAL_MS).into()),
+            failover_ms: followed.coverage.failover_ms,
+            // A single sample from the future is no progress.
+            progress_ms: followed.coverage.newest_ms.min(Some(followed.heard_ms)),
+        })
+    }
+
+    /// Records that the elected replica of `cluster` has written a sample at `timestamp_ms`.
+    pub(crate) fn cover(&mut self, cluster: &str, timestamp_ms: Timestamp) {
+        if let Some(followed) = self.clusters.get_mut(cluster) {
+            followed.coverage.newest_ms = followed.coverage.newest_ms.max(Some(timestamp_ms));
+        }
+    }
+
+    /// Assumes that the elected replicas were up to date, when version 5 of the write rules begins.
+    pub(crate) fn begin_coverage(&mut self) {
+        self.clusters.values_mut().for_each(|followed| followed.coverage.newest_ms = Some(followed.heard_ms));
     }
 
     /// Whether a part would be passed over at an entry time; notes nothing.
@@ -128,6 +190,7 @@ impl Elections {
         for followed in self.clusters.values_mut() {
             followed.heard_ms = followed.heard_ms.min(now_ms);
             followed.interval.step_back(now_ms);
+            followed.coverage.step_back(now_ms);
         }
     }
 
@@ -159,7 +222,9 @@ impl Elections {
     pub(crate) fn catch_up(&mut self, other: &Self, cluster: &str) {
         match (self.clusters.get_mut(cluster), other.clusters.get(cluster)) {
             (Some(own), Some(followed)) if own.replica == followed.replica => {
-                (own.heard_ms, own.interval) = (followed.heard_ms, followed.interval)
+                own.heard_ms = followed.heard_ms;
+                own.interval = followed.interval;
+                own.coverage = followed.coverage;
             }
             // There was no room.
             (None, None) => {}
@@ -170,7 +235,7 @@ impl Elections {
     /// Each as a record of its own: `cluster | replica | heard_ms i64`.
     pub(crate) fn write(&self, mut record: impl FnMut(&[u8])) {
         let mut out = Vec::new();
-        for (cluster, Followed { replica, heard_ms, interval: _ }) in &self.clusters {
+        for (cluster, Followed { replica, heard_ms, interval: _, coverage: _ }) in &self.clusters {
             out.clear();
             put_bytes(&mut out, cluster.as_bytes());
             put_bytes(&mut out, replica.as_bytes());
@@ -201,6 +266,23 @@ impl Elections {
     pub(crate) fn read_interval(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
         let followed = self.clusters.get_mut(r.text()?).ok_or(Corruption::new("scrape interval without an election"))?;
         followed.interval = ScrapeInterval::read(r)?;
+        Ok(())
+    }
+
+    /// Writes one record, `cluster | coverage`, for each cluster that has one.
+    pub(crate) fn write_coverage(&self, mut record: impl FnMut(&[u8])) {
+        for (cluster, followed) in self.clusters.iter().filter(|(_, followed)| followed.coverage != Coverage::default()) {
+            let mut out = Vec::new();
+            put_bytes(&mut out, cluster.as_bytes());
+            followed.coverage.write(&mut out);
+            record(&out);
+        }
+    }
+
+    /// Reads one record of [`Elections::write_coverage`], after all records of [`Elections::write`].
+    pub(crate) fn read_coverage(&mut self, r: &mut Reader<'_>) -> Result<(), Corruption> {
+        let followed = self.clusters.get_mut(r.text()?).ok_or(Corruption::new("coverage without an election"))?;
+        followed.coverage = Coverage::read(r)?;
         Ok(())
     }
 }

@@ -5,7 +5,6 @@ use crate::record::Exemplar;
 use crate::rows::walk_labels;
 use crate::wire::{Reader, put_bytes, put_varint, put_zigzag};
 use model::Timestamp;
-use roaring::RoaringBitmap;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -120,10 +119,10 @@ impl Exemplars {
         }
     }
 
-    /// A copy without the exemplars of some series.
-    pub(crate) fn without(&self, sids: &RoaringBitmap) -> Self {
+    /// A copy without some exemplars.
+    pub(crate) fn without(&self, is_removed: impl Fn(&StoredExemplar) -> bool) -> Self {
         let mut kept = Self::default();
-        self.ring.iter().filter(|exemplar| !sids.contains(exemplar.sid)).for_each(|exemplar| kept.push(exemplar.clone()));
+        self.ring.iter().filter(|exemplar| !is_removed(exemplar)).for_each(|exemplar| kept.push(exemplar.clone()));
         kept
     }
 

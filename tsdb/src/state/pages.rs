@@ -13,6 +13,7 @@
 //!          | 21 HA replica that an import stored last (see `import_elections`) | 19 HA replica of stored samples (see `import_sources`)
 //!          | 22 times with samples of unknown HA replicas (see `import_unknown`)
 //!          | 23 destination or unsent sample (see `crate::forward`)   (only after `Forward`)
+//!          | 26 sample times that an HA cluster has covered | 27 series of a standby HA replica (see `kept`)   (only from rules version 5 on)
 //!          | 30 cold day, upload or garbage (see `cold`)      (only after `ColdBegin`)
 //! ```
 //!
@@ -82,6 +83,10 @@ enum Kind {
     ImportUnknown = 22,
     /// Written only after a `Forward` entry: from feature level 10 on.
     Forwarding = 23,
+    /// Written only under version 5 of the write rules: from feature level 11 on.
+    HaCoverage = 26,
+    /// Written only after a `SetHaKeepUnmatched` entry: from feature level 11 on.
+    KeptSeries = 27,
     /// Written only after a `ColdBegin` entry: from feature level 9 on.
     Cold = 30,
 }
@@ -147,6 +152,7 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
             forwarding,
             ring,
             elections,
+            kept,
             import_elections,
             import_sources,
             exemplars,
@@ -183,6 +189,8 @@ impl<F: FnMut(&[u8]) -> Result<(), StoreError>> PageWriter<F> {
         ring.write(|verdict| record(Kind::Verdict, verdict));
         elections.write(|followed| record(Kind::Election, followed));
         elections.write_intervals(|interval| record(Kind::ScrapeInterval, interval));
+        elections.write_coverage(|coverage| record(Kind::HaCoverage, coverage));
+        kept.write(|series| record(Kind::KeptSeries, series));
         import_elections.write(|elected| record(Kind::ImportElection, elected));
         import_sources.write(|range| record(Kind::ImportSource, range));
         import_sources.unknown.write(|hours| record(Kind::ImportUnknown, hours));
@@ -314,6 +322,8 @@ pub(crate) trait Restored {
     fn ring(&mut self) -> &mut super::BatchRing;
     /// The state taken so far, to which senders that are followed are added.
     fn elections(&mut self) -> &mut super::Elections;
+    /// The state taken so far, to which the series of standby HA replicas are added.
+    fn kept(&mut self) -> &mut super::KeptSeries;
     /// The state taken so far, to which the HA replicas of imports are added.
     fn import_elections(&mut self) -> &mut super::ImportElections;
     /// The state taken so far, to which the HA replicas of stored samples are added.
@@ -349,6 +359,8 @@ pub(crate) fn read_page(page: &[u8], into: &mut impl Restored) -> Result<(), Unr
             k if k == Kind::Verdict as u8 => into.ring().read(&mut r)?,
             k if k == Kind::Election as u8 => into.elections().read(&mut r)?,
             k if k == Kind::ScrapeInterval as u8 => into.elections().read_interval(&mut r)?,
+            k if k == Kind::HaCoverage as u8 => into.elections().read_coverage(&mut r)?,
+            k if k == Kind::KeptSeries as u8 => into.kept().read(&mut r)?,
             k if k == Kind::ImportElection as u8 => into.import_elections().read(&mut r)?,
             k if k == Kind::ImportSource as u8 => into.import_sources().read(&mut r)?,
             k if k == Kind::ImportUnknown as u8 => into.import_sources().unknown.read(&mut r)?,

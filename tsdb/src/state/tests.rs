@@ -144,6 +144,9 @@ impl Restored for Sink {
     fn elections(&mut self) -> &mut Elections {
         &mut self.state.elections
     }
+    fn kept(&mut self) -> &mut KeptSeries {
+        Arc::make_mut(&mut self.state.kept)
+    }
     fn import_elections(&mut self) -> &mut ImportElections {
         &mut self.state.import_elections
     }

@@ -1,6 +1,6 @@
 //! Series that the shard never had: each begins with its first accepted sample, unless there are too many of its kind (`invariants.md` C9).
 
-use super::{Writer, as_stored, metric_number};
+use super::{OfferedSample, Writer, as_stored, metric_number};
 use crate::entry::{Created, EntryError, RulesVersion, WriteRow, WriteRows};
 use crate::head::{Head, Line, Series};
 use crate::postings::Pairs;
@@ -20,7 +20,7 @@ type Appended = (Option<Timestamp>, Timestamp);
 enum First {
     /// It begins the series, in this slot.
     Begins(u32),
-    /// It is refused; the next one may begin the series.
+    /// It is refused or deduplicated; the next one may begin the series.
     Refused,
     /// Neither it nor any other may begin the series now.
     Beyond(SeriesLimit),
@@ -81,6 +81,9 @@ impl<'a> Writer<'a> {
     fn first_record(&mut self, state: &mut Replicated, head: &mut Head, at: usize, ordinal: u32, record: &Record) -> Result<First, Fault> {
         let (created, timestamp_ms) = (self.created[at], record.timestamp_ms);
         let content = record.value.content();
+        if self.deduplicates_first(state, created.placement, OfferedSample { timestamp_ms, content }) {
+            return Ok(First::Refused);
+        }
         let decision = judge(state.rules(), None, timestamp_ms, content, || Ok::<_, Fault>(None))?;
         let labels = rows::labels_of(created.labels)?;
         if let Decision::Refuse(kind) = decision {

@@ -1,0 +1,131 @@
+//! The shards of one workspace, with what the router and their leaders do for a write of an HA replica.
+
+use super::*;
+use crate::entry::Twin;
+use crate::resolve::PartError;
+use crate::shard::{UnmatchedExample, stored};
+use crate::state::{covering, shard_of};
+
+pub(super) struct HaWorkspace {
+    pub(super) shards: Vec<Arc<Shard>>,
+    generations: Vec<Generation>,
+    next_index: u64,
+    _db: Db,
+    _folder: tempfile::TempDir,
+}
+
+/// From this time on, the workspace has this number of shards.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reshard {
+    pub(super) from_ms: i64,
+    pub(super) shards: u64,
+}
+
+impl HaWorkspace {
+    /// A workspace that begins with one shard.
+    pub(super) fn new(version: RulesVersion, reshards: &[Reshard]) -> Self {
+        let all = [&[Reshard { from_ms: i64::MIN, shards: 1 }], reshards].concat();
+        let generation = |(number, one): (u64, &Reshard)| Generation {
+            generation: number,
+            rev: number,
+            from_ms: one.from_ms,
+            shards: (0..one.shards).map(ShardId).collect(),
+        };
+        let generations: Vec<Generation> = (1..).zip(&all).map(generation).collect();
+        let folder = tempfile::tempdir().unwrap();
+        let db = Db::open(options(folder.path(), &FaultPlan::default())).unwrap();
+        let open = |id| {
+            let identity = ShardIdentity { shard: ShardId(id), replica: ReplicaId(id + 1), workspace: WorkspaceId::new("default") };
+            Shard::open(db.create_shard(identity).unwrap(), config()).unwrap()
+        };
+        let shards = (0..all.iter().map(|one| one.shards).max().unwrap()).map(open).collect();
+        let mut workspace = Self { shards, generations, next_index: 0, _db: db, _folder: folder };
+        workspace.apply_to_all(&entry::enable_version(version));
+        workspace.apply_to_all(&entry::open(KEY, &workspace.generations));
+        workspace
+    }
+
+    pub(super) fn apply_to_all(&mut self, payload: &[u8]) {
+        for shard in self.shards.clone() {
+            self.apply(&shard, payload);
+        }
+    }
+
+    fn apply(&mut self, shard: &Shard, payload: &[u8]) -> ApplyResponse {
+        self.next_index += 1;
+        ApplyResponse::decode(&shard.apply(point(self.next_index), payload).unwrap()).unwrap()
+    }
+
+    /// Writes the same sample to some series, and returns how many of them took it.
+    pub(super) fn write(&mut self, replica: &str, now_ms: i64, numbers: impl IntoIterator<Item = u32>, sample: Sample) -> u32 {
+        let generation = covering(&self.generations, sample.timestamp_ms).unwrap().clone();
+        let mut parts = BTreeMap::<ShardId, Vec<Labels>>::new();
+        for labels in numbers.into_iter().map(series) {
+            parts.entry(shard_of(&generation, hash::placement_hash(&labels, KEY)).unwrap()).or_default().push(labels);
+        }
+        let origin = Origin::Twin(Twin { cluster: "eu", replica });
+        let mut accepted = 0;
+        for (id, all) in parts {
+            let shard = Arc::clone(&self.shards[id.0 as usize]);
+            let [bare, labelled] = encode_both_ways(&all, sample);
+            let input = PartInput { batch_id: self.next_index.into(), generation: generation.generation, origin, rows: &bare };
+            self.inherit(&shard, now_ms, input);
+            let mut builder = EntryBuilder::new(now_ms, 1);
+            if let Err(error) = builder.add_part(&shard, input) {
+                assert_eq!(error, PartError::NeedsLabels);
+                builder.add_part(&shard, PartInput { rows: &labelled, ..input }).unwrap();
+            }
+            let verdict = self.apply(&shard, &builder.finish()).parts.remove(0);
+            assert_eq!((verdict.accepted + verdict.unchanged + verdict.deduplicated) as usize, all.len(), "{verdict:?}");
+            accepted += verdict.accepted;
+        }
+        self.shards.iter().for_each(|shard| shard.sweep_unmatched(now_ms));
+        accepted
+    }
+
+    fn inherit(&mut self, shard: &Shard, now_ms: i64, input: PartInput<'_>) {
+        let sources = shard.election_sources(now_ms, "eu", input.generation, input.rows).shards;
+        let elections: Vec<Bytes> = sources.iter().filter_map(|source| self.shards[source.0 as usize].election("eu")).collect();
+        if !elections.is_empty() {
+            self.apply(shard, &entry::inherit_elections(now_ms, "eu", &elections).unwrap());
+        }
+    }
+
+    /// The samples of a series in all shards, by time.
+    pub(super) fn samples(&self, number: u32) -> Vec<Sample> {
+        let matchers = [Matcher::equal("instance", &format!("host-{number}"))];
+        let of_shard = |shard: &Arc<Shard>| contents_of(&shard.read_view(), &matchers, TimeRange::ALL).into_values().flatten();
+        let all: BTreeMap<i64, u64> = self.shards.iter().flat_map(of_shard).collect();
+        all.into_iter().map(|(timestamp_ms, bits)| Sample { timestamp_ms, value: f64::from_bits(bits) }).collect()
+    }
+
+    pub(super) fn unmatched_count(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.unmatched_series().series).sum()
+    }
+
+    pub(super) fn examples(&self) -> Vec<UnmatchedExample> {
+        self.shards.iter().flat_map(|shard| shard.unmatched_series().examples).collect()
+    }
+
+    /// Checks that checkpoints hold all that deduplication depends on, and continues from them.
+    pub(super) fn restore_from_checkpoints(&self) {
+        for shard in &self.shards {
+            shard.checkpoint().unwrap();
+            let (restored, ..) = stored::restore(&shard.store()).unwrap();
+            let live = shard.replicated.lock().clone();
+            assert_eq!((&restored.elections, &restored.kept), (&live.elections, &live.kept));
+            shard.reload(shard.store()).unwrap();
+        }
+    }
+}
+
+/// Returns the rows without labels, as a router sends those of known series, and with them.
+fn encode_both_ways(all: &[Labels], sample: Sample) -> [Bytes; 2] {
+    let mut bare = RowsBuilder::default();
+    for (ordinal, labels) in (0..).zip(all) {
+        bare.series(ordinal, hash::fp128(labels, KEY), hash::placement_hash(labels, KEY), &[]);
+        bare.sample(sample);
+    }
+    let rows: Vec<_> = all.iter().map(|labels| (labels.clone(), sample.timestamp_ms, sample.value)).collect();
+    [bare.finish(), encode_rows(&rows)]
+}

@@ -1,0 +1,129 @@
+//! Finds the unmatched series: those that an HA replica sends, but the elected one does not (`invariants.md` C10).
+//!
+//! Only the leader sees the rows of a standby replica, so this is not replicated state. The leader reports the series, and under
+//! `ha_keep_unmatched` puts their rows into the log.
+
+mod suspects;
+
+pub(super) use suspects::Suspects;
+
+use super::Shard;
+use crate::entry::Twin;
+use crate::head::{Head, Line};
+use crate::import::HaReplica;
+use crate::record::Item;
+use crate::resolve::PartError;
+use crate::rows::{Row, RowError, Rows, labels_of};
+use crate::state::SeriesOwner;
+use model::Timestamp;
+use std::collections::BTreeSet;
+use suspects::{Sighting, SuspectKey};
+
+/// The unmatched series that a shard's leader does not store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UnmatchedReport {
+    /// Their number. It is too low if more exist than the leader tracks.
+    pub series: u64,
+    /// A few of them.
+    pub examples: Vec<UnmatchedExample>,
+}
+
+/// One unmatched series.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnmatchedExample {
+    /// Its labels as Prometheus prints them, without the replica label.
+    pub series: String,
+    /// The HA cluster.
+    pub cluster: String,
+    /// The replica that sends it.
+    pub replica: String,
+    /// The replica that was elected when it was found.
+    pub elected: String,
+}
+
+impl Shard {
+    /// Examines the rows of a standby replica, and returns the ordinals of those that the shard should store.
+    ///
+    /// # Errors
+    /// [`PartError::NeedsLabels`] if an example lacks its labels.
+    pub(crate) fn unmatched_rows(&self, now_ms: Timestamp, twin: Twin<'_>, rows: &[u8]) -> Result<BTreeSet<u32>, PartError> {
+        let mut ordinals = BTreeSet::new();
+        let Some(times) = self.told.election_times(twin.cluster) else { return Ok(ordinals) };
+        let Some(progress_ms) = times.progress_ms else { return Ok(ordinals) };
+        let kept = self.told.kept();
+        let replica = HaReplica::id(twin.replica, self.told.placement_key());
+        let mut suspects = self.suspects.lock();
+        let head = self.head.read();
+        let mut predicted = 0;
+        for row in Rows::new(rows) {
+            let row = row?;
+            // Senders repeat their order, and slots were given in it.
+            let is_predicted = head.series(predicted).is_some_and(|series| series.fp128 == row.fp128);
+            let slot = if is_predicted { Some(predicted) } else { head.slot_of_fp(row.fp128) };
+            predicted = slot.map_or(predicted, |slot| slot + 1);
+            if slot.and_then(|slot| head.series(slot)).is_some_and(|series| kept.owner(series.sid, replica) == SeriesOwner::Sender) {
+                ordinals.insert(row.ordinal);
+                continue;
+            }
+            let Some(sent_ms) = newest_in(&row)? else { continue };
+            let key = SuspectKey { fp128: row.fp128, replica };
+            let sighting = Sighting { now_ms, sent_ms, stored_ms: stored_ms(&head, slot), progress_ms, timeout_ms: times.timeout_ms };
+            if !suspects.observe(key, sighting) {
+                continue;
+            }
+            if suspects.needs_example(key, twin) {
+                let labels = match slot {
+                    Some(slot) => self.labels_in_head(&head, slot),
+                    None if row.labels.is_empty() => return Err(PartError::NeedsLabels),
+                    None => labels_of(row.labels)?,
+                };
+                let elected = self.told.elected_replica(twin.cluster).unwrap_or_default();
+                let example =
+                    UnmatchedExample { series: labels.to_string(), cluster: twin.cluster.into(), replica: twin.replica.into(), elected };
+                suspects.add_example(key, example);
+            }
+            if kept.is_enabled() {
+                ordinals.insert(row.ordinal);
+            }
+        }
+        Ok(ordinals)
+    }
+
+    /// Returns what this replica has found as the leader. O(tracked series).
+    #[must_use]
+    pub fn unmatched_series(&self) -> UnmatchedReport {
+        let mut suspects = self.suspects.lock();
+        self.clear_matched(&mut suspects);
+        suspects.report()
+    }
+
+    /// Stops tracking the series that are no longer sent, or have been stored. Call it every few seconds; most calls return at once.
+    pub fn sweep_unmatched(&self, now_ms: Timestamp) {
+        let mut suspects = self.suspects.lock();
+        if suspects.expire(now_ms) {
+            self.clear_matched(&mut suspects);
+        }
+    }
+
+    fn clear_matched(&self, suspects: &mut Suspects) {
+        let head = self.head.read();
+        suspects.clear_matched(|fp128| stored_ms(&head, head.slot_of_fp(fp128)));
+    }
+}
+
+fn stored_ms(head: &Head, slot: Option<u32>) -> Option<Timestamp> {
+    slot.and_then(|slot| head.line(slot)).and_then(Line::latest_ms)
+}
+
+/// Returns the time of the newest float of a row, or without floats that of its newest record.
+fn newest_in(row: &Row<'_>) -> Result<Option<Timestamp>, RowError> {
+    let mut newest_ms = row.samples().map(|sample| sample.timestamp_ms).max();
+    if newest_ms.is_none() {
+        row.records(|item, _| {
+            if let Item::Sample(record) = item {
+                newest_ms = newest_ms.max(Some(record.timestamp_ms));
+            }
+        })?;
+    }
+    Ok(newest_ms)
+}

@@ -1,0 +1,146 @@
+//! Decides for each sample of an HA replica whether its series takes it (`invariants.md` C10).
+//!
+//! Two replicas scrape at different times, so interleaving their samples can make a counter fall. A series therefore changes its replica
+//! only after its newest sample.
+
+use super::{Writer, known_newest};
+use crate::entry::{RulesVersion, Twin};
+use crate::head::Head;
+use crate::record::Content;
+use crate::shard::judge::Newest;
+use crate::state::{ElectionTimes, Replicated, SeriesOwner, places};
+use model::Timestamp;
+use std::sync::Arc;
+
+/// How a replica stands in the election of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::shard) enum HaRole {
+    Elected,
+    /// Only the series that it owns take its samples.
+    Standby,
+    /// A standby whose part has only the rows that the leader has found unmatched. It becomes their owner.
+    Claiming,
+}
+
+/// The sender of a part whose samples must be examined one by one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HaSender {
+    replica: u64,
+    role: HaRole,
+    times: ElectionTimes,
+}
+
+/// A sample that a series may take.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OfferedSample {
+    pub(super) timestamp_ms: Timestamp,
+    pub(super) content: Content,
+}
+
+impl HaSender {
+    /// Returns `None` if the election alone decides about all samples.
+    pub(super) fn of(state: &Replicated, twin: Twin<'_>, replica: u64, role: HaRole) -> Option<Self> {
+        let times = state.elections.times(twin.cluster).filter(|_| state.rules_version >= RulesVersion::V5)?;
+        let is_examined = match role {
+            HaRole::Elected => times.failover_ms.is_some() || !state.kept.is_empty(),
+            HaRole::Standby => state.kept.has_owner(replica),
+            HaRole::Claiming => state.kept.is_enabled(),
+        };
+        is_examined.then_some(Self { replica, role, times })
+    }
+
+    /// Whether a sample conflicts with the `newest` of its series, which another replica has sent.
+    ///
+    /// A timestamp is the start of a scrape, and a slow scrape reads its values up to one interval later. A later sample can thus have
+    /// an earlier value. The series keeps only a hash of a histogram, so those cannot be compared.
+    fn conflicts(&self, newest: Newest, sample: OfferedSample) -> bool {
+        let Some((newest_ms, newest_content)) = newest else { return false };
+        let may_fall = match (newest_content, sample.content) {
+            (Some(Content::Float(stored)), Content::Float(offered)) => f64::from_bits(offered) < f64::from_bits(stored),
+            (Some(Content::Histogram(stored)), Content::Histogram(offered)) => stored != offered,
+            _ => false,
+        };
+        sample.timestamp_ms <= newest_ms || (may_fall && sample.timestamp_ms < newest_ms.saturating_add(self.times.scrape_ms))
+    }
+}
+
+impl Writer<'_> {
+    /// Whether all rows of the part are meant to be stored.
+    #[inline]
+    pub(super) fn takes_rows(&self) -> bool {
+        self.is_taken || self.ha.is_some_and(|sender| sender.role == HaRole::Claiming)
+    }
+
+    /// Whether any sample of a row may be taken. `slot` is `None` for a new series.
+    #[inline]
+    pub(super) fn examines_row(&self, state: &Replicated, head: &Head, slot: Option<u32>) -> bool {
+        let is_own = |sender: HaSender| {
+            slot.and_then(|slot| head.series(slot))
+                .is_some_and(|series| state.kept.owner(series.sid, sender.replica) == SeriesOwner::Sender)
+        };
+        self.takes_rows() || self.ha.is_some_and(is_own)
+    }
+
+    /// Counts a sample of an existing series as deduplicated if another replica covers its time, and returns whether it did.
+    #[inline]
+    pub(super) fn deduplicates(&mut self, state: &Replicated, head: &Head, slot: u32, sample: OfferedSample) -> bool {
+        let Some(sender) = &self.ha else { return false };
+        let (Some(series), Some(line)) = (head.series(slot), head.line(slot)) else { return false };
+        // Replicas need not agree on a sample of a day that retention has dropped.
+        let newest = || known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.dropped_before_ms);
+        let t = sample.timestamp_ms;
+        let is_covered = match (state.kept.owner(series.sid, sender.replica), sender.role) {
+            (SeriesOwner::Sender, _) => false,
+            (SeriesOwner::Other, HaRole::Elected) => sender.conflicts(newest(), sample),
+            (SeriesOwner::Elected, HaRole::Elected) => sender.times.failover_near(t).is_some_and(|failover_ms| {
+                // A later newest sample is the sender's own, and its value may fall.
+                let newest = newest().map(|(newest_ms, content)| (newest_ms, content.filter(|_| newest_ms <= failover_ms)));
+                sender.conflicts(newest, sample) || self.is_covered_elsewhere(state, series.placement, t)
+            }),
+            // Another replica may have written the series since the leader looked.
+            (_, HaRole::Standby | HaRole::Claiming) => {
+                newest().is_some_and(|(newest_ms, _)| t < newest_ms.saturating_add(sender.times.timeout_ms))
+            }
+        };
+        self.count_deduplicated(is_covered, sample.content)
+    }
+
+    /// As [`Writer::deduplicates`], for a series that the shard never had.
+    pub(super) fn deduplicates_first(&mut self, state: &Replicated, placement: u64, sample: OfferedSample) -> bool {
+        self.count_deduplicated(self.is_covered_elsewhere(state, placement, sample.timestamp_ms), sample.content)
+    }
+
+    /// Whether a failover coincides with a resharding, so that the newest sample of the previous replica may be in another shard.
+    fn is_covered_elsewhere(&self, state: &Replicated, placement: u64, t: Timestamp) -> bool {
+        let Some(sender) = self.ha.filter(|sender| sender.role == HaRole::Elected && state.map.has_changed) else { return false };
+        let is_elsewhere = |t| !places(&state.map.generations, self.shard.id, placement, t);
+        let scrape_before_ms = t.saturating_sub(sender.times.scrape_ms);
+        sender.times.failover_near(t).is_some_and(|failover_ms| is_elsewhere(failover_ms) || is_elsewhere(scrape_before_ms))
+    }
+
+    fn count_deduplicated(&mut self, is_covered: bool, content: Content) -> bool {
+        self.verdict.deduplicated += u32::from(is_covered);
+        self.verdict.histograms += u32::from(is_covered && content.is_histogram());
+        is_covered
+    }
+
+    /// Whether the sample at `before_ms` may be from another replica, so that the distance to it is no scrape interval.
+    #[inline]
+    pub(super) fn changes_replica(&self, state: &Replicated, head: &Head, slot: u32, before_ms: Timestamp) -> bool {
+        let Some(sender) = &self.ha else { return false };
+        Some(before_ms) <= sender.times.failover_ms
+            || head.series(slot).is_some_and(|series| state.kept.owner(series.sid, sender.replica) == SeriesOwner::Other)
+    }
+
+    /// Hands a series to the sender, after it has taken a sample.
+    #[inline]
+    pub(super) fn note_owner(&self, state: &mut Replicated, head: &Head, slot: u32) {
+        let Some(sender) = &self.ha else { return };
+        let Some(series) = head.series(slot) else { return };
+        match (state.kept.owner(series.sid, sender.replica), sender.role) {
+            (SeriesOwner::Sender, _) | (SeriesOwner::Elected, HaRole::Elected) => {}
+            (SeriesOwner::Other, HaRole::Elected) => Arc::make_mut(&mut state.kept).release(series.sid),
+            (_, HaRole::Standby | HaRole::Claiming) => Arc::make_mut(&mut state.kept).claim(series.sid, sender.replica, state.time_ms),
+        }
+    }
+}
