@@ -124,7 +124,7 @@ const fn ingest_rules(methods: MethodFilter, path: &'static str, action: Action,
 }
 
 /// The rules of a workspace for what it takes in.
-static INGEST_RULES: [Route; 3] = [
+static INGEST_RULES: [Route; 4] = [
     ingest_rules(MethodFilter::GET, "/workspaces/{workspace}/ingest-rules", Action::GetIngestRules, IngestRulesEndpoint::GetIngestRules),
     ingest_rules(MethodFilter::PUT, "/workspaces/{workspace}/ingest-rules", Action::PutIngestRules, IngestRulesEndpoint::PutIngestRules),
     ingest_rules(
@@ -132,6 +132,12 @@ static INGEST_RULES: [Route; 3] = [
         "/workspaces/{workspace}/ingest-rules/dry-run",
         Action::GetIngestRules,
         IngestRulesEndpoint::TryIngestRules,
+    ),
+    ingest_rules(
+        MethodFilter::GET,
+        "/workspaces/{workspace}/ingest-rules/status",
+        Action::GetIngestRules,
+        IngestRulesEndpoint::GetIngestStatus,
     ),
 ];
 

@@ -305,6 +305,9 @@ pub struct IngestRulesArgs {
     /// Show the effect of the rules in this file on the existing series, without changing anything.
     #[arg(long, value_name = "FILE")]
     pub dry_run: Option<PathBuf>,
+    /// Show the series that are dropped because the elected HA replica does not send them.
+    #[arg(long, conflicts_with_all = ["set", "dry_run"])]
+    pub status: bool,
 }
 
 /// Subcommands of `flotilla ctl certs`.

@@ -38,6 +38,7 @@ mod federation;
 mod formats;
 mod forward;
 mod forward_api;
+mod ha_pairs;
 mod hung_reads;
 mod image;
 mod import;

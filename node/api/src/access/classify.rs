@@ -30,6 +30,7 @@ pub(crate) fn effect(endpoint: Endpoint, action: Action) -> Effect {
         E::ShowCostReport => Effect::ReadsAll,
         E::RemoteWrite | E::Otlp(_) | E::Import(_) => Effect::WritesInScope,
         E::ShowUsage | E::IngestRules(IngestRulesEndpoint::TryIngestRules) | E::Retention(RetentionEndpoint::DryRun) => Effect::ReadsAll,
+        E::IngestRules(IngestRulesEndpoint::GetIngestStatus) => Effect::ReadsAll,
         E::PutLimits | E::IngestRules(IngestRulesEndpoint::PutIngestRules) | E::Retention(RetentionEndpoint::Put) => Effect::ChangesAll,
         E::OtlpSettings if !action.is_read() => Effect::ChangesAll,
         // The name and the queries of a page can have the labels of any series.

@@ -3,6 +3,7 @@
 //! Rules come as YAML or JSON: a list as under `write_relabel_configs` of `prometheus.yml`, or a mapping with that key.
 
 mod parse;
+mod status;
 
 use super::limits_api::ensure_level;
 use super::rule_lists;
@@ -27,7 +28,7 @@ use meta::conditional::Part;
 use meta::ingest::IngestRecord;
 use meta::service::ServiceCommand;
 use meta::state::WorkspaceRecord;
-use meta::{LEVEL_COST_PLANS, LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2};
+use meta::{LEVEL_COST_PLANS, LEVEL_LONG_PATTERNS, LEVEL_QUOTAS, LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V5};
 use model::Labels;
 use query::CancelOnDrop;
 use query::admit::Reads;
@@ -63,6 +64,9 @@ pub async fn answer(
         let meta = newest(node.cluster()).await.map_err(unavailable)?;
         return Ok(shown(node, &meta.workspaces.get(id).ok_or_else(missing)?.service.ingest, None));
     }
+    if endpoint == IngestRulesEndpoint::GetIngestStatus {
+        return Box::pin(status::show(node, id)).await;
+    }
     let params = Params::new(head.uri.query().unwrap_or(""), None)?;
     let body = read_body(&head.headers, body, ReadLimits::FORM).await.map_err(ApiError::bad_data)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
@@ -88,6 +92,9 @@ pub async fn answer(
     }
     if rules.ha_failover_timeout.is_some() {
         ensure_level(node, LEVEL_WRITE_RULES_V2)?;
+    }
+    if rules.ha_keep_unmatched {
+        ensure_level(node, LEVEL_WRITE_RULES_V5)?;
     }
     if are_long(&rules.write_relabel_configs) {
         ensure_level(node, LEVEL_LONG_PATTERNS)?;

@@ -70,7 +70,7 @@ pub async fn usage(node: &Arc<ApiHandle>, id: &str) -> Result<Response, ApiError
     };
     let record = node.cluster().meta().workspace(id).map(|workspace| workspace.record.clone());
     let sets = record.map(|record| record.service.label_set_limits).unwrap_or_default();
-    let Usage { taken, stored, active, label_sets } = usage;
+    let Usage { taken, stored, active, label_sets, .. } = usage;
     let of_set = |(set, series): (&LabelSetLimit, &u64)| answers::LabelSetUsage {
         label_set: set.label_set.clone(),
         active_series: *series,

@@ -121,6 +121,7 @@ pub enum IngestRulesEndpoint {
     GetIngestRules,
     PutIngestRules,
     TryIngestRules,
+    GetIngestStatus,
 }
 
 /// The routes of the readers of metrics that users declare.

@@ -22,6 +22,28 @@ pub struct Usage {
     pub label_sets: Vec<LabelSetUsage>,
 }
 
+/// What HA deduplication drops in a workspace.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct IngestStatus {
+    /// The series that are dropped because the elected replica does not send them.
+    pub ha_unmatched_series: u64,
+    /// A few of them.
+    pub ha_unmatched_examples: Vec<HaUnmatchedSeries>,
+}
+
+/// A series that the elected HA replica does not send.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HaUnmatchedSeries {
+    /// Its labels, without `__replica__`.
+    pub series: String,
+    /// The value of its label `cluster`.
+    pub cluster: String,
+    /// The replica that sends it.
+    pub replica: String,
+    /// The replica that was elected when it was found.
+    pub elected: String,
+}
+
 /// The series of a label set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LabelSetUsage {

@@ -7,7 +7,7 @@ use super::show::lines;
 use super::versioned::Tag;
 use super::{Caller, CtlError};
 use crate::args::IngestRulesArgs;
-use api_types::workspace::TriedIngestRules;
+use api_types::workspace::{IngestStatus, TriedIngestRules};
 use axum::http::{Method, Request, header};
 use base::client::Credentials;
 use bytes::Bytes;
@@ -20,6 +20,9 @@ const READERS_MAX: usize = 20;
 
 pub(super) async fn ask(caller: &Caller, args: &IngestRulesArgs, tag: &Tag) -> Result<Value, CtlError> {
     let data = caller.send_tagged(request(&caller.url, args, "", &caller.credentials)?, tag).await?;
+    if args.status {
+        return checked::<IngestStatus>(data);
+    }
     if args.set.is_none() && args.dry_run.is_some() {
         return checked::<TriedIngestRules>(data);
     }
@@ -33,6 +36,7 @@ fn request(root: &str, args: &IngestRulesArgs, query: &str, credentials: &Creden
     let (method, url, body) = match (&args.set, &args.dry_run) {
         (Some(path), _) => (Method::PUT, url, read(path)?),
         (None, Some(path)) => (Method::POST, format!("{url}/dry-run{query}"), read(path)?),
+        (None, None) if args.status => (Method::GET, format!("{url}/status"), Vec::new()),
         (None, None) => (Method::GET, url, Vec::new()),
     };
     let mut request = Request::builder().method(method).uri(url).header(header::CONTENT_TYPE, "application/yaml");
@@ -40,6 +44,18 @@ fn request(root: &str, args: &IngestRulesArgs, query: &str, credentials: &Creden
         request = request.header(header::AUTHORIZATION, value);
     }
     Ok(request.body(Bytes::from(body)).map_err(base::client::ClientError::from)?)
+}
+
+/// Describes the series that HA deduplication drops, and the remedies.
+pub(super) fn show_status(status: &IngestStatus) -> String {
+    if status.ha_unmatched_series == 0 {
+        return "No series is dropped for coming only from a standby HA replica.".to_owned();
+    }
+    let mut out = format!("{} series dropped for coming only from a standby HA replica, for example", status.ha_unmatched_series);
+    for one in &status.ha_unmatched_examples {
+        let _ = write!(out, "\n  {}\n    from {}, while {} is elected", escaped(&one.series), escaped(&one.replica), escaped(&one.elected));
+    }
+    out + "\nGive unrelated senders different values of `cluster`, or set `ha_keep_unmatched: true` in the ingest rules."
 }
 
 /// Rules as a file that can be set again, or what a dry run found.
@@ -72,7 +88,7 @@ pub(super) fn show(args: &IngestRulesArgs, data: &Value) -> String {
 /// Describes the existing series whose new samples the given rules would drop, merge or refuse.
 pub(super) async fn loss(caller: &Caller, args: &IngestRulesArgs) -> Result<Option<String>, CtlError> {
     let Some(file) = &args.set else { return Ok(None) };
-    let dry_run = IngestRulesArgs { workspace: args.workspace.clone(), set: None, dry_run: Some(file.clone()) };
+    let dry_run = IngestRulesArgs { workspace: args.workspace.clone(), set: None, dry_run: Some(file.clone()), status: false };
     let data = super::read(&caller.client.send(request(&caller.url, &dry_run, "?readers=true", &caller.credentials)?).await?)?;
     let mut tried: TriedIngestRules = decode(&data)?;
     let (readers, result) = (tried.readers.take(), &tried.result);
@@ -89,8 +105,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_status_names_each_example_with_its_sender() {
+        let example = json!({"series": "{a=\"1\"}", "cluster": "eu", "replica": "b", "elected": "a"});
+        let shown = show_status(&decode(&json!({"ha_unmatched_series": 7, "ha_unmatched_examples": [example]})).unwrap());
+        assert!(shown.starts_with("7 series dropped") && shown.contains("\n  {a=\"1\"}\n    from b, while a is elected\n"), "{shown}");
+    }
+
+    #[test]
     fn a_dry_run_is_shown_with_its_examples_and_rules_as_they_can_be_set() {
-        let args = |dry_run: Option<&str>| IngestRulesArgs { workspace: "w".into(), set: None, dry_run: dry_run.map(Into::into) };
+        let args =
+            |dry_run: Option<&str>| IngestRulesArgs { workspace: "w".into(), set: None, dry_run: dry_run.map(Into::into), status: false };
         let data = json!({
             "examined": 3, "merged": 2,
             "examples": {

@@ -35,6 +35,7 @@ pub(super) fn show(command: &CtlCommand, data: &Value) -> Result<String, CtlErro
         CtlCommand::Apply(_) => super::apply::show(data),
         CtlCommand::Kubernetes(_) | CtlCommand::Wait(_) => super::session::text(data).to_owned(),
         CtlCommand::Usage { .. } => usage(data),
+        CtlCommand::IngestRules(rules) if rules.status => ingest_rules::show_status(&decode(data)?),
         CtlCommand::IngestRules(rules) => ingest_rules::show(rules, data),
         CtlCommand::Otlp(_) => super::otlp::show(data),
         CtlCommand::Rules(rules) => super::rules::show(rules, data)?,

@@ -226,6 +226,9 @@ fn write_local(node: &IngestHandle, shard: ShardId, part: QueuedWrite, is_import
             if is_import {
                 return storage::shard::import::submit(node.storage(), &local, part).await;
             }
+            if let Err(error) = storage::shard::election::inherit(node.storage(), &local, &part).await {
+                return Outcome::Unavailable(error.to_string());
+            }
             match limits::continuing::look_up(node.limits(), &local, &part).await {
                 Ok(lookup) => local.queue.write_with(part, lookup).await,
                 Err(error) => Outcome::Unavailable(error.to_string()),

@@ -20,6 +20,7 @@ const STORED: &str = "flotilla_workspace_stored_samples";
 const QUERIED: &str = "flotilla_workspace_queried_samples_total";
 const DISCARDED: &str = "flotilla_workspace_discarded_samples_total";
 const ACTIVE: &str = "flotilla_workspace_active_series";
+const HA_UNMATCHED: &str = "flotilla_workspace_ha_unmatched_series";
 const LABEL_SET_ACTIVE: &str = "flotilla_workspace_label_set_active_series";
 const LIMIT: &str = "flotilla_workspace_limit";
 
@@ -29,6 +30,7 @@ pub(crate) fn describe() {
     describe_counter!(QUERIED, "Samples processed by queries (`totalQueryableSamples`), excluding cached results.");
     describe_counter!(DISCARDED, "Rejected or dropped samples, by `reason`.");
     describe_gauge!(ACTIVE, "Active series.");
+    describe_gauge!(HA_UNMATCHED, "Series that are dropped because the elected HA replica does not send them.");
     describe_gauge!(LABEL_SET_ACTIVE, "Active series, by configured `label_set`.");
     describe_gauge!(LIMIT, "The value of each configured limit, by `limit`.");
 }
@@ -78,6 +80,7 @@ fn samples(meta: &MetaState, shards: &ByShard, edge: &BTreeMap<String, meta::usa
         put(STORED, None, usage.stored as f64);
         put(QUERIED, None, usage.taken.queried as f64);
         put(ACTIVE, None, usage.active as f64);
+        put(HA_UNMATCHED, None, usage.ha_unmatched_series as f64);
         for (reason, samples) in &usage.taken.discarded {
             put(DISCARDED, Some(("reason", reason)), *samples as f64);
         }
@@ -120,7 +123,8 @@ mod tests {
         let record = state.workspaces.get_mut("w").unwrap();
         record.quotas.max_series = Some(9);
         let shard = record.current_shards()[0];
-        let told = ShardTaken { shard, samples: 5, stored: 4, active: 3, refused: vec![2], label_sets: vec![], applied: 1 };
+        let told =
+            ShardTaken { shard, samples: 5, stored: 4, active: 3, refused: vec![2], ha_unmatched_series: 6, ..ShardTaken::default() };
         let samples = samples(&state, &ByShard::from([(shard, told)]), &BTreeMap::new(), 7);
         let shown: Vec<String> = samples.iter().map(|own| format!("{} {}", own.labels, own.sample.value)).collect();
         assert_eq!(
@@ -130,6 +134,7 @@ mod tests {
                 r#"{__name__="flotilla_workspace_stored_samples", job="flotilla", workspace="w"} 4"#,
                 r#"{__name__="flotilla_workspace_queried_samples_total", job="flotilla", workspace="w"} 0"#,
                 r#"{__name__="flotilla_workspace_active_series", job="flotilla", workspace="w"} 3"#,
+                r#"{__name__="flotilla_workspace_ha_unmatched_series", job="flotilla", workspace="w"} 6"#,
                 r#"{__name__="flotilla_workspace_discarded_samples_total", job="flotilla", reason="sample-out-of-order", workspace="w"} 2"#,
                 r#"{__name__="flotilla_workspace_limit", job="flotilla", limit="max_series", workspace="w"} 9"#,
             ]

@@ -8,13 +8,14 @@ use futures::future::join_all;
 use meta::state::WorkspaceRecord;
 use meta::usage::{Taken, UsageCommand};
 use meta::{MetaCommand, MetaResponse};
-use proto::node::{KnownTaken, ShardTaken, UsageReply, UsageRequest};
+use proto::node::{HaUnmatchedExample, KnownTaken, ShardTaken, UsageReply, UsageRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::read::fragment_service::{KnownMap, ready};
 use storage::shard::LocalShard;
 use tokio::time::Instant;
+use tsdb::shard::UnmatchedExample;
 use tsdb::verdict::reasons;
 
 /// How long all shards may take to answer.
@@ -48,6 +49,10 @@ pub struct Usage {
     pub active: u64,
     /// Of each label set that has a limit or is counted, in their order.
     pub label_sets: Vec<u64>,
+    /// Series that are dropped because only a standby HA replica sends them. Only the leaders of shards know them.
+    pub ha_unmatched_series: u64,
+    /// A few of them from each shard.
+    pub ha_unmatched_examples: Vec<HaUnmatchedExample>,
 }
 
 /// What shards told, by shard.
@@ -71,6 +76,8 @@ impl Usage {
             usage.taken.add(&taken(of));
             usage.stored += of.stored;
             usage.active += of.active;
+            usage.ha_unmatched_series += of.ha_unmatched_series;
+            usage.ha_unmatched_examples.extend_from_slice(&of.ha_unmatched_examples);
             usage.label_sets.iter_mut().zip(&of.label_sets).for_each(|(sum, series)| *sum += series);
         }
         Ok(usage)
@@ -138,10 +145,12 @@ pub async fn told(node: &LimitsHandle) -> Result<BTreeMap<String, Taken>, MetaEr
 /// Asks all nodes for the shards that they lead, of one workspace or, without a name, of all. Those that would tell what is `known` are left out:
 /// a read barrier is a use, and a shard that nobody uses sleeps.
 pub async fn ask(node: &Arc<LimitsHandle>, workspace: &str, known: &ByShard) -> ByShard {
+    // Unmatched series expire without an entry in the log.
+    let settled = known.values().filter(|told| told.ha_unmatched_series == 0);
     let asked = UsageRequest {
         header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, ROUND)),
         workspace: workspace.to_owned(),
-        known: known.values().map(|told| KnownTaken { shard: told.shard, applied: told.applied }).collect(),
+        known: settled.map(|told| KnownTaken { shard: told.shard, applied: told.applied }).collect(),
     };
     let others = node.cluster().others().into_iter().map(|(store, address)| {
         let asked = asked.clone();
@@ -167,6 +176,8 @@ pub async fn serve(node: &Arc<LimitsHandle>, request: &UsageRequest, left: Durat
         // Looked up first: what is applied in between is told once more the next time.
         let applied = applied(&local);
         let usage = local.shard.usage();
+        let unmatched = local.shard.unmatched_series();
+        let to_wire = |UnmatchedExample { series, cluster, replica, elected }| HaUnmatchedExample { series, cluster, replica, elected };
         Some(ShardTaken {
             shard: local.id.0,
             samples: usage.samples,
@@ -175,6 +186,8 @@ pub async fn serve(node: &Arc<LimitsHandle>, request: &UsageRequest, left: Durat
             refused: usage.refused.to_vec(),
             label_sets: usage.label_sets,
             applied,
+            ha_unmatched_series: unmatched.series,
+            ha_unmatched_examples: unmatched.examples.into_iter().map(to_wire).collect(),
         })
     });
     UsageReply { shards: join_all(told).await.into_iter().flatten().collect() }
@@ -203,8 +216,8 @@ mod tests {
             stored: 3,
             active: 2,
             refused: vec![0, 7],
-            label_sets: vec![],
             applied: 1,
+            ..ShardTaken::default()
         };
         let mut shards = ByShard::from([(*a, of(a, 10)), (99, of(&99, 1))]);
         assert_eq!(Usage::sum(&record, &shards, None), Err(vec![*b]));

@@ -19,6 +19,10 @@ pub struct IngestRecord {
     /// Set from the level [`LEVEL_WRITE_RULES_V2`](super::LEVEL_WRITE_RULES_V2) on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ha_failover_timeout: Option<FailoverTimeout>,
+    /// Whether a series is stored from another replica if the elected one does not send it. Set from the level
+    /// [`LEVEL_WRITE_RULES_V5`](super::LEVEL_WRITE_RULES_V5) on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ha_keep_unmatched: bool,
     /// The metrics that generated rules drop. See [`Self::index_generated`].
     #[serde(skip_serializing_if = "PlannedMetrics::is_empty")]
     pub cost_plan: PlannedMetrics,
@@ -72,7 +76,13 @@ impl From<FailoverTimeout> for String {
 
 impl Default for IngestRecord {
     fn default() -> Self {
-        Self { write_relabel_configs: Vec::new(), ha_deduplication: true, ha_failover_timeout: None, cost_plan: PlannedMetrics::new() }
+        Self {
+            write_relabel_configs: Vec::new(),
+            ha_deduplication: true,
+            ha_failover_timeout: None,
+            ha_keep_unmatched: false,
+            cost_plan: PlannedMetrics::new(),
+        }
     }
 }
 

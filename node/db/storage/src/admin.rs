@@ -5,6 +5,7 @@ use crate::read::fragment_service::{KnownMap, ready};
 use crate::read::scatter::{sets_from_wire, sets_to_wire, shards_in_range};
 use crate::shard::LocalShard;
 use base::task;
+use bytes::Bytes;
 use cluster::peers::{header, request};
 use futures::future::{BoxFuture, join_all, try_join_all};
 use model::planted::{self, Bug};
@@ -29,6 +30,8 @@ const DELETE_BUDGET: Duration = Duration::from_secs(30);
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 /// How long a change of shards waits for all of them.
 const BARRIER_BUDGET: Duration = Duration::from_secs(15);
+/// How long a write waits for the HA election of another shard.
+const ELECTION_BUDGET: Duration = Duration::from_secs(3);
 /// How long replicas may take to rewrite what deletes touch.
 const CLEAN_BUDGET: Duration = Duration::from_secs(3600);
 /// How long that request waits for new cold objects. Their replacement continues after it has failed.
@@ -64,9 +67,15 @@ struct Asked<'a> {
     start_ms: Timestamp,
     end_ms: Timestamp,
     series: &'a [u32],
+    ha_cluster: &'a str,
 }
 
-impl Asked<'_> {
+impl<'a> Asked<'a> {
+    /// A request about all times, without matchers.
+    fn new(workspace: &'a str, known_revision: u64, kind: admin_request::Kind) -> Self {
+        Self { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[], ha_cluster: "" }
+    }
+
     fn message(&self, node: &StorageHandle, shard: ShardId, left: Duration) -> AdminRequest {
         AdminRequest {
             header: Some(header(&node.cluster().cluster_id(), node.cluster().store_id().0, left)),
@@ -78,6 +87,7 @@ impl Asked<'_> {
             start_ms: self.start_ms,
             end_ms: self.end_ms,
             series: self.series.to_vec(),
+            ha_cluster: self.ha_cluster.to_owned(),
         }
     }
 
@@ -114,7 +124,7 @@ pub fn delete_series<'a>(
             let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
             let known_revision = known.record.decided_rev;
             let kind = admin_request::Kind::Delete;
-            let asked = Asked { workspace, known_revision, kind, matcher_sets, start_ms, end_ms, series: &[] };
+            let asked = Asked { matcher_sets, start_ms, end_ms, ..Asked::new(workspace, known_revision, kind) };
             let mut meant = shards_in_range(&known.record, start_ms, end_ms);
             if planted::is(Bug::DeleteByNewestMap) {
                 meant.retain(|shard| known.record.current_shards().contains(&shard.0));
@@ -169,21 +179,34 @@ pub async fn newest_sample(node: &Arc<StorageHandle>, workspace: &str) -> Result
     let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
     let known_revision = known.record.decided_rev;
     let kind = admin_request::Kind::NewestSample;
-    let asked = Asked { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[] };
+    let asked = Asked::new(workspace, known_revision, kind);
     let deadline = Instant::now() + BARRIER_BUDGET;
-    let asked = &asked;
-    let answers = known.record.current_shards().iter().map(|shard| async move {
-        let shard = ShardId(*shard);
-        for attempt in 0.. {
-            match ask_leader(node, asked, shard, attempt, deadline).await {
-                Ok(reply) => return Ok(reply.newest_ms),
-                Err(reason) if Instant::now() + PAUSE >= deadline => return Err(AdminError::Unavailable { shard, reason }),
-                Err(_) => tokio::time::sleep(PAUSE).await,
-            }
+    let answers = known.record.current_shards().iter().map(|shard| ask_until(node, &asked, ShardId(*shard), deadline));
+    Ok(try_join_all(answers).await?.into_iter().filter_map(|reply| reply.newest_ms).max().unwrap_or(Timestamp::MIN))
+}
+
+/// Returns [`tsdb::Shard::election`] of a shard, behind a read barrier. Requires feature level 11.
+pub(crate) async fn ha_election(
+    node: &Arc<StorageHandle>,
+    workspace: &str,
+    shard: ShardId,
+    ha_cluster: &str,
+) -> Result<Option<Bytes>, AdminError> {
+    let asked = Asked { ha_cluster, ..Asked::new(workspace, 0, admin_request::Kind::HaElection) };
+    Ok(ask_until(node, &asked, shard, Instant::now() + ELECTION_BUDGET).await?.ha_election)
+}
+
+/// Asks the shard's leader until it answers, or until the deadline.
+async fn ask_until(node: &Arc<StorageHandle>, asked: &Asked<'_>, shard: ShardId, deadline: Instant) -> Result<AdminReply, AdminError> {
+    let mut attempt = 0;
+    loop {
+        match ask_leader(node, asked, shard, attempt, deadline).await {
+            Ok(reply) => return Ok(reply),
+            Err(reason) if Instant::now() + PAUSE >= deadline => return Err(AdminError::Unavailable { shard, reason }),
+            Err(_) => tokio::time::sleep(PAUSE).await,
         }
-        Err(AdminError::NoWorkspace)
-    });
-    Ok(try_join_all(answers).await?.into_iter().flatten().max().unwrap_or(Timestamp::MIN))
+        attempt += 1;
+    }
 }
 
 /// Asks the replica of one store what [`tsdb::Shard::newest_on`] tells, for a repair of the day here. Nothing comes from a node that does not
@@ -201,7 +224,7 @@ pub async fn newest_on(
 ) -> Result<Vec<(u32, Timestamp)>, String> {
     let (workspace, kind) = (local.workspace.as_str(), admin_request::Kind::NewestSample);
     let (start_ms, end_ms) = (day.first_ms(), day.last_ms());
-    let asked = Asked { workspace, known_revision: 0, kind, matcher_sets: &[], start_ms, end_ms, series };
+    let asked = Asked { start_ms, end_ms, series, ..Asked::new(workspace, 0, kind) };
     match tokio::time::timeout_at(deadline, asked.ask(node, local.id, store, deadline)).await {
         Ok(reply) => Ok(reply?.series.into_iter().map(|one| (one.series, one.newest_ms)).collect()),
         Err(_) => Err(format!("store {store} did not respond in time")),
@@ -217,7 +240,7 @@ pub fn clean_tombstones<'a>(node: &'a Arc<StorageHandle>, workspace: &'a str) ->
         let known = node.cluster().meta().workspace(workspace).ok_or(AdminError::NoWorkspace)?;
         let known_revision = known.record.decided_rev;
         let kind = admin_request::Kind::CleanTombstones;
-        let asked = Asked { workspace, known_revision, kind, matcher_sets: &[], start_ms: i64::MIN, end_ms: i64::MAX, series: &[] };
+        let asked = Asked::new(workspace, known_revision, kind);
         let meta = node.cluster().meta().get();
         let deadline = Instant::now() + CLEAN_BUDGET;
         let replicas = shards_in_range(&known.record, i64::MIN, i64::MAX).into_iter().flat_map(|shard| {
@@ -313,13 +336,17 @@ pub fn serve<'a>(node: &'a Arc<StorageHandle>, request: &'a AdminRequest, left: 
                 ready(node, &local, KnownMap::ANY, deadline).await.map_err(|e| Status::unavailable(e.to_string()))?;
                 let newest_ms = local.shard.newest_sample_ms();
                 let Some(day) = Day::of(request.start_ms).filter(|_| !request.series.is_empty()) else {
-                    return Ok(AdminReply { newest_ms, series: Vec::new() });
+                    return Ok(AdminReply { newest_ms, ..AdminReply::default() });
                 };
                 let series = request.series.clone();
                 let told = task::blocking(move || local.shard.newest_on(day, &series)).await;
                 let told = told.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::unavailable(e.to_string()))?;
                 let series = told.into_iter().map(|(series, newest_ms)| SeriesNewest { series, newest_ms }).collect();
-                Ok(AdminReply { newest_ms, series })
+                Ok(AdminReply { newest_ms, series, ha_election: None })
+            }
+            admin_request::Kind::HaElection => {
+                ready(node, &local, KnownMap::ANY, Instant::now() + left).await.map_err(|e| Status::unavailable(e.to_string()))?;
+                Ok(AdminReply { ha_election: local.shard.election(&request.ha_cluster), ..AdminReply::default() })
             }
         }
     })

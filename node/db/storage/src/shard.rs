@@ -4,6 +4,7 @@ pub mod allowance;
 pub mod compactor;
 pub mod damage;
 pub mod desk;
+pub mod election;
 pub mod import;
 pub mod keeper;
 pub mod machine;

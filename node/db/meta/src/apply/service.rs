@@ -152,8 +152,11 @@ fn change(workspace: &mut WorkspaceRecord, command: ServiceCommand, now_ms: i64,
             *place = Some(LoggingRecord { log_group_arn, threshold, created_ms, modified_ms: now_ms });
         }
         ServiceCommand::PutIngestRules { rules } => {
-            // Shards compare versions, so that a leader with outdated metadata does not restore an earlier timeout.
-            workspace.limits.version += u64::from(rules.ha_failover_timeout != workspace.service.ingest.ha_failover_timeout);
+            // Shards compare versions, so that a leader with outdated metadata does not restore earlier settings.
+            let stored = &workspace.service.ingest;
+            let changes_shards =
+                rules.ha_failover_timeout != stored.ha_failover_timeout || rules.ha_keep_unmatched != stored.ha_keep_unmatched;
+            workspace.limits.version += u64::from(changes_shards);
             workspace.service.ingest = rules;
         }
         ServiceCommand::Forward { command } => workspace.service.forwarding.apply(*command, now_ms)?,

@@ -191,6 +191,7 @@ impl Runner {
                     }
                 }
                 _ = upkeep.tick() => {
+                    self.local.shard.sweep_unmatched(self.time.latest());
                     self.local.queue.allow_for_syncs(self.local.group.sync_allowance());
                     if own.is_empty() {
                         own.extend(self.propose_due());

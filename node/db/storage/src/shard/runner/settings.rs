@@ -4,7 +4,7 @@ use bytes::Bytes;
 use meta::ingest::FailoverTimeout;
 use meta::quotas::IMPORTED_SERIES_PER_DAY_DEFAULT;
 use meta::state::{self, WorkspaceRecord};
-use meta::{LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V3, LEVEL_WRITE_RULES_V4};
+use meta::{LEVEL_WRITE_RULES_V2, LEVEL_WRITE_RULES_V3, LEVEL_WRITE_RULES_V4, LEVEL_WRITE_RULES_V5};
 use tsdb::Shard;
 use tsdb::entry::{self, Budget, Limits, RulesVersion};
 use tsdb::forward::{ForwardEntry, Start};
@@ -20,6 +20,7 @@ pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord, level: u32) -> Opt
         return None;
     }
     let rules_version = match level {
+        LEVEL_WRITE_RULES_V5.. => RulesVersion::V5,
         LEVEL_WRITE_RULES_V4.. => RulesVersion::V4,
         LEVEL_WRITE_RULES_V3.. => RulesVersion::V3,
         _ => RulesVersion::V2,
@@ -32,9 +33,16 @@ pub(super) fn due(shard: &Shard, workspace: &WorkspaceRecord, level: u32) -> Opt
         let starts = forwarding.destinations.values().map(|one| Start { id: one.id, seeks: one.seeks, from_ms: one.from_ms }).collect();
         return Some(entry::forward(&ForwardEntry::Destinations { version: forwarding.version, starts }));
     }
-    let timeout_ms = workspace.service.ingest.ha_failover_timeout.map(FailoverTimeout::as_ms);
     // A higher version in the shard means that this node's metadata is outdated.
-    (applied_version == version && shard.ha_failover_timeout_ms() != timeout_ms).then(|| entry::set_ha_failover_timeout(timeout_ms))
+    if applied_version != version {
+        return None;
+    }
+    let ingest = &workspace.service.ingest;
+    if level >= LEVEL_WRITE_RULES_V5 && shard.ha_keeps_unmatched() != ingest.ha_keep_unmatched {
+        return Some(entry::set_ha_keep_unmatched(ingest.ha_keep_unmatched));
+    }
+    let timeout_ms = ingest.ha_failover_timeout.map(FailoverTimeout::as_ms);
+    (shard.ha_failover_timeout_ms() != timeout_ms).then(|| entry::set_ha_failover_timeout(timeout_ms))
 }
 
 /// Returns the import quota of a workspace, divided equally among the shards of `generation`.

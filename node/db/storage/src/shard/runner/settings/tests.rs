@@ -10,6 +10,7 @@ use tsdb::{Db, DbOptions, ShardConfig, ShardIdentity};
 const SET_LIMITS: u8 = 2;
 const ENABLE_VERSION: u8 = 10;
 const SET_TIMEOUT: u8 = 13;
+const SET_KEEP_UNMATCHED: u8 = 27;
 
 /// Applies all entries that are due and returns their kinds.
 fn catch_up(shard: &Shard, state: &MetaState, level: u32) -> Vec<u8> {
@@ -50,6 +51,13 @@ fn c1_new_entries_wait_for_the_feature_level_and_outdated_metadata_reverts_nothi
     assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V3), [ENABLE_VERSION]);
     assert_eq!(shard.rules_version(), RulesVersion::V3);
     assert_eq!((catch_up(&shard, &state, LEVEL_WRITE_RULES_V4), shard.rules_version()), (vec![ENABLE_VERSION], RulesVersion::V4));
+    assert_eq!((catch_up(&shard, &state, LEVEL_WRITE_RULES_V5), shard.rules_version()), (vec![ENABLE_VERSION], RulesVersion::V5));
+
+    let outdated = state.clone();
+    let command = ServiceCommand::PutIngestRules { rules: IngestRecord { ha_keep_unmatched: true, ..IngestRecord::default() } };
+    state.apply(MetaCommand::Serve { id: "w".to_owned(), command, token: None, now_ms: 1 });
+    assert_eq!(catch_up(&shard, &state, LEVEL_WRITE_RULES_V5), [SET_LIMITS, SET_KEEP_UNMATCHED]);
+    assert!(catch_up(&shard, &outdated, LEVEL_WRITE_RULES_V5).is_empty() && shard.ha_keeps_unmatched());
 }
 
 #[test]

@@ -1,0 +1,63 @@
+//! HA replicas across a resharding, and series that only one of them sends (`invariants.md` C10).
+
+use crate::support::{Caller, Up, ctl, eventually_async, now_ms, scale, series, wait_level};
+use reqwest::{Method, StatusCode};
+use serde_json::json;
+use std::ops::Range;
+
+/// Longer than any test, so that no replica fails over. Unmatched series are found by the times of their samples.
+const TIMEOUT_MS: i64 = 20 * 60_000;
+
+async fn write(caller: &Caller, replica: &str, services: Range<u32>, time_ms: i64) -> StatusCode {
+    let one = |i: u32| series(&[("__name__", "up"), ("__replica__", replica), ("cluster", "eu"), ("i", &i.to_string())], &[(time_ms, 1.0)]);
+    caller.write(0, "/api/v1/write", services.map(one).collect()).await.0
+}
+
+async fn set_rules(caller: &Caller, keeps_unmatched: bool) {
+    let rules = format!("ha_failover_timeout: {TIMEOUT_MS}ms\nha_keep_unmatched: {keeps_unmatched}\n");
+    caller.succeed(Method::PUT, "/workspaces/default/ingest-rules", rules).await;
+}
+
+#[tokio::test]
+async fn c10_new_shards_inherit_the_election() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(3, &dir, &["--cluster.scale-lead=2s", "--cluster.initial-shards=1"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    set_rules(&caller, false).await;
+    assert_eq!(write(&caller, "a", 0..20, now_ms()).await, StatusCode::NO_CONTENT);
+    let from_ms = scale(caller.url(), 4);
+    assert_eq!(write(&caller, "b", 0..20, from_ms).await, StatusCode::ACCEPTED);
+    assert_eq!(write(&caller, "a", 0..20, from_ms + 1).await, StatusCode::NO_CONTENT);
+    assert_eq!(caller.result(1, "sum(count_over_time(up[1h]))", from_ms + 1).await[0]["value"][1], "40");
+}
+
+#[tokio::test]
+async fn c10_unmatched_series_are_reported_and_can_be_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let up = Up::ready(1, &dir, &["--cluster.initial-shards=1", "--self-metrics.interval=1s"]);
+    let caller = Caller::new(&up);
+    wait_level(&caller);
+    set_rules(&caller, false).await;
+    let start_ms = now_ms() - 4 * TIMEOUT_MS;
+    let round = async |n: i64| {
+        assert_eq!(write(&caller, "a", 0..2, start_ms + n * TIMEOUT_MS).await, StatusCode::NO_CONTENT);
+        write(&caller, "b", 1..3, start_ms + n * TIMEOUT_MS + 1).await
+    };
+    let status = || ctl(caller.url(), &["ingest-rules", "default", "--status"]).unwrap();
+    assert_eq!([round(0).await, round(1).await], [StatusCode::ACCEPTED; 2]);
+    let example = json!({"series": r#"{__name__="up", cluster="eu", i="2"}"#, "cluster": "eu", "replica": "b", "elected": "a"});
+    assert_eq!(status(), json!({"ha_unmatched_series": 1, "ha_unmatched_examples": [example]}));
+    let query = [("query", r#"flotilla_workspace_ha_unmatched_series{workspace="default"}"#)];
+    let is_reported = async || {
+        let (_, body) = caller.get(0, "/workspaces/system/api/v1/query", &query).await;
+        (body["data"]["result"][0]["value"][1] == "1").then_some(())
+    };
+    eventually_async("the metric reports the series", is_reported).await;
+
+    set_rules(&caller, true).await;
+    assert_eq!([round(2).await, round(3).await], [StatusCode::NO_CONTENT; 2]);
+    assert_eq!(status(), json!({"ha_unmatched_series": 0, "ha_unmatched_examples": []}));
+    let counts = caller.result(0, "count_over_time(up[2h])", now_ms()).await;
+    assert_eq!([0, 1, 2].map(|at| counts[at]["value"][1].clone()), ["4", "4", "2"]);
+}
