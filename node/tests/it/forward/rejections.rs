@@ -73,6 +73,6 @@ async fn victoriametrics_gets_each_sample_once_if_it_answers_400_to_large_reques
     sender.set_from(times[0] - 1, &[destination("victoria", victoria.url(), json!({}))]).await;
     let status = sender.status("victoria", |status| status["oldestUnsentMs"].is_null()).await;
     assert_eq!((&status["sent"], &status["refused"]), (&json!(1000), &json!(10)), "{status}");
-    assert!(status["losses"][0]["message"].as_str().unwrap().contains("maxInsertRequestSize"), "{status}");
+    assert!(status["losses"][0]["message"].as_str().unwrap().contains("huge_0"), "{status}");
     assert_eq!(sum_of(&victoria.metrics(0).await, "vm_rows_inserted_total", &["promremotewrite"]), 1000.0);
 }
