@@ -28,10 +28,11 @@ fn every_node_names_the_node_and_the_setting_that_differ_until_they_agree() {
         let odd = cluster.add(one, &[&other_file, "--storage.retention=24h", "--query.lookback-delta=1m", "--query.timeout=1m"]).await;
 
         for node in [one, two, odd] {
-            let status = wait_differences(node, &["query.lookback_delta", "scrape.config_file"]).await;
             let groups = json!([[one.name(), two.name()], [odd.name()]]);
             let expected = json!({"setting": "scrape.config_file", "agreement": "must", "groups": groups, "changedNodes": 1});
-            assert_eq!(status["settingDifferences"][1], expected);
+            let is_complete = async || (status(node).await["settingDifferences"][1] == expected).then_some(());
+            cluster.eventually("all three nodes are compared", TIMEOUT, is_complete).await;
+            let status = wait_differences(node, &["query.lookback_delta", "scrape.config_file"]).await;
             assert!(status["verdict"] == "degraded" && status["problems"].to_string().contains("--scrape.config-file must be"), "{status}");
             assert!(status["notes"].to_string().contains("--query.lookback-delta should be"), "{status}");
         }
