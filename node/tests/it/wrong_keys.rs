@@ -61,7 +61,7 @@ async fn c11_a_member_without_the_key_is_reported_and_it_and_its_workspace_can_b
     let command = meta::testing::created("plain", 1, None);
     wait_placed(url, &[1, id_of(url, "two"), store_id]);
     assert!(matches!(propose_as_joiner(&address, &command).await, Some(MetaResponse::Workspace { .. })));
-    let t = now_ms();
+    let t = now_ms() / 1000 * 1000;
     write(&client, "plain", 1, t).await;
 
     wait_unready(port, "does not match the cluster");

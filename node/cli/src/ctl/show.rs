@@ -73,7 +73,9 @@ fn status(data: &Value) -> Result<String, CtlError> {
     // The fields come from the JSON, so that those of a newer node are shown and those that an older one lacks are not.
     let mut fields = data.clone();
     if let Some(fields) = fields.as_object_mut() {
-        fields.retain(|name, _| !["problems", "warnings", "notes", "longestSilenceMs"].contains(&name.as_str()));
+        fields.retain(|name, _| {
+            !["problems", "warnings", "notes", "longestSilenceMs", "settingDifferences", "allOthersStop"].contains(&name.as_str())
+        });
     }
     let mut shown = vec![health::summary(&status), String::new(), lines(&fields)];
     shown.extend(health::problem_lines(&status));
