@@ -108,6 +108,21 @@ fn c10_a_kept_series_follows_one_standby_and_returns_to_the_elected_replica() {
 }
 
 #[test]
+fn c10_a_kept_series_does_not_fall_where_a_resharding_returns_it_to_the_elected_replica() {
+    let mut workspace = HaWorkspace::new(RulesVersion::V5, &[Reshard { from_ms: T0 + 8 * SCRAPE, shards: 4 }]);
+    workspace.apply_to_all(&entry::set_ha_keep_unmatched(true));
+    for n in 0..8 {
+        workspace.scrape("a", n * SCRAPE, 0..1);
+        let start_ms = T0 + n * SCRAPE + 7000;
+        workspace.write("b", start_ms + 7000, 1..20, counter(start_ms, start_ms + 14_000));
+    }
+    workspace.scrape("a", 8 * SCRAPE, 0..20);
+    for samples in (1..20).map(|number| workspace.samples(number)) {
+        assert!(samples.len() > 2 && first_fall(&samples).is_none(), "{samples:?}");
+    }
+}
+
+#[test]
 fn c10_a_lagging_replica_and_a_rare_job_are_not_unmatched() {
     for (lag_ms, offset_ms) in [(0, 7000), (0, 112_000), (100_000, 7000), (100_000, 67_000), (200_000, 112_000)] {
         let mut workspace = HaWorkspace::new(RulesVersion::V5, &[]);

@@ -90,6 +90,12 @@ impl Writer<'_> {
         let newest = || known_newest(state, line).filter(|(newest_ms, _)| *newest_ms >= state.dropped_before_ms);
         let t = sample.timestamp_ms;
         let is_covered = match (state.kept.owner(series.sid, sender.replica), sender.role) {
+            // The series is about to move, and its next shard may take another replica.
+            (_, HaRole::Standby | HaRole::Claiming)
+                if self.is_elsewhere(state, series.placement, t.saturating_add(sender.times.scrape_ms)) =>
+            {
+                true
+            }
             (SeriesOwner::Sender, _) => false,
             (SeriesOwner::Other, HaRole::Elected) => sender.conflicts(newest(), sample),
             (SeriesOwner::Elected, HaRole::Elected) => sender.times.failover_near(t).is_some_and(|failover_ms| {
@@ -112,10 +118,14 @@ impl Writer<'_> {
 
     /// Whether a failover coincides with a resharding, so that the newest sample of the previous replica may be in another shard.
     fn is_covered_elsewhere(&self, state: &Replicated, placement: u64, t: Timestamp) -> bool {
-        let Some(sender) = self.ha.filter(|sender| sender.role == HaRole::Elected && state.map.has_changed) else { return false };
-        let is_elsewhere = |t| !places(&state.map.generations, self.shard.id, placement, t);
+        let Some(sender) = self.ha.filter(|sender| sender.role == HaRole::Elected) else { return false };
+        let is_elsewhere = |t| self.is_elsewhere(state, placement, t);
         let scrape_before_ms = t.saturating_sub(sender.times.scrape_ms);
         sender.times.failover_near(t).is_some_and(|failover_ms| is_elsewhere(failover_ms) || is_elsewhere(scrape_before_ms))
+    }
+
+    fn is_elsewhere(&self, state: &Replicated, placement: u64, t: Timestamp) -> bool {
+        state.map.has_changed && !places(&state.map.generations, self.shard.id, placement, t)
     }
 
     fn count_deduplicated(&mut self, is_covered: bool, content: Content) -> bool {

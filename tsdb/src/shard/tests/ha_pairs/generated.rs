@@ -71,7 +71,7 @@ fn requests_of(replica: usize, sender: &Sender) -> Vec<Request> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 100, ..ProptestConfig::default() })]
 
     #[test]
     fn c10_no_counter_falls_and_no_series_is_missing_without_a_report(
