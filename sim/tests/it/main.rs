@@ -8,6 +8,7 @@ mod cold;
 mod copies;
 mod cost_plans;
 mod forward;
+mod ha_pairs;
 mod hibernate;
 mod impaired;
 #[path = "../../src/interpose.rs"]

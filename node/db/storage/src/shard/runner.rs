@@ -40,6 +40,9 @@ use tsdb::resolve::{Admission, EntryBuilder, NewSeries, PartError, PartInput};
 use tsdb::store::Day;
 use tsdb::verdict::{ApplyResponse, PartVerdict, SeriesLimit};
 
+/// Twice the interval at which nodes report their time to the meta group.
+const CONFIRMATION_AGE_MS_MAX: i64 = 120_000;
+
 /// Own entries in flight beyond which parts are gathered.
 const IN_FLIGHT_EAGER: usize = 2;
 /// Own entries in flight at most.
@@ -223,8 +226,16 @@ impl Runner {
         if self.stamp.as_ref().is_none_or(|(t, stamp)| *t != term || is_ahead(stamp.previous_ms(), estimate)) {
             self.stamp = Some((term, Stamp::elected(self.local.shard.time_ms(), at)));
         }
-        let confirmed = self.meta.confirmed_ms();
+        let confirmed = self.reachable_ms();
         self.stamp.as_mut().map_or(Ok(estimate), |(_, stamp)| stamp.next(estimate, at, confirmed))
+    }
+
+    /// Returns the time to which entries may jump. The confirmed time can be a minute old. A new workspace that began there would catch up
+    /// faster than real time, and an HA replica would lose its election early.
+    fn reachable_ms(&self) -> Option<i64> {
+        let confirmed_ms = self.meta.confirmed_ms()?;
+        let created_ms = self.meta.workspace(self.local.workspace.as_str()).map(|workspace| workspace.record.created_ms);
+        created_ms.filter(|created_ms| (0..=CONFIRMATION_AGE_MS_MAX).contains(&(created_ms - confirmed_ms))).or(Some(confirmed_ms))
     }
 
     fn may_lead(&self) -> Result<u64, Outcome> {
