@@ -29,7 +29,7 @@ fn readable(replica: &Replica) -> BTreeSet<(String, i64)> {
 }
 
 fn delete(numbers: &[u32], first_ms: i64, last_ms: i64) -> Bytes {
-    let matcher_sets = numbers.iter().map(|n| vec![Matcher::equal("instance", &format!("host-{n}"))]).collect();
+    let matcher_sets = numbers.iter().map(|n| vec![Matcher::equal("instance", format!("host-{n}"))]).collect();
     entry::delete(&Delete { known_revision: 1, first_ms, last_ms, matcher_sets }).unwrap()
 }
 

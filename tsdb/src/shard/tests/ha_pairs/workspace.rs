@@ -93,7 +93,7 @@ impl HaWorkspace {
 
     /// The samples of a series in all shards, by time.
     pub(super) fn samples(&self, number: u32) -> Vec<Sample> {
-        let matchers = [Matcher::equal("instance", &format!("host-{number}"))];
+        let matchers = [Matcher::equal("instance", format!("host-{number}"))];
         let of_shard = |shard: &Arc<Shard>| contents_of(&shard.read_view(), &matchers, TimeRange::ALL).into_values().flatten();
         let all: BTreeMap<i64, u64> = self.shards.iter().flat_map(of_shard).collect();
         all.into_iter().map(|(timestamp_ms, bits)| Sample { timestamp_ms, value: f64::from_bits(bits) }).collect()
