@@ -4,6 +4,7 @@ use crate::{StorageHandle, cold};
 use base::config::{Config, TlsMode};
 use cluster::egress::EgressFault;
 use meta::MetaState;
+use meta::state::StoreRecord;
 use proto::node::{Conditions, Health};
 
 const UNPROTECTED_RPC: &str =
@@ -35,14 +36,14 @@ pub fn log_at_start(config: &Config) {
     }
 }
 
-/// Returns one line for each condition of each node of the cluster.
+/// Returns one line for each condition of each node of the cluster. The last report of a store that `is_gone` is ignored.
 #[must_use]
-pub fn warnings(node: &StorageHandle, meta: &MetaState) -> Vec<String> {
+pub fn warnings(node: &StorageHandle, meta: &MetaState, is_gone: &dyn Fn(&StoreRecord) -> bool) -> Vec<String> {
     let mut all = node.cluster().conditions().all();
     all.extend(own(node).map(|conditions| (node.cluster().store_id(), conditions)));
     let mut lines = Vec::from_iter(cold::health::pause(meta));
     for (store, conditions) in all {
-        let Some(record) = meta.stores.get(&store.0) else { continue };
+        let Some(record) = meta.stores.get(&store.0).filter(|record| !is_gone(record)) else { continue };
         let mut warn = |text: &str| lines.push(format!("node {}: {text}", record.report.name));
         if conditions.is_rpc_unprotected {
             warn(UNPROTECTED_RPC);

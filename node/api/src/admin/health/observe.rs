@@ -40,7 +40,9 @@ fn warnings(node: &ApiHandle, meta: &MetaState) -> Vec<String> {
     let (clock, recovery) =
         (Vec::from_iter(placement::clock::warning(node.cluster())), placement::recovery::warnings(node.placement(), meta));
     [
-        storage::conditions::warnings(node.storage(), meta),
+        storage::conditions::warnings(node.storage(), meta, &|store| {
+            node.cluster().is_silent(store.store_id) && super::is_former(meta, store)
+        }),
         clock,
         Vec::from_iter(node.monitor().import_warning.lock().clone()),
         recovery,
