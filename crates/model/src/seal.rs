@@ -30,7 +30,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Whose key seals a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +110,7 @@ struct Inner {
     keys: Option<Keys>,
     /// Keys of workspaces; none where a workspace has a key that this node cannot get.
     workspaces: RwLock<HashMap<WorkspaceId, Option<Arc<Rings>>>>,
+    has_used_fallback: AtomicBool,
 }
 
 struct Keys {
@@ -137,7 +138,7 @@ impl Seal {
     pub fn encrypting(keys: StoreKeys) -> Self {
         let StoreKeys { store, boot, boots } = keys;
         let boots = boots.into_iter().map(|(number, data)| (number, KeyRing::new(data, store, number))).collect();
-        Self(Arc::new(Inner { keys: Some(Keys { store, boot, counter: AtomicU64::new(0), boots }), workspaces: RwLock::default() }))
+        Self(Arc::new(Inner { keys: Some(Keys { store, boot, counter: AtomicU64::new(0), boots }), ..Inner::default() }))
     }
 
     /// Whether values are encrypted.
@@ -151,6 +152,24 @@ impl Seal {
     pub fn add_workspace(&self, workspace: WorkspaceId, data_keys: impl IntoIterator<Item = DataKey>) {
         let rings = self.0.keys.as_ref().and_then(|keys| Rings::new(data_keys, keys.store, keys.boot)).map(Arc::new);
         self.0.workspaces.write().insert(workspace, rings);
+    }
+
+    /// Gives a workspace one data key that seals, and `fallbacks` that open what they have sealed in its place.
+    ///
+    /// It does nothing without encryption. The workspace must not use [`Seal::label_hash`], which would change with the key.
+    pub fn set_replaceable_key(&self, workspace: WorkspaceId, key: DataKey, fallbacks: Vec<DataKey>) {
+        let Some(keys) = &self.0.keys else { return };
+        let mut rings = Rings::new([key], keys.store, keys.boot);
+        if let Some(rings) = &mut rings {
+            rings.fallbacks = fallbacks.into_iter().map(|key| KeyRing::new(key, keys.store, keys.boot)).collect();
+        }
+        self.0.workspaces.write().insert(workspace, rings.map(Arc::new));
+    }
+
+    /// Whether a value has needed a fallback key since the last call.
+    #[must_use]
+    pub fn take_fallback_use(&self) -> bool {
+        self.0.has_used_fallback.swap(false, Ordering::Relaxed)
     }
 
     /// Notes that a workspace has a key which this node cannot get: nothing of it may be written in the clear instead.
@@ -271,9 +290,13 @@ impl Seal {
                 ring.open(&header, &aad, body)
             }
             (SealClass::Workspace(id), Some(_)) => {
-                let rings = self.workspace(id).ok().flatten();
-                let ring = rings.as_ref().and_then(|rings| rings.get(header.key)).ok_or_else(|| OpenError::NoKey(id.clone()))?;
-                ring.open(&header, &aad, body)
+                let rings = self.workspace(id).ok().flatten().ok_or_else(|| OpenError::NoKey(id.clone()))?;
+                let ring = rings.get(header.key).ok_or_else(|| OpenError::NoKey(id.clone()))?;
+                ring.open(&header, &aad, body).or_else(|| {
+                    let plain = rings.fallbacks.iter().find_map(|ring| ring.open(&header, &aad, body))?;
+                    self.0.has_used_fallback.store(true, Ordering::Relaxed);
+                    Some(plain)
+                })
             }
             _ => None,
         };

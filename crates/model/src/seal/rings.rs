@@ -65,6 +65,8 @@ pub(super) struct Rings {
     /// The first one also hides the hashes of labels, which stand in keys on disk and are never written anew.
     pub(super) first: KeyRing,
     later: Vec<KeyRing>,
+    /// Keys that may have sealed a value in the place of the first. They only open.
+    pub(super) fallbacks: Vec<KeyRing>,
 }
 
 impl Rings {
@@ -72,7 +74,7 @@ impl Rings {
     pub(super) fn new(keys: impl IntoIterator<Item = DataKey>, store: StoreId, boot: u64) -> Option<Self> {
         let mut rings = keys.into_iter().map(|key| KeyRing::new(key, store, boot));
         let first = rings.next()?;
-        Some(Self { first, later: rings.collect() })
+        Some(Self { first, later: rings.collect(), fallbacks: Vec::new() })
     }
 
     /// How many there are.

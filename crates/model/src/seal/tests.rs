@@ -207,3 +207,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn c11_a_replaced_key_opens_its_values_only_as_a_fallback_and_seals_nothing() {
+    let (id, seal) = (workspace("a"), sealer(1, BOOT));
+    let (old, new) = (DataKey::new([1; 32]), DataKey::new([3; 32]));
+    let place = context(b"k", SealClass::Workspace(&id));
+    let before = sealed(&seal, place, b"before");
+    seal.set_replaceable_key(id.clone(), new.clone(), vec![old]);
+    let after = sealed(&seal, place, b"after");
+    assert_eq!(seal.open(place, &after).unwrap().as_ref(), b"after");
+    assert!(!seal.take_fallback_use());
+    assert_eq!(seal.open(place, &before).unwrap().as_ref(), b"before");
+    assert!(seal.take_fallback_use() && !seal.take_fallback_use());
+    assert_eq!(sealer(1, BOOT).open(place, &after), Err(OpenError::Refused));
+    seal.set_replaceable_key(id.clone(), new, Vec::new());
+    assert_eq!(seal.open(place, &before), Err(OpenError::Refused));
+    assert_eq!(seal.open(place, &after).unwrap().as_ref(), b"after");
+}
