@@ -411,7 +411,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if let Some(guard) = &self.guard {
             let durable = guard();
             if durable.is_none_or(|durable| durable < log_id.index) {
-                return Err(io::Error::other(format!("purge to {log_id} refused: the synced checkpoint is at {durable:?}")));
+                let checkpoint = durable.map_or_else(|| "missing".to_owned(), |index| format!("at {index}"));
+                return Err(io::Error::other(format!("purge to {log_id} refused: the synced checkpoint is {checkpoint}")));
             }
         }
         self.log.purge(log_id)

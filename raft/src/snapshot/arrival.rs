@@ -85,7 +85,7 @@ impl Arrival {
             state.turn += 1;
             if held.blocks > 0 {
                 let fits = state.part.as_ref().is_some_and(|part| part.origin == origin && part.seen == held);
-                return if fits { Ok(state.turn) } else { Err(format!("{held:?} is not what has arrived")) };
+                return if fits { Ok(state.turn) } else { Err(format!("the sender assumes {}, which have not arrived", describe(held))) };
             }
             // What is here makes room before the new takes any.
             state.part = None;
@@ -120,7 +120,7 @@ impl Arrival {
         self.change(move |state| {
             let part = state.take(turn)?;
             if trailer != part.seen {
-                return Err(format!("the trailer counts {trailer:?}, {:?} arrived", part.seen));
+                return Err(format!("the trailer counts {}, but {} arrived", describe(trailer), describe(part.seen)));
             }
             part.sink.finish().map_err(|error| error.to_string())
         })
@@ -148,6 +148,10 @@ impl Arrival {
             tracing::warn!(%error, "an incomplete copy stays until the next start");
         }
     }
+}
+
+fn describe(SnapshotTrailer { blocks, bytes, crc32c }: SnapshotTrailer) -> String {
+    format!("{blocks} blocks of {bytes} bytes with the checksum {crc32c:08x}")
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::policy::{Key, PolicyDocument, PolicyKind, Tags};
 use crate::token::TokenHash;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// What has policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -267,12 +268,31 @@ pub enum Entity {
     EndedSession,
 }
 
+impl fmt::Display for Entity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::User => "User",
+            Self::Group => "Group",
+            Self::Role => "Role",
+            Self::AccessKey => "Access key",
+            Self::Token => "Token",
+            Self::Policy => "Policy",
+            Self::SessionKey => "Session key",
+            Self::Tag => "Tag",
+            Self::Description => "Description",
+            Self::Secret => "Secret",
+            Self::SessionDuration => "Session duration",
+            Self::EndedSession => "Ended session",
+        })
+    }
+}
+
 /// Why a command changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "fact", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fact {
     /// There is no such thing.
-    #[error("{entity:?} {name} does not exist")]
+    #[error("{entity} {name} does not exist")]
     NotFound {
         /// What kind of thing.
         entity: Entity,
@@ -280,7 +300,7 @@ pub enum Fact {
         name: String,
     },
     /// There is another one of that name or id.
-    #[error("{entity:?} {name} exists")]
+    #[error("{entity} {name} exists")]
     Exists {
         /// What kind of thing.
         entity: Entity,
@@ -288,7 +308,7 @@ pub enum Fact {
         name: String,
     },
     /// There are as many as there may be.
-    #[error("the limit of {max} for {entity:?} is reached")]
+    #[error("the limit of {max} for {entity} is reached")]
     Full {
         /// Of what.
         entity: Entity,
@@ -296,7 +316,7 @@ pub enum Fact {
         max: u64,
     },
     /// A name, an id or a value has not the form that it must have.
-    #[error("{entity:?} is not well formed")]
+    #[error("{entity} is not well formed")]
     Malformed {
         /// What.
         entity: Entity,
